@@ -1,11 +1,10 @@
 //! The controller of one partition: broker registration, ISR changes and leader election.
 //!
 //! Like the replica, the controller is a pure step function that uses no clock, file or socket. It
-//! keeps no metadata log: each change is published as an image, which is a snapshot of the
-//! resulting metadata, and the partition epoch counts the change records (rule K1). It cannot see
-//! whether a broker lost data, and relies on what the broker reports when it registers (rules B1,
-//! B2). If every replica may have lost data, `controller/recovery.rs` elects a leader by comparing
-//! their logs.
+//! keeps no metadata log. Instead it publishes an image, a snapshot of the metadata, after each
+//! change. The partition epoch counts the change records (rule K1). The controller learns of
+//! possible data loss only from what a broker reports when it registers (rules B1, B2). If every
+//! replica may have lost data, `controller/recovery.rs` elects a leader by comparing their logs.
 
 mod reassignment;
 mod recovery;
@@ -36,8 +35,8 @@ pub enum Elr {
     Off,
 }
 
-/// `unclean.leader.election.enable`: whether a replica that may lack committed records may lead
-/// when no other can (rules O2, O6).
+/// `unclean.leader.election.enable`: whether the controller, as a last resort, elects a replica
+/// that may lack committed records (rules O2, O6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum UncleanElection {
     /// The partition becomes available again, even if records are lost.
@@ -155,7 +154,7 @@ enum Election {
     Keep,
     /// Keep the leader if it is still eligible, otherwise elect another if possible (rule O2).
     Online,
-    /// Elect this broker. The caller has checked that it is active and in the ISR.
+    /// Elect this active broker, which is in the ISR or was chosen by comparing the logs.
     To(BrokerId),
     /// Elect this broker, although it may lack committed records (rule Y8).
     Anyway(BrokerId),
@@ -347,9 +346,9 @@ impl Controller {
         }
     }
 
-    /// Expires sessions one broker at a time (KAFKA-13173). A session's timeout starts at `now_ms`
-    /// if the broker has sent no heartbeat yet, or if its last heartbeat lies in the future because
-    /// the clock went back.
+    /// Expires sessions one broker at a time (KAFKA-13173). A broker that has sent no heartbeat yet
+    /// is treated as if it sent one now. So is a broker whose last heartbeat lies in the future,
+    /// which happens when the clock goes back.
     fn expire_sessions(&mut self, now_ms: i64) {
         let unfenced =
             |(id, b): (&BrokerId, &BrokerImage)| (b.state != BrokerState::Fenced).then_some(*id);
@@ -376,8 +375,8 @@ impl Controller {
         let isr = request.isr.iter().map(|&(member, _)| member).collect();
         if let Some(error) = self.check_proposal(request, &isr) {
             if error == ErrorCode::IneligibleReplica {
-                // The leader treats this error as final (rule R2), but an earlier attempt may still
-                // be in flight and arrive when the member is eligible again (gap X6).
+                // Invalidate any copy of this request that is still in flight. The leader treats
+                // the error as final (rule R2), so no copy may be accepted later (gap X6).
                 self.bump_partition_epoch();
             }
             return AlterPartitionResponse::Refused(error);
@@ -441,9 +440,9 @@ impl Controller {
         MoveOutcome::Moved
     }
 
-    /// Changes min ISR (rule Z4, gap X3). The change invalidates the ELR, which is cleared in the
-    /// same record (KAFKA-16540), and all proposals made under the old value. The last known leader
-    /// does not depend on min ISR and is kept.
+    /// Changes min ISR (rule Z4, gap X3). The same record clears the ELR (KAFKA-16540). It also
+    /// bumps the partition epoch, which invalidates the proposals made under the old value. The
+    /// last known leader does not depend on min ISR and is kept.
     fn change_min_isr(&mut self, min_isr: u32) {
         if min_isr == 0 || min_isr == self.partition.min_isr {
             return;

@@ -77,9 +77,9 @@ impl fmt::Display for Peer {
 /// responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
-    /// From the side that opened the connection.
+    /// A frame sent by the side that opened the connection.
     Request,
-    /// To the side that opened the connection.
+    /// A frame sent by the side that accepted the connection.
     Response,
 }
 
@@ -226,8 +226,7 @@ impl<D: Disk> Node<D> {
         self.step(Input::ExpireProduces { now_ms }, now_ms, out);
     }
 
-    /// Deletes the records below `to`, if that offset is in the log and they are committed
-    /// (rule G5).
+    /// Deletes the records below `to`, unless `to` is above the high watermark (rule G5).
     pub fn delete_records(&mut self, to: Offset, out: &mut Vec<Outgoing>) {
         self.step(Input::AdvanceLogStart { to }, NO_TIME, out);
     }

@@ -177,7 +177,7 @@ impl<D: Disk> Partition<D> {
         Ok(())
     }
 
-    /// Writes a producer snapshot first, because producer state must outlive the deleted records.
+    /// Advances the log start. A snapshot first saves the producer state of the deleted records.
     fn advance_start(&mut self, to: Offset) -> Result<(), LogError> {
         let entries = self.producers.snapshot(to);
         if !entries.is_empty() {

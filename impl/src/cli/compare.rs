@@ -52,8 +52,8 @@ impl From<LogError> for CompareError {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Comparison {
-    /// The replica with the newest epoch and, among those, the longest log. A directory that no
-    /// broker serves ranks last.
+    /// The replica that is treated as the leader: the one with the newest epoch, and then with the
+    /// longest log. A directory that its broker has abandoned ranks last.
     pub leader: usize,
     pub replicas: Vec<Summary>,
     /// The truncation offset for each possible pair of follower and leader.
@@ -113,8 +113,8 @@ pub struct Range {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Fate {
-    /// The leader lacks the record, but it is below the high watermark of a replica that has it, so
-    /// consumers may have read it.
+    /// The leader lacks the record, although consumers may have read it. Another replica has the
+    /// record below its high watermark.
     Lost,
     /// The leader lacks the record, and no checkpoint shows that it was committed.
     Uncommitted,
@@ -251,12 +251,12 @@ impl Replica {
         }
     }
 
-    /// Returns this replica's LEO after truncating to follow `leader`. The rounds of fetch and
-    /// truncation use the broker's own functions (rules F5, T1 to T6).
+    /// Returns the LEO that this replica would truncate to as a follower of `leader`. It simulates
+    /// the fetches with the broker's own truncation code (rules F5, T1 to T6).
     fn cut_to_follow(&self, leader: &Self) -> Offset {
         let (mut own, mut leo) = (self.epochs.clone(), self.survey.leo);
         let (mut theirs, their_leo) = (leader.epochs.clone(), leader.survey.leo);
-        // Electing `leader` would start an epoch that neither log has.
+        // Simulate the election of `leader` by starting a new epoch at its LEO.
         let newest = own.latest().max(theirs.latest()).map_or(0, |it| it.0.saturating_add(1));
         theirs.assign(Epoch(newest), their_leo);
         own.truncate_from_end(leo);
@@ -390,9 +390,8 @@ impl Merge<'_> {
     /// `heads` holds each replica's record at the same offset.
     fn judge(&mut self, entry: Entry, heads: &[Option<Entry>]) -> Result<(), CompareError> {
         let on: Vec<usize> = (0..heads.len()).filter(|at| heads[*at] == Some(entry)).collect();
-        // A replica with no record at this offset may have deleted it, or compacted it away below
-        // the offset where the two logs diverge. In neither case does the replica count as lacking
-        // the record.
+        // A replica does not count as lacking a record that retention or compaction removed. That
+        // is assumed below the replica's log start, and below the offset where the logs diverge.
         let lacks = |at: usize| match heads[at] {
             Some(other) => other != entry,
             None => entry.offset >= self.replicas[at].survey.start.max(self.cuts[on[0]][at]),

@@ -56,9 +56,8 @@ pub(super) struct Recovery {
     /// Every replica that has been in the ISR since the ISR last had min ISR members (rule Y2).
     members: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
-    /// Whether there was an unclean election, and the ISR has not included all replicas since
-    /// (rule Y6). The log of a replica outside the ISR may then start above records that were
-    /// committed after the election.
+    /// Set by an unclean election, and cleared once all replicas are in the ISR (rule Y6). While it
+    /// is set, a log without records cannot be trusted: its LEO may date from before the election.
     has_forked: bool,
 }
 
@@ -79,9 +78,9 @@ impl LogReport {
         })
     }
 
-    /// Drops the epoch information below `base`, the offset of the log's first batch. If compaction
-    /// left a gap before that batch, a follower counts the gap as part of the batch's epoch
-    /// (rule T1). Another log that ends in the gap would then seem to diverge.
+    /// Drops the epoch information below `base`, the offset of the log's first batch. That
+    /// information may be wrong: if compaction left a gap before the batch, a follower assigns the
+    /// gap to the batch's epoch (rule T1). Another log that ends in the gap would seem to diverge.
     pub(crate) fn since(mut self, base: Offset) -> Self {
         if let Some(covering) = self.epochs.iter().rposition(|it| it.1 <= base) {
             self.epochs.drain(..covering);
@@ -94,9 +93,9 @@ impl LogReport {
         self.epochs.last().map(|it| it.0)
     }
 
-    /// Whether `other` is a prefix of this log. Two logs with a record of the same epoch at the
-    /// same offset are equal up to that offset. If this log has deleted the offset of the other's
-    /// last record, only the order of the epochs can reveal a divergence.
+    /// Whether `other` is a prefix of this log. It is enough to compare the two logs' epochs at the
+    /// last offset of `other`. If this log has deleted that offset, its first epoch must be at
+    /// least the last epoch of `other`.
     fn continues(&self, other: &Self) -> bool {
         let before = self.epochs.iter().rfind(|it| it.1 < other.leo);
         self.leo >= other.leo
@@ -108,8 +107,8 @@ impl LogReport {
 }
 
 impl Controller {
-    /// When the ISR and the ELR are empty, makes the controller compare the replicas' logs instead
-    /// of electing the last known leader (rule Y3). The caller must then pass their reports to
+    /// Enables elections by log comparison (rule Y3). They replace the election of the last known
+    /// leader when the ISR and the ELR are empty. The caller must pass the replicas' log reports to
     /// [`Self::recover`]. This has no effect if the ELR is disabled.
     #[must_use]
     pub fn with_recovery_by_logs(mut self) -> Self {
@@ -168,8 +167,8 @@ impl Controller {
         self.partition.replicas.iter().copied().filter(|id| !reports.contains_key(id)).collect()
     }
 
-    /// Returns the replica to elect, and whether its log is certain to have every committed record
-    /// that any reported log has (rules Y5 to Y7).
+    /// Returns the replica to elect (rules Y5 to Y7). The flag is false if that replica might lack
+    /// a committed record that another reported log has.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports, has_forked } = self.recovery.as_ref()?;
         let logs = self.partition.replicas.iter().filter_map(|id| reports.get(id));
@@ -185,9 +184,9 @@ impl Controller {
         }
         let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
         if longer.iter().all(|it| best.continues(it)) {
-            // A log whose records have all been deleted reports no epochs. Suppose that `base`, the
-            // log that `best` must extend, is such a log. If `best` has records below the LEO of
-            // `base`, there is no way to check that they match the deleted ones.
+            // `best` must extend `base`. If `base` has deleted all its records, it reports no
+            // epochs to compare with. The choice is then uncertain if `best` has records below the
+            // LEO of `base`.
             let emptied = base.filter(|it| it.epochs.is_empty());
             let overlaps =
                 emptied.zip(best.epochs.first()).is_some_and(|(base, it)| it.1 < base.leo);

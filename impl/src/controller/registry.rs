@@ -6,9 +6,9 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch};
 use std::collections::BTreeSet;
 
 impl Controller {
-    /// Creates a controller without replicas, which only keeps the broker registry. A cluster sends
-    /// every input about a broker to the registry and to each partition's controller, so they all
-    /// agree.
+    /// Creates a controller without replicas, which only keeps the broker registry. Each
+    /// partition's controller has its own copy of the registry. The copies agree because every
+    /// input about a broker goes to all controllers.
     pub(crate) fn registry() -> Self {
         let mut registry = Self::new(vec![BrokerId(0)], 1, Elr::On);
         registry.brokers.clear();

@@ -194,8 +194,8 @@ fn every_change_record_matches_the_oracle() {
 /// Makes a proposal invalid in one way.
 type Corruption = fn(&mut AlterPartitionRequest);
 
-/// Gap X6: the leader treats INELIGIBLE_REPLICA as final (rule R2). An earlier attempt may arrive
-/// when the member is eligible again, and must not be accepted.
+/// Gap X6: the leader treats INELIGIBLE_REPLICA as final (rule R2). A delayed copy of the request
+/// must therefore be rejected too, even if the replica has become eligible again.
 #[test]
 fn a_proposal_rejected_as_ineligible_is_not_accepted_later() {
     let mut c = three(1, Elr::On);
@@ -219,8 +219,8 @@ fn alter_partition_checks_run_in_order() {
     step(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
     fence(&mut c, 3);
     let good = proposal(&c, &[1, 2]);
-    // Break the checks cumulatively from the last to the first. The earliest failing check decides
-    // the error.
+    // Each step adds a defect that the controller checks earlier than the previous defects. The
+    // newest defect must therefore decide the error.
     let steps: [(Corruption, ErrorCode); 11] = [
         (|r| r.isr[0].1 = Some(BrokerEpoch(9)), ErrorCode::IneligibleReplica),
         (|r| r.isr.retain(|m| m.0 != BrokerId(2)), ErrorCode::InvalidRequest),

@@ -318,8 +318,8 @@ impl Group {
         })
     }
 
-    /// Replies to all waiting members and restarts their sessions, which cannot expire while they
-    /// wait.
+    /// Replies to all waiting members, and restarts their session timeouts. The time spent waiting
+    /// does not count against a session.
     fn reply_to_waiting(&mut self, step: &mut Step, reply: impl Fn(&Self, &str) -> Outcome) {
         let waiting = self.members.iter().filter_map(|(id, it)| Some((it.waiting?, id)));
         step.replies.extend(waiting.map(|(request, id)| (request, reply(self, id))));
@@ -424,8 +424,8 @@ impl Group {
         Some(each?.into_iter().flatten().collect())
     }
 
-    /// Parses a member's topics. Every version of a subscription starts with the version and the
-    /// topics.
+    /// Parses a member's subscribed topics. In every version of the format, they directly follow
+    /// the version number.
     fn topics_of<'a>(&self, member: &'a Member) -> Option<BTreeSet<&'a [u8]>> {
         let (_, subscription) = member.protocols.first().filter(|_| self.is_of_consumers())?;
         let (count, mut rest) = subscription.get(2..)?.split_first_chunk()?;

@@ -27,7 +27,7 @@ pub enum ControllerOutput {
     LeaderMove { to: BrokerId, outcome: MoveOutcome },
 }
 
-/// Whether a controller leads the quorum that commits its records.
+/// Whether a controller is still the leader of the metadata quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Leadership {
     /// The controller leads the quorum, and its records are committed.

@@ -1,8 +1,8 @@
 //! The requests that a node has sent, and their responses.
 //!
-//! A real broker matches a response by its connection, and sends ISR changes through the controller
-//! quorum. A node has neither, so it matches by correlation id, and sends AlterPartition frames to
-//! a [`ControllerNode`](super::ControllerNode). A node can also follow a Kafka leader.
+//! Unlike a real broker, a node has no connections and no controller quorum. It matches responses
+//! to requests by correlation id, and sends ISR changes as AlterPartition frames to a
+//! [`ControllerNode`](super::ControllerNode). A node can also follow a Kafka leader.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

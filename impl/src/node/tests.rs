@@ -412,9 +412,9 @@ fn b65_a_checkpoint_written_while_nobody_leads_keeps_the_watermark() {
     assert_eq!(follower.log().leo(), Offset(3));
 }
 
-/// A record must not survive a power loss unless its epoch is in the checkpoint. Otherwise recovery
-/// would truncate the record as a torn tail. This must hold no matter which disk call fails before
-/// the power loss.
+/// If a record survives a power loss, its epoch must be in the checkpoint. Otherwise recovery would
+/// truncate the record as a torn tail. This must hold no matter which disk call fails before the
+/// power loss.
 #[test]
 fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
     let starts = [EpochStart { epoch: Epoch(4), start: Offset(1) }];

@@ -23,8 +23,8 @@ const MAX_PRODUCERS: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Producers {
-    /// Each producer's last `WINDOW` committed batches and all its later batches, oldest first. A
-    /// full window therefore remains if the uncommitted batches are truncated. No queue is empty.
+    /// Each producer's batches, oldest first: the last `WINDOW` committed ones and all uncommitted
+    /// ones. Retries are thus still recognised after a truncation. No queue is empty.
     batches: BTreeMap<i64, VecDeque<Batch>>,
     /// The highest producer id whose state may be missing here. An unknown producer with a higher
     /// id has never written here, so it must start at sequence 0. Without that check, its second
@@ -51,8 +51,8 @@ impl Batch {
         Self { epoch: header.producer_epoch, sequences, offsets, timestamp: header.max_timestamp }
     }
 
-    /// Converts a snapshot entry. Returns `None` for a producer for which Kafka has seen only a
-    /// transaction marker.
+    /// Converts a snapshot entry. Returns `None` if the entry has no batch, as when Kafka has seen
+    /// only a transaction marker from the producer.
     fn from_entry(
         [_, epoch, sequence, offset, delta, timestamp, ..]: snapshot::Entry,
     ) -> Option<Self> {
@@ -95,8 +95,8 @@ impl Producers {
         Ok(from)
     }
 
-    /// If `start` is above 0, assumes that any unknown producer may have written to this partition,
-    /// because a follower may never have had the records below its log start.
+    /// Notes that this replica may never have seen the records below `start`. Unless `start` is 0,
+    /// any unknown producer may then have written to this partition before.
     pub fn know_only_from(&mut self, start: Offset) {
         self.may_have_forgotten(if start.0 > 0 { i64::MAX } else { -1 });
     }

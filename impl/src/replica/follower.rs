@@ -74,9 +74,9 @@ impl Replica {
         is_current.then_some(partition.leader_epoch)
     }
 
-    /// Whether the logs may diverge below `end` without the leader detecting it (rule T9). A leader
-    /// that has deleted the follower's last epoch reports its own log start as the end of that
-    /// epoch. The logs are known to agree there only if `end` is the follower's high watermark.
+    /// Whether the logs may still diverge after a truncation to `end` (rule T9). This can happen if
+    /// `end` is the leader's log start, because the leader cannot compare records that it has
+    /// deleted. The logs are then known to agree only if `end` is the follower's high watermark.
     fn is_unsure_of(&self, end: Offset, leader_start: Option<Offset>) -> bool {
         let is_in_log = self.log.start < end && end <= self.log.leo;
         is_in_log && leader_start == Some(end) && end != self.log.hw
@@ -86,17 +86,17 @@ impl Replica {
     /// because it covers records that this log does not have (KAFKA-14704).
     fn reconcile(&mut self, diverging: (Epoch, Offset), effects: &mut Vec<Effect>) {
         let to = truncation_offset(diverging, &self.log.epochs, self.log.leo);
-        // An empty log has no records that could diverge, only a cached epoch (rule T10).
-        // Everything below its log start is committed, so clear the epoch but keep that offset.
+        // Do not move an empty log below its log start, because everything below that offset is
+        // committed (rule T10). Only the cached epoch can diverge, so just clear the cache.
         if self.log.is_empty() && to < self.log.start {
             return self.log.truncate_fully(self.log.start, effects);
         }
         self.log.truncate(to, effects);
     }
 
-    /// Handles OFFSET_OUT_OF_RANGE. The log restarts at the leader's log start only if it ends
-    /// before that offset, or is empty (rule T10). Otherwise the fetch is retried, and the leader's
-    /// epoch check finds the divergence (bug B28).
+    /// Handles OFFSET_OUT_OF_RANGE. If the follower's log is empty or ends before the leader's log
+    /// start, the follower starts over at that offset (rule T10). Otherwise the fetch is retried,
+    /// and the leader's epoch check finds the divergence (bug B28).
     fn on_out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<Effect>) {
         let moves = |s: Offset| s > self.log.leo || self.log.is_empty() && s < self.log.leo;
         if let Some(start) = leader_start.filter(|s| moves(*s) && s.0 <= MAX_OFFSET) {

@@ -1,10 +1,10 @@
 //! The inputs and effects of the protocol core.
 //!
 //! The shell is the code around the core that does the I/O. It feeds [`Input`]s to a
-//! [`Replica`](super::Replica) one at a time and executes each step's [`Effect`]s in order before
-//! the next step, so "append, then respond" is visible in the list. If a write fails, the shell
-//! drops the rest of the list and feeds [`Input::AppendFailed`], so a record that was not written
-//! is never acknowledged.
+//! [`Replica`](super::Replica) one at a time, and executes each step's [`Effect`]s in order before
+//! the next step. An append always precedes its response. If a write fails, the shell drops the
+//! remaining effects and feeds [`Input::AppendFailed`]. A record that was not written is therefore
+//! never acknowledged.
 
 pub use crate::deprecated::replica_io::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -310,8 +310,8 @@ pub struct PartitionImage {
     /// The last known leader of a leaderless partition, which may be elected if the ISR and the ELR
     /// are empty (rules O2, Z3). It is `None` if the ELR is disabled.
     pub last_leader: Option<BrokerId>,
-    /// `min.insync.replicas` as configured, at least 1. It is part of the image because a broker
-    /// must see a new value together with the partition epoch that the change bumps (gap X3).
+    /// `min.insync.replicas` as configured, at least 1. Changing it bumps the partition epoch. The
+    /// value is part of the image so that a broker sees both changes at once (gap X3).
     pub min_isr: u32,
 }
 

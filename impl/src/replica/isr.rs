@@ -50,9 +50,9 @@ impl IsrState {
         self.followers.get_mut(&follower).map_or(LeoChange::Same, |p| p.observe(fetch))
     }
 
-    /// Decides whether `follower` joins the ISR, and returns the ISR to propose if so (rule E1). It
-    /// must have reached `floor` and be [eligible](is_eligible), and no change may be pending. The
-    /// caller, `update_follower_progress` in `leader.rs`, also checks its log start (gap X7).
+    /// Returns the ISR to propose if `follower` may join (rule E1). The follower must have reached
+    /// `floor` and be [eligible](is_eligible), and no ISR change may be pending. The follower's log
+    /// start is checked by the caller, `update_follower_progress` in `leader.rs` (gap X7).
     pub fn expand_isr(
         &self,
         follower: BrokerId,
@@ -69,9 +69,9 @@ impl IsrState {
         joins.then(|| isr.iter().copied().chain([follower]).collect())
     }
 
-    /// The ISR without its lagging followers, or `None` if there are none or a change is pending
-    /// (rule S1). A member that was caught up at or after `now_ms - lag_max_ms` stays, and so does
-    /// the leader.
+    /// Returns the ISR without its lagging followers (rule S1). Returns `None` if no follower lags,
+    /// or if an ISR change is pending. A follower does not lag if it was caught up at or after
+    /// `now_ms - lag_max_ms`.
     pub fn shrink_isr(
         &self,
         leader_leo: Offset,
@@ -141,8 +141,8 @@ impl IsrState {
 pub struct JoinFloor {
     /// The leader's high watermark.
     pub hw: Offset,
-    /// The leader epoch's start offset. A new leader's high watermark may be stale, so reaching it
-    /// is not enough (KAFKA-7128).
+    /// The leader epoch's start offset. The follower must reach this offset too, because a new
+    /// leader's high watermark may be stale (KAFKA-7128).
     pub epoch_start: Offset,
 }
 
@@ -200,7 +200,7 @@ impl Membership {
 /// What the leader knows about the outcome of its pending AlterPartition request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The leader has not received a decision. It resends the request if it is lost (rule R4).
+    /// The leader has not received a decision. A lost request is resent (rule R4).
     Open,
     /// The request was rejected, but an earlier attempt may have been applied. Only a metadata
     /// update shows whether the ISR changed (rule R3).
@@ -262,8 +262,8 @@ impl Progress {
         self.leo == Some(leader_leo) || self.last_caught_up_ms.is_some_and(recent)
     }
 
-    /// A timestamp after `now_ms` means that the clock went back. Its age is unknown, so it is
-    /// discarded (bug B108).
+    /// Discards the timestamps that are later than `now_ms`. They were taken before the clock went
+    /// back, so their age is unknown (bug B108).
     pub(super) fn drop_future_timestamps(&mut self, now_ms: i64) {
         self.last_fetch_ms = self.last_fetch_ms.filter(|&stamp| stamp <= now_ms);
         self.last_caught_up_ms = self.last_caught_up_ms.filter(|&stamp| stamp <= now_ms);

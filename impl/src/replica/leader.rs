@@ -99,8 +99,7 @@ impl Replica {
 
     /// The offset up to which a group coordinator must load this log before it serves committed
     /// offsets (rule N4). Returns `None` unless this replica leads and its high watermark has
-    /// reached the LEO, because acknowledged offset commits may lie above a new leader's high
-    /// watermark.
+    /// reached the LEO. Until then, a new leader could miss acknowledged offset commits.
     pub fn loadable(&self) -> Option<Offset> {
         (self.leader().is_some() && self.log.hw == self.log.leo).then_some(self.log.hw)
     }
@@ -205,7 +204,7 @@ impl Replica {
         })
     }
 
-    /// A fetch from an earlier incarnation must not count as progress of the current one (rule U1).
+    /// Whether the fetch comes from an earlier incarnation of the follower (rule U1).
     fn has_stale_broker_epoch(&self, follower: BrokerId, fetch: &FetchRequest) -> bool {
         let newest = self.brokers.get(&follower).map(|b| b.epoch);
         fetch.broker_epoch.zip(newest).is_some_and(|(sender, newest)| sender < newest)
@@ -233,8 +232,8 @@ impl Replica {
             },
         );
         let floor = JoinFloor { hw: self.log.hw, epoch_start: leader.epoch_start };
-        // Divergence below the leader's log start cannot be detected, so a follower joins only once
-        // it has no records there (gap X7).
+        // The follower may join the ISR only once it has deleted its records below the leader's log
+        // start. The leader cannot check those records for divergence (gap X7).
         if fetch.log_start >= self.log.start
             && let Some(isr) = leader.isr.expand_isr(follower, &self.brokers, floor)
         {
@@ -247,9 +246,9 @@ impl Replica {
 
     // ---- 3. ISR changes ----
 
-    /// Proposes the ISR without its lagging followers (rule S1). Then recomputes the high
-    /// watermark, because a follower that was about to join the ISR may no longer hold it back
-    /// (gaps X4, X5).
+    /// Proposes to remove lagging followers from the ISR (rule S1), and recomputes the high
+    /// watermark. The high watermark may have been waiting for a follower that was about to join
+    /// the ISR and now lags (gaps X4, X5).
     pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -262,8 +261,8 @@ impl Replica {
         self.recompute_hw(now_ms);
     }
 
-    /// Proposes an ISR (rules E2, S2, P1). The broker epochs are captured once, here. Nothing is
-    /// proposed while an earlier request is in flight, even an obsolete one (rule S3).
+    /// Sends AlterPartition with `new_isr` and its members' broker epochs (rules E2, S2, P1). Does
+    /// nothing while an earlier request is in flight, even an obsolete one (rule S3).
     fn propose(&mut self, new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<Effect>) {
         let (Role::Leader(leader), Some(partition)) = (&mut self.role, &self.registration) else {
             return;
@@ -355,9 +354,9 @@ impl Replica {
     /// Advances the high watermark if possible; it never decreases (rule H3).
     ///
     /// Runs after an append, a change of a follower's LEO, a new leader epoch and an accepted ISR
-    /// change (rule H5). So that the last record cannot stay uncommitted forever, it also runs
-    /// after a rejected change (gap X4), after a broker's state changes (gap X5) and at each lag
-    /// check.
+    /// change (rule H5). It also runs after a rejected ISR change (gap X4), after a broker's state
+    /// changes (gap X5) and at each lag check. Without these extra runs, the last record could stay
+    /// uncommitted forever.
     pub(super) fn recompute_hw(&mut self, now_ms: i64) {
         let (Role::Leader(leader), Some(partition)) = (&self.role, &self.registration) else {
             return;

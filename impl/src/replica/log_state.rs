@@ -71,8 +71,8 @@ impl LogState {
     ) {
         let mut change = CacheChange::Unchanged;
         for batch in &batches {
-            // The first epoch covers the log start, even if compaction has left a gap there
-            // (rule T1).
+            // The cache's first epoch begins at the log start, even if compaction has left a gap
+            // before the first batch (rule T1).
             let start = if self.epochs.latest().is_some() { batch.base } else { self.start };
             if self.epochs.assign(batch.epoch, start) == CacheChange::Changed {
                 change = CacheChange::Changed;
@@ -87,8 +87,9 @@ impl LogState {
         }
     }
 
-    /// Truncates the log to `to` (rules T6, T7). At or above the LEO this removes no record, but
-    /// does remove an empty epoch's entry (KAFKA-10706). Below the log start it empties the log.
+    /// Truncates the log to `to` (rules T6, T7). If `to` is below the log start, the log is
+    /// emptied. A last epoch without records is removed even if no record is truncated
+    /// (KAFKA-10706).
     pub(super) fn truncate(&mut self, to: Offset, effects: &mut Vec<Effect>) {
         if to < self.start {
             return self.truncate_fully(to, effects);

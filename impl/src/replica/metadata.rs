@@ -34,8 +34,8 @@ enum PartitionUpdate {
 impl Replica {
     /// Applies an image. Broker states are updated even if the partition is unchanged (gap X5).
     ///
-    /// An image with another broker epoch for this broker is ignored: acting on it could resume a
-    /// leader epoch of the previous incarnation.
+    /// The image is ignored unless it lists this broker with its current broker epoch. Otherwise a
+    /// restarted broker could resume a leader epoch of its previous incarnation.
     pub(super) fn on_metadata(
         &mut self,
         now_ms: i64,
@@ -58,9 +58,9 @@ impl Replica {
         self.recompute_hw(now_ms);
     }
 
-    /// Decides whether to apply an image, which requires a newer partition epoch (rules L1, M1,
-    /// gap X2). A broker never acts on a leader epoch below those in its log, and never leads one
-    /// that is already in its log.
+    /// Decides whether to apply an image (rules L1, M1, gap X2). The image must have a newer
+    /// partition epoch. Its leader epoch must be at least the log's latest epoch, and strictly
+    /// greater if this broker is to become the leader.
     fn classify_update(&self, image: &PartitionImage) -> PartitionUpdate {
         if let Some(known) = &self.registration {
             if image.partition_epoch <= known.partition_epoch

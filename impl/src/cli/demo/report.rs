@@ -149,8 +149,8 @@ pub struct Kip101 {
 pub struct HwTruncation {
     /// Records lost in the variant with three fetches, where the record was not yet committed.
     pub lost: u64,
-    /// Records lost in the KIP's variant, where a fourth fetch commits the record but its response
-    /// is lost.
+    /// Records lost in the variant that KIP-101 describes. There a fourth fetch commits the record,
+    /// but the follower never receives the response.
     pub committed_lost: u64,
 }
 

@@ -111,8 +111,8 @@ pub(super) fn shrink(
     Ok(Shrink { before, at, result, isr_after, under_min_isr: under })
 }
 
-/// Broker 3 sends heartbeats and does not fetch: the leader removes it. Broker 2 fetches and sends
-/// no heartbeat: the controller removes it.
+/// Shows the two ways to leave the ISR. The leader removes broker 3, which sends heartbeats but
+/// does not fetch. The controller removes broker 2, which fetches but sends no heartbeats.
 pub(super) fn leader_and_controller_shrink(
     root: &Path,
     settings: Settings,
@@ -200,8 +200,8 @@ fn segment_bytes(cluster: &Cluster) -> Result<u64, DemoError> {
 }
 
 /// Checks the three outcomes of a delayed produce with `IsrGate::verdict`, and then reproduces
-/// NOT_ENOUGH_REPLICAS_AFTER_APPEND on a cluster. That error needs the ISR to shrink after the HW
-/// advances and before the produce completes, so completion is deferred.
+/// NOT_ENOUGH_REPLICAS_AFTER_APPEND on a cluster. To get that error, the scenario advances the HW,
+/// shrinks the ISR, and only then lets the produce complete.
 pub(super) fn verdicts(
     root: &Path,
     settings: Settings,

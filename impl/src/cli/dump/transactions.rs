@@ -29,8 +29,8 @@ impl<'a> Transactions<'a> {
     }
 
     /// Returns `committed`, `aborted` or `open`, or `None` if the batch is not transactional. A
-    /// marker that the log cleaner has emptied counts as a commit, because the cleaner removes
-    /// aborted records first.
+    /// marker that the log cleaner has emptied counts as a commit. Had the transaction been
+    /// aborted, the cleaner would have removed its records before emptying the marker.
     pub fn outcome(&mut self, header: &BatchHeader) -> Result<Option<&'static str>, LogError> {
         if !header.is_transactional() {
             return Ok(None);

@@ -155,9 +155,9 @@ fn a_follower_in_sync_keeps_its_producers_when_every_record_is_deleted() {
     }
 }
 
-/// Kafka's cleaner may remove the first batch of an epoch. A replica that copies such a log records
-/// too high a start offset for that epoch. Another replica may then have to truncate to that
-/// offset, in the middle of one of its batches from the previous epoch.
+/// A follower may have to truncate in the middle of a batch. This can happen if its leader once
+/// copied a log in which Kafka's cleaner had removed the first batch of an epoch. That leader
+/// reports too high an end offset for the previous epoch.
 #[test]
 fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
     for start in [0, 3, 4] {

@@ -157,7 +157,7 @@ pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
     wire::ApiVersionsResponse { error, apis, throttle_time_ms: 0 }
 }
 
-/// The first request for a group's coordinator creates `__consumer_offsets`.
+/// Handles FindCoordinator. The first request about a group creates `__consumer_offsets`.
 async fn find_coordinator(
     shared: &Shared,
     request: &wire::FindCoordinatorRequest<'_>,
@@ -198,12 +198,12 @@ async fn find_coordinator(
     })
 }
 
-/// The error for transactional requests. It is the only code that makes librdkafka, which sends
-/// FindCoordinator version 2, stop retrying and show our message. Java's producer hides the message
-/// if it gets this code, so later versions of FindCoordinator get a different one.
+/// The error code for transactional requests. No other code makes librdkafka stop retrying and show
+/// our message. Java's producer hides the message of this code, so FindCoordinator returns the code
+/// only up to version 2, which librdkafka sends.
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
-/// An idempotent producer gets a new id each time, also when it asks for a new epoch.
+/// Handles InitProducerId. An idempotent producer always gets a new id, never a bumped epoch.
 async fn init_producer_id(
     shared: &Shared,
     request: &wire::InitProducerIdRequest<'_>,
@@ -227,8 +227,8 @@ async fn init_producer_id(
 
 // ---- Changes ----
 
-/// The metadata changes of one request. Each is first applied to the draft, a local copy of the
-/// metadata, which keeps clearly invalid commands out of the quorum's log.
+/// The metadata changes of one request. Each change is first tried on `draft`, a local copy of the
+/// metadata, so that clearly invalid commands never reach the quorum's log.
 struct Changes<'a> {
     shared: &'a Shared,
     validate_only: bool,

@@ -73,8 +73,7 @@ struct Image {
 
 pub struct Found {
     legacy: Legacy,
-    /// The commands that import the topic settings that `legacy`, the main import of Kafka's
-    /// metadata, has no field for.
+    /// The commands that import the remaining topic settings, for which `legacy` has no fields.
     further: Vec<CommandV2>,
     left_out: Vec<String>,
 }

@@ -133,8 +133,8 @@ impl Serve {
     }
 }
 
-/// Starts a broker. A signal cancels the wait and returns `None`, because the quorum may never
-/// form.
+/// Starts a broker and waits until it is active. The quorum may never form, so a signal can cancel
+/// the wait. The result is then `None`.
 fn start(
     settings: &Settings,
     stop: &AtomicBool,
@@ -282,8 +282,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the broker, quorum and metrics ports. Ports that the system chooses stay reserved,
-    /// or it could reassign them before a broker listens or while the broker is down.
+    /// Returns the broker, quorum and metrics ports. Ports that the operating system chose stay
+    /// reserved, so that no other process gets them while a broker is not listening.
     fn ports(&self) -> Result<(Vec<u16>, Vec<ReservedPort>), ServerError> {
         let mut reservations = Vec::new();
         let choose = |nth| {

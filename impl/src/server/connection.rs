@@ -3,8 +3,9 @@
 //! Produce requests are pipelined. Other requests are handled one at a time, so a connection holds
 //! at most one large response.
 //!
-//! Frames may use half of `queued.max.request.bytes`, and each reserves all its memory at once. The
-//! other half stays available for decompression, so requests cannot deadlock.
+//! Request frames may use half of `queued.max.request.bytes`, and the other half stays available
+//! for decompression. Each frame reserves all its memory at once. These two rules keep requests
+//! from deadlocking while they wait for memory.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

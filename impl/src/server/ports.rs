@@ -22,8 +22,8 @@ use super::settings::{Endpoint, Listener, Settings};
 use super::shared::{Mail, Shared};
 use crate::security::scram::Users;
 
-/// The maximum number of connections that are accepted beyond the connection limit until their
-/// first request shows whether they come from a broker. One more closes the oldest.
+/// How many connections beyond the connection limit may wait to identify themselves as brokers. If
+/// another one arrives, the oldest is closed.
 const TRIALS: usize = 32;
 const TRIAL_TIME: Duration = Duration::from_secs(1);
 

@@ -54,7 +54,7 @@ impl Process {
         Self::starting(settings, [host, voter_host], witness).await
     }
 
-    /// The future is boxed, or it would be compiled again in every crate that awaits it.
+    /// Does the work of `start`. The future is boxed so that other crates need not compile it.
     fn starting(
         settings: Settings,
         hosts: [Arc<dyn Host>; 2],
@@ -250,8 +250,8 @@ fn not_intact(shared: &Shared, intact: &Intact) -> BTreeSet<PartitionId> {
 
 /// Stops the shards. Returns whether the quorum confirmed the shutdown, and the hosted partitions.
 ///
-/// An earlier `Unfence` may be committed after the `ShutDown`, so the request is repeated until no
-/// shard sees the broker as active.
+/// An earlier `Unfence` may be committed after the `ShutDown`. `ShutDown` is therefore proposed
+/// again until no shard sees the broker as active.
 async fn stop_shards(shared: &Shared, epoch: BrokerEpoch) -> (bool, Vec<Hosted<FsDisk>>) {
     let (mut has_resigned, mut hosted) = (session::resign(shared, epoch).await, Vec::new());
     let mut number = 0;

@@ -16,13 +16,14 @@ use crate::witness::PartitionId;
 /// How long a partition waits for a leader before a warning is logged.
 const QUIET: Duration = Duration::from_secs(3);
 
-/// The approximate limit on the replicas' log descriptions and epoch cache entries in one command.
+/// The approximate size limit of a command. Each reported log counts 1, plus 1 per leader epoch.
 const COMMAND_ENTRIES: usize = 2_000;
 
 /// The initial and the maximum interval between checks of the metadata.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(500)];
 
-/// What each partition waits for, and when to log that. The time is `None` once it is logged.
+/// For each leaderless partition: what the election is waiting for, and when to log a warning. The
+/// time is `None` once the warning has been logged.
 type Waits = BTreeMap<PartitionId, (Awaited, Option<Duration>)>;
 
 pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {

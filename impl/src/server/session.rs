@@ -21,7 +21,8 @@ use crate::witness::PartitionId;
 /// The interval between session checks.
 pub const TICK: Duration = Duration::from_millis(20);
 
-/// The delay before a voter with an empty folder logs why it is waiting, and between such lines.
+/// How long a voter with an empty folder waits before it logs what it is waiting for. This is also
+/// the minimum interval between such messages.
 const QUIET: Duration = Duration::from_secs(3);
 
 /// Creates the cluster unless it exists, and catches up with its metadata. Also starts the tasks
@@ -93,8 +94,9 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// Waits until the local voter has caught up. The broker serves only after that, so an operator who
-/// replaces disks one at a time can safely move on as soon as this broker serves.
+/// Waits until this broker's voter has caught up with the quorum. The broker serves no client
+/// before that. An operator who replaces disks one at a time can therefore move on to the next
+/// broker as soon as this one serves clients.
 async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
     let (mut said, mut due) = (String::new(), shared.host.now() + QUIET);
     while let Some(message) = shared.quorum.awaited() {
@@ -122,9 +124,11 @@ fn foreign((own, theirs): (String, String)) -> ServerError {
 
 /// Registers this broker (rules B1 and B2).
 ///
-/// This process holds the lock on the data folders, so the previous incarnation is dead and is
-/// fenced at once. `clean_shutdown` does not apply to the partitions in `not_intact`. Metadata
-/// version 1 cannot list them, so there any such partition makes the whole shutdown unclean.
+/// The previous incarnation is fenced at once. It must be dead, because this process holds the lock
+/// on the data folders.
+///
+/// `not_intact` lists the partitions that may have lost records even if `clean_shutdown` is set.
+/// Metadata version 1 has no such list, so any such partition makes the whole shutdown unclean.
 pub async fn register(
     shared: &Shared,
     clean_shutdown: Option<BrokerEpoch>,

@@ -155,8 +155,9 @@ impl Settings {
         self.defaults.clone().into_iter().chain(changed).collect()
     }
 
-    /// Returns the listeners that may see client certificates. The inter-broker listener is
-    /// excluded if there are other listeners and per-listener settings are in use.
+    /// Returns the listeners on which clients are expected to present certificates. The
+    /// inter-broker listener is assumed to have no clients if there are other listeners and
+    /// per-listener settings are in use.
     pub(crate) fn client_listeners(&self) -> &[Listener] {
         &self.listeners[usize::from(self.listeners.len() > 1 && !self.of_listeners.is_empty())..]
     }
@@ -254,8 +255,8 @@ impl Draft {
             Ok(resolved) => resolved,
             Err(misfit) => return vec![misfit],
         };
-        // Kafka's sample `server.properties` lists no voters, because `kafka-storage format` sets
-        // them. It only names the broker itself as the quorum's bootstrap server.
+        // Accept Kafka's sample `server.properties`, which lists no voters. If this broker is the
+        // quorum's only bootstrap server, as in that file, make it the only voter.
         if it.voters.is_empty() {
             let Listener { bound, advertised, .. } = &it.controller_listener;
             let is_own = |at: &Endpoint| {

@@ -55,8 +55,9 @@ pub enum Mail {
     /// each with its leader epoch.
     Serving(BTreeMap<PartitionId, Epoch>),
     Report(oneshot::Sender<Vec<Report>>),
-    /// Makes the shard return its partitions and reject later requests. If `has_resigned` is set
-    /// but the shard's metadata shows the broker as active, it replies `None` and keeps running.
+    /// Stops the shard, which replies with its partitions and rejects later requests.
+    /// `has_resigned` means that the quorum has confirmed the shutdown. If the broker is active
+    /// despite that confirmation, the shard replies `None` and keeps running.
     Stop {
         has_resigned: bool,
         reply: oneshot::Sender<Option<Vec<Hosted<FsDisk>>>>,
@@ -338,8 +339,8 @@ impl Shared {
     }
 
     pub fn failure(&self) -> Option<ServerError> {
-        // Check the log of this broker's steps first. A failed write to that log aborts the calling
-        // task, which looks like a panic.
+        // Check for a failed write to the process log first. That failure aborts the writing task,
+        // and would otherwise be reported as a panic.
         let unlogged = self.witness.as_ref().and_then(|it| it.failure()).map(ServerError::Disk);
         let own = unlogged.or_else(|| self.failure.get().cloned());
         let kind = |why| {

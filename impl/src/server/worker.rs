@@ -328,10 +328,10 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether responses to followers must wait for the flush, because their high watermark covers
-    /// unflushed records. That happens when the leader is alone in the ISR. It matters only for a
-    /// log that promises to flush every write: after a power loss, such a log is trusted to still
-    /// have every committed record.
+    /// Whether the log promises to flush every write, but its high watermark covers unflushed
+    /// records. That happens when the leader is alone in the ISR. Followers must not learn that
+    /// high watermark before the flush, because such a log is trusted to have every committed
+    /// record after a power loss.
     fn commits_unflushed(&self, id: PartitionId) -> bool {
         self.slots.get(&id).is_some_and(Slot::promises_flushes)
             && self.shard.get(id).is_some_and(|it| it.replica().hw() > it.log().flushed())

@@ -54,8 +54,8 @@ pub async fn elect_leaders(
 /// The outcome for each partition of a topic.
 type Elected<'a> = (&'a str, Vec<(i32, Outcome<()>)>);
 
-/// Proposes the preferred leader elections that are `Ok` in `outcomes`, and replaces the outcome
-/// with an error if the leader did not move.
+/// Commits the preferred leader elections that are `Ok` in `outcomes`. If a partition's leadership
+/// does not move, its outcome becomes an error.
 async fn commit_moves(shared: &Shared, known: &Metadata, outcomes: &mut [Elected<'_>]) {
     let mut moves = Vec::new();
     for (name, told) in outcomes {
@@ -79,8 +79,8 @@ fn unavailable(preferred: BrokerId) -> Outcome<()> {
     refuse(ErrorCode::PreferredLeaderNotAvailable, message)
 }
 
-/// Runs one election. A preferred election changes only the request's copy of the metadata;
-/// [`commit_moves`] commits it.
+/// Runs one election. A preferred leader election is only tried on the request's copy of the
+/// metadata. [`commit_moves`] commits that election later.
 async fn elect(
     changes: &mut Changes<'_>,
     election_type: i8,
@@ -183,9 +183,9 @@ async fn reassign(
     changes.make(command).await
 }
 
-/// Returns the resulting ISR if the reassignment removes a replica at once. The caller must check
-/// that those brokers still serve the partition. A broker that died and lost its disk stays in the
-/// ISR until its session expires, so the removed replica could be the last copy.
+/// If the reassignment would remove a replica at once, returns the ISR that would remain. The
+/// caller must check that those brokers still serve the partition, or the removed replica could be
+/// the last copy. (A broker that has lost its disk stays in the ISR until its session expires.)
 fn relied_on(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<Vec<BrokerId>> {
     let mut after = metadata.clone();
     after.apply(metadata.index + 1, command.clone(), None).ok()?;

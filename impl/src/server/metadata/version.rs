@@ -1,8 +1,7 @@
 //! Encodes entries and snapshots, tagged with the metadata version that they require.
 //!
-//! Version 1 is plain JSON. Later versions wrap the JSON, as in `{"metadata-version-2":...}`. A
-//! version 1 broker ignores unknown fields, so the wrapper makes it fail instead of misreading
-//! them.
+//! Version 1 is plain JSON. Later versions wrap the JSON, as in `{"metadata-version-2":...}`. The
+//! wrapper makes a version 1 broker fail, where it would otherwise silently ignore the new fields.
 
 use std::io;
 

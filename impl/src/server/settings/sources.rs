@@ -61,8 +61,8 @@ impl Sources {
                 continue;
             };
             let name = rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
-            // Start scripts and Kubernetes use this prefix too, so most unknown names are not
-            // errors.
+            // Start scripts and Kubernetes also set `KAFKA_` variables. An unknown name is an error
+            // only if it looks like a typo, or is about retention or client authentication.
             let is_grave = name.contains("retention") || name.contains("client.auth");
             if row(&name).is_some()
                 || of_listener(&name).is_some()
@@ -224,8 +224,8 @@ fn in_ms(setting: &TopicSetting, name: &str, value: &str) -> Result<String, Stri
     setting.kind.check(ms.as_deref().unwrap_or(value))
 }
 
-/// Whether `name` must be kept out of error messages. A secret that spans lines or lacks its `=` is
-/// parsed as a name.
+/// Whether `name` may be part of a secret, and so must not appear in error messages. The parser
+/// mistakes a secret for a name if the secret spans lines, or if the `=` before it is missing.
 fn may_be_part_of_secret(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphabetic() || "._-".contains(c);
     let is_odd =

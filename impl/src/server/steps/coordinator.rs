@@ -51,8 +51,8 @@ pub struct Coordinator {
 /// Loads the groups from a log incrementally, one part per round.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Loader {
-    /// The log's offsets, size and leader epoch. Loading restarts if they change, because the
-    /// cleaner may have removed the tombstone for a key that is already loaded.
+    /// The log's offsets, size and leader epoch when loading began. Loading restarts if any of them
+    /// changes, because the cleaner may have removed the tombstone of a key that is already loaded.
     of: (Range<Offset>, u64, Epoch),
     next: Offset,
     live: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -140,8 +140,8 @@ impl Coordinator {
         }
     }
 
-    /// Processes the outcomes of produces, and sends the replies that they unblock. Returns whether
-    /// the groups still match the log.
+    /// Processes the outcomes of the coordinator's writes, and sends the replies that waited for
+    /// them. Returns false if a write has failed, because the groups may then differ from the log.
     pub fn release(&mut self, written: &[(RequestId, ErrorCode)], round: &mut Round<'_>) -> bool {
         for (request, error) in written {
             // No step matches if the produce was sent by an earlier coordinator.

@@ -57,7 +57,7 @@ pub struct Hosted<D> {
     pub name: TopicPartition,
     /// Whether the log was truncated at either end since the last checkpoint.
     pub was_truncated: bool,
-    /// The outcomes of the coordinator's produces, until it takes them.
+    /// The outcomes of the group coordinator's writes that the coordinator has not yet processed.
     pub written: Vec<(RequestId, ErrorCode)>,
     /// The metadata that decides which records to save before a truncation. It is `None` in a
     /// standalone `Node`, which saves no records and treats a damaged log as fatal.

@@ -82,7 +82,8 @@ impl Fetches {
         self.changed.insert(ticket.connection);
     }
 
-    /// Reads one partition for the first time, and parks it unless the fetch is complete.
+    /// Does a new fetch's first read of one partition. Unless the fetch is then complete, it is
+    /// parked to wait for more records in that partition.
     pub fn look<D: Disk>(
         &mut self,
         (ticket, id, place): (Ticket, PartitionId, usize),

@@ -54,7 +54,7 @@ pub struct Terms {
 pub enum Batch {
     /// The unchanged batch, as a range of the request's frame.
     InFrame(Range<usize>),
-    /// A copy with a corrected header, or in another codec.
+    /// A copy of the batch, made to correct its header or to change its compression codec.
     Own(Vec<u8>),
     /// A copy whose LogAppendTime is still to be set.
     Unstamped(Vec<u8>),
@@ -187,7 +187,7 @@ impl From<Rejection> for Outcome {
     }
 }
 
-/// One shard's latest results for a fetch. Each part replaces the earlier one at its position.
+/// One shard's latest results for a fetch. They replace any earlier results of the same partitions.
 pub struct Share {
     pub ticket: Ticket,
     pub is_followers: bool,
@@ -224,8 +224,8 @@ impl From<ErrorCode> for Fetched {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Piece {
     Bytes(Vec<u8>),
-    /// A file range that is read only when it is sent. It must hold committed records, because a
-    /// truncation would change it (rule Q4b).
+    /// A range of a file, which is not read until it is sent. The range must hold only committed
+    /// records, because uncommitted ones could be truncated in the meantime (rule Q4b).
     InFile(Handle, Range<u64>),
 }
 

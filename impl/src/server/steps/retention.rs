@@ -44,7 +44,7 @@ pub struct Retention {
     pub times: Times,
     /// No key occurs twice below this offset.
     clean: Offset,
-    /// The lowest `clean` offset that the replicas reported. Tombstones are removed only below it.
+    /// Every replica has compacted its log up to this offset. Only tombstones below it are removed.
     #[serde(skip)]
     pub clean_everywhere: Offset,
     /// When the next tombstone expires, and where its batch ends.
@@ -181,8 +181,9 @@ impl Retention {
         Ok(true)
     }
 
-    /// Records a failed cleaning, and returns whether the log is uncleanable. The failure does not
-    /// count if the segments that started at `base` were deleted or truncated meanwhile.
+    /// Records a failed cleaning, and returns whether the log is now uncleanable. The failure is
+    /// ignored if the segments were deleted or truncated during the cleaning. `base` is the base
+    /// offset that the first segment had when the cleaning began.
     pub fn fail(&mut self, log: &Log<impl Disk>, base: Offset) -> bool {
         self.is_uncleanable =
             self.cleaning.take().is_some() && log.segment_base(log.start()) == base;

@@ -1,9 +1,9 @@
 //! A shard: a subset of the broker's partitions, which are stepped together.
 //!
-//! A shard works in rounds. A round first handles the queued work and the timers. For the
-//! partitions that were touched, it then runs [`Shard::shares`] for the parked fetches,
-//! [`Shard::begin_flushes`] and [`Shard::end_flush`], [`Shard::complete`], and [`Shard::release`]
-//! for the responses. The caller invokes each phase, so a replay can skip those that are separate
+//! A shard works in rounds. A round first handles the queued work and the timers. It then collects
+//! fetch results ([`Shard::shares`]), flushes ([`Shard::begin_flushes`], [`Shard::end_flush`]),
+//! completes delayed produces ([`Shard::complete`]) and responds ([`Shard::release`]). Each phase
+//! is a separate call, so that the replay of a model trace can skip the phases that are separate
 //! actions in the model.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +29,8 @@ const TICK_MS: i64 = 50;
 /// A produce may wait this long in the shard's queue, however short its timeout is.
 const QUEUE_MS: i32 = 5000;
 
-/// Retention pauses between runs for this multiple of the last run's duration, up to a limit. Each
-/// deletion needs several flushes, which would starve other work on a slow disk.
+/// After a retention run, the next run waits at least this many times the run's duration, up to a
+/// limit. Each deletion needs several flushes, which would starve other work on a slow disk.
 const RETENTION_REST: i64 = 9;
 const MAX_RETENTION_REST_MS: i64 = 60_000;
 
@@ -313,8 +313,8 @@ impl<D: Disk> Shard<D> {
         None
     }
 
-    /// Takes the partitions whose other replicas must be asked for their compaction progress. Each
-    /// comes with the local progress.
+    /// Takes the partitions for which this broker must ask the other replicas how far they have
+    /// compacted. Each value is the offset up to which the local log is compacted.
     pub fn take_inquiries(&mut self) -> BTreeMap<PartitionId, Offset> {
         std::mem::take(&mut self.timers.inquiries)
     }
@@ -383,8 +383,8 @@ impl<D: Disk> Shard<D> {
     }
 }
 
-/// Returns `work`, or rejects it if it is a produce that timed out in the queue. The client has
-/// already retried or given up, and appending such a backlog would delay the followers' fetches.
+/// Rejects a produce that has timed out in the queue, and returns any other `work` unchanged. The
+/// producer has already retried or given up, and the append would delay the followers' fetches.
 pub fn unless_overdue(
     ticket: Ticket,
     work: Work,

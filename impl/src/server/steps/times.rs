@@ -13,8 +13,8 @@ use crate::log::batch::BatchHeader;
 use crate::log::{Log, LogError};
 use crate::types::{Epoch, Offset};
 
-/// An entry of the time index covers consecutive batches, and gets no more once they reach this
-/// size. A lookup reads all the batches of an entry.
+/// The size at which an entry of the time index is full. Each entry covers consecutive batches, and
+/// a lookup reads all the batches of an entry.
 const STRETCH_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -99,7 +99,7 @@ impl Times {
         Ok(found)
     }
 
-    /// Finds the first record with the maximum timestamp below `hw` (KIP-734).
+    /// Among the records below offset `hw`, finds the first with the largest timestamp (KIP-734).
     pub fn latest<D: Disk>(&self, log: &Log<D>, hw: Offset) -> Result<Option<Found>, LogError> {
         let mut stretches: Vec<_> = self.0.iter().collect();
         stretches.sort_by_key(|it| Reverse(it.latest_ms));

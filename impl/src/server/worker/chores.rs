@@ -58,10 +58,10 @@ impl Worker {
         }
     }
 
-    /// Writes a checkpoint if one is due (rule D1). A background task normally writes it, because
-    /// flushes are slow on a busy disk. After a truncation, the shard's own task writes it. That
-    /// checkpoint replaces the `log-start` and `truncated-to` files that the truncation left in the
-    /// log's directory, so the log must not change while it is being written.
+    /// Writes a checkpoint if one is due (rule D1). This normally happens in the background,
+    /// because flushes are slow on a busy disk. The first checkpoint after a truncation blocks the
+    /// shard instead. That checkpoint removes the log's `log-start` and `truncated-to` files, which
+    /// is safe only if the log does not change meanwhile.
     pub(super) fn checkpoint_if_due(&mut self) -> Result<(), ServerError> {
         let (shared, now_ms) = (&self.common.shared, self.common.shared.now_ms());
         if now_ms < self.checkpoint_at || self.has_stopped {

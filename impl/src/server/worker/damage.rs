@@ -1,9 +1,11 @@
 //! Replaces a damaged log with a copy from the leader.
 //!
-//! A log found damaged at startup stays offline and untouched until a leader responds, because the
-//! leader in the metadata may be dead and come back with an empty disk. The log is then set aside
-//! and replicated again. Damage found later makes the broker restart, since the ISR, the ELR and
-//! in-flight fetches rely on the log for as long as the broker epoch lasts.
+//! A log that is found damaged at startup stays offline and untouched until a leader responds. (The
+//! leader in the metadata may be dead, and may come back with an empty disk.) The log is then set
+//! aside and replicated again.
+//!
+//! If the damage is found later, the broker first restarts to get a new broker epoch. The ISR, the
+//! ELR and in-flight fetches all assume that a log is not lost within a broker epoch.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +40,8 @@ impl Damage {
 }
 
 impl Worker {
-    /// Returns whether this replica must stay offline. If not, removes its damaged log, if any.
+    /// Returns true if this replica's log is damaged and must stay offline for now. A damaged log
+    /// that is no longer needed is removed.
     pub(super) fn stays_offline(
         &mut self,
         (id, topic): (PartitionId, &Topic),

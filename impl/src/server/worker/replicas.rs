@@ -162,8 +162,8 @@ impl Worker {
     }
 
     /// Collects the metadata that decides which records a replica saves before truncating. An
-    /// unclean election is ignored if the replica has been in the ISR since, because it has then
-    /// already truncated the lost records.
+    /// unclean election is ignored if the replica was in the ISR after that election. Such a
+    /// replica has already truncated the records that the election lost.
     fn keeping(&self, id: PartitionId, known: Option<&Controller>, now: &Controller) -> Keeping {
         let removing = &now.reassignment().removing;
         let (me, now) = (self.common.shared.settings.node_id, now.partition());
@@ -177,8 +177,8 @@ impl Worker {
         }
     }
 
-    /// Removes the log of a reassigned replica, even if it was moved while this broker was down
-    /// (rule J9).
+    /// Removes this broker's log of a partition after a reassignment (rule J9), including one that
+    /// happened while the broker was down. A log that may be the last copy is set aside instead.
     async fn unhost(
         &mut self,
         (id, topic): (PartitionId, &Topic),
@@ -242,14 +242,14 @@ impl Worker {
     }
 }
 
-/// Whether this replica may have been removed from the partition and added back since the metadata
-/// `known`. A removal bumps the leader epoch, so an unchanged epoch rules that out. Such a replica
-/// must discard its log if the topic is compacted, because the other replicas may have deleted
-/// tombstones that it never received.
+/// Whether this replica may have been removed from the partition and added back between the states
+/// `known` and `now`. A removal always bumps the leader epoch. A replica that was added back must
+/// discard its log if the topic is compacted, because it may have missed tombstones that the other
+/// replicas have since deleted.
 ///
-/// Discarding the log is safe, because no proposal to add this replica to the ISR can succeed. The
-/// leader has had no fetch from it in the current leader epoch or, if this broker has restarted, in
-/// the current broker epoch.
+/// Discarding the log is safe, because no pending proposal can add this replica to the ISR. Such a
+/// proposal needs a fetch from the replica in the current leader epoch and broker epoch, and the
+/// replica has sent none.
 fn may_have_been_away(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
     let it = now.partition();
     now.reassignment().adding.contains(&me)

@@ -1,5 +1,5 @@
-//! A tombstone may be removed once every replica has compacted its log past it. No replica then has
-//! an older value for the key, so missing the tombstone cannot bring the key back.
+//! A tombstone may be removed once every replica has compacted its log past the tombstone. No
+//! replica then has an older value for the key, so the deleted key cannot come back.
 //!
 //! ISR membership does not prove that, because a member may lose an unflushed tombstone in a power
 //! loss. A replica with expired tombstones therefore asks all the other replicas.
@@ -60,10 +60,10 @@ impl Inquiry {
         for (peer, ids) in peers {
             connected.push((link::connect(&self.shared, peer).await.ok(), ids));
         }
-        // Ask each replica twice on the same connection and take the lower offset, so that all the
-        // offsets held at one moment between the two passes. With a single pass, a replica could
-        // respond, get a new disk, and copy old values from a replica that compacts and responds
-        // later.
+        // Ask each replica twice on the same connection, and take the lower offset. All replicas
+        // had then reached their offsets at the same moment, between the two passes. One pass is
+        // not enough: replica A could respond, lose its disk, and copy old values from replica B
+        // before B compacts and responds.
         for _ in 0..2 {
             for (reader, ids) in &mut connected {
                 let mut told = None;

@@ -10,7 +10,7 @@ use crate::log::{Log, LogError};
 use crate::replica::Replica;
 use crate::types::{Epoch, Offset};
 
-/// The metadata that decides how to protect records of which this replica may have the last copy.
+/// The metadata that tells a replica whether it may have the last copy of a committed record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Keeping {
     /// The last epoch whose leader may have lacked committed records that this replica has.
@@ -28,9 +28,9 @@ impl Keeping {
         log.start() < log.leo() && (is_older || !self.has_leader)
     }
 
-    /// Copies the records at and after `from` to a stray directory before a step truncates them, if
-    /// they may be committed and on no other broker. `hw` is the high watermark before the step,
-    /// and `after` is the replica's state after it.
+    /// Saves the records that a step is about to truncate, which start at `from`. They are copied
+    /// to a stray directory only if this log may be the last copy of committed records. `hw` is the
+    /// high watermark before the step, and `after` is the replica's state after the step.
     pub(super) fn keep<D: Disk>(
         self,
         (name, hw): (&TopicPartition, Offset),

@@ -19,8 +19,7 @@ type Room = (usize, bool);
 impl<D: Disk> Hosted<D> {
     // ---- Fetch ----
 
-    /// Handles a new fetch. Returns the request id that the replica state machine knows it by, and
-    /// the result.
+    /// Handles a new fetch. Returns the request id that was assigned to the fetch, and the result.
     pub fn fetch(
         &mut self,
         fetch: FetchRequest,
@@ -130,8 +129,8 @@ impl<D: Disk> Hosted<D> {
             Lookup::EpochEnd(current_epoch, epoch) => {
                 self.ask_core(Input::EndOffset { request, current_epoch, epoch }, round)
             }
-            // Ask the replica state machine for the earliest offset only to have it check the role
-            // and the epoch. That lookup does not depend on the high watermark.
+            // Look up the earliest offset and discard it, so that the replica state machine checks
+            // the role and the epoch. That lookup does not depend on the high watermark.
             Lookup::LeaderEnd(epoch) => {
                 match self.ask_core(list(epoch, OffsetSpec::Earliest), round) {
                     refused @ Outcome { offset: None, .. } => refused,

@@ -40,10 +40,9 @@ impl<D: Disk> Hosted<D> {
         Ok(())
     }
 
-    /// Saves the producer state and the time index in the log's summary file, if that is due,
-    /// before an append of `appended` bytes. A power loss can invalidate a summary of unflushed
-    /// batches. A summary is therefore due only if the log is flushed, or if the append will roll
-    /// the segment and thus flush it.
+    /// Writes the log's summary file if one is due. `appended` is the size of the upcoming append.
+    /// A power loss can invalidate a summary of unflushed batches. A summary is therefore written
+    /// only if the log is flushed, or if the append will flush it by rolling the segment.
     pub(super) fn summarize_if_due(&mut self, appended: u64) {
         if self.keeping.is_none() {
             return;

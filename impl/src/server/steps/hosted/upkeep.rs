@@ -12,8 +12,8 @@ use crate::server::steps::parts::{Event, Output, Round};
 use crate::server::steps::retention::{Order, Successors};
 use crate::types::Offset;
 
-/// How long a replica flushes every write while the removal of another replica is being committed.
-/// After that removal, this replica may have the only copy of a record.
+/// How long a replica flushes every write after it learns that another replica is about to be
+/// removed. After that removal, this replica may have the only copy of a record.
 const REMOVAL_MS: i64 = 10_000;
 
 impl<D: Disk> Hosted<D> {
@@ -79,8 +79,8 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
-    /// Runs before a step that may append these batches. Rolls the segment, and saves the producer
-    /// state and the time index, if either is due.
+    /// Prepares for a step that may append these batches. Rolls the segment if it is too old, and
+    /// writes the log's summary file if one is due.
     pub(super) fn prepare_append(&mut self, bytes: &[u8]) {
         let Some(latest) = headers(bytes).map(|it| it.max_timestamp).max() else { return };
         if self.retention.is_too_late(self.log(), self.config, latest) {
@@ -107,8 +107,8 @@ impl<D: Disk> Hosted<D> {
 
     // ---- Compaction ----
 
-    /// Returns the offset up to which this log is compacted, but only if an expired tombstone is
-    /// waiting for the other replicas to report their compaction progress.
+    /// Decides whether to ask the other replicas how far they have compacted. If an expired
+    /// tombstone is waiting for their responses, returns how far this log is compacted.
     pub fn inquiry(&self, wall_ms: i64) -> Option<Offset> {
         let end = self.retention.expired(wall_ms)?;
         let waits = self.retention.clean_everywhere < end && end <= self.tombstones_end();
@@ -135,8 +135,8 @@ impl<D: Disk> Hosted<D> {
     where
         D: Clone,
     {
-        // Delete old segments now, or the shard would delete them after handling its queued
-        // requests, while the cleaner reads them.
+        // Delete old segments before planning. Otherwise the shard would delete them at the end of
+        // the round, while the cleaner is reading them.
         self.delete_segments();
         self.roll_if_due(wall_ms);
         let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);

@@ -259,9 +259,9 @@ impl LogDirs {
         self.folders.iter_mut().try_for_each(|folder| folder.identify(Some(identity)))
     }
 
-    /// Captures these logs' offsets for the next [`checkpoint`](Self::checkpoint), which another
-    /// thread can then write while the logs stay in use. A log that is checkpointed this way keeps
-    /// its `log-start` and `truncated-to` files, which override the checkpoint.
+    /// Captures these logs' offsets for the next [`checkpoint`](Self::checkpoint). Another thread
+    /// can then write the checkpoint while the logs stay in use. The logs keep their `log-start`
+    /// and `truncated-to` files, which override the checkpoint.
     pub(crate) fn stage(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) {
         for folder in &mut self.folders {
             for (log, high_watermark) in &mut *logs {
@@ -378,8 +378,8 @@ impl Folder {
         let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
         let marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
         let gone = layout::gone(&self.root, &self.checkpoints, &names);
-        // A clean shutdown ends by removing `.klog_acknowledged`, so ignore the marker if that file
-        // exists. A backup of a running broker's folder may have been restored over this one.
+        // Ignore the marker if `.klog_acknowledged` exists, because a clean shutdown removes that
+        // file. Both can exist if a backup of a running broker was restored over this folder.
         let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
         let marker = marker.filter(|_| gone.is_empty() && !has_run);
         let is_shorter = |it: &Surveyed| it.survey.damage.is_some() || !it.survey.losses.is_empty();
@@ -391,9 +391,9 @@ impl Folder {
         Ok(marker)
     }
 
-    /// Scans one log. If the last batch is invalid although it was acknowledged and has its full
-    /// length, it counts as corruption and not as a torn tail. The recovery point is then moved
-    /// past that batch, so that every later startup reaches the same conclusion.
+    /// Scans one log. An invalid last batch normally counts as a torn tail, but counts as
+    /// corruption if it was acknowledged and has its full length. The recovery point is then moved
+    /// past that batch, so that every later startup also finds the corruption.
     fn survey_log(
         &mut self,
         (partition, disk): (&TopicPartition, &FsDisk),
@@ -482,8 +482,8 @@ impl Surveyed {
         }
         let mut survey = Survey::of(&disk, &config, checkpoints, unseen)?;
         if is_trusted && survey.damage.is_some() && survey.torn.is_none() && !survey.is_hole {
-            // Scan again in full: the skipped part may show that an offset gap is due to
-            // compaction, or contain earlier damage.
+            // The first scan skipped the log below the recovery point, so scan it all. That part
+            // may have earlier damage, or may show that an offset gap is due to compaction.
             survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
         }
         let recovery_point = survey.checkpoints.recovery_point;

@@ -1,8 +1,9 @@
 //! Storage: the files of one directory, on a real file system or in memory.
 //!
-//! [`Disk`] distinguishes written from *durable* (flushed) data and directory entries: a process
-//! crash keeps both, a power loss only the durable ones. [`FsDisk`] uses the file system,
-//! [`MemDisk`] simulates power loss in memory, and [`FaultyDisk`] makes a chosen call fail.
+//! [`Disk`] distinguishes changes that are only written from changes that are *durable* (flushed).
+//! All changes survive a process crash, but only durable ones are sure to survive a power loss.
+//! [`FsDisk`] uses the file system, [`MemDisk`] simulates power loss in memory, and [`FaultyDisk`]
+//! makes a chosen call fail.
 
 mod faulty;
 mod fs;
@@ -22,8 +23,8 @@ pub(crate) use fs::named_twice;
 pub use fs::{FsDisk, Lock, copy_in_memory, files_in, raise_file_limit};
 pub use mem::{DataFate, EntryChange, EntryFate, MemDisk, Survival, UnflushedFile};
 
-/// Suffix of the temporary file that [`Disk::replace`] renames into place. One that a crash left
-/// behind may be removed.
+/// The suffix of the temporary file that [`Disk::replace`] renames into place. It is safe to remove
+/// such a file after a crash.
 pub const TMP_SUFFIX: &str = ".tmp";
 
 /// The operation that failed.
@@ -79,9 +80,9 @@ impl DiskError {
 
 /// The files of one flat directory.
 ///
-/// A name is a plain file name, without a path. Nothing is durable until it is flushed: bytes by
-/// [`sync_file`](Self::sync_file), names (created, renamed, removed) by
-/// [`sync_dir`](Self::sync_dir). Every error names the path.
+/// A name is a plain file name, without a path. A file's bytes are durable only after
+/// [`sync_file`](Self::sync_file). Creating, renaming or removing a file is durable only after
+/// [`sync_dir`](Self::sync_dir). Every error includes the path.
 pub trait Disk {
     /// Creates and opens an empty file. Fails if it exists.
     fn create(&mut self, name: &str) -> Result<(), DiskError>;
@@ -119,7 +120,7 @@ pub trait Disk {
     /// Returns the path of the file `name`, for use in messages.
     fn path(&self, name: &str) -> PathBuf;
 
-    /// A handle that stays valid when the file is removed, if this disk has such handles.
+    /// Returns a handle that stays valid after the file is removed, if the disk supports that.
     fn share(&mut self, _name: &str) -> Result<Option<Arc<dyn klog_host::File>>, DiskError> {
         Ok(None)
     }

@@ -92,9 +92,9 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// `index.interval.bytes`: bytes between two entries of the offset index.
     pub index_interval_bytes: u32,
-    /// Everything below this offset is known to be flushed and valid: recovery does not rescan it,
-    /// and never treats corruption there as a torn tail. 0 is always safe. A caller that stores it
-    /// must lower the stored value before truncating (rules D4, T6).
+    /// Everything below this offset is known to be flushed and valid. Recovery does not rescan that
+    /// part, and never treats corruption there as a torn tail. 0 is always safe. A caller that
+    /// stores the recovery point must lower the stored value before truncating (rules D4, T6).
     pub recovery_point: Offset,
 }
 
@@ -226,9 +226,8 @@ impl<D: Disk> Log<D> {
         self.start..self.leo
     }
 
-    /// The offset below which records are known to survive a power loss. It is advanced by
-    /// [`flush`](Self::flush), [`end_flush`](Self::end_flush), a segment roll and a truncation,
-    /// since the last two also flush the file.
+    /// The offset below which records are known to survive a power loss. [`flush`](Self::flush) and
+    /// [`end_flush`](Self::end_flush) advance it. A segment roll or a truncation also flushes.
     pub fn flushed(&self) -> Offset {
         self.flushed
     }
@@ -432,12 +431,12 @@ impl<D: Disk> Log<D> {
         Ok(self.leo)
     }
 
-    /// Checkpoints the batches' leader epochs. They are written before the records, so a crash can
-    /// leave a surplus entry, which recovery removes, but never a missing one (bugs B21, B23).
+    /// Writes the batches' leader epochs to the epoch checkpoint, before the records are written. A
+    /// crash thus never leaves an entry missing (bugs B21, B23). Recovery removes surplus entries.
     ///
-    /// The core may already have stored them, including those of later batches in the same
-    /// response. An entry that covers a batch is left alone: assigning it again would remove the
-    /// newer entries and move its start.
+    /// The replica state machine may already have stored the epochs of the whole fetch response. An
+    /// epoch that is already stored is skipped, because assigning it again could remove the entries
+    /// of later epochs.
     fn assign_epochs_of(&mut self, batches: &[PendingBatch]) -> Result<(), LogError> {
         if batches.iter().all(|batch| covers(&self.epochs, batch.shape)) {
             return Ok(());
@@ -504,9 +503,9 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Starts a new segment at `base`, the new LEO. The previous one is flushed first, so only the
-    /// last segment can have a torn tail; the directory is synced before anything is written
-    /// (bug B76).
+    /// Starts a new segment at `base`, the new LEO. The previous segment is flushed first, so only
+    /// the last segment can have a torn tail. The directory is synced before anything is written to
+    /// the new segment (bug B76).
     fn roll(&mut self, base: Offset) -> Result<(), LogError> {
         if base > self.leo {
             self.disk.replace(checkpoint::COMPACTED_FILE, &[])?;
@@ -570,8 +569,8 @@ impl<D: Disk> Log<D> {
         Ok(Flush { file: self.active().log_name.clone(), number: self.flush_count })
     }
 
-    /// Completes this flush: what was written before it began and not truncated since is durable.
-    /// Returns the flushed offset.
+    /// Completes this flush, and returns the flushed offset. The records that were written before
+    /// the flush began are now durable, unless they have been truncated.
     #[expect(clippy::needless_pass_by_value, reason = "a flush ends once")]
     pub fn finish_flush(&mut self, flush: Flush) -> Offset {
         if let Some(at) = self.flushes.iter().position(|it| it.0 == flush.number) {
@@ -585,8 +584,8 @@ impl<D: Disk> Log<D> {
         Ok(self.start_flush()?.file)
     }
 
-    /// Completes the oldest flush in progress, if any. This is safe whichever flush has finished,
-    /// because each covers at least as much as the oldest.
+    /// Completes the oldest flush in progress, if any. This is safe even if it was a newer flush
+    /// that finished, because a newer flush covers all the records of the oldest.
     pub fn end_flush(&mut self) -> Offset {
         let Some(&(number, _)) = self.flushes.first() else { return self.flushed };
         self.finish_flush(Flush { file: self.active().log_name.clone(), number })
@@ -760,8 +759,8 @@ impl<D: Disk> Log<D> {
         Ok(false)
     }
 
-    /// The base offset of the shortest run of trailing segments that holds at least `bytes` bytes,
-    /// or of the first segment if the log is smaller.
+    /// Counts segments backwards from the end of the log until they hold at least `bytes` bytes or
+    /// none is left. Returns the base offset of the oldest segment counted.
     pub(crate) fn last_segments(&self, bytes: u64) -> Offset {
         let (mut base, mut sum) = (self.leo, 0);
         for segment in self.segments.iter().rev() {
@@ -1221,8 +1220,8 @@ fn check_epoch(found: Option<Epoch>, last: Option<Epoch>) -> Result<Epoch, LogEr
     }
 }
 
-/// The position of a batch at or before the one that contains `offset`. The index is only a hint:
-/// an entry that does not match its batch is ignored.
+/// Returns the byte position from which to scan the segment for `offset`. The offset index is only
+/// a hint: if its entry does not match the batch, the scan starts at 0.
 fn first_byte<D: Disk>(
     reader: &mut SegmentReader<'_, D>,
     segment: &Segment,

@@ -2,9 +2,10 @@
 //! startup uses it to decide which logs are intact, meaning that they still have every acknowledged
 //! record.
 //!
-//! A log's entry is updated before the acknowledgement is sent. Like the records, the entry is not
-//! flushed, so a process crash keeps both. An entry can also promise that the log is flushed before
-//! every acknowledgement. Making or withdrawing that promise is durable.
+//! A log's entry is updated before the acknowledgement is sent. Normally neither the entry nor the
+//! records are flushed, but both survive a process crash. An entry can also promise that the log is
+//! flushed before every acknowledgement. The file is flushed when that promise is made or
+//! withdrawn.
 //!
 //! This module writes the file, `acknowledged/former.rs` evaluates it at startup, and
 //! `acknowledged/format.rs` defines the format.
@@ -62,9 +63,9 @@ pub struct Slot {
 }
 
 impl Acknowledged {
-    /// Creates the file with entries for the logs that have every record that the `former`
-    /// incarnation acknowledged. That evidence thus survives if the broker stops again before it
-    /// has registered.
+    /// Creates the file. `intact` has an entry for each log that still has every record that the
+    /// `former` incarnation acknowledged. These entries are written at once, so that the next
+    /// startup can use them if the broker stops before it has registered.
     pub(super) fn create(
         root: &FsDisk,
         former: Option<BrokerEpoch>,

@@ -4,10 +4,11 @@ use super::layout::Directory;
 use crate::disk::{Disk as _, FsDisk};
 use crate::log::{SUMMARY_FILE, checkpoint, is_segment, split_name};
 
-/// Whether startup may skip validating the log below its recovery point. It must have a summary
-/// file, which a broker removes when it finds damage. Also, no finished segment may have changed,
-/// for example by a restore, since the broker last wrote the summary or the recovery point. `root`
-/// is the data folder.
+/// Whether startup may skip validating the log below its recovery point. `root` is the data folder.
+///
+/// The log must have a summary file, because a broker removes that file when it finds damage. Also,
+/// no closed segment may be newer than both the summary and the recovery point checkpoint. A newer
+/// segment may have been restored from a backup.
 pub fn is_trusted(root: &FsDisk, Directory { disk, checkpoints, .. }: &Directory) -> bool {
     let changed = |it: &FsDisk, name: &str| Some(it.system().stamp(&it.path(name)).ok()?.changed);
     let Some(summary) = changed(disk, SUMMARY_FILE) else { return false };

@@ -54,9 +54,8 @@ impl Clone for FsDisk {
 }
 
 impl FsDisk {
-    /// Opens `root`, creating it and its parents if needed. A new directory's parent is synced, or
-    /// a power loss could remove it with all its flushed files. Fails now, rather than at the first
-    /// append, if the directory is not writable.
+    /// Opens `root`, creating it and its parents if needed. Fails if `root` is not writable. The
+    /// parent of each new directory is synced, so that the new directory survives a power loss.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         Self::open_on(&OsFiles::shared(), root)
     }
@@ -97,8 +96,8 @@ impl FsDisk {
         Ok(all.into_iter().filter(|it| it.1 == of_directories).map(|it| it.0).collect())
     }
 
-    /// Removes a directory if it is there. It is first renamed to `aside`, durably, so that a crash
-    /// leaves no part of it under its name.
+    /// Removes the directory `name`, if it exists. The directory is first durably renamed to
+    /// `aside`, so that a crash cannot leave a partly deleted directory under `name`.
     pub fn remove_directory(&self, name: &str, aside: &str) -> Result<(), DiskError> {
         let (path, aside, system) = (self.path(name), self.path(aside), &self.system);
         if !system.exists(&path) {

@@ -154,7 +154,8 @@ impl BatchHeader {
         (self.attributes & 0x40 != 0).then_some(self.base_timestamp)
     }
 
-    /// The producer's sequence number for this offset of the batch, or −1. It wraps to 0.
+    /// Returns the producer's sequence number for the record at `offset`, or −1 without
+    /// idempotence. Sequence numbers wrap from `i32::MAX` to 0.
     pub fn sequence(&self, offset: Offset) -> i32 {
         let delta = (offset.0 - self.base_offset.0) as i32;
         if self.base_sequence < 0 { -1 } else { self.base_sequence.wrapping_add(delta) & i32::MAX }

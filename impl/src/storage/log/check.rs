@@ -11,8 +11,8 @@ use crate::types::{Epoch, Offset};
 
 impl<D: Disk> Log<D> {
     /// Validates the batches that were read for these offsets. The checksum does not cover the base
-    /// offset, and a follower would mistake a wrong one for a compaction gap. The neighbouring
-    /// batches show whether the gap is real.
+    /// offset, so a corrupt base offset looks like a gap left by compaction. If there is a gap, the
+    /// neighbouring batches are checked too, to tell the two cases apart.
     pub(crate) fn check_read(
         &self,
         mut bytes: &[u8],
@@ -35,8 +35,8 @@ impl<D: Disk> Log<D> {
 
     /// Checks the checksums, offsets and epochs of the batches in and around these offsets.
     pub(crate) fn check(&self, offsets: Range<Offset>) -> Result<(), LogError> {
-        // Check two batches past the range: the first may only seem to be past it because its base
-        // offset is corrupt.
+        // Continue to the second batch past the range. A batch inside the range can appear to be
+        // past it if its base offset is corrupt, and only the next batch reveals that.
         let mut beyond = 0;
         for (number, segment) in
             self.segments.iter().enumerate().skip(self.segment_of(offsets.start))

@@ -65,8 +65,8 @@ pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 /// Kafka's checkpoint of each partition's log start offset. It has the same layout as the high
 /// watermark checkpoint.
 pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
-/// Kafka's checkpoint of the log cleaner's progress in each partition. It has the same layout, and
-/// klog only reads it.
+/// Kafka's checkpoint of the log cleaner's progress in each partition. It has the same layout as
+/// the high watermark checkpoint. klog never writes it.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
 const OFFSETS_REMEDY: &str = "nothing was changed; correct this line. If you remove the file, a \
@@ -96,8 +96,7 @@ pub fn read_offsets<D: Disk>(disk: &D, name: &str) -> Result<Offsets, LogError> 
     Ok(offsets)
 }
 
-/// Replaces `name` atomically and durably. Fails for a topic name that could not be parsed from the
-/// file again.
+/// Replaces `name` atomically and durably. Fails if a topic name is empty or contains white space.
 pub fn write_offsets<D: Disk>(disk: &mut D, name: &str, offsets: &Offsets) -> Result<(), LogError> {
     if let Some((topic, _)) = offsets.keys().find(|(topic, _)| !writable(topic)) {
         return Err(LogError::TopicName(topic.clone()));
@@ -128,9 +127,8 @@ pub struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Applies the marker files in the log's own directory. The data folder's checkpoints are
-    /// written only periodically, so a log uses marker files for changes that must be durable at
-    /// once.
+    /// Returns these offsets as overridden by the marker files in the log's directory. Marker files
+    /// hold the changes that cannot wait for the data folder's next periodic checkpoint.
     pub(crate) fn as_amended_in<D: Disk>(self, disk: &D) -> Result<Self, LogError> {
         let mut end =
             read_offset(disk, TRUNCATED_FILE, OFFSETS_REMEDY)?.unwrap_or(Offset(u64::MAX));
@@ -165,8 +163,8 @@ pub(super) const TRUNCATED_FILE: &str = "truncated-to";
 /// If the file is empty, every gap is attributed to compaction, even a gap between segments.
 pub(super) const COMPACTED_FILE: &str = "compacted";
 
-/// Holds a new log start offset until [`LOG_START_FILE`] has it (rules G5, D5). It is written
-/// first, so that deleted records do not reappear after a crash, as they can in Kafka.
+/// Holds a new log start offset until the next write of [`LOG_START_FILE`] (rules G5, D5). This
+/// keeps deleted records from reappearing after a crash, as they can in Kafka.
 pub(super) const START_FILE: &str = "log-start";
 
 const START_REMEDY: &str =
@@ -284,8 +282,9 @@ pub fn write_clean_shutdown<D: Disk>(disk: &mut D, epoch: BrokerEpoch) -> Result
     Ok(disk.replace(SHUTDOWN_FILE, text.as_bytes())?)
 }
 
-/// Reads [`SHUTDOWN_FILE`] and durably removes it (rule D3). `None`, meaning unclean, if it is
-/// missing or corrupt. It does not look at the log; [`crate::node::take_clean_shutdown`] does.
+/// Returns the broker epoch in [`SHUTDOWN_FILE`], and durably removes the file (rule D3). A missing
+/// or corrupt file gives `None`, which means an unclean shutdown. To check the log as well, use
+/// [`crate::node::take_clean_shutdown`].
 pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>, LogError> {
     let epoch = read_clean_shutdown(disk)?;
     if remove_if_there(disk, SHUTDOWN_FILE)? {

@@ -89,8 +89,8 @@ impl Former {
         Ok(entry)
     }
 
-    /// The end offset of the acknowledged records, provided that the segments have exactly the
-    /// recorded size and do not end in the zeros of an unwritten page.
+    /// Returns the end offset of the acknowledged records. Returns `None` if the segments may be
+    /// incomplete: their total size differs from the recorded size, or the last one ends in zeros.
     pub fn written_end(&self, name: &TopicPartition, disk: &FsDisk) -> Option<Offset> {
         let (entry, mut segments) = (self.entry(name, disk).ok()?, disk.list().ok()?);
         segments.retain(|it| is_segment(it));
@@ -101,9 +101,9 @@ impl Former {
         (is_written && lengths.iter().sum::<u64>() == entry.bytes).then_some(entry.end)
     }
 
-    /// Whether the broker could have made the last change to the file with this `stamp`. Normally
-    /// that change must be no later than the broker's newest entry. A power loss may have dropped
-    /// the newest entries, so after a reboot any write to the file before the boot is accepted.
+    /// Whether the broker itself could have made a file's last change, which `stamp` describes.
+    /// Normally the change must be no later than the newest entry of `.klog_acknowledged`. After a
+    /// reboot any write from before the boot is accepted, because the newest entries may be lost.
     fn is_untouched(&self, stamp: Stamp) -> bool {
         stamp.changed <= self.written + WRITE_TIME
             || stamp.is_written && self.rebooted.is_some_and(|began| stamp.changed < began)

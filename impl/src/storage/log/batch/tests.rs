@@ -10,7 +10,7 @@ use super::{checksum, stamp, verify};
 use super::{put_varint, take_varint, take_varlong, varint_size};
 use crate::types::{Epoch, Offset};
 
-/// Every shape of key, value and headers that a format can get wrong.
+/// Returns records that cover the edge cases of keys, values and headers.
 fn shapes() -> Vec<NewRecord<'static>> {
     const LONG: &[u8] = &[7; 300];
     const HEADERS: [&[NewHeader<'static>]; 3] = [

@@ -125,8 +125,8 @@ fn proposed_and_fenced() -> (World, u64) {
     (w, v)
 }
 
-/// Gives the leader the last image from before the rejection. The next image is withheld because it
-/// bumps the partition epoch (gap X6), which alone would advance the high watermark.
+/// Gives the leader the last metadata image from before the controller rejected the proposal. The
+/// next image bumps the partition epoch (gap X6), and would by itself advance the high watermark.
 fn apply_all_but_the_rejection(w: &mut World) {
     let before = w.images.len() - 2;
     w.apply_image(1, before);

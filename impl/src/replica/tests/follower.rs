@@ -318,8 +318,8 @@ fn a_restarted_broker_resumes_no_epoch() {
     assert_eq!(w.node(1).replica.registration().unwrap().leader_epoch, Epoch(2));
     assert!(w.node(1).replica.leader().is_some());
 
-    // The broker does not resume leading even if the metadata says so, because its log already has
-    // records of that epoch.
+    // After a restart, the broker does not lead again in the same leader epoch, even if the
+    // metadata names it as the leader. Its log already has records of that epoch.
     w.produce(1, 1);
     w.restart(1);
     assert_eq!(w.apply(1), []);

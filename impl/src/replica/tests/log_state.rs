@@ -56,7 +56,8 @@ fn offsets_never_exceed_the_wire_maximum() {
     assert!(log.has_room_for(0) && !log.has_room_for(1));
 }
 
-/// A log as the plain list of its records' epochs, and an epoch that has begun without a record.
+/// A naive reference for the epoch cache. It stores the leader epoch of every record, and the
+/// latest epoch if that epoch has no records yet.
 #[derive(Clone, Debug)]
 struct Oracle {
     first: u64,

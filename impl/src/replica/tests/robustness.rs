@@ -382,8 +382,8 @@ impl History {
         self.control(ControllerInput::Unfence { broker, epoch });
     }
 
-    /// Steps the controller and notes whether an election may have lost committed records. The last
-    /// known leader has them all, unless it has lost data since.
+    /// Steps the controller, and notes whether an unclean election may have lost committed records.
+    /// Electing the last known leader loses none, unless that broker has itself lost data.
     fn control(&mut self, input: ControllerInput) -> Vec<ControllerEffect> {
         let before = self.w.controller.partition().clone();
         let effects = self.w.control(input);

@@ -23,9 +23,8 @@ macro_rules! number {
 }
 
 number!(
-    /// Position of a record in the log. A log end offset (LEO) and a high watermark (HW) are
-    /// exclusive: the offset of the *next* record. On the wire: `i64`, −1 for "undefined"; in
-    /// memory "undefined" is `None`, so an `Offset` is never negative.
+    /// The position of a record in the log. A log end offset (LEO) and a high watermark (HW) are
+    /// exclusive bounds. An undefined offset is −1 on the wire and `None` in memory.
     Offset(u64)
 );
 number!(

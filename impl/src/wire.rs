@@ -4,14 +4,14 @@
 //! in `wire/messages.rs`; `wire/schema.rs` derives its structs and codec from that description, and
 //! `wire/codec.rs` encodes the field types.
 //!
-//! For any input, a decoder does not panic, checks each count and length against the remaining
-//! bytes before it allocates, skips unknown tagged fields within their bounds, and rejects trailing
-//! bytes. Records and strings are borrowed, and arrays take at most 32 bytes of memory per byte of
-//! the frame, so the frame size limit ([`next_frame`]) also limits memory. A request's arrays take
-//! at most 16 MiB. An undefined number is `None` in memory and −1 only on the wire.
+//! A decoder never panics. It checks each count and length against the remaining bytes before it
+//! allocates. It skips unknown tagged fields, and rejects trailing bytes. Records and strings are
+//! borrowed, and arrays take at most 32 bytes of memory per byte of the frame. The frame size limit
+//! ([`next_frame`]) therefore also limits memory. A request's arrays take at most 16 MiB. An
+//! undefined number is `None` in memory and −1 only on the wire.
 //!
-//! An encoder panics unless the version is supported, each offset fits in an `i64`, each string in
-//! 32,767 bytes and the frame in [`MAX_FRAME_BYTES`].
+//! An encoder panics on an unsupported version, an offset above `i64::MAX`, a string longer than
+//! 32,767 bytes, or a frame longer than [`MAX_FRAME_BYTES`].
 
 mod codec;
 mod error;
@@ -237,9 +237,9 @@ fn write_response<'a, M: Codec<'a>>(
     });
 }
 
-/// Splits a fetch response so that its records can be sent from elsewhere. `frame` is the response
-/// with empty records, and `lengths` has the size of each partition's records. Returns the bytes to
-/// send before each non-empty set of records, followed by the bytes after the last.
+/// Splits a fetch response into the pieces before, between and after its non-empty record sets, so
+/// that the caller can send the records separately. `frame` is the response encoded without
+/// records. `lengths` has the size in bytes of each partition's records.
 pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
     const OURS: &str = "we have encoded it";
     let (api, partitions): (_, Vec<_>) = if Api::Fetch.versions().contains(&version) {

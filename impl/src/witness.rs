@@ -243,8 +243,8 @@ impl Watch<'_> {
         self.record(Event::RecoversByLogs((self.partition, index)));
     }
 
-    /// Records that the controller accepted the log report or forced election in the command at
-    /// `index`.
+    /// Records that the controller accepted the command at `index`. The command is either a
+    /// replica's report of its log, or an election that an operator forced.
     pub fn recovering(
         self,
         index: u64,

@@ -248,7 +248,8 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Steps over the tagged field that follows the tag `last`; returns a reader of its value.
+    /// Consumes the next tagged field, and returns its tag and a reader of its value. The tag must
+    /// be greater than `last`.
     fn next_tag(&mut self, last: Option<u32>) -> Decoded<(u32, Self)> {
         let start = self.at;
         let tag = self.varint(TAGGED_FIELDS)?;

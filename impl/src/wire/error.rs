@@ -19,8 +19,8 @@ pub struct DecodeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Reason {
-    /// The field needs more bytes than the frame, or the tagged field around it, still has.
-    /// Both counts are bytes; for an array, `needed` is the least that its elements can take.
+    /// The field needs `needed` bytes, but only `left` remain in the frame or in the enclosing
+    /// tagged field. For an array, `needed` assumes that every element has its minimum size.
     Truncated { needed: u64, left: u64 },
     /// `count` unread bytes follow the message, or the value of a tagged field.
     TrailingBytes { count: u64 },

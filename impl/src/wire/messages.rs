@@ -38,7 +38,7 @@ pub const EARLIEST_TIMESTAMP: i64 = -2;
 /// The ListOffsets timestamp that requests the record with the latest timestamp (KIP-734).
 pub const MAX_TIMESTAMP: i64 = -3;
 
-/// The authorized operations in a response to a request that did not ask for them (KIP-430).
+/// The value of an authorized operations field if the request did not ask for it (KIP-430).
 pub const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// The endpoint type of brokers, as opposed to controllers.
@@ -62,7 +62,8 @@ messages! {
         /// A producer's request to append; the records are borrowed.
         struct ProduceRequest<'a> {
             [3..] transactional_id: Option<&'a str> = None,
-            /// −1 (all), 0 or 1. Other values decode, and rule A1 rejects them.
+            /// −1 (all), 0 or 1. The decoder accepts other values, but the broker does not
+            /// (rule A1).
             [0..] acks: i16,
             /// How long the leader may wait for the ISR (rule V4).
             [0..] timeout_ms: i32,
@@ -643,7 +644,7 @@ messages! {
             [5..] num_partitions: i32 = -1,
             [5..] replication_factor: i16 = -1,
             [5..] configs: Option<Vec<CreatedConfig<'a>>> = None,
-            // Tag 0, the error code for missing `configs`, is skipped.
+            // Tag 0 is skipped. It holds the error code that says why `configs` is null.
         }
         /// Kafka's `CreatableTopicConfigs`.
         #[derive(Copy, Hash)]

@@ -1,7 +1,7 @@
 //! The macro that turns a message description into structs, codecs and dispatch.
 //!
-//! The notation is explained at the top of `messages.rs`. `messages!` generates what exists once
-//! per API, and passes the API's structs on to `structs!`.
+//! The notation is explained at the top of `messages.rs`. `messages!` generates the enums that have
+//! a variant per API, and calls `structs!` to generate each API's structs.
 
 use super::codec::Version;
 

@@ -1,4 +1,4 @@
-//! The codecs against an oracle (the crate `kafka-protocol`) and against hostile bytes.
+//! Compares the codecs with an oracle (the `kafka-protocol` crate), and feeds them malformed input.
 
 pub mod every;
 mod hostile;

@@ -44,7 +44,7 @@ pub enum Event {
     /// The broker's disk was replaced with an empty one after this process exited. This is always
     /// the last event.
     DiskReplaced,
-    /// A line that also exists in version 2.
+    /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
 }

@@ -24,9 +24,8 @@ pub fn file_name(broker: BrokerId, incarnation: u32) -> String {
     format!("broker-{broker}.{incarnation}.jsonl")
 }
 
-/// Appends the end line to the newest log of a broker that has exited, unless the broker wrote one
-/// itself. The program that runs the brokers calls this. A log that is still being written is left
-/// alone.
+/// Appends the end line to a broker's newest process log. The program that runs the brokers calls
+/// this after a broker exits. Does nothing if the log has an end line or is still being written.
 pub fn end_log(folder: &Path, broker: BrokerId, end: End) -> io::Result<()> {
     let Some(log) = Abandoned::newest(folder, broker)?.filter(|it| it.ending.is_none()) else {
         return Ok(());
@@ -34,7 +33,7 @@ pub fn end_log(folder: &Path, broker: BrokerId, end: End) -> io::Result<()> {
     log.end(None, if end == End::Crash { Ending::Crash } else { Ending::PowerLoss })
 }
 
-/// Like [`end_log`], and notes that the broker will start on an empty disk.
+/// Ends the log like [`end_log`], and also records that the broker will restart on an empty disk.
 pub fn replace_disk(folder: &Path, broker: BrokerId) -> io::Result<()> {
     let Some(log) = Abandoned::newest(folder, broker)? else { return Ok(()) };
     let how = log.ending.unwrap_or(Ending::Crash);
@@ -132,7 +131,7 @@ pub(super) struct LogFile {
     file: File,
     text: Vec<u8>,
     events: u64,
-    /// The length of the last line, once the broker has stopped.
+    /// The length of the end line in bytes, or `None` until the broker has stopped.
     end_bytes: Option<usize>,
     /// The error of the first failed write. No write is attempted after it.
     pub failure: Option<String>,
@@ -165,8 +164,9 @@ impl LogFile {
         }
     }
 
-    /// Writes an event in a single write. The quorum keeps running after the clean shutdown is
-    /// recorded, so its events are inserted before the end line.
+    /// Writes an event to the file in one call. If the file already has its end line, the event
+    /// goes before that line. This is needed because the quorum still runs after a clean shutdown
+    /// is recorded.
     fn write_once(&mut self, event: Option<&Event>) -> io::Result<()> {
         self.text.clear();
         if let Some(event) = event {

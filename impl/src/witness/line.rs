@@ -1,8 +1,8 @@
 //! The lines of a process log: format `klog-process`, version 2.
 //!
-//! A log has a [`Header`], events, and a [`Line::End`], each as a line of JSON. So that lines do
-//! not grow over time, they hold only a digest of the epoch cache and the number of delayed
-//! produces. The structs that occur in most lines are written as arrays, in field order.
+//! A log has a [`Header`], events, and a [`Line::End`], each as a line of JSON. To keep lines
+//! short, the epoch cache is written as a digest and the delayed produces as a count. The most
+//! common structs are written as arrays, in field order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
@@ -20,7 +20,7 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 
 /// The `format` of every header.
 pub const FORMAT: &str = "klog-process";
-/// The format version of this module. A broker writes [`super::event::VERSION`].
+/// The format version that this module defines. Brokers write the newer [`super::event::VERSION`].
 pub const VERSION: u32 = 2;
 
 /// The first line of a process log.
@@ -324,7 +324,8 @@ impl Role {
 }
 
 impl EpochsDigest {
-    /// The digest is the xxHash32 of each epoch and its start, in big-endian bytes.
+    /// Summarizes an epoch cache. The digest is one xxHash32 over all epochs and start offsets,
+    /// encoded as big-endian bytes.
     pub fn of(entries: &[(Epoch, Offset)]) -> Self {
         let mut hasher = XxHash32::with_seed(0);
         for (epoch, start) in entries {

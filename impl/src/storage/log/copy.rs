@@ -9,8 +9,8 @@ use crate::types::Offset;
 const PIECE: u64 = 1 << 20;
 
 impl<D: Disk> Log<D> {
-    /// Writes the batches that end above `from` into an empty directory, with their epochs, and
-    /// without indexes. No batch is checked, so a damaged one does not prevent the copy.
+    /// Copies the log to an empty directory, starting at the batch that contains `from`. Copies the
+    /// leader epochs too, but no indexes. Batches are not validated, so damaged ones are copied.
     pub(crate) fn copy_from(&self, from: Offset, to: &mut D) -> Result<(), LogError> {
         let first = self.segment_of(from);
         for (number, segment) in self.segments.iter().enumerate().skip(first) {

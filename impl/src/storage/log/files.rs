@@ -30,11 +30,11 @@ pub(super) struct Files {
     pub obsolete: Vec<String>,
     /// The files to rename after the removals.
     pub swaps: Vec<(String, String)>,
-    /// Time indexes, transaction indexes and producer snapshots, under their names after the
-    /// renames.
+    /// The names of the time indexes, transaction indexes and producer snapshots, without any
+    /// `.swap` suffix.
     pub companions: Vec<String>,
-    /// The base offset and size of each index whose segment is missing without a sign of deliberate
-    /// deletion.
+    /// The base offset and size of each index whose log file is missing. Segments that Kafka was
+    /// deleting are left out.
     pub orphans: Vec<(Offset, u64)>,
 }
 
@@ -125,7 +125,8 @@ fn log_of(base: Offset, suffix: &str) -> String {
 /// The size of an entry of a transaction index.
 pub(super) const ABORTED_BYTES: usize = 34;
 
-/// The entries of a transaction index: producer id, first, last and last stable offset.
+/// Decodes a transaction index. Each entry is
+/// `[producer id, first offset, last offset, last stable offset]`.
 pub(crate) fn aborted(index: &[u8]) -> impl Iterator<Item = [i64; 4]> {
     index.as_chunks::<ABORTED_BYTES>().0.iter().map(|entry| {
         // Skip the entry's 2-byte version.

@@ -36,12 +36,12 @@ pub struct TornTail {
 pub struct Recovery {
     /// The torn tail that was durably truncated.
     pub cut: Option<TornTail>,
-    /// A truncation that a crash had interrupted and that was finished.
+    /// The interrupted truncation that recovery completed, if any.
     pub finished: Option<Intent>,
     /// Base offsets of the segments whose index was missing or wrong and was rebuilt.
     pub indexes: Vec<Offset>,
-    /// Epoch entries that were dropped or moved: at or beyond the LEO, or below the start
-    /// (bug B23).
+    /// Epoch entries that recovery dropped or moved, because they began at or after the LEO, or
+    /// before the log start (bug B23).
     pub stale_epochs: Vec<EpochStart>,
     /// Epoch entries rebuilt from the batches because they were not stored (bug B21).
     pub found_epochs: Vec<EpochStart>,
@@ -112,8 +112,8 @@ impl<D: Disk> Log<D> {
             log.truncate_fully(start)?;
         }
         if let Some(entries) = producers {
-            // The deleted batches were committed, so their producer state stays valid even if their
-            // bytes were lost (rule G4).
+            // Restore the producer snapshot at the log start. It is still valid, because it
+            // describes only committed batches (rule G4).
             log.store_snapshot(start, &entries)?;
         }
         log.repair_epochs(&survey, &mut recovery)?;
@@ -153,8 +153,8 @@ fn tidy<D: Disk>(
     let files = &mut survey.files;
     for name in &files.obsolete {
         disk.remove(name)?;
-        // Remove an unfinished `.swap` file durably before the `.cleaned` file, which is the only
-        // sign that the swap is unfinished.
+        // Make the removal of a `.swap` file durable before removing any `.cleaned` file. After
+        // another crash, a `.swap` file on its own would be mistaken for a complete one.
         if name.ends_with(SWAP) {
             disk.sync_dir()?;
         }

@@ -203,7 +203,8 @@ pub struct StoredBatch<'a> {
     pub bytes: &'a [u8],
 }
 
-/// Reads the batches of some segments, one at a time. Each segment ends at its first invalid batch.
+/// Reads the batches of some segments, one at a time. After an invalid batch, it skips to the next
+/// segment.
 pub struct Batches<'a, D> {
     disk: &'a D,
     segments: std::vec::IntoIter<Segment>,
@@ -291,8 +292,8 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         }
     }
 
-    /// Returns the batch's size, and adapts the buffer for a scan of headers. Reading ahead pays
-    /// off only when batches are small.
+    /// Returns the number of bytes from this header to the next. Also shrinks the next read if the
+    /// batch is large, because a large read would then return mostly records, not headers.
     pub(super) fn skip(&mut self, header: &BatchHeader) -> u64 {
         self.window_bytes = if header.bytes < SEEKING_WINDOW { WINDOW } else { 256 };
         header.bytes
@@ -336,9 +337,9 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         self.all(pos, self.end, |bytes| bytes.iter().fold(0, |sum, byte| sum | byte) == 0)
     }
 
-    /// Whether some sector between the invalid batch at byte `bad` and byte `upto` is all zeros, as
-    /// if it had never reached the disk. Bytes before `bad` are ignored. `expected` is the base
-    /// offset that the batch should have.
+    /// Whether a disk sector in the byte range `bad..upto` is all zeros, as if it was never
+    /// written. `bad` is the position of an invalid batch, and earlier bytes of its sector are
+    /// ignored. `expected` is the base offset that the batch should have.
     pub(super) fn has_unwritten_sector(
         &mut self,
         bad: u64,
@@ -357,8 +358,8 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         Ok(false)
     }
 
-    /// Searches for a valid batch after the invalid one at byte `bad`, whose offset should be
-    /// `expected`. Finding one means corruption rather than a torn tail.
+    /// Searches for a valid batch after the invalid batch at byte `bad`. Finding one means
+    /// corruption rather than a torn tail. `expected` is the base offset that belongs at `bad`.
     pub(super) fn valid_batch_after(
         &mut self,
         bad: u64,
@@ -366,7 +367,8 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
     ) -> Result<Option<u64>, DiskError> {
         let mut pos = bad + 1;
         while pos < self.end {
-            // No batch has a length of zero. This also skips a preallocated tail quickly.
+            // Skip runs of zeros, such as a preallocated tail. A batch cannot start with 12 zero
+            // bytes, because those bytes include its length.
             let ahead = self.bytes(pos, (self.end - pos).min(256))?;
             let zeros = ahead.iter().take_while(|byte| **byte == 0).count() as u64;
             if zeros >= 12 {

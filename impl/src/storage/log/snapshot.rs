@@ -1,8 +1,8 @@
 //! Producer snapshots in Kafka's format. Each holds the producer state as of the offset in its file
 //! name.
 //!
-//! Kafka writes one entry per producer, and uses the last if it reads several. klog writes one
-//! entry for each batch whose retry it would recognise, oldest first.
+//! Kafka writes one entry per producer. klog writes one entry for each batch that it remembers for
+//! deduplication, oldest first. Kafka can read such a file, and uses each producer's last entry.
 
 use super::files::SNAPSHOT;
 use super::{Log, LogError, split_name};
@@ -51,9 +51,9 @@ fn offset_of(name: &str) -> Option<Offset> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Returns the offset from which to replay the log, and the snapshot to start from. It picks
-    /// the oldest snapshot that covers all deleted records, or else the newest. As in Kafka, a
-    /// corrupt snapshot is skipped.
+    /// Returns the offset from which to replay the log, and the producer state to start from. Uses
+    /// the oldest snapshot at or above the log start, or else the newest one below it. As in Kafka,
+    /// a corrupt snapshot is skipped.
     pub(crate) fn snapshot(&self) -> Result<(Offset, Vec<Entry>), LogError> {
         let all = self.companions.iter().filter_map(|name| Some((offset_of(name)?, name)));
         let mut all: Vec<_> = all.filter(|it| it.0 <= self.leo).collect();
@@ -74,8 +74,8 @@ impl<D: Disk> Log<D> {
         Ok(decode(&self.disk.read_file(name)?.unwrap_or_default()).ok())
     }
 
-    /// Returns the last offset and last sequence of each deleted batch of this producer whose retry
-    /// would still be recognised.
+    /// Returns this producer's batches that are below the log start but still remembered for
+    /// deduplication. Each is given as its last offset and last sequence.
     pub fn deleted_batches(&self, producer: i64) -> Result<Vec<(Offset, i32)>, LogError> {
         let own = self.snapshot()?.1.into_iter().filter(|entry| entry[0] == producer);
         let lasts =

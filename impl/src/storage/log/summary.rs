@@ -1,5 +1,5 @@
-//! The summary file, which caches what a broker has derived from a log's batches for its next
-//! startup.
+//! The summary file caches the state that a broker derives from a log's batches, to speed up the
+//! next startup.
 //!
 //! The file is never flushed. It identifies the batches that it summarises, and is valid only while
 //! the log begins with exactly those batches. Without the file, startup validates every batch.
@@ -14,7 +14,7 @@ use crate::types::{Epoch, Offset};
 /// The file holds a CRC-32C, followed by the JSON that the checksum covers.
 pub const SUMMARY_FILE: &str = "klog-summary";
 
-/// Identifies a log's batches up to some offset.
+/// Describes the prefix of the log that a summary covers, so that a stale summary can be detected.
 #[derive(Serialize, Deserialize)]
 struct Prefix {
     start: Offset,
@@ -42,8 +42,8 @@ impl<D: Disk> Log<D> {
         Some(Prefix { start: self.start, end, epoch, segments })
     }
 
-    /// Saves the state that the caller has derived from all batches so far, for the next startup.
-    /// Returns its size in bytes.
+    /// Saves `summary` for the next startup, and returns the size of the saved JSON in bytes. The
+    /// summary must cover all batches up to the LEO.
     pub(crate) fn store_summary(&mut self, summary: &impl Serialize) -> Result<u64, LogError> {
         self.remove_summary()?;
         let Some(prefix) = self.prefix(self.leo) else { return Ok(0) };

@@ -83,14 +83,13 @@ struct Defect {
     next: Offset,
     expected: String,
     found: String,
-    /// Advice for the operator. It is set only if the bytes are intact, which means that no crash
-    /// explains the defect.
+    /// Advice for the operator. It is `None` for a malformed batch, which may be just a torn write.
     remedy: Option<&'static str>,
 }
 
 impl Survey {
-    /// Scans the log. Fails if a file cannot be read or a checkpoint is malformed. Memory use does
-    /// not depend on the size of the log, except for the offset index, whose density `config` sets.
+    /// Scans the log. Fails if a file cannot be read or a checkpoint is malformed. Keeps each
+    /// segment's offset index in memory, but not its records.
     pub fn of<D: Disk>(
         disk: &D,
         config: &LogConfig,
@@ -168,9 +167,9 @@ impl Survey {
         Batches::of(disk, self.files.segments.iter().zip(&self.scans).map(valid).collect())
     }
 
-    /// The start offset of each leader epoch. Records below the first checkpointed entry get the
-    /// epoch in their batch header, or epoch 0 if it has none. Such records exist because Kafka
-    /// moves the first entry to a new log start at once, but checkpoints the log start later.
+    /// Returns the start offset of each leader epoch. The epoch checkpoint may not cover the first
+    /// records, because Kafka trims that file before it checkpoints a new log start. Such records
+    /// get the epoch in their batch header, or epoch 0 if the header has none.
     pub fn all_epochs(&self) -> Vec<EpochStart> {
         let first = self.epochs.first();
         let is_earlier = |it: &&EpochStart| {
@@ -192,9 +191,9 @@ impl Survey {
         all
     }
 
-    /// Classifies a defect. It is a torn tail only if it is at the end of the log and is not an
-    /// intact batch (bugs B80, B89). Even a torn tail counts as damage if it affects flushed or
-    /// committed records.
+    /// Decides whether a defect is a torn tail or damage. A torn tail is a run of invalid bytes at
+    /// the end of the log; an intact batch never counts as one (bugs B80, B89). A torn tail is also
+    /// reported as damage if it affects flushed or committed records.
     fn judge<D: Disk>(&mut self, disk: &D, defect: Defect) -> Result<(), LogError> {
         let Defect { position, next, expected, found, remedy, .. } = defect;
         let segment = &self.files.segments[defect.segment];
@@ -264,8 +263,8 @@ impl Survey {
             }
             self.losses.push(loss);
         }
-        // An LEO below the log start is not corruption if klog itself stored that log start,
-        // because a power loss may have dropped unflushed records below it (rule D5).
+        // An LEO below the log start is corruption, unless klog itself stored that log start. In
+        // that case a power loss may have dropped unflushed records below the log start (rule D5).
         let is_own = disk.len(checkpoint::START_FILE).is_ok_and(|it| it.is_some());
         let is_foreign = !is_own && self.scans.iter().any(|scan| scan.bytes > 0);
         if let (true, None, Some(last)) =
@@ -283,20 +282,21 @@ impl Survey {
     }
 }
 
-/// Distinguishes compaction gaps from gaps caused by a lost file or by a corrupt base offset, which
-/// the checksum does not cover.
+/// Decides whether a gap in the offsets is due to compaction or to damage. A lost segment file also
+/// leaves a gap. So can a corrupt base offset, which the checksum does not cover.
 struct Gaps {
     /// The offset up to which the log was compacted, according to a checkpoint.
     cleaned: Option<Offset>,
-    /// The offset in the `compacted` file, below which klog has created or replicated gaps within
-    /// segments. Finding such a gap does not show that any other gap is due to compaction.
+    /// The offset stored in klog's `compacted` file. Below this offset, gaps within a segment are
+    /// expected: klog compacted the log, or replicated a compacted log. These gaps do not count as
+    /// evidence of compaction elsewhere in the log.
     followed: Option<Offset>,
     /// A gap that begins below this offset is attributed to compaction.
     explained: Offset,
     /// The first gap that cannot be attributed to compaction.
     suspect: Option<Defect>,
-    /// Whether the last batch came after a gap in its segment. Its base offset may be corrupt,
-    /// until a valid next batch shows otherwise.
+    /// Whether the last batch scanned came after an unexpected gap in its segment. The gap may be
+    /// due to a corrupt base offset. If the next batch is valid, the gap is confirmed as real.
     is_unconfirmed: bool,
 }
 
@@ -312,9 +312,9 @@ impl Gaps {
         }
     }
 
-    /// Notes that the log was compacted at least up to `end`. A Kafka follower or a copied
-    /// directory may have no checkpoint that says where compaction stopped. In that case all gaps
-    /// are accepted.
+    /// Attributes the gaps below `end` to compaction. If no checkpoint says where compaction
+    /// stopped, later gaps are accepted too. A Kafka follower or a copied directory may lack such a
+    /// checkpoint.
     fn is_compacted(&mut self, end: Offset) {
         self.explained =
             self.explained.max(self.cleaned.or(self.followed).map_or(Offset(u64::MAX), |_| end));
@@ -336,8 +336,8 @@ struct Scanner<'a, D> {
 }
 
 impl<D: Disk> Scanner<'_, D> {
-    /// Scans the segments up to the first defect. The visitor also receives the batches of later
-    /// segments.
+    /// Validates the segments up to the first defect. The segments after the defect are still read,
+    /// but only to pass their batches to `visit`.
     fn all(
         &mut self,
         recovery_point: Offset,
@@ -452,9 +452,9 @@ impl<D: Disk> Scanner<'_, D> {
             let is_thinned =
                 header.records <= header.last_offset_delta && self.gaps.followed.is_none();
             if self.gaps.is_unconfirmed || is_thinned {
-                // A valid batch after the one that followed a gap, or a batch with fewer records
-                // than offsets, is a sign of compaction. It applies to the whole segment, because
-                // the cleaner never compacts only a part of one.
+                // This batch is evidence of compaction. Either it confirms the gap before the
+                // previous batch, or it has fewer records than offsets. Accept all gaps in this
+                // segment, because the cleaner compacts only whole segments.
                 self.gaps.is_compacted(end.unwrap_or(base));
             }
             self.gaps.is_unconfirmed = base > next && Some(base) > self.gaps.followed;
@@ -471,10 +471,10 @@ impl<D: Disk> Scanner<'_, D> {
         Ok((Scan { next, bytes: built.bytes, index: built.index }, defect))
     }
 
-    /// Checks a batch's leader epoch, which the checksum does not cover. The epoch must not
-    /// decrease, and must match the checkpoint if that has an entry for the batch. Records below
-    /// the log start are not used for comparison: they may be from newer epochs that an unclean
-    /// election discarded. On a mismatch, returns the expected and the found epoch as text.
+    /// Checks a batch's leader epoch, which the checksum does not cover. The epoch must match the
+    /// epoch checkpoint, if there is an entry for the batch. The epoch must also not decrease after
+    /// the log start. It may decrease before, because of an unclean election. On a mismatch,
+    /// returns the expected and the found epoch as text.
     fn check_epoch(&mut self, header: &BatchHeader, bytes: &[u8]) -> Option<(String, String)> {
         let (base, found) = (header.base_offset, header.leader_epoch);
         if batch::is_legacy(bytes) {
@@ -500,9 +500,9 @@ impl<D: Disk> Scanner<'_, D> {
         Some((expected, format!("leader epoch {}", show(found))))
     }
 
-    /// Returns the part of a segment below the configured recovery point, and its end offset. Only
-    /// the index and the last few headers are read. On any doubt, such as missing epoch entries,
-    /// the result is empty and the whole segment is validated.
+    /// Returns the prefix of a segment that needs no validation because it is below the configured
+    /// recovery point. Also returns the prefix's end offset. Reads only the index and the last few
+    /// headers. The prefix is empty if anything looks wrong, such as missing epoch entries.
     fn trusted(&self, segment: &Segment) -> Result<(Segment, Offset), LogError> {
         let (nothing, point) =
             ((Segment::at(segment.base), segment.base), self.config.recovery_point.min(self.end));

@@ -14,7 +14,7 @@ use crate::wire::*;
 /// DescribeConfigs: a 4-byte resource takes 48 bytes of memory, and a 1-byte key in it takes 16.
 const MEMORY_PER_BYTE: usize = 32;
 
-/// The result of reading a frame, and what was reserved for arrays.
+/// The result of decoding a frame, and the bytes of memory that were reserved for arrays.
 type Read = (Result<(), DecodeError>, usize);
 
 /// How a frame is read, and in which version.
@@ -81,7 +81,7 @@ fn every_truncation_is_an_error() {
             // With the original length prefix, the frame is incomplete.
             let mut truncated = frame[..end].to_vec();
             assert!(in_bounds(&truncated, decode).is_err(), "{end} of {frame:?}");
-            // With a corrected length prefix, the message is incomplete.
+            // Even if the length prefix matches the truncated frame, decoding must fail.
             if end >= 4 {
                 reframe(&mut truncated);
                 assert!(in_bounds(&truncated, decode).is_err(), "{end} of {frame:?}");

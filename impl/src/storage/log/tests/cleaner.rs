@@ -1,4 +1,4 @@
-//! Compaction against an oracle: on every short log, and with a crash at each call to the disk.
+//! Compares compaction with an oracle on every short log, and injects a crash at each disk call.
 
 use std::collections::BTreeMap;
 
@@ -101,8 +101,8 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
     }
 }
 
-/// Finds an index that points past the end of its segment. Kafka's DumpLogSegments reads the two
-/// together without running recovery.
+/// Finds an index that points past the end of its segment. Such an index would mislead Kafka's
+/// DumpLogSegments, which does not run recovery first.
 fn misleading_index(disk: &MemDisk) -> Option<String> {
     let names = disk.list().unwrap();
     let segments = names.iter().filter_map(|name| base_of_log(name));

@@ -32,8 +32,8 @@ enum Crash {
     AllBut(&'static str),
 }
 
-/// A process crash, and power losses that keep nothing unflushed, only directory entries, some
-/// bytes, only one file, or all files but one.
+/// Returns the crashes to test: a process crash, and power losses that keep different parts of the
+/// unflushed data.
 fn crashes() -> Vec<Crash> {
     let names = [
         INTENT_FILE,
@@ -65,8 +65,8 @@ impl Crash {
 
 type Change = fn(&mut Log<FaultyDisk<MemDisk>>) -> Result<(), LogError>;
 
-/// Fails `change` at each of its disk calls in turn, crashes in every way, and reopens the log.
-/// Returns the number of calls.
+/// Runs `change` repeatedly, failing a different disk call each time. After each failure, simulates
+/// every kind of crash and passes the reopened log to `check`. Returns the number of disk calls.
 fn fail_each_call(change: Change, check: impl Fn(&Log<MemDisk>, u32)) -> u32 {
     for after in 0.. {
         for tear in [0, 1, 40, 1000] {

@@ -87,7 +87,8 @@ fn message(magic: u8, offset: u64, codec: u8, value: &[u8]) -> Vec<u8> {
     [&offset.to_be_bytes()[..], &length.to_be_bytes(), &crc.to_be_bytes(), &body].concat()
 }
 
-/// Plain and wrapped messages of magic 0 and 1, then a batch of epoch 4. Each value is its offset.
+/// Builds a segment with uncompressed and compressed messages of magic 0 and 1, followed by a magic
+/// 2 batch of epoch 4. Each record's value equals its offset.
 fn upgraded() -> Vec<u8> {
     let wrapper = |magic: u8, first: u8| {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());

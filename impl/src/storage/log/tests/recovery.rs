@@ -1,4 +1,4 @@
-//! Recovery from a file that is torn, or has a flipped bit, at every byte.
+//! Tests recovery by truncating a file, or flipping a bit in it, at each byte position in turn.
 
 use super::{
     FIRST_INDEX, FIRST_LOG, Log, LogConfig, LogError, Offset, Recovery, TestDisk, contents, epochs,

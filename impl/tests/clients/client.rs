@@ -55,7 +55,7 @@ impl Client {
         driver.ask_until(&json!(["topics"]), |all: &Vec<String>| !all.contains(&other));
     }
 
-    /// Waits until exactly these brokers lead the partitions, and each ISR has that many members.
+    /// Waits until the set of leaders is `brokers`, and each ISR has `brokers.len()` members.
     pub fn sees_leaders(&mut self, brokers: &[i32]) {
         self.driver.ask_until(&json!(["describe", self.name]), |partitions: &Vec<(i32, usize)>| {
             let leaders: BTreeSet<_> = partitions.iter().map(|it| &it.0).collect();
@@ -86,8 +86,8 @@ impl Client {
         }
     }
 
-    /// Consumes the new records, and checks that they are exactly the acknowledged ones at their
-    /// offsets. Records that an earlier call read are committed, and must not be delivered again.
+    /// Consumes the new records, and checks that they match the acknowledged records and offsets.
+    /// Fails if a record that an earlier call consumed is delivered again.
     pub fn reads_back(&mut self) {
         self.reads_on(self.next_offsets);
     }

@@ -158,7 +158,8 @@ pub fn python(script: &str) -> Command {
     python
 }
 
-/// Returns a folder under `target/clients`, and reinstalls it if the versions have changed.
+/// Returns the folder `target/clients/{name}`. Runs `install` first, unless the folder already has
+/// these `versions`.
 fn installed(name: &str, versions: &str, install: impl Fn(&Path)) -> PathBuf {
     let folder = maven::build_dir().with_file_name("clients").join(name);
     if fs::read_to_string(folder.join("versions")).ok().as_deref() != Some(versions) {

@@ -1,4 +1,4 @@
-//! The lock on a data folder excludes this process, another klog process, and Kafka.
+//! A locked data folder cannot be opened again by this process, another klog process, or Kafka.
 
 use std::fs::File;
 

@@ -1,5 +1,5 @@
-//! Data folders on real files: startup, damage, and the commands that read them. The folders are
-//! klog's own; `tests/kafka` has those that Kafka writes.
+//! Tests klog's data folders on the real file system: startup, damage, and the commands that read a
+//! folder. `tests/kafka` covers folders that Kafka wrote.
 
 mod compare;
 mod damage;
@@ -45,7 +45,7 @@ fn create(folder: &Path) -> (LogDirs, Log<FsDisk>) {
     (dirs, log)
 }
 
-/// Builds a batch at `base`, whose records have the key `k` and their epoch and offset as value.
+/// Builds a batch at offset `base`. Each record has the key `k` and the value `e{epoch}:{offset}`.
 fn batch_at(base: u64, epoch: i32, records: u64) -> Vec<u8> {
     let values: Vec<String> = (base..base + records).map(|at| format!("e{epoch}:{at}")).collect();
     let record = |value| NewRecord { key: Some(b"k"), value: Some(value), ..NewRecord::default() };

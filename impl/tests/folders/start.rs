@@ -238,7 +238,8 @@ fn recover_leaves_alone_what_it_should_not_have_been_given() {
     let before = files(folder.path());
     let mut slips =
         vec![("home", "not a data folder"), ("x", "does not exist"), ("data data/", "named twice")];
-    // Only root can change a folder's owner, and `klog recover` checks the owner only for root.
+    // This case applies only when the test runs as root. For other users `chown` fails, and
+    // `klog recover` does not check the folder's owner.
     if std::os::unix::fs::chown(folder.path().join("data"), Some(65534), None).is_ok() {
         slips[2].1 = "belongs to user 65534";
     }

@@ -1,6 +1,6 @@
-//! A thousand seeded corruptions of a partition that Kafka wrote, each recovered by klog and by
-//! Kafka. The checkpoints stay intact, because one bad line would stop the whole broker;
-//! `tests/folders` corrupts those.
+//! Corrupts a partition that Kafka wrote in a thousand seeded ways, and compares klog's recovery
+//! with Kafka's. Checkpoint files are not corrupted, because one bad line would stop the whole
+//! broker. `tests/folders` covers corrupt checkpoints.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,8 +1,8 @@
 //! Parses the output of Kafka's DumpLogSegments into the fields of `klog dump-log`.
 //!
-//! An unknown field causes a panic, so that none escapes the comparison. Two fields have no
-//! counterpart in klog: the CRC of each message within a compressed one of magic 0 or 1, and the
-//! decoded body of a KRaft control record.
+//! The parser panics on an unknown field, so that no field is ignored by accident. Two fields have
+//! no counterpart in klog. One is the CRC of an inner message in a compressed message set (magic 0
+//! or 1). The other is the decoded body of a KRaft control record.
 
 use serde_json::{Value, json};
 

@@ -114,7 +114,8 @@ fn check_exports(kafka: &mut Kafka, sides: &[PathBuf; 2], lost: &[Value]) {
     );
 }
 
-/// Checks the text export, which must write no file if a record does not fit on a line.
+/// Checks the text export. If any record cannot be written as a line of text, the export must fail
+/// without creating a file.
 fn check_lines(kafka: &Kafka, sides: &[PathBuf; 2], lost: &[Value], are_plain: bool) {
     let file = files::emptied(kafka.folder.join("export")).join("lost.txt");
     let options = ["--export", file.to_str().unwrap()];

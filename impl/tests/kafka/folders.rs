@@ -15,7 +15,8 @@ use crate::java::{self, Kafka};
 const METADATA: &str = "__cluster_metadata-0";
 const OLDER: &str = "4.0.2";
 
-/// The features that the folders of every release must contain, according to Kafka's own output.
+/// The log features that the test must cover for every release. A feature counts as covered if
+/// Kafka's own output shows it.
 const KINDS: [&str; 24] = [
     "codec none, magic 2",
     "codec gzip, magic 2",
@@ -75,8 +76,8 @@ fn the_folders_of_an_older_release_are_read_as_kafka_reads_them() {
     conclude(&[check(&mut kafka, &clean), check(&mut kafka, &killed)], &[]);
 }
 
-/// Checks a folder of partitions from any source, by copying them into a Kafka broker's data
-/// folder.
+/// Checks that klog and Kafka read the same data from the partitions in `given`. The partitions are
+/// first copied into a new Kafka data folder.
 fn check_given_partitions(given: &Path) {
     let mut kafka = Kafka::start("folders-given", java::LATEST);
     let (data, names) = (vacant(java::LATEST, "given"), partitions(given));
@@ -167,8 +168,8 @@ impl Check<'_> {
         files::copy(self.data, &copy);
         files::copy(self.data, &recovered);
 
-        // Only a broker can complete a `.swap` file's replacement of segments, so partitions with
-        // such a file are dumped after a broker has run.
+        // Kafka's dump tool does not finish an interrupted segment swap, but a broker does. So dump
+        // the partitions that have a `.swap` file only after a broker has run.
         let (swapping, plain): (Vec<_>, Vec<_>) =
             partitions(self.data).into_iter().partition(|it| has_pending_swap(&copy.join(it)));
         let mut printed = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Talks to `klog.beside.Beside` in a child process.
+//! Runs Apache Kafka for the tests. A Java program in `tests/java` hosts the brokers in a child
+//! process, and answers requests that this module sends as lines of JSON.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Tests of klog against stock Apache Kafka, started by `klog.beside` in `tests/java`.
+//! Tests of klog against unmodified Apache Kafka, which a Java program in `tests/java` runs.
 //!
 //! `cargo test -p klog --test kafka -- --ignored --nocapture` runs them and prints the counts. The
 //! folders that Kafka wrote stay in `target/kafka/folders`, its logs in `target/kafka/beside`.

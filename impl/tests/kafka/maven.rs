@@ -46,7 +46,8 @@ pub fn class_path_with(profile: &str, release: &str) -> OsString {
     let jars = || env::split_paths(&fs::read_to_string(&list).unwrap()).collect::<Vec<_>>();
     let pom = checkout().join("tests/java/pom.xml");
     if changed(&list) < changed(&pom) || !jars().iter().all(|jar| jar.is_file()) {
-        // Maven does not rewrite an unchanged list, which would then always look out of date.
+        // Delete the list of jars, so that it gets a new modification time. Maven does not rewrite
+        // a file whose contents are unchanged.
         let _ = fs::remove_file(&list);
         let to = format!("-Dmdep.outputFile={}", list.display());
         let version = format!("-Dkafka.version={release}");

@@ -1,7 +1,8 @@
-//! A klog node replicates with a stock broker, under a stock controller, in both directions.
+//! Tests replication in both directions between a klog node and an unmodified Kafka broker. The
+//! controller is Kafka's.
 //!
-//! Each topic is moved from Kafka to klog and back by real reassignments: klog follows, joins the
-//! ISR and is elected; Kafka drops its replica, and then copies it again from klog.
+//! Reassignments move each topic from Kafka to klog and back. First klog follows, joins the ISR and
+//! is elected. Then Kafka drops its replica, and fetches the log again from klog.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -145,8 +146,8 @@ impl<'a> Story<'a> {
         self.assert_copied(&self.klogs_folder, &self.kafkas_folder, start)
     }
 
-    /// Checks that the follower has exactly the leader's batches, from the one that contains
-    /// `start`. Returns their number.
+    /// Checks that the follower's log equals the leader's, starting at the batch that contains
+    /// `start`. Returns the number of batches.
     fn assert_copied(&self, leader: &Path, follower: &Path, start: u64) -> usize {
         let (mut wanted, copied) = (files::batches(leader), files::batches(follower));
         wanted.retain(|batch| batch.0 >= start);

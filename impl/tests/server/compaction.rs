@@ -1,4 +1,5 @@
-//! Compacted topics in a cluster: each replica cleans its own log, and a follower copies the gaps.
+//! Tests compacted topics in a cluster. Each replica compacts its own log, and a follower can
+//! replicate a log that has offset gaps.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -78,8 +79,8 @@ fn a_follower_that_was_away_gets_the_gaps_and_misses_no_tombstone() {
         let wanted = ("deleted".to_owned(), value.map(str::to_owned));
         stored(dir.path(), id).map(|all| all.values().any(|it| *it == wanted))
     };
-    // `delete.retention.ms` is 0, so Kafka would remove the tombstone in the second round of
-    // compaction.
+    // The tombstone must survive three rounds of compaction while a replica is down. Kafka would
+    // remove it in the second round, because `delete.retention.ms` is 0.
     for _ in 0..3 {
         let before = *sent.last_key_value().unwrap().0;
         overwrite(&brokers[..2], &mut sent);

@@ -1,4 +1,5 @@
-//! Which logs a broker registers as intact after a crash, a reboot, or a change to its folder.
+//! Tests which logs a broker reports to the controller as intact after a crash, a reboot, or a
+//! change to its data folder.
 //!
 //! A broker can distinguish a crash from a power loss only on Linux 6.8 or later.
 #![cfg(target_os = "linux")]
@@ -27,7 +28,7 @@ struct Scene {
 impl Scene {
     fn new(settings: &str) -> Self {
         let folder = tempdir().unwrap();
-        // Avoid high watermark checkpoints, because they would reveal a loss by themselves.
+        // Prevent high watermark checkpoints, so that the broker must detect a loss without them.
         let more = format!(
             "replica.high.watermark.checkpoint.interval.ms=900000\nnum.io.threads=1\n{settings}"
         );
@@ -50,8 +51,8 @@ impl Scene {
         produce(std::slice::from_ref(&self.broker), "precious");
     }
 
-    /// Starts the broker, after killing it if necessary. Returns the partitions that it registers
-    /// as having all their acknowledged records.
+    /// Starts the broker, after killing it if necessary. Returns the partitions that the broker
+    /// reports as intact, meaning that they have lost no acknowledged record.
     fn start(&mut self) -> Vec<i32> {
         self.process = None;
         let mut process = Process::start(self.folder.path(), &["serve", "--config", "one"]);
@@ -69,8 +70,8 @@ impl Scene {
         (0..2).filter(|index| is_former && !is_doubted(*index)).collect()
     }
 
-    /// Runs a script in which `$LOG` is partition 0's first segment. Waits 50 ms first, so that its
-    /// changes have later timestamps than the broker's last write, as an operator's would.
+    /// Runs a shell script in which `$LOG` is partition 0's first segment. Waits 50 ms first, so
+    /// that the files that the script changes are newer than the broker's last write.
     fn shell(&self, script: &str) {
         let (files, log) = (OsFiles::shared(), format!("orders-0/{:020}.log", 0));
         let later = files.time() + Duration::from_millis(50);
@@ -80,9 +81,9 @@ impl Scene {
         assert!(shell.status().unwrap().success(), "{script}");
     }
 
-    /// Kills the broker, and replaces `.klog_acknowledged` with the file `notes`, with one bit
-    /// flipped at position `byte`. Updates that block's time and checksum, as if the broker had
-    /// just written it.
+    /// Kills the broker, and overwrites `.klog_acknowledged` with a modified copy of the file
+    /// `notes`. The copy has one bit flipped at position `byte`. The affected block gets a new
+    /// timestamp and checksum, as if the broker had just written the block.
     fn kill_with(&mut self, notes: &str, byte: usize) {
         self.process = None;
         let (files, path) = (OsFiles::shared(), self.folder.path().join(NOTES));
@@ -113,7 +114,7 @@ fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
     assert_eq!(scene.start(), [0, 1]);
     scene.write();
     assert_eq!(scene.start(), [0, 1]);
-    // Simulate a remount by changing the mount id in the first entry.
+    // Simulate a remount by changing the mount id in the first entry of `.klog_acknowledged`.
     scene.kill_with(NOTES, 128 + 40);
     assert_eq!(scene.start(), [1]);
     scene.reboot(NOTES);

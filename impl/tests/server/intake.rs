@@ -1,4 +1,4 @@
-//! What a topic's settings do to a batch, and the commands that write and read records.
+//! Tests how a topic's settings affect a produced batch, and the `produce` and `consume` commands.
 
 use std::fs;
 use std::path::Path;

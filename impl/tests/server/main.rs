@@ -1,4 +1,4 @@
-//! Real brokers on loopback: in this process, and as the processes of `klog cluster`.
+//! Tests of real brokers on loopback. The brokers run in the test process or in child processes.
 
 mod cluster;
 mod compaction;

@@ -13,8 +13,8 @@ use crate::operating::{metrics_listeners, run, sums, until};
 use crate::strays::{await_line, member, partition, serve};
 use crate::support::{Process, eventually, signal, skips_without_crash_detection, stop};
 
-/// Starts three brokers, produces two records and kills them all. Returns the brokers and their
-/// metrics addresses.
+/// Starts three brokers, produces two records and kills all the brokers. Returns the brokers and
+/// their metrics addresses.
 fn outage(dir: &Path) -> (Vec<(String, u32)>, Vec<String>) {
     let (mut cluster, brokers) =
         start(dir, &["replica.high.watermark.checkpoint.interval.ms=900000"]);
@@ -31,8 +31,8 @@ fn segment(index: usize) -> String {
     format!("{}/{:020}.log", partition(index), 0)
 }
 
-/// Replaces a partition's folder with a copy. As after a power loss, the broker then cannot claim
-/// at registration that the log has all acknowledged records.
+/// Replaces a partition's folder with a copy. The broker detects the replacement, and tells the
+/// controller that the log may lack acknowledged records, as it would after a power loss.
 pub fn doubt(dir: &Path, index: usize) {
     let script = format!("mv {0} old; cp -a old {0}; rm -r old", partition(index));
     assert!(Command::new("sh").args(["-ec", &script]).current_dir(dir).status().unwrap().success());

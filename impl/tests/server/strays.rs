@@ -71,7 +71,8 @@ fn what_an_unclean_election_truncates_is_kept_for_dump_log_and_compare() {
     assert!(fs::read_to_string(dir.join("lost.txt")).unwrap().ends_with("precious\n"));
 }
 
-/// Only the first leader has the record, and it is down during the election and the reassignment.
+/// Only the first leader has the record. That broker is down while another leader is elected and
+/// the partition is reassigned.
 #[test]
 fn a_last_copy_that_is_reassigned_away_is_kept() {
     let folder = tempdir().unwrap();

@@ -29,8 +29,8 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     retry(|| attempt().ok_or(what))
 }
 
-/// Skips a test that needs a broker to distinguish a crash from a power loss: before Linux 6.8,
-/// prints a notice and returns true.
+/// Returns true and prints a notice if the calling test must be skipped. Before Linux 6.8, a broker
+/// cannot distinguish a crash from a power loss.
 pub fn skips_without_crash_detection() -> bool {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let skips = release.split('.').map_while(|it| it.parse::<u32>().ok()).lt([6, 8]);
@@ -129,8 +129,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // If the brokers were not killed, they would shut down while the test deletes their
-        // folders, and a paused broker might never exit.
+        // Kill the cluster's brokers first. Otherwise they would still be shutting down when the
+        // test deletes their folders, and a paused broker might never exit.
         if self.is_cluster && matches!(self.child.try_wait(), Ok(None)) {
             kill_children(&self.child);
         }

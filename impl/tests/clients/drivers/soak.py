@@ -342,8 +342,8 @@ def every(seconds: float, work: Callable[[], None]) -> Callable[[], None]:
 def run(options: argparse.Namespace, cluster: Cluster) -> None:
     seconds = options.minutes * 60
     samples: list[Counter[str]] = []
-    # The retention time is measured on the brokers' fast clock. It is chosen so that the logs stop
-    # growing after a quarter of the run.
+    # Choose the retention time so that the logs stop growing early in the run. Multiply it by
+    # --speed, because records age that many times as fast.
     period, kept = min(20, seconds / 12), max(20, min(300, seconds / 8)) * 1000 * options.speed
     both = ["segment.bytes=1048588", f"segment.ms={kept / 6:.0f}"]
     cluster.await_all()

@@ -97,7 +97,8 @@ pub enum StopReason {
     Unpack,
     /// Different processes could compute different fingerprints for the same state.
     Unrepeatable,
-    /// The model panicked in this state, or (`None`) while listing the initial states.
+    /// The model panicked in the state with this fingerprint. `None` means that it panicked while
+    /// listing the initial states.
     Panic(Option<u64>, String),
     Interruption,
     Memory,

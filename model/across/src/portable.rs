@@ -15,9 +15,9 @@ pub struct UnpackError;
 
 /// A space whose states can be sent to another process.
 ///
-/// A row may hold ids that are valid in one process only, so it is sent in a form from which the
-/// receiver builds its own row. That row must have the same fingerprint, and a visit of it must
-/// emit the same events in the same order.
+/// A state is stored as a *row* of words, which may include ids that are local to one process. The
+/// receiver therefore builds its own row from the packed bytes. Both rows must have the same
+/// fingerprint, and visiting them must emit the same events in the same order.
 pub trait Portable: Space + Send + 'static {
     /// The sender's serialization state for one receiver, such as the ids already sent.
     type Told: Default;
@@ -26,7 +26,7 @@ pub trait Portable: Space + Send + 'static {
     /// local ones.
     type Learnt: Default;
 
-    /// Appends what the receiver needs to rebuild this row, given what it was sent before.
+    /// Serializes a row into `out`. `sent` tracks what the receiver already has.
     fn pack(&self, row: &[u32], sent: &mut Self::Told, out: &mut Vec<u8>);
 
     /// Rebuilds a row. The rows of one sender are unpacked in the order in which they were packed.
@@ -127,8 +127,7 @@ impl SentIds {
 #[derive(Debug, Default)]
 pub struct IdMap(Map<u32>);
 
-/// An injective hash of an id and its `slot`, which says whether the id refers to a particular
-/// actor's state, to the shared state, or to a message.
+/// Combines a slot and an id into a hashed map key. Different pairs never get the same key.
 fn key(slot: usize, id: u32) -> u64 {
     mix((slot as u64) << 32 | u64::from(id))
 }
@@ -160,7 +159,8 @@ fn word(bytes: &mut &[u8]) -> Result<u32, UnpackError> {
     Ok(u32::from_le_bytes(*word))
 }
 
-/// Reads an id, interns its value if one follows, and returns the local id.
+/// Reads one of the sender's ids, and returns the matching local id. The first occurrence of an id
+/// is followed by its value, which is passed to `intern`.
 fn read_id<T: DeserializeOwned>(
     slot: usize,
     bytes: &mut &[u8],

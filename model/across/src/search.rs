@@ -192,8 +192,9 @@ pub struct Panic {
     pub ordinals: Option<Vec<u16>>,
 }
 
-/// The result of a search. Except for `bytes` and `memo`, it is the same in all processes and for
-/// any number of workers, unless time, memory, an interruption or a failure ended the search.
+/// The result of a search. All processes get the same result, and only `bytes` and `memo` depend on
+/// the number of workers. This is not guaranteed if a time or memory limit, an interruption or a
+/// failure ended the search.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// Whether the search explored every state or stopped early.
@@ -209,14 +210,14 @@ pub struct Outcome {
     pub goals: Vec<(Goal, Option<Hit>)>,
     /// A panic of the model, if it ended the search.
     pub panic: Option<Panic>,
-    /// The failure that aborted the search. The counts are then those of the last complete level,
-    /// and the verdict is bounded by [`Bound::Worker`].
+    /// The failure that aborted the search. The counts then cover only the completed levels, and
+    /// the verdict names [`Bound::Worker`] as the reason for stopping.
     pub trouble: Option<Failure>,
     /// The seed of the search's fingerprints.
     pub seed: u64,
     /// Peak memory used for states, summed over all workers.
     pub bytes: u64,
-    /// Memo statistics, summed over all workers.
+    /// The statistics of the memoization cache, summed over all workers.
     pub memo: MemoStats,
 }
 
@@ -295,8 +296,8 @@ impl Outcome {
     pub fn verify<S: Space>(&self, space: &S) -> Result<(), ReplayError> {
         for (n, (_, hit)) in self.goals.iter().enumerate() {
             let Some(Hit { steps, ordinals: Some(ordinals) }) = hit else { continue };
-            // A path is an initial state and one action per step. A goal that an action hits is
-            // checked by visiting the action's source state.
+            // The goal may be hit by the path's last state or by its last action. To check the
+            // action, visit the state before it.
             let same_length = replay(space, ordinals)?.steps.len() == *steps;
             let states = |len: usize| replay(space, &ordinals[..len]);
             let hits = |len: usize, ordinal| {

@@ -84,7 +84,8 @@ pub struct Backtrace {
     at: Option<u64>,
 }
 
-/// One worker's handle on a space. Its type is erased, so that the dataflow is compiled only once.
+/// One worker's access to the state space. This trait hides the space's type, so that the dataflow
+/// is not compiled again for each model.
 pub trait DynSpace {
     fn initial(&mut self, sink: &mut InitialStates);
     fn visit(&mut self, row: &[u32], sink: &mut Visit<'_>);
@@ -662,7 +663,7 @@ impl Frontier {
 struct Predecessor {
     /// The predecessor's fingerprint; unused for an initial state.
     parent: u64,
-    /// The level of the state itself.
+    /// The level of the state that was reached, not of its predecessor.
     level: u32,
     /// The index of the predecessor's action, or of the initial state.
     ordinal: u16,

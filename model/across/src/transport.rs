@@ -1,8 +1,8 @@
 //! The connections between processes, and failure detection on them.
 //!
-//! Timely panics in its network threads when a connection breaks, so it is given streams that never
-//! return an error. A failure is recorded in the [`Monitor`], where the workers see it; once they
-//! have exited, the reading thread unwinds silently. A peer that is silent for too long is lost.
+//! Timely's network threads panic on an I/O error, so the streams in this module never return one.
+//! Instead they record the failure in the [`Monitor`], which makes the workers exit. The reading
+//! thread then unwinds without a message. A peer that is silent for too long counts as failed.
 //!
 //! A frame is one byte for its kind, a 4-byte little-endian length, and the payload.
 
@@ -27,7 +27,7 @@ pub enum Failure {
     /// Another process aborted, and sent its reason.
     #[error("process {process} ({address}) aborted: {why}")]
     GaveUp { process: usize, address: String, why: String },
-    /// This process dropped its cluster without searching.
+    /// This process dropped its `Cluster` before starting a search.
     #[error("it exited before the search began")]
     Left,
     /// A worker of this process panicked.
@@ -47,7 +47,7 @@ pub enum Failure {
     Garbled { process: usize },
 }
 
-/// Shared by the threads of a process: its first failure and the number of running workers.
+/// Tracks a process's first failure and its number of running workers. All threads share it.
 #[derive(Debug, Default)]
 pub struct Monitor {
     failed: AtomicBool,

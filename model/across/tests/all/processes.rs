@@ -16,8 +16,8 @@ use crate::workers::{engine_summary, summary};
 
 /// Returns an address for each process, and idle connections that reserve the ports.
 ///
-/// The system assigns a port to no other socket while a connection uses it, but a process can
-/// still listen on that port by its number.
+/// The operating system does not hand out a port as free while a connection uses it. A process can
+/// still bind that port explicitly.
 fn hosts(processes: usize) -> (Hosts, Vec<TcpStream>) {
     let (mut lines, mut reservations) = (Vec::new(), Vec::new());
     for _ in 0..processes {

@@ -1,4 +1,4 @@
-//! A model with known counts: counters that go up one by one, within a bound on their sum.
+//! A test model whose number of states is known. Each step increments one of several counters.
 
 use levelwise::{Codec, PackedSpace};
 use stateright::{Model, Property};

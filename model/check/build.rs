@@ -9,7 +9,7 @@ const FOLDERS: [&str; 2] = ["conform", "diverge"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rustc-env=PROFILE={}", env::var("PROFILE")?);
-    // Set by the build script of klog-trace, wherever that package was unpacked.
+    // The build script of klog-trace exports the location of the traces in this variable.
     let root = env::var("DEP_KLOG_TRACE_DIR")?;
     let mut rows = String::new();
     for folder in FOLDERS {

@@ -174,7 +174,7 @@ addEventListener("input", (event) => {
 
 addEventListener("change", async (event) => {
   const field = /** @type {HTMLInputElement} */ (event.target);
-  // A story determines its protocol, so submit the form as soon as a story is selected.
+  // A story (a built-in trace) comes with its own protocol, so submit the form at once.
   if (field.matches("#menus select:has([label=stories] :checked)")) field.form?.requestSubmit();
   if (field.id !== "file" || !field.files?.length) return;
   const response = await fetch("/open", { method: "POST", body: field.files[0] });

@@ -1,5 +1,5 @@
-//! Finds why a record was lost: through faults (known bugs) in the rules, or through a failure that
-//! replication does not guarantee to survive.
+//! Finds why a record was lost. The cause is either a fault (a known bug in the rules), or a
+//! failure that replication is not guaranteed to survive.
 
 use klog_model::fault::Fault;
 use klog_model::protocol::Protocol;
@@ -26,8 +26,8 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Returns the cause of a loss in this state. `None` means that the guarantee covers the
-    /// record, so a rule is wrong.
+    /// Returns the cause of a loss in this state. `None` means that no failure or setting explains
+    /// the loss, so one of the protocol's rules is wrong.
     pub fn of(loss: Loss, fate: &Fate, view: &ClusterView) -> Option<Self> {
         let lost_power = |copy: &Replica| matches!(copy.gone, Some((_, Removal::PowerLoss)));
         let was_moved = |copy: &Replica| !view.controller.image.is_settled_replica(copy.broker);
@@ -131,8 +131,8 @@ pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
     }
     let mut needed = system.protocol.based_on_klog();
     let mut faults = needed.faults.clone();
-    // First try to drop the faults that model gaps in today's Kafka (docs/findings.md), so that
-    // they are not blamed for an outcome that also occurs without them.
+    // Try to remove the faults of today's Kafka (docs/findings.md) first. They then get the blame
+    // only if the remaining faults cannot cause the outcome.
     faults.sort_by_key(|fault| gap(*fault).is_none());
     for fault in faults {
         let mut fewer = needed.clone();
@@ -147,7 +147,8 @@ pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
     needed
 }
 
-/// Returns the fault's code in docs/findings.md if it is one of Kafka's gaps, such as gap X1.
+/// Returns the fault's id in docs/findings.md, if it has one. That page lists the weaknesses of
+/// today's Kafka, such as gap X1.
 pub fn gap(fault: Fault) -> Option<&'static str> {
     fault.info().report.split(',').next().filter(|it| it.starts_with('X'))
 }

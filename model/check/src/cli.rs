@@ -143,8 +143,8 @@ fn write(text: &str) -> std::io::Result<()> {
     out.write_all(text.as_bytes()).and_then(|()| out.flush())
 }
 
-/// Makes a termination signal stop the search, so that the partial result is printed. If a handler
-/// cannot be registered, only that result is lost.
+/// Makes a termination signal stop the search, so that the partial result is printed. Errors are
+/// ignored, because without a handler the signal still ends the process.
 fn handle_signals(interrupted: &Arc<AtomicBool>) {
     use signal_hook::consts::{SIGINT, SIGTERM};
     let register = |signal, flag: &Arc<AtomicBool>| {

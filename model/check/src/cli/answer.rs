@@ -1,8 +1,8 @@
 //! Puts the verdict of a run into sentences: which properties hold, and why any violation or loss
 //! occurs.
 //!
-//! A loss is always reported first, with its cause and the failures that replication guarantees to
-//! survive. The properties that hold come after it.
+//! A loss is always reported before the properties that hold. The report names the cause of the
+//! loss, and says which failures replication is guaranteed to survive.
 
 use std::collections::BTreeMap;
 
@@ -195,8 +195,8 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
     match (cause, loss_culprits(run, row)) {
         (Some(cause), culprits) if culprits.is_empty() => lines.push(explain(cause)),
-        // Name the failure as the cause, and the faults only as needed for this trace. Without the
-        // faults, the same failure may still lose a record in another trace.
+        // Report the failure, such as a power loss, as the cause. List the faults separately,
+        // because the same failure may lose a record in another trace that needs no fault.
         (Some(cause), culprits) if row.as_expected() => {
             lines.push(format!("Cause: {}. {}", cause.name(), cause.why()));
             lines.extend(

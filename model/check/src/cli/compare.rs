@@ -86,8 +86,8 @@ fn outcome(comparison: &Comparison, side: usize) -> Vec<String> {
     comparison.spared(side).into_iter().chain(harms).chain(ending.other_violation()).collect()
 }
 
-/// Reports the steps that were not enabled under this protocol, since skipping them can make its
-/// outcome misleading.
+/// Reports the steps that the replay skipped because this protocol does not enable them. Skipped
+/// steps can make the outcome misleading.
 fn skipped(side: &dyn Navigator, trace: &Trace, path: &[StepCode]) -> Option<String> {
     let end = side.follow(path, usize::MAX);
     let first = end.first_skipped?;
@@ -97,8 +97,8 @@ fn skipped(side: &dyn Navigator, trace: &Trace, path: &[StepCode]) -> Option<Str
     Some(format!("step {first} ({action}) is not enabled and was skipped{more}"))
 }
 
-/// Returns a fault that causes the worst loss or divergence under both protocols, and the first
-/// protocol version without that fault.
+/// Finds a fault that is blamed for the worst loss or divergence under each of the two protocols.
+/// Also returns the protocol version that fixed the fault.
 fn shared_fault(comparison: &Comparison) -> Option<(Fault, &'static str)> {
     let faults = |side: usize| match &comparison.sides[side].harms.first()?.1 {
         Blame::Rules(culprits) => Some(&culprits.faults),

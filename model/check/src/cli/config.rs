@@ -171,8 +171,8 @@ pub fn config(args: &Args) -> CommandResult {
     Ok((exit, format!("{document:#}\n")))
 }
 
-/// Returns the exit code of `--fail-on loss` and its reason. Ignores sets of failures that are
-/// larger than `failures`, because enough failures lose a record under any settings.
+/// Returns the exit code for `--fail-on loss`, and an explanation. A loss counts only if it takes
+/// at most `failures` failures, because no settings survive an unlimited number.
 fn gate(groups: &[Judged], failures: usize) -> (u8, String) {
     let within = format!("with up to {}", counted(failures, "failure"));
     if groups.iter().filter_map(Judged::fewest_failures).any(|fewest| fewest <= failures) {

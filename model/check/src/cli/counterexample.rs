@@ -21,12 +21,12 @@ use crate::explorer::navigator::{
 use crate::explorer::search::holders;
 use crate::screen::wrap;
 
-/// The state limit for finding the step after which recovery is impossible. It keeps that search to
-/// a second or two.
+/// The most states to explore when looking for the step after which the partition cannot recover.
+/// This many take a second or two.
 const MAX_STATES: usize = 50_000;
 
-/// Describes the path of a result row: with the effects of each step if it can be replayed,
-/// otherwise one sentence per step. Empty if the path is unknown.
+/// Describes the steps of a row's counterexample or witness. Includes each step's effects if the
+/// path can be replayed. Returns an empty string if the path is unknown.
 pub fn counterexample(run: &Report, row: &Row) -> String {
     let Some(sentences) = &row.told else { return String::new() };
     let replay = row.path.as_ref().and_then(|path| navigator_and_path(run, path));
@@ -92,8 +92,8 @@ pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> Str
 pub enum QuietSteps {
     /// Print each quiet step on its own line.
     List,
-    /// Collapse consecutive quiet steps into one line. List the effects of each other step
-    /// together.
+    /// Collapse consecutive quiet steps into one line. For any other step, join its effects with
+    /// semicolons.
     Fold,
 }
 
@@ -150,7 +150,7 @@ pub fn describe_losses(start: &ClusterView, steps: &[Step]) -> String {
     text
 }
 
-/// Formats consecutive quiet steps as one line, and empties `steps`.
+/// Summarizes `steps` in one line, and empties the vector.
 fn fold(steps: &mut Vec<&Step>) -> String {
     let line = match steps[..] {
         [] => String::new(),

@@ -117,8 +117,8 @@ impl Criterion {
     }
 }
 
-/// Whether this row is a loss within custom bounds, which fails the run. A loss in a named scenario
-/// does not, because some scenarios deliberately have more failures than replication can survive.
+/// Whether this row is a loss that fails the run. Only a loss within custom bounds counts, because
+/// some named scenarios deliberately have more failures than replication can survive.
 fn is_failing_loss(run: &Report, row: &Row) -> bool {
     let RunBounds::Scenario(bounds) = &run.bounds else { return false };
     run.loss().is_some_and(|loss| loss.id == row.id)
@@ -145,8 +145,8 @@ mod tests {
 
     use super::*;
 
-    /// Searches a small scenario in which `NOT_ENOUGH_REPLICAS` cannot occur, expecting to reach
-    /// `witnesses`.
+    /// Searches a small scenario, with `witnesses` as the expected witnesses. The scenario never
+    /// produces `NOT_ENOUGH_REPLICAS`.
     fn report(witnesses: &[Witness], limits: &Limits) -> Report {
         let scenario = scenario::by_name("fast-failover").expect("a scenario");
         let expected =

@@ -86,7 +86,7 @@ fn human(results: &Results<'_>) -> String {
     }
 }
 
-/// Colour only emphasises these words; it carries no information of its own.
+/// The words that are printed in colour. The output must be just as clear without colour.
 const HIGHLIGHTED: [&str; 5] = ["VIOLATED", "LOST", "NOT AS EXPECTED", "PANICKED", "✗"];
 
 /// Highlights failures on a terminal, or if `CLICOLOR_FORCE` is set. Respects `NO_COLOR` and

@@ -30,8 +30,8 @@ use crate::explorer::serve::Server;
 use crate::explorer::stock::StockModel;
 use crate::screen::wrap;
 
-/// The state limit for finding the step after which recovery is impossible. It keeps that search to
-/// a few seconds per trace.
+/// The most states to explore when looking for the step after which the partition cannot recover.
+/// This many take a few seconds per trace.
 const EXPORT_MAX_STATES: usize = 200_000;
 
 pub fn show(command: &Show) -> CommandResult {
@@ -68,9 +68,9 @@ pub fn export(command: &Export) -> CommandResult {
     Ok((exit::OK, text))
 }
 
-/// Annotates a trace with the other steps enabled in each state, and the step after which recovery
-/// is impossible. A trace of custom rules written in Rust cannot be replayed here, and gets no
-/// annotations.
+/// Annotates each step of a trace with the alternatives that were enabled. Also finds the step
+/// after which the partition cannot recover. A trace that uses custom rules written in Rust cannot
+/// be replayed here, and gets no annotations.
 fn report_section(trace: &Trace) -> AnnotatedTrace<'_> {
     let Ok(navigator) = navigator_for(trace) else { return trace.into() };
     let path = StepCode::path(&trace.steps);

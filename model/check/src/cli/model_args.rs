@@ -138,7 +138,7 @@ pub fn in_range(range: std::ops::RangeInclusive<i64>) -> RangedI64ValueParser<u8
     clap::value_parser!(u8).range(range)
 }
 
-/// Mirrors an enum of klog-trace, which does not depend on clap, as a flag value.
+/// Defines a copy of a klog-trace enum that clap can parse. klog-trace does not depend on clap.
 macro_rules! choice {
     ($(#[$doc:meta])* $name:ident = $target:path { $($(#[$of:meta])* $variant:ident,)* }) => {
         $(#[$doc])*

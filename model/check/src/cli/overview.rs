@@ -25,7 +25,8 @@ use super::invocation::Invocation;
 use crate::question::{self, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use crate::screen::wrap;
 
-/// Searches the scenario under both truncation rules, which takes about a second.
+/// Searches one scenario with and without epoch-based truncation, and reports whether committed
+/// records survive. Takes about a second.
 pub fn question(limits: &Limits) -> String {
     let bounds = scenario::by_name(SCENARIO).expect("a standard scenario").bounds;
     let search = |protocol: Protocol, only| {

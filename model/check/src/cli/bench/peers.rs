@@ -23,7 +23,8 @@ pub static PEERS: [Peer; 2] = [
     Peer {
         program: "spin",
         label: "SPIN, DFS",
-        // SPIN reports an error for a call in a guard, but still generates the verifier.
+        // Ignore SPIN's exit status. SPIN reports an error for a function call in a Promela guard,
+        // but still generates the verifier.
         build: "spin -a packedlog.pml; \
             cc -O3 -march=native -DSAFETY -DNOREDUCE -DNOFAIR -DMEMLIM=8000 pan.c -o pan",
         run: "./pan -w24 -m1000",

@@ -10,8 +10,8 @@ use crate::screen::{LINES, WIDTH, column, wrap};
 /// Screen lines reserved for the prompt, the `--fail-on` verdict and the count of omitted rows.
 const MARGIN: usize = 4;
 
-/// The line limit for the table of partition groups in a report on one topic. It is also the lowest
-/// line limit that any other table gets.
+/// The number of lines allowed for the table of one topic's partition groups. Other tables are
+/// allowed at least as many.
 const GROUP_LINES: usize = 8;
 
 pub struct Output<'a> {

@@ -73,8 +73,8 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
     parts.join("\n")
 }
 
-/// If the rules have faults that this search did not expose, returns a command that is more likely
-/// to expose them, and a warning.
+/// Suggests another search if the protocol has faults that this search did not expose. Returns the
+/// command and a warning to print with it.
 fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
     let is_model = matches!(run.bounds, RunBounds::Scenario(_));
     let is_caught = run.violated().next().is_some()
@@ -132,8 +132,8 @@ fn failures(run: &Report) -> impl Iterator<Item = &Row> {
     run.violated().chain(new_loss(run))
 }
 
-/// Lists the failures that other runs have and `shown` lacks, each with its first scenario. A
-/// failure is a violation, or a loss that occurs only with the changed rules.
+/// Lists the failures that were found only in runs other than `shown`, and names one scenario for
+/// each. A failure is a violation, or a loss that occurs only with the changed rules.
 fn elsewhere(shown: &Report, runs: &[Report]) -> Option<String> {
     let mut seen: Vec<&str> = failures(shown).map(|row| row.id).collect();
     let mut others = Vec::new();

@@ -87,10 +87,10 @@ pub struct Row {
     pub failures: Failures,
     /// The loss of a record that was acknowledged or, with acks=0, appended.
     pub lost: Finding,
-    /// The loss of a record that consumers could read.
+    /// The result of searching for the loss of a record that consumers could read.
     pub vanishes: Finding,
     pub producers: Producers,
-    /// The result of the same failures under `klog`, if this protocol loses a record.
+    /// The result of the same failures under `klog`. `None` if the analysed protocol has no loss.
     pub klog: Option<Finding>,
     /// The gaps or faults that are needed to replay the loss.
     pub causes: Vec<&'static str>,
@@ -110,14 +110,14 @@ pub struct Alternative {
 }
 
 impl Row {
-    /// Returns the path in `lost`, or else the path in `vanishes`.
+    /// Returns a path that loses a record. Prefers `lost` to `vanishes`.
     pub fn loss(&self) -> Option<&Path> {
         self.lost.path.as_ref().or(self.vanishes.path.as_ref())
     }
 
-    /// Tries to replace the shortest loss with the one under `klog`, or with `orderly`, in which
-    /// the cluster becomes idle after each failure. The shortest loss can be less relevant: it may
-    /// need a race, or lose only a record that was never acknowledged.
+    /// Replaces the shortest path to a loss, which may need a race or lose an unacknowledged
+    /// record. The candidates are the path found under `klog`, then `orderly`. Only a path that
+    /// loses a record that the producer considers written is kept.
     fn prefer_plain_loss(&mut self, trial: &Trial, orderly: Option<Path>) {
         let of_klog = self.klog.iter().filter_map(|it| Path::of(trial, it.path.as_ref()?.script()));
         let plain = of_klog.chain(orderly).find(Path::is_relied_on);
@@ -130,8 +130,8 @@ impl Row {
         self.causes.iter().any(|it| is_race(it))
     }
 
-    /// Whether these failures lose both a record that the producer relies on and one that consumers
-    /// could read, and cause a loss under `klog` too. More failures then cannot be worse.
+    /// Whether `lost`, `vanishes` and `klog` each have a path to a loss. If so, adding failures
+    /// cannot make the result worse.
     fn is_worst(&self) -> bool {
         let all = [Some(&self.lost), Some(&self.vanishes), self.klog.as_ref()];
         all.iter().all(|finding| finding.is_some_and(|it| it.path.is_some()))
@@ -206,8 +206,8 @@ impl Question {
             ..=2 if seen.loss.is_some() => max / 100,
             2 if most > max / 400 || set.has_zone() && replicas > 3 => max / 20,
             ..=2 => max / 4,
-            // The subsets' state counts underestimate this search, because a reduction let their
-            // searches skip the last failure.
+            // The subsets had few states only because a reduction skipped their last failure.
+            // Expect this search to be much larger.
             _ if skips_last_failure(self.settings, set) => max / 400,
             _ if most <= max / 2000 * scale && seen.loss.is_none() => max / 50 * scale,
             _ => 0,
@@ -321,10 +321,9 @@ impl Question {
         all
     }
 
-    /// Checks whether each set of failures that loses a record still does with the `other`
-    /// settings. It first replays the known loss, then tries runs in which the cluster becomes idle
-    /// after each failure, and only then searches all interleavings. All searches share one state
-    /// limit.
+    /// Retries each set of failures that loses a record, with the `other` settings. First replays
+    /// the known loss, then tries runs in which the cluster becomes idle after each failure, and
+    /// only then searches all interleavings. All searches share one state limit.
     fn alternative(&self, other: Settings, rows: &[Row]) -> Alternative {
         let any = Trial::new(&self.protocol, other, &Failures::plenty());
         let mut orderly = Orderly::new(&any);

@@ -65,8 +65,8 @@ pub fn plain_rule(name: &str) -> &str {
     Rules::NAMES.iter().position(|field| *field == name).map_or(name, |at| Rules::PLAIN_NAMES[at])
 }
 
-/// Returns the name of the rule or field that `typed` spells. The error suggests similar rules, and
-/// says what each decides.
+/// Resolves `typed` to the name of a rule or of its Rust field. The error suggests similar rules,
+/// and says what each decides.
 pub fn rule_or_field(typed: &str) -> Result<&'static str, String> {
     spelled(typed, Rules::PLAIN_NAMES.iter().chain(Rules::NAMES).copied()).ok_or_else(|| {
         let names: Vec<String> = Rules::PLAIN_NAMES.iter().map(ToString::to_string).collect();
@@ -147,8 +147,8 @@ fn cites(source: &str, typed: &str) -> bool {
         word.starts_with(['K', 'X', 'B']) && word.ends_with(|c: char| c.is_ascii_digit())
     };
     let codes = source.split([' ', ',', '(', ')']).filter(is_code);
-    // Skip a source that is marked "derived". It cites a rule of the protocol, and a code such as
-    // that of rule B2 could be mistaken for a bug's id.
+    // A source marked "derived" cites a rule of the protocol, such as rule B2. Skip it, so that the
+    // rule's number is not mistaken for a bug's id.
     !source.starts_with("derived") && spelled(typed, codes).is_some()
 }
 
@@ -167,8 +167,8 @@ fn reported(typed: &str) -> Vec<Fault> {
     faults
 }
 
-/// Returns the only name in `names`, which holds the matches for the bug report id `report`.
-/// Returns `None` if the id is unknown. Fails if a known id has no match or several.
+/// Picks the single match for the bug report id `report`, given all matches in `names`. Returns
+/// `None` if the id is unknown. Fails if a known id has no match or several.
 fn only<'a>(what: &str, report: &str, mut names: Vec<&'a str>) -> Result<Option<&'a str>, String> {
     names.sort_unstable();
     names.dedup();

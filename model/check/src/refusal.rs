@@ -51,8 +51,8 @@ pub fn sentence(message: &str) -> Option<String> {
     })
 }
 
-/// Runs a command, and silences panics that have a [`sentence`]. If such a panic aborts the
-/// command, returns that sentence as the error.
+/// Runs a command, and silences any panic that a user's rule causes. If such a panic aborts the
+/// command, returns the error message from [`sentence`].
 pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> {
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -66,9 +66,9 @@ pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> 
     panic::catch_unwind(AssertUnwindSafe(command)).map_err(|_| FIRST.get().map(String::as_str))
 }
 
-/// Probes for an epoch overflow with a short search that prefers high partition epochs. A
-/// breadth-first search could run out of memory before an epoch overflows. The state space may be
-/// infinite even if the result is `false`.
+/// Whether a short search can make an epoch overflow, which indicates an infinite state space. The
+/// search prefers high partition epochs, because a breadth-first search could run out of memory
+/// first. `false` does not prove that the state space is finite.
 pub fn is_endless(protocol: &Protocol, bounds: &Bounds) -> bool {
     if protocol.own.is_empty() && !protocol.faults.iter().any(|fault| fault.can_be_unbounded()) {
         return false;
@@ -138,7 +138,7 @@ pub fn take(report: &mut Report) -> Option<String> {
     Some(sentence)
 }
 
-/// Fails if the rules aborted the search, unless the search had already found a violation.
+/// Returns an error if a user's rule aborted the search before any violation was found.
 pub fn review(mut report: Report) -> Result<Report, String> {
     match take(&mut report) {
         Some(sentence) if report.violated().next().is_none() => return Err(sentence),

@@ -190,8 +190,8 @@ impl Line {
         position.unwrap_or_else(|| self.fail(facts))
     }
 
-    /// Panics because the expression's value is not a valid result of this rule. A rule cannot
-    /// return an error, so [`crate::refusal`] turns the panic into one.
+    /// Panics because the expression's value is not a valid result of this rule. Rules cannot
+    /// return errors, so [`crate::refusal`] converts the panic into an error message.
     fn fail(&self, facts: &[&dyn Fact]) -> ! {
         let named = self.form.facts().zip(facts);
         let named: Vec<_> =
@@ -283,7 +283,7 @@ impl Slots {
     }
 }
 
-/// Whether this process has replaced any rule that has inputs with a one-line rule.
+/// Whether this process has ever installed a one-line rule. Rules without inputs do not count.
 pub(crate) fn any_was_used() -> bool {
     let used = |form: &Form| matches!(form.install, Install::Slot(it, _) if it.read(0).is_some());
     FORMS.iter().any(used)

@@ -2,10 +2,11 @@
 //! record is lost.
 //!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
-//! no scenario loses a record. A bad rule could avoid every violation by losing records only in
-//! states that the durability guarantee does not cover, or by accepting no writes. So a sweep also
-//! requires that the change causes no new loss, and that writes still succeed in every scenario
-//! where they did before.
+//! no scenario loses a record.
+//!
+//! A bad rule can satisfy every property, for example by rejecting all writes. So writes must still
+//! succeed in every scenario where they did before. The change must also cause no new loss, even
+//! after failures that the durability guarantee does not cover.
 
 use klog_model::protocol::Protocol;
 use klog_model::report::{self, Job, Outcome, Report, Row, RunBounds};
@@ -143,8 +144,8 @@ impl Sweep {
     }
 
     fn job(&self, scenario: &Scenario, earlier: &[Report]) -> Job {
-        // Progress checks are costly. Once a violation has been found, run them only in the
-        // scenarios where one of the changed rules has a known fault that prevents progress.
+        // Progress checks are costly, so skip them once a violation has been found. The exception
+        // is a scenario that catches a known liveness fault in one of the changed rules.
         let stalls = |run: &SuiteRun| {
             run.scenario == scenario.name && matches!(run.only, Some(Goal::Lose(_)))
         };
@@ -180,7 +181,7 @@ impl Sweep {
     }
 }
 
-/// Whether the witness is unreachable under the job's protocol without the added faults and rules.
+/// Whether `witness` is unreachable once the added faults and rules are removed from the protocol.
 fn is_unreachable_unchanged(
     job: &Job,
     witness: &'static str,

@@ -78,8 +78,8 @@ fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
     })
 }
 
-/// Searches the sweep's scenarios in turn. Fails if a changed rule aborts a search, for example by
-/// returning an invalid value, unless the sweep reaches a verdict anyway.
+/// Searches the sweep's scenarios in turn. A changed rule can abort a search, for example by
+/// returning an invalid value. That is an error only if the sweep reaches no verdict.
 pub fn run_sweep(
     sweep: &Sweep,
     mode: args::ShowProgress,
@@ -176,8 +176,8 @@ fn validate_progress(
 }
 
 /// Decides whether to use symmetry reduction, which is the default where it is sound. With
-/// checkpoints, the reduction is used only if `--symmetry` is given. The flags alone then decide,
-/// so the command that wrote a checkpoint can also resume from it.
+/// checkpoints it is off unless `--symmetry` is given, so that the same flags always select the
+/// same reduction when a search is resumed.
 fn uses_symmetry(command: &args::Run, job: &Job) -> Result<bool, UsageError> {
     let checkpoints = command.files.checkpoint.is_some() || command.files.resume.is_some();
     let is_local =
@@ -303,8 +303,8 @@ pub fn finish(
             print_error(&format!("check: {error}"));
             Ok((exit::INTERRUPTED, String::new()))
         }
-        // These fields are compared only after the command's flags have matched the checkpoint's. A
-        // mismatch therefore means that the model has changed.
+        // The checkpoint has different goals, action kinds or guards. The command's flags have
+        // already matched the checkpoint's, so the model itself must have changed.
         Err(ResumeError::Foreign { file, what, .. })
             if ["wanted", "goal", "kind", "guard"].contains(&what.as_str()) =>
         {

@@ -38,8 +38,8 @@ const MAX_FILE_BYTES: usize = 1 << 20;
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
     let (mut options, limits) = (options.clone(), limits(options, interrupted));
     if options.format.is_human() {
-        // Print the main result before the suite starts. A write error is reported later, when the
-        // rest is printed.
+        // First print whether records survive with and without leader epochs. A write error is
+        // reported later, when the suite's results are printed.
         let _ = super::write(&colourize(overview::question(&limits)));
         if options.show_progress == ShowProgress::Auto && !can_redraw() {
             options.show_progress = ShowProgress::None;

@@ -51,9 +51,9 @@ impl Allowance {
         (!self.is_zone_failing()).then(|| (0..KINDS.len()).map(|at| self.left(at)).sum())
     }
 
-    /// Calls `each` with the failures that may still happen after an enabled step, once for each
-    /// kind of failure that the step can count as. If the step is not allowed, `each` is not
-    /// called.
+    /// Calls `each` with the allowance that remains after `action`, or not at all if `action` is
+    /// forbidden. An action can count as several kinds of failure, such as the power loss of a
+    /// broker or of its zone. `each` is then called once per kind.
     pub fn after(
         self,
         action: Action,
@@ -73,8 +73,8 @@ impl Allowance {
                 && self.due & 1 << n != 0
                 && KINDS[usize::from(self.kind)] == Failure::ZonePowerLoss
             {
-                // The search postpones a follower's fetch responses and metadata updates until just
-                // before the follower fails, so these steps must stay allowed.
+                // Allow a broker that is about to lose power to receive fetch responses and
+                // metadata. The search postpones these steps until just before the failure.
                 each(self);
             }
             return;

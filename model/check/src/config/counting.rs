@@ -30,9 +30,9 @@ fn loses(rest: &[Failure], harm: Harm, settings: Settings, is_kafka: bool) -> bo
     let Some((kind, rest)) = rest.split_first() else {
         let holders = if is_kafka { harm.crashed } else { harm.emptied };
         let are_enough = holders.count_ones() >= settings.min_isr.into();
-        // Whether a replica that gets the record is the leader, since only followers can miss the
-        // record by lagging. Leaders are elected in replica order, so every replica before the
-        // first one that gets the record must have failed before the produce.
+        // Only followers can miss the record by lagging, so check that one of the `holders` is the
+        // leader. Leaders are elected in replica order, so all replicas before the first holder
+        // must have failed before the produce.
         let one_leads = harm.absent.trailing_ones() >= holders.trailing_zeros();
         let others_lag = harm.has_lag && (one_leads || harm.has_leader_change);
         return are_enough && (others_lag || holders | harm.absent == all) && harm.emptied != 0;

@@ -72,8 +72,8 @@ impl Failures {
             // If every record is flushed, a crash is equivalent to a power loss, so only the power
             // loss is tried.
             Failure::Crash => !settings.flushes,
-            // Without flushes, a power loss can destroy the only record just as a lost disk does. A
-            // lost disk is then tried only as a single failure.
+            // Without flushes, a power loss can already destroy everything that a lost disk can. A
+            // lost disk is then not combined with other failures.
             Failure::LostDisk => settings.flushes || size == 1,
             Failure::ZoneCutOff | Failure::ZonePowerLoss => settings.largest_zone() > 1,
             Failure::CutOff | Failure::Shutdown | Failure::PowerLoss => true,
@@ -121,8 +121,8 @@ impl Failures {
         self.0.iter().any(|it| it.is_of_zone())
     }
 
-    /// Whether every failure in the set can destroy a copy of the record, apart from at most one
-    /// lag failure. Only power losses count, or only lost disks if every record is flushed. Such
+    /// Whether the set consists of power losses and at most one lag failure. If every record is
+    /// flushed, lost disks take the place of power losses, because only they destroy a copy. Such
     /// sets are tried even if they are larger than `--failures`.
     pub(super) fn only_destroys(&self, settings: Settings) -> bool {
         let kind = if settings.flushes { Failure::LostDisk } else { Failure::PowerLoss };

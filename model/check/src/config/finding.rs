@@ -13,8 +13,8 @@ use crate::cause::{gap, needed};
 /// The scenario's name in a recorded trace.
 pub const SCENARIO: &str = "config";
 
-/// The result of a search and how thorough it was. The default means that only orderly runs (runs
-/// without races) were searched, and none lost the record.
+/// The result of a search for a loss, and how thorough the search was. The default value means that
+/// only runs without races were tried, and that none lost the record.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Finding {
     pub path: Option<Path>,
@@ -57,9 +57,9 @@ impl Finding {
 }
 
 impl Path {
-    /// Replays the steps of `script` that the trial's failures allow, and returns them if they lose
-    /// the record. Inserts a successful produce response where possible, because a shortest path
-    /// omits it.
+    /// Replays `script`, skipping the steps that the trial does not allow. Returns the path if it
+    /// loses the record. Adds a successful produce response where possible, because a shortest path
+    /// omits that response.
     pub(super) fn of(trial: &Trial, script: &[Action]) -> Option<Self> {
         let mut path = Self::bare(trial, script)?;
         let steps = path.script();

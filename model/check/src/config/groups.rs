@@ -51,7 +51,7 @@ pub struct Group {
     pub settings: Settings,
     pub places: Places,
     pub condition: Condition,
-    /// Each topic with its partitions in this group, if the files list any.
+    /// The partition numbers in this group, by topic. A set is empty if the files list none.
     pub topics: BTreeMap<String, BTreeSet<u32>>,
 }
 

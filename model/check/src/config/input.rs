@@ -30,7 +30,7 @@ pub struct File {
 }
 
 enum Syntax {
-    /// Properties, and the output of Kafka's tools.
+    /// A properties file, or the output of one of Kafka's tools.
     Lines,
     /// YAML or JSON.
     Yaml,

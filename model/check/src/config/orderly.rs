@@ -1,10 +1,11 @@
 //! Explores *orderly* runs, in which the cluster becomes idle after each failure and after the
 //! produce. Each such idle state is a *stage*.
 //!
-//! A failed broker stays out of the cluster as long as the partition has a leader, except that part
-//! of a zone may return before the record is produced. There are few orderly runs, so they reach
-//! losses that are too deep for a search of all interleavings. They contain hardly any races, so
-//! they cannot show that a configuration is safe.
+//! A failed broker returns only when the partition has no leader. As an exception, part of a zone
+//! may return before the record is produced.
+//!
+//! There are few orderly runs, so exploring them finds losses that are too deep for a search of all
+//! interleavings. They contain hardly any races, so they cannot show that a configuration is safe.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -40,8 +41,8 @@ pub(super) struct Seen {
 }
 
 impl<'a> Orderly<'a> {
-    /// Prepares to explore the trial's protocol and settings. Its failures must be
-    /// [`Failures::plenty`], because the same model is then used for every set of failures.
+    /// Prepares to explore runs with the trial's protocol and settings. `trial` must be built with
+    /// [`Failures::plenty`], because its model is reused for every set of failures.
     pub fn new(trial: &'a Trial) -> Self {
         Self { starts: Stage::starts(trial), stages: Vec::new(), numbers: BTreeMap::new() }
     }
@@ -99,8 +100,8 @@ impl<'a> Orderly<'a> {
         &self.stages[number].successors[&event]
     }
 
-    /// Returns steps in which these events lose the record. The events are replayed from the start,
-    /// because the cache may hold an equivalent state that was reached by other steps.
+    /// Expands `events` into model steps that lose the record. Replays from the start, because a
+    /// cached state may have been reached by different events.
     fn losing_steps(&self, events: &[Event]) -> Option<Vec<Action>> {
         let ends = events.iter().fold(self.starts.clone(), |stages, event| {
             let mut seen = BTreeSet::new();

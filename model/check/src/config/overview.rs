@@ -26,8 +26,8 @@ pub struct Judged {
     pub analysis: Option<Analysis>,
 }
 
-/// Analyses each group once. Sorts the groups by condition, then by the fewest failures that lose a
-/// record.
+/// Analyses each group of partitions, and sorts the groups worst first: by `Group::condition`, then
+/// by how few failures can lose a record.
 pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<Judged> {
     let judged = groups.into_iter().map(|group| {
         let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
@@ -50,7 +50,7 @@ pub fn counted(count: usize, noun: &str) -> String {
     klog_model::text::counted(count as u64, &format!("{noun}s"))
 }
 
-/// Summarizes several topics. For a single topic, returns the result of its worst group.
+/// Summarizes the results of all topics. With only one topic, describes its worst partitions.
 pub fn answer(all: &[Judged]) -> String {
     if topics(all) < 2 {
         return all[0].answer();

@@ -4,10 +4,9 @@ use klog_trace::Acks;
 
 use super::trial::Trial;
 
-/// Whether the proof shows that the trial loses no record. The proof applies only to klog's rules.
-/// If a leader is elected from outside the ISR and the ELR, the proof has to assume that a copy of
-/// the record has survived. So this function checks that there are too few failures to force such
-/// an election.
+/// Whether the proof rules out a loss in this trial. The proof applies only to klog's rules. It
+/// does not guarantee that a record survives an election from outside the ISR and the ELR. So the
+/// trial must have too few failures to force such an election.
 pub(super) fn covers(Trial { system, settings, .. }: &Trial) -> bool {
     let bounds = &system.bounds;
     // `bounds.fences` also counts each replica that starts out of sync.

@@ -9,7 +9,7 @@ use klog_trace::trace::Budget;
 use klog_trace::view::Session;
 use klog_trace::{Action, ProcessState};
 
-/// A limit is needed because, under an older protocol, a follower can retry forever.
+/// Limits the wait for an idle cluster, because a follower can retry forever in an older protocol.
 const MAX_SETTLING_STEPS: usize = 200;
 
 #[derive(Clone)]

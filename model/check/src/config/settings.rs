@@ -105,7 +105,7 @@ impl Key {
     }
 
     /// Looks up a setting by any of its names, or by a variable such as
-    /// `KAFKA_MIN_INSYNC_REPLICAS`. Also returns whether `typed` is the setting's first name.
+    /// `KAFKA_MIN_INSYNC_REPLICAS`. The flag is true if `typed` is the primary name of the setting.
     pub(super) fn of(typed: &str) -> Option<(Self, bool)> {
         let typed = letters(typed);
         let is_it = |name: &&str| name.bytes().filter(|it| *it != b'.').eq(typed.bytes());

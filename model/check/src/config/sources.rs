@@ -14,7 +14,7 @@ pub enum Scope {
     All,
     /// One broker. It uses the default for any setting that it omits.
     Broker(String),
-    /// A controller, or one of several producers. Only its explicit settings are considered.
+    /// A controller or a producer. No default is assumed for a setting that it omits.
     Process(String),
     Topic(String),
 }

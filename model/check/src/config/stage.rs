@@ -41,11 +41,11 @@ pub(super) struct Stage<'a> {
     settings: Settings,
 }
 
-/// A summary of an idle cluster without broker ids and epochs, used to recognize equivalent states.
+/// A key for recognizing equivalent states of an idle cluster. It omits broker ids and epochs.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Outline {
     replicas: Vec<Standing>,
-    /// Whether the record was appended, committed, acknowledged and rejected, in that order.
+    /// Four flags for the record: appended, committed, acknowledged, rejected.
     record: [bool; 4],
     min_isr: u8,
 }
@@ -132,8 +132,8 @@ impl<'a> Stage<'a> {
         (1..n).filter(move |other| self.standing(*other) == own)
     }
 
-    /// Returns the idle state that follows each way in which the event can happen. If it could
-    /// happen to any of several equivalent brokers, only the one with the lowest id is tried.
+    /// Applies `event` in every possible way, and returns the resulting idle states. Among
+    /// equivalent brokers, the event is applied only to the one with the lowest id.
     pub fn after(&self, event: Event) -> Vec<Self> {
         let failures = match event {
             Event::Fail(Failure::Lag) => return self.after_lag(),
@@ -177,8 +177,8 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Returns the states in which a failure has removed several replicas from the ISR, and these
-    /// are about to rejoin: they are running, and the first fetch of each is in flight.
+    /// Returns states in which several replicas are about to rejoin the ISR after a failure of this
+    /// kind. Each of those replicas is running and has its first fetch in flight.
     pub fn before_rejoining(&self, kind: Failure) -> Vec<Self> {
         let missing = |it: &Self| -> u8 {
             let isr = &it.run.state.controller().image.isr;
@@ -189,7 +189,8 @@ impl<'a> Stage<'a> {
         stages.sort_by_key(|it| missing(it).count_ones());
         for stage in &mut stages {
             if kind == Failure::Lag {
-                // Followers that have never fetched can lag even before the record is produced.
+                // Start over without the produce. A follower that has never fetched can lag even if
+                // the leader's log is empty.
                 stage.run = stage.run.restarted();
             }
             stage.run.held = missing(stage);
@@ -200,8 +201,8 @@ impl<'a> Stage<'a> {
         stages
     }
 
-    /// Produces the record once for each possible set of lagging followers, whose fetches are not
-    /// delivered. There is only one record, so this is their only chance to fall behind.
+    /// Returns one state for each set of followers that can lag. The record is produced while their
+    /// fetches are held back, because there is no later record for them to miss.
     fn after_lag(&self) -> Vec<Self> {
         let image = &self.run.state.controller().image;
         let followers = || image.isr.iter().copied().filter(|n| Some(*n) != image.leader);

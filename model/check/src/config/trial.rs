@@ -14,8 +14,8 @@ pub(super) struct Trial {
     pub system: System,
     pub settings: Settings,
     pub failures: Failures,
-    /// The sequences of steps that may have left the out-of-sync replicas outside the ISR. If all
-    /// replicas are in sync, there is only the empty sequence.
+    /// Alternative setup sequences, each of which removes the out-of-sync replicas from the ISR. If
+    /// all replicas are in sync, there is only the empty sequence.
     pub starts: Vec<Vec<Action>>,
 }
 
@@ -32,8 +32,8 @@ impl Trial {
         Self { starts: starts.collect(), system, settings, failures: failures.clone() }
     }
 
-    /// Runs `start`, then each step of `script` that is enabled and needs no failure beyond
-    /// `self.failures`. Returns the steps taken if they lose the record.
+    /// Runs `start` and then `script`, and returns the steps taken if they lose the record. Skips a
+    /// step of `script` if it is disabled, or if `self.failures` does not allow it.
     pub fn losing(&self, start: &[Action], script: &[Action]) -> Option<Vec<Action>> {
         let mut run = Run::new(&self.system, 0, start);
         let (mut readings, mut is_lost) = (vec![Allowance::of(&self.failures)], false);

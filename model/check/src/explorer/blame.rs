@@ -33,11 +33,10 @@ pub struct Culprits {
     pub lines: Vec<String>,
     pub faults: Vec<Fault>,
     pub of_recovery: Vec<RecoveryFault>,
-    /// Faults that are needed but are not the cause. They only enable a step, such as a restart
-    /// before fencing, or let a high watermark pass a divergence that exists without them.
+    /// Faults that the replay needs, but that are not the cause. Such a fault only enables a step,
+    /// such as a restart before fencing, or lets a high watermark pass an existing divergence.
     pub enablers: Vec<Fault>,
-    /// The rules that are replaced by the first custom rule or, if there is none, by the first
-    /// fault.
+    /// The names of the rules that the first culprit replaces. Custom rules come before faults.
     pub rules: Vec<&'static str>,
     /// Why `klog` also loses the record, if it does.
     pub under_klog: Option<Cause>,
@@ -105,9 +104,8 @@ impl Culprits {
         };
         let (mut enablers, mut faults): (Vec<_>, Vec<_>) =
             protocol.faults.iter().copied().partition(is_minor);
-        // If a fault makes a broker send a forbidden request, the step that delivers the request is
-        // disabled without the fault. Such a fault is classified as an enabler although it is the
-        // cause. So blame the enablers if there is no other cause.
+        // Blame the enablers if there is no other cause. A real cause can look like an enabler: if
+        // a fault sends a forbidden request, it also enables the step that delivers the request.
         if faults.is_empty() && protocol.own.is_empty() {
             faults = std::mem::take(&mut enablers);
         }

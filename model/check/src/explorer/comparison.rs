@@ -28,15 +28,15 @@ pub enum Difference {
     /// shows one field in the notation of `check show`, as a change from the first side to the
     /// second.
     Internal { step: usize, lines: Vec<String> },
-    /// The first difference that affects records, followed by the first difference in the logs if
-    /// that comes later.
+    /// The sides differ in a way that affects records. Holds the first such step and, if the logs
+    /// begin to differ only later, that step too.
     Records(Vec<Parting>),
 }
 
 /// The differences between the states under the two protocols after one step.
 pub struct Parting {
     pub step: usize,
-    /// For each protocol, phrases that describe how its state differs from that under the other.
+    /// For each of the two protocols, phrases that describe what is different in its state.
     pub sides: [Vec<String>; 2],
 }
 
@@ -55,8 +55,8 @@ impl Comparison {
         Self { difference: Difference::of(&ours, &theirs), sides }
     }
 
-    /// Describes which of the other protocol's losses and divergences do not occur under protocol
-    /// number `side`, or says that this protocol loses no record.
+    /// Describes each loss or divergence that the protocol at index `side` avoids and the other
+    /// protocol has. If neither protocol has any, says that no record is lost.
     pub fn spared(&self, side: usize) -> Vec<String> {
         let (ours, theirs) = (&self.sides[side], &self.sides[1 - side]);
         let Scene { view, history, .. } = &ours.scene;

@@ -18,8 +18,8 @@ use crate::sweep::{self, DEFAULT_SCENARIO, Sweep};
 /// Limits the search to a few seconds.
 const MAX_STATES: u64 = 3_000_000;
 
-/// Returns a shortest path to a loss that replication guarantees to prevent. Falls back to any
-/// other loss, then to any violation. Fails if a custom rule aborts the search first.
+/// Returns a shortest counterexample. Prefers a loss that violates the durability guarantee, then
+/// any other loss, then any violation. Fails if a custom rule aborts the search first.
 pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<SearchResult, String> {
     let search = |only, states| {
         let job = Job {
@@ -53,8 +53,8 @@ pub struct Swept {
     pub scenario: String,
     /// The counterexample, which is empty if none was found.
     pub path: Vec<StepCode>,
-    /// The verdict. It is omitted if the path loses a committed record, because the page shows
-    /// that.
+    /// The verdict to display. `None` if the path loses a committed record, because the page
+    /// already explains such a loss.
     pub note: Option<String>,
 }
 

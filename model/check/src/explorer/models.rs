@@ -229,7 +229,7 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
     std::iter::once(protocol.name.clone()).chain(added).collect()
 }
 
-/// Returns the protocol that a trace was recorded under, in the same notation.
+/// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let added = header.faults.iter().map(|name| format!("+{name}"));

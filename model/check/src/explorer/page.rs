@@ -252,7 +252,7 @@ fn start(view: &ClusterView) -> String {
     )
 }
 
-/// Adds a full stop to a phrase, and capitalizes it unless it begins with an identifier.
+/// Adds a full stop to a phrase. Capitalizes the first word, unless that word is an identifier.
 fn sentence(phrase: &str) -> String {
     let first = phrase.split(' ').next().unwrap_or_default();
     let is_name = first.contains(|c: char| c.is_ascii_digit() || "._=".contains(c));

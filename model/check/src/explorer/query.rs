@@ -40,8 +40,8 @@ pub const RULE_EXAMPLE: &str = "joins: leo + 1 >= hw and eligible";
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Query {
-    /// A scenario, a story or an imported trace. If it is missing and `rules` or `rule` is set, a
-    /// search for a loss tries one scenario after another.
+    /// The scenario, story or imported trace to open. It can be omitted if `rules` or `rule` is
+    /// set. A search for a loss then tries one scenario after another.
     pub of: Option<String>,
     /// The protocol.
     pub rules: Option<String>,
@@ -50,7 +50,7 @@ pub struct Query {
     pub from: Option<String>,
     /// A one-line rule to add to the protocol.
     pub rule: Option<String>,
-    /// If set, an empty `rule` defaults to the field's placeholder.
+    /// If set, an empty `rule` defaults to `RULE_EXAMPLE`.
     #[serde(rename = "try")]
     pub try_rule: Option<String>,
     /// A second protocol, for comparison.
@@ -73,12 +73,12 @@ pub struct Query {
     pub go: Option<String>,
     /// If set, play the path from its start.
     pub play: Option<String>,
-    /// A new value for `with`, or `off`.
+    /// The protocol to compare with, which overrides `with`. `off` ends the comparison.
     pub compare: Option<String>,
     /// A predicate: advance to the nearest state that satisfies it.
     pub find: Option<String>,
-    /// Where `find` looks: anywhere (`any`), or else along the current path. If set, an empty
-    /// `find` defaults to the field's placeholder.
+    /// `any` makes `find` search all reachable states. Any other value restricts it to the current
+    /// path. If this parameter is set, an empty `find` defaults to `FIND_EXAMPLE`.
     pub along: Option<String>,
     /// Comma-separated expressions whose values are shown after each step.
     pub watch: Option<String>,
@@ -86,7 +86,7 @@ pub struct Query {
     pub watching: Option<String>,
     /// If set, show the map of reachable states.
     pub map: Option<String>,
-    /// A hash of the current state when the link was made, to detect a stale link.
+    /// A hash of the state that the link led to when it was created. Used to detect a stale link.
     pub end: Option<String>,
 }
 
@@ -418,8 +418,8 @@ impl PageState {
 
     fn fields(&self) -> Vec<(&'static str, String)> {
         let with = self.with.as_ref().map(|navigator| ("with", navigator.name().to_owned()));
-        // Replace the story's steps with their count only if there are many. Such a link breaks if
-        // the story is an imported trace that the server has since dropped.
+        // A link can replace the steps that it shares with the story by their count. Do that only
+        // for long paths, because such a link breaks once the server drops an imported trace.
         let story = self.story.as_ref().map_or(&[][..], |story| &story.path);
         let same = story.iter().zip(&self.path).take_while(|(one, other)| one == other).count();
         let own = if same > MAX_STEPS_IN_URL { same } else { 0 };

@@ -156,10 +156,10 @@ pub enum Recoverability {
         /// The length of the longest prefix of the path after which the partition can still
         /// recover.
         at: usize,
-        /// A shortest path from there to a recovered state.
+        /// A shortest path from the state after `at` steps to a recovered state.
         recovery: Vec<StepCode>,
-        /// The number of states that were searched to show that recovery is impossible one step
-        /// later. Excludes the successors of states in which a committed record has no copy left.
+        /// The number of states searched to rule out recovery after `at + 1` steps. The search does
+        /// not expand a state in which a committed record has no copy left.
         explored: usize,
     },
     /// The partition cannot recover even from the initial state, within these bounds.
@@ -203,8 +203,8 @@ impl fmt::Display for Recoverability {
     }
 }
 
-/// Walks back along a path to the last state from which the partition can recover. Whatever is
-/// reachable from a state is reachable from its predecessor, so there is only one such boundary.
+/// Walks back along a path to the last state from which the partition can recover. Every earlier
+/// state can recover too, by following the path to that state.
 pub(crate) fn recoverability<'a, S: Side + 'a>(
     side: &S,
     max_states: usize,

@@ -20,7 +20,7 @@ use stateright::{Model, Path, Property};
 /// in all states after "Run to completion".
 pub struct StockModel(pub Arc<System>);
 
-/// A state that can describe itself: stateright's page prints its `Debug`.
+/// A model state with a readable `Debug` output, which stateright's Explorer displays.
 #[derive(Clone)]
 pub struct StockState {
     /// The ids of the interned components that identify the state.

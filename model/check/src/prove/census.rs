@@ -31,8 +31,8 @@ fn sweep(protocol: &Protocol) -> Sweep {
     Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true }
 }
 
-/// Compares the results of the proof and the search for one fault or mutant. `lines` has its
-/// one-line rules, or is `None` if the proof does not cover it.
+/// Compares the results of the proof and the search for one fault or mutant. `lines` expresses the
+/// change as one-line rules, or is `None` if the proof does not cover the change.
 fn verdict(
     protocol: &Protocol,
     lines: Option<&[String]>,
@@ -81,7 +81,7 @@ fn faults() {
     });
 }
 
-/// CI runs this test. Other tests check that the search catches these faults.
+/// CI runs this test although it is slow. Other tests check that the search catches the faults.
 #[test]
 #[ignore = "slow"]
 fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
@@ -130,9 +130,8 @@ fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync,
     });
 }
 
-/// Finds a one-line rule that is equivalent to the mutant. Applies the mutation to the whole
-/// correct rule and to each of its inputs, and picks the candidate that agrees with the mutant on
-/// all small arguments.
+/// Finds a one-line rule that is equivalent to the mutant. Builds candidates by mutating the result
+/// or one input of the correct rule. Picks one that agrees with the mutant on all small arguments.
 fn line_of(mutant: &Mutant) -> Option<String> {
     let form = Form::of(mutant.rule).filter(|it| KLOG.rules.contains(it.name))?;
     let mutated = |it: &str| match mutant.name.rsplit('/').next().unwrap() {

@@ -46,8 +46,8 @@ pub const GAPS: [Gap; 8] = [
 ];
 
 /// Returns Kafka's rules with every gap fixed as in klog, so that other gaps cannot cause a loss
-/// while one fix is checked. Two gaps that have no report are fixed too: the leader ignores stale
-/// fetches from a fenced broker, and recovery follows klog's rules.
+/// while one fix is checked. This includes two gaps without a report in docs/findings/: counting
+/// stale fetches from a fenced broker, and Kafka's rules for recovery.
 pub fn kafka_without_gaps() -> Protocol {
     let mut faults = Protocol::kafka().faults;
     faults.retain(|it| GAPS.iter().all(|gap| !gap.faults.contains(it)));
@@ -56,8 +56,8 @@ pub fn kafka_without_gaps() -> Protocol {
 }
 
 impl Gap {
-    /// Whether the proof can check this fix. The gap must lose records, and the fix must be klog's
-    /// rule, which is the one in [`kafka_without_gaps`].
+    /// Whether the proof can check this fix. That requires a gap that loses records, and a fix that
+    /// adopts klog's rule, as [`kafka_without_gaps`] does.
     pub fn is_for_the_proof(&self) -> bool {
         self.proposed.is_none() && matches!(detection(self.faults[0]).1, Goal::Violate(_))
     }

@@ -22,8 +22,8 @@ fn the_lines_of_each_fault_are_its_functions() {
         let protocol = Protocol::klog_with(&[*fault]);
         let change = &changes(&protocol)[0];
         assert!(!change.is_read || !change.lines.is_empty(), "{fault:?}");
-        // `eligible_after: none` is skipped. It differs from the fault's function only if both ISR
-        // and ELR are empty, which cannot happen with ELR off.
+        // Skip `eligible_after: none`, which differs from the fault's Rust function if the ISR and
+        // the ELR are both empty. That is harmless, because the ISR is never empty with ELR off.
         for line in change.lines.iter().filter(|it| *it != "eligible_after: none") {
             assert!(decides_like(line, &protocol.rules()), "{fault:?} is not `{line}`");
         }
@@ -91,8 +91,8 @@ fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
             followed += usize::from(is_clause(own));
         }
     }
-    // Five faults are missing from this count. They too violate the invariant or an assertion in a
-    // step, but the refinement check reports only that no step of the specification matches.
+    // `followed` counts the faults for which the check names a violated clause of the invariant.
+    // For five other faults, it reports only that no step of the specification matches.
     assert!(followed >= 23, "{followed}");
 }
 

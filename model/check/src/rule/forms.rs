@@ -54,8 +54,8 @@ pub struct Form {
 pub(super) enum Install {
     /// The rule has no inputs, so its expression is always true or always false.
     Switch(fn(&mut Rules, fn() -> bool)),
-    /// The storage for the rule's custom expressions, and a function that makes the rule evaluate
-    /// the expression at a given index.
+    /// The rule has inputs, so its custom expressions are stored in these slots. The function makes
+    /// the rule evaluate the expression in a given slot.
     Slot(&'static Slots, fn(&mut Rules, usize)),
 }
 
@@ -116,8 +116,7 @@ macro_rules! forms {
         $facts:literal => $body:expr; $correct:literal $example:literal;)*) => {
         &[$({
             static LINES: Slots = Slots::new();
-            // Not inlined, so that the body is compiled once, although each entry of `LINES` has
-            // its own function that calls it.
+            // Inlining would compile the body again in each of the `BY_SLOT` functions.
             #[inline(never)]
             fn decide($($arg: $of,)* slot: usize) -> $result {
                 let held = LINES.read(slot);

@@ -145,7 +145,7 @@ fn each_correct_expression_is_its_function_and_no_example_is() {
     }
 }
 
-/// `check list rules` prints these descriptions, so a user will try their names in `--rule`.
+/// `check list rules` prints the descriptions, so users will copy names from them into `--rule`.
 #[test]
 fn a_description_uses_only_names_that_its_rule_accepts() {
     for (name, description) in Rules::NAMES.iter().zip(Rules::DOCS) {

@@ -22,8 +22,8 @@ const OF_BROKERS: [&str; 9] = [
     "log.flush.interval.messages",
 ];
 
-/// Service fields that can configure a broker outside `environment`, each with the text that
-/// triggers a warning.
+/// Fields of a service that can configure a broker, but whose settings are not read. A warning is
+/// given if the field contains the text that is paired with it.
 const UNREAD: [(&str, &str); 4] = [
     ("env_file", ""),
     ("command", "--override"),
@@ -75,8 +75,8 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
         } else if let Some(other) = other.filter(|_| key.is_some()) {
             sources.ignore(&stated.place, Some(&format!("{other}{}", shown(rest))));
         } else if prefix.is_some() && stated.value.as_deref() != Ok("ignored") {
-            // The value `ignored` is skipped. By convention, a service that uses a broker's image
-            // only to run a tool sets the broker id to that value.
+            // A variable with the value `ignored` is skipped. By convention, that is the broker id
+            // of a service that uses a broker's image only to run a tool.
             settings.insert(rest.to_lowercase().replace('_', "."), stated);
         }
     }

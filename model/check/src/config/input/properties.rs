@@ -98,7 +98,7 @@ impl Section {
         for (name, stated) in self.pairs {
             let is_variable = name == name.to_uppercase();
             match Key::of(&name).map(|it| it.0) {
-                // Each file, and each name for `acks`, may configure a different producer.
+                // Treat each `acks` property of each file as belonging to a separate producer.
                 Some(Key::Acks) => {
                     sources.add_named(&Scope::Process(format!("{name} in {file}")), &name, stated);
                 }

@@ -1,4 +1,4 @@
-//! `check config` as a page: the settings, the answer, and a link that plays each loss.
+//! The web page for `check config`: the settings, the result, and a link that replays each loss.
 
 pub mod form;
 

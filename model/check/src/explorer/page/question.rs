@@ -90,7 +90,7 @@ pub fn question(library: &dyn Library) -> Result<Markup, String> {
     })
 }
 
-/// Renders the verdict for the last scene of a counterexample.
+/// Renders the verdict of a counterexample: what went wrong, and after how many steps.
 fn harmed(end: &Scene, steps: usize) -> Markup {
     let harm = end.history.harms().first().map(|it| it.1.to_string());
     let harm = sentence(&harm.unwrap_or_else(|| "an invariant is violated".to_owned()));

@@ -13,7 +13,7 @@ use crate::explorer::link::StepCode;
 use crate::explorer::navigator::{Position, ReplayedStep};
 use crate::explorer::query::{MAX_STATES, PageState};
 
-/// A longer path makes an unreadable sequence diagram.
+/// The maximum number of steps in a sequence diagram. A longer diagram would be unreadable.
 const MAX_DIAGRAM_STEPS: usize = 60;
 
 /// The fields by which the map of reachable states is grouped if there are no watch expressions.

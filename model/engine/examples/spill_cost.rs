@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::{Checkpoint, Goal, Limits, Options, Outcome, Sink, Space, Spill};
 
-/// A synthetic space. The grid has three counters up to 214, which gives 643 levels. The random
-/// graph has ten million states with three successors each, which gives 18 levels.
+/// A state space that is either a grid or a random graph. The grid has three counters up to 214,
+/// and 643 levels. The graph has ten million states with three successors each, and 18 levels.
 struct Synthetic {
     random: bool,
 }

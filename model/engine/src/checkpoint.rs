@@ -416,7 +416,7 @@ impl CheckpointReader {
         Records::new(&self.fingerprints, self.fingerprints_path(), &self.levels, level, checksum)
     }
 
-    /// The links of a level, in order.
+    /// Reads the predecessor link of each state of a level, in order.
     pub fn links(&self, level: usize) -> Result<Records<'_, { Links::BYTES }>, ResumeError> {
         let (path, checksum) = (self.folder.join(LINKS), self.levels[level].links);
         Records::new(&self.links, path, &self.levels, level, checksum)

@@ -228,7 +228,7 @@ impl Queue {
         Ok(bytes)
     }
 
-    /// Spills the blocks that were never on disk, except those of the next `keep` states.
+    /// Spills blocks, except those that hold the next `keep` states or were spilled before.
     pub fn spill(&mut self, keep: usize, dir: &SpillDir) -> Result<(), DiskError> {
         let (mut kept, mut states) = (0, 0);
         while kept < self.slots.len() && states < self.from + keep {

@@ -157,8 +157,8 @@ impl Graph {
         self.targets.shrink_to_fit();
     }
 
-    /// Treats the bounds as part of the model, so actions that leave them are disabled. Otherwise a
-    /// check whose result depends on states beyond the bounds returns [`Answer::Open`].
+    /// Disables the actions that leave the model's bounds. Without this call, a check returns
+    /// [`Answer::Open`] if its result depends on states beyond the bounds.
     #[must_use]
     pub fn with_closed_bounds(self) -> Self {
         let scope = Scope { closed: true, ..self.scope };
@@ -222,7 +222,7 @@ impl Graph {
         (0..occurs.len()).filter(|kind| occurs[*kind]).collect()
     }
 
-    /// Returns the goal index of the tally with this name, if the graph records its hits.
+    /// Looks up a recorded state predicate (tally) by name, and returns its index among the goals.
     pub fn tally(&self, name: &str) -> Option<usize> {
         let all = self.goals.iter().enumerate();
         let mut named = all.filter(|(n, goal)| goal.name == name && self.tallied & 1 << n != 0);
@@ -235,7 +235,7 @@ impl Graph {
         hit.enumerate().fold(0, |all, (n, hit)| all | hit << n)
     }
 
-    /// Returns the states that satisfy a goal, which must be one that the graph records (a tally).
+    /// Returns the states that satisfy `goal`. Panics if the graph does not record that goal.
     fn marked(&self, goal: usize) -> &BitSet {
         assert!(
             goal < 64 && self.tallied & 1 << goal != 0,
@@ -417,7 +417,7 @@ impl Step {
 pub struct Walk {
     /// The index of the initial state among those that the space emits.
     pub start: u16,
-    /// The number of the initial state.
+    /// The initial state's number in the graph.
     pub first: u32,
     /// Each step starts where the previous one ends.
     pub steps: Vec<Step>,

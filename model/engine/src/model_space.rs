@@ -336,11 +336,11 @@ pub trait Symmetric: Codec {
     fn rename_action(&self, action: Self::Action, by: &Self::Renaming) -> Self::Action;
 }
 
-/// The space of a model under symmetry reduction.
+/// The state space of a model under symmetry reduction.
 ///
-/// Of all permutations of a state, the one with the smallest row represents the others. Each action
-/// carries the permutation applied to its successor, so that paths can be translated back to the
-/// model.
+/// Each state is represented by its permutation with the smallest encoding. Each action records
+/// which permutation was applied to the successor, so that paths can be translated back to the
+/// unreduced model.
 pub struct ReducedSpace<M: Symmetric> {
     model: M,
     seed: u64,
@@ -356,7 +356,7 @@ impl<M: Symmetric> ReducedSpace<M> {
         Self { model, seed, orders, renamings }
     }
 
-    /// Writes the row of a state's representative, and returns the index of the permutation.
+    /// Packs the smallest permutation of `state` into `row`, and returns that permutation's index.
     fn canonical(&self, state: &M::State, row: &mut Vec<u32>, other: &mut Vec<u32>) -> u16 {
         row.clear();
         self.model.pack(state, row);

@@ -39,8 +39,8 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Validates the options. [`crate::search()`] does not call this: it clamps the threads to
-    /// `1..=256`, and stops at once if a limit is 0.
+    /// Validates the options. [`crate::search()`] does not call this method. Instead, the search
+    /// clamps the number of threads to `1..=256`, and stops at once if a limit is 0.
     pub fn check(&self) -> Result<(), OptionsError> {
         let Limits { depth, states, memory, .. } = &self.limits;
         let numbers = [
@@ -82,7 +82,7 @@ pub struct Limits {
     /// this limit.
     pub states: Option<u64>,
     /// Bytes that the search may use, as counted in [`crate::Outcome::bytes`]. With
-    /// [`Options::spill`], it continues on disk at this limit.
+    /// [`Options::spill`], the search continues on disk when it reaches this limit.
     pub memory: Option<u64>,
     /// The wall-clock time at which to stop.
     pub deadline: Option<Instant>,

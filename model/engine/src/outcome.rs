@@ -165,8 +165,8 @@ impl Verdict {
 
 /// The result of a search.
 ///
-/// Apart from `bytes`, `spilled`, `resumed` and `memo`, it does not depend on threads, spilling or
-/// resuming, unless time, memory, the disk or the user stopped the search.
+/// Threads, spilling and resuming affect only `bytes`, `spilled`, `resumed` and `memo`. Other
+/// fields can vary if a time or memory limit, a disk error or the user stopped the search.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// Whether the search explored every state or stopped early.
@@ -177,8 +177,8 @@ pub struct Outcome {
     pub depth: u64,
     /// Generated states and coverage.
     pub counts: Counts,
-    /// Each goal with its first hit in breadth-first order, which has a shortest path. A
-    /// [`GoalKind::Tally`] goal always has `None`, because its hits are only counted.
+    /// Each goal with its first violation or witness, which has a shortest path. A
+    /// [`GoalKind::Tally`] goal always has `None`, because its matches are only counted.
     pub goals: Vec<(Goal, Option<Hit>)>,
     /// The panic in the model that stopped the search. The counts are those that a single thread
     /// would have reached by then.

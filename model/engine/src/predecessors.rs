@@ -1,7 +1,7 @@
 //! The predecessor links of all states, in memory or spilled, from which paths are reconstructed.
 //!
-//! A state's *link* consists of its *parent*, the predecessor's index in the previous level, and an
-//! *ordinal*, the index of the parent's action that leads to the state.
+//! A state's *link* has two parts. The *parent* is the predecessor's index in the previous level.
+//! The *ordinal* is the index of the predecessor's action that leads to the state.
 
 use std::sync::Arc;
 
@@ -56,8 +56,8 @@ impl Links {
 /// steps.
 #[derive(Clone, Debug)]
 struct PackedLinks {
-    /// Each link is one byte: three bits for the distance from the previous parent, and five for
-    /// the ordinal. A link that does not fit is written in full after [`ESCAPE`].
+    /// One byte per link: three bits for the increase in the predecessor's index, and five for the
+    /// action's index. A link that does not fit is written in full after [`ESCAPE`].
     bytes: Vec<u8>,
     /// For every [`PIECE`]-th link, its offset in `bytes` and the parent of the preceding link.
     index: Vec<(usize, u32)>,
@@ -118,9 +118,9 @@ const PIECE: usize = 4096;
 #[derive(Clone, Debug, Default)]
 pub struct Predecessors {
     complete: Vec<Level>,
-    /// The in-memory tail of the open level.
+    /// The links of the level being discovered, except those that were spilled.
     open: Links,
-    /// The number of the open level's links that are on disk. They are at the end of the file.
+    /// The number of spilled links of the level being discovered. They are at the end of the file.
     open_on_disk: usize,
     /// The size in bytes of the complete levels that are in memory. These levels are deeper than
     /// all levels on disk.

@@ -11,8 +11,8 @@ use crate::space::{Sink, Space};
 pub struct Path<A> {
     /// The initial state.
     pub start: Vec<u32>,
-    /// Each action with its successor's row. A no-op, or an action that leaves the bounds, repeats
-    /// the previous row.
+    /// Each action with the packed state that it leads to. A no-op, or an action that leaves the
+    /// bounds, repeats the previous state.
     pub steps: Vec<(A, Vec<u32>)>,
 }
 
@@ -22,7 +22,7 @@ impl<A> Path<A> {
         self.steps.last().map_or(&self.start, |step| &step.1)
     }
 
-    /// Returns the actions without the rows.
+    /// Returns the actions without the states.
     pub fn into_actions(self) -> Vec<A> {
         self.steps.into_iter().map(|step| step.0).collect()
     }
@@ -77,7 +77,7 @@ pub fn replay<S: Space>(space: &S, ordinals: &[u16]) -> Result<Path<S::Action>, 
 /// A path, and the fingerprint of each of its states.
 type FingerprintedPath<A> = (Path<A>, Vec<u64>);
 
-/// Like [`replay`], and also returns fingerprints, since equal states may have different rows.
+/// Like [`replay`], but also returns fingerprints, because equal states may be packed differently.
 pub(crate) fn replay_with_fingerprints<S: Space>(
     space: &S,
     ordinals: &[u16],
@@ -93,7 +93,7 @@ pub(crate) fn replay_with_fingerprints<S: Space>(
         let mut picker = Picker::new(*ordinal);
         let visit = || space.visit(&mut worker, path.last(), &mut picker);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(visit)) {
-            // A panic in a later action of this state does not affect the one that was picked.
+            // Ignore a panic that occurs after the wanted action has been generated.
             if picker.picked.is_none() {
                 resume_unwind(panic);
             }

@@ -382,7 +382,7 @@ impl<'a> Search<'a> {
     fn outcome(mut self, verdict: Verdict) -> Outcome {
         let written = self.store.checkpoint.as_mut().map_or(Ok(()), CheckpointWriter::write);
         let disk = self.disk.or(written.err());
-        // Ignore a failed write: the predecessor links then stay in the buffer.
+        // A failed write is harmless, because the predecessor links then stay in memory.
         let _ = self.store.levels.finish();
         Outcome {
             verdict,

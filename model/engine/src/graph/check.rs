@@ -109,7 +109,7 @@ impl Lasso {
     }
 }
 
-/// A replayed [`Lasso`], with actions and rows.
+/// A replayed [`Lasso`], with its actions and packed states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run<A> {
     /// The stem, and one pass around the cycle.
@@ -136,15 +136,15 @@ impl<A> Sink<A> for SuccessorProbe {
     fn leaves(&mut self, _: usize, _: impl FnOnce() -> A) {}
 }
 
-/// The action kinds to which runs are weakly fair.
+/// The kinds of action for which weak fairness is assumed.
 ///
 /// A *run* starts in an initial state and either goes on forever or stutters in a terminal state.
 /// Repeating a no-op forever is a run like any other.
 ///
 /// A run is *weakly fair* to a kind if ◇□enabled → □◇taken. All actions of one kind count as one
 /// action; [`crate::RelabeledActions`] can give each action its own kind. An action that leaves the
-/// bounds is enabled but never taken, so no run is reported that would be unfair in the unbounded
-/// model.
+/// bounds counts as enabled, but is never taken. So every counterexample is also fair in the
+/// unbounded model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fairness {
     kinds: Kinds,
@@ -157,15 +157,15 @@ impl Fairness {
         Self::default()
     }
 
-    /// Weak fairness to these kinds. A no-op counts as enabled and as taken, so a run that takes
-    /// only no-ops of a kind is fair to it, even if another action of that kind is always enabled.
+    /// Assumes weak fairness for each of these kinds of action. A no-op counts as enabled and as
+    /// taken. So a fair run can repeat a no-op and starve the other actions of the same kind.
     ///
     /// A check panics if more than 127 of the kinds occur.
     pub fn of(kinds: Kinds) -> Self {
         Self { kinds, changing: false }
     }
 
-    /// Weak fairness to the state-changing actions of these kinds (TLA+'s `WF_vars`). An action
+    /// Assumes weak fairness for each of these kinds of action, like TLA+'s `WF_vars`. An action
     /// that changes nothing counts as neither enabled nor taken.
     ///
     /// A check panics if more than 127 of the kinds occur.
@@ -192,7 +192,7 @@ impl Graph {
         }
     }
 
-    /// AG EF goal: whether every reachable state can reach one that hits the tally `goal`.
+    /// AG EF goal: whether every reachable state can reach a state that satisfies `goal`.
     ///
     /// `by` restricts the path to the goal to these action kinds. Such a path must still exist from
     /// every reachable state. For example, passing the repair actions checks that repairs alone can
@@ -231,11 +231,11 @@ impl Graph {
         (self.len() - self.expanded()) as u64
     }
 
-    /// ◇goal: whether every fair run reaches a state that hits the tally `goal`.
+    /// ◇goal: whether every fair run reaches a state that satisfies `goal`.
     ///
     /// # Panics
     ///
-    /// If `goal` is not a tally of this graph. The other checks panic in the same case.
+    /// If `goal` is not a recorded state predicate (tally). The other checks then panic too.
     pub fn eventually(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
         let avoids = Some(self.marked(goal));
         self.find_lasso(&Query {
@@ -247,9 +247,9 @@ impl Graph {
         })
     }
 
-    /// □◇goal: whether every fair run hits the tally `goal` infinitely often.
+    /// □◇goal: whether `goal` holds infinitely often in every fair run.
     ///
-    /// A counterexample may hit `goal` in its stem, but not in its cycle.
+    /// In a counterexample, `goal` may hold before the cycle, but not within the cycle.
     pub fn always_eventually(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
         let avoids = Some(self.marked(goal));
         self.find_lasso(&Query {
@@ -261,9 +261,9 @@ impl Graph {
         })
     }
 
-    /// ◇□goal: whether every fair run has a suffix in which all states hit the tally `goal`.
+    /// ◇□goal: whether in every fair run `goal` eventually holds forever.
     ///
-    /// The cycle of a counterexample has a state that does not hit `goal`.
+    /// The cycle of a counterexample has a state in which `goal` is false.
     pub fn eventually_always(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
         let lacks = Some(self.marked(goal));
         self.find_lasso(&Query {
@@ -275,8 +275,8 @@ impl Graph {
         })
     }
 
-    /// Whether in every fair run each state that hits `cause` hits `effect` as well or is followed
-    /// by one that does: □(cause → ◇effect).
+    /// □(cause → ◇effect): checks that in every fair run, whenever `cause` holds, `effect` holds in
+    /// the same state or a later one.
     pub fn leads_to(&self, cause: usize, effect: usize, fair: &Fairness) -> Answer<Lasso> {
         let avoids = Some(self.marked(effect));
         self.find_lasso(&Query {
@@ -288,11 +288,11 @@ impl Graph {
         })
     }
 
-    /// Checks stateright's `eventually` for every tally, by name. As in stateright, there is no
-    /// fairness, the bounds are part of the model, and no-ops are not steps.
+    /// Checks each of stateright's `eventually` properties, and returns the results by name. As in
+    /// stateright, no fairness is assumed. No-ops and actions that leave the bounds are ignored.
     ///
-    /// stateright's own checkers examine only terminal states, and not all paths to them. A
-    /// property that passes this check also passes stateright's, but not conversely.
+    /// This check can find violations that stateright misses, because stateright examines only
+    /// terminal states, and not all paths to them.
     pub fn check_eventually(&self) -> Vec<(String, Answer<Lasso>)> {
         let tallies =
             self.goals.iter().enumerate().filter(|(_, goal)| goal.sort == GoalKind::Tally);
@@ -416,8 +416,9 @@ enum SuffixStart {
     Marked(usize),
 }
 
-/// Describes the fair runs that violate a liveness property. Such a run eventually stays outside
-/// the set `avoids`, or is outside the set `lacks` infinitely often.
+/// Describes the fair runs that violate a liveness property. From some point on, such a run never
+/// visits a state in `avoids`. It visits states outside `lacks` infinitely often. Only one of the
+/// two sets is given.
 struct Query<'a> {
     from: SuffixStart,
     avoids: Option<&'a BitSet>,
@@ -429,7 +430,7 @@ struct Query<'a> {
 /// Marks the absence of a state.
 const NONE: u32 = u32::MAX;
 
-/// The subgraph in which the violating suffix of a run can stay.
+/// The subgraph in which to look for a liveness violation. A counterexample eventually stays in it.
 struct Region<'a> {
     graph: &'a Graph,
     /// The region's states, ordered by the length of their shortest path.
@@ -441,8 +442,8 @@ struct Region<'a> {
 }
 
 impl<'a> Region<'a> {
-    /// Collects the states that are reachable from an entry state without passing through
-    /// `avoided`. `begins` selects the entry states. The path to an entry state is unrestricted.
+    /// Collects the states that satisfy `begins`, and all states reachable from them. States in
+    /// `avoided` are neither collected nor traversed.
     fn new(graph: &'a Graph, avoided: Option<&BitSet>, begins: impl Fn(u32) -> bool) -> Self {
         let none = vec![NONE; graph.len()];
         let mut region = Self { graph, states: Vec::new(), ranks: none.clone(), parents: none };
@@ -450,8 +451,8 @@ impl<'a> Region<'a> {
         let mut levels = graph.levels();
         let mut from = 0;
         loop {
-            // Add the states at which a violating suffix may start one level at a time, so that
-            // `states` stays ordered by distance from the initial states.
+            // Add the states that satisfy `begins` level by level, so that `states` stays ordered
+            // by distance from the initial states.
             let level = levels.next();
             let ends = level.is_none() && from == region.states.len();
             for state in level.into_iter().flatten().filter(|s| allowed(*s) && begins(*s)) {
@@ -490,7 +491,7 @@ impl<'a> Region<'a> {
         self.ranks[state as usize]
     }
 
-    /// Returns the shortest walk to `state` that stays in the region once it has entered it.
+    /// Returns the shortest walk to `state` that enters the region and then stays inside.
     fn path_to(&self, state: u32) -> Walk {
         let (mut steps, mut at): (Vec<Step>, _) = (Vec::new(), state);
         while self.parents[at as usize] != NONE {
@@ -598,16 +599,15 @@ impl<'a> Components<'a> {
     }
 }
 
-/// The conditions, one bit each, that a cycle must meet to be a fair violation: a generalized Büchi
-/// acceptance condition.
+/// The conditions that a cycle must meet to be fair and to violate the property (generalized Büchi
+/// acceptance). Each condition is one bit of a mask.
 struct Acceptance<'a> {
     graph: &'a Graph,
-    /// The condition bit of each action kind; 0 for a kind that is not subject to fairness.
+    /// For each kind of action, the bit of its fairness condition, or 0 if no fairness is assumed.
     bits: Vec<u128>,
     /// The union of all entries of `bits`.
     kinds: u128,
-    /// A condition bit and a set of states. The condition is met if the cycle has a state outside
-    /// the set.
+    /// The cycle must visit a state outside this set. The `u128` is the bit for that condition.
     lacks: Option<(u128, &'a BitSet)>,
     changing: bool,
     scope: Scope,
@@ -631,11 +631,11 @@ impl<'a> Acceptance<'a> {
         Self { graph, bits, kinds, lacks, changing, scope, all }
     }
 
-    /// Returns the conditions that a state meets: fairness to each kind that is disabled in the
-    /// state, and being outside the set `lacks`.
+    /// Returns the conditions that a cycle meets by visiting `state`. A fairness condition is met
+    /// if its kind of action is disabled there. The `lacks` condition is met if `state` is not in
+    /// that set.
     ///
-    /// Unless `scope` ignores it, an action that leaves the model's bounds counts as enabled, so a
-    /// run that postpones it forever is unfair.
+    /// An action that leaves the model's bounds counts as enabled, unless `scope` ignores it.
     fn met_in(&self, state: u32) -> u128 {
         let counts = |edge: &Edge| !self.changing || edge.target != Some(state);
         let edges = self.graph.enabled_edges(state, self.scope).filter(counts);
@@ -659,8 +659,8 @@ impl<'a> Acceptance<'a> {
         steps.filter(move |step| components.same(from, step.to))
     }
 
-    /// Whether an SCC has a cycle that is a fair violation. It suffices to test a cycle through all
-    /// its edges, because a cycle with more edges can only meet more conditions.
+    /// Whether an SCC has a fair cycle that violates the property. It suffices to test a cycle
+    /// through all edges of the SCC, because more edges can only meet more conditions.
     fn accepts(&self, components: &Components<'_>, states: &[u32]) -> bool {
         let (mut met, mut has_successor) = (0, false);
         for &state in states {

@@ -1,7 +1,7 @@
 //! Records the state graph during a search.
 //!
-//! States are numbered in discovery order. Chunks are recorded in order too, so every emitted
-//! fingerprint either has a number already or gets the next one.
+//! States are numbered in discovery order. The workers' results (*chunks*) are recorded in that
+//! order too, so each successor either has a number already or gets the next one.
 
 use super::{Graph, OUTSIDE, STAYS};
 use crate::memory::{Words, prefetch};
@@ -15,8 +15,8 @@ pub enum EdgeTarget {
     OutOfBounds,
 }
 
-/// The edges of the states that one chunk visited, and the tallies (counted goals) that those
-/// states hit. The log stays empty unless the graph is recorded.
+/// For each state that one chunk visited, its outgoing edges and the state predicates that it
+/// satisfies. The log stays empty unless the graph is recorded.
 #[derive(Debug, Default)]
 pub struct EdgeLog {
     enabled: bool,
@@ -24,8 +24,8 @@ pub struct EdgeLog {
     expands: bool,
     /// The kind and target of each action, in emission order.
     actions: Vec<(u16, EdgeTarget)>,
-    /// For each completed visit: where its actions end, and a bit mask of the counted goals that
-    /// the state satisfies.
+    /// For each visited state, the end index of its entries in `actions`, and a bit mask of the
+    /// state predicates that it satisfies.
     visits: Vec<(u32, u64)>,
     marks: u64,
 }
@@ -100,7 +100,7 @@ impl Recorder {
         } else {
             self.start(chunk, &mut numbers);
         }
-        // The edges of a visit that panicked are left out.
+        // Stop recording if the model panicked. The state that caused the panic gets no edges.
         self.numbers = Some(numbers).filter(|_| chunk.panic.is_none());
     }
 

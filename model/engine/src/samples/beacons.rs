@@ -60,7 +60,7 @@ pub enum Msg {
     Answer(u8),
 }
 
-/// A timer's owner, if timers are tagged, and its purpose.
+/// The owner and the purpose of a timer. The owner is `None` unless `Setup::tagged` is set.
 pub type Timer = (Option<Id>, Alarm);
 
 /// What a timer is for.

@@ -267,7 +267,7 @@ impl Server {
 
 /// Builds the actor model.
 ///
-/// No states collide in stateright: a server's timers follow from its role and whether it is down.
+/// stateright's hash distinguishes all states: a server's role and crash flag determine its timers.
 pub fn model(setup: &Setup) -> ActorModel<Server, Setup> {
     let count = setup.servers;
     let server = |id| Server { peers: model_peers(id, count), setup: setup.clone() };
@@ -292,7 +292,7 @@ pub fn model(setup: &Setup) -> ActorModel<Server, Setup> {
         })
 }
 
-/// The servers in the leader role, including those that crashed in it.
+/// The servers in the leader role, including those that crashed while they were leader.
 fn leaders(state: &ActorModelState<Server>) -> impl Iterator<Item = &State> {
     let states = state.actor_states.iter().map(|state| &**state);
     states.filter(|state| matches!(state.role, Role::Leader { .. }))

@@ -103,8 +103,8 @@ impl Actor for Node {
 
 /// Builds the actor model.
 ///
-/// No states collide in stateright: there are no timers or random choices, and no other set is
-/// adjacent to the set of messages.
+/// stateright's hash can confuse adjacent sets in a state. This model is not affected, because it
+/// has no timers or random choices, and no other set is next to the set of messages.
 pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
     ActorModel::new(setup.clone(), ())
         .actor(Node::Depot(setup.clone()))

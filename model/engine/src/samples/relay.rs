@@ -14,7 +14,7 @@ pub struct Setup {
     pub runners: usize,
     /// How many teams run at a time. Each has one baton.
     pub teams: u8,
-    /// How often a baton is passed.
+    /// How many times each baton is passed.
     pub legs: u8,
     /// How many runners can be crashed at a time. On its first recovery a runner sends a spare
     /// baton, which belongs to no team and is passed only once.
@@ -41,7 +41,7 @@ pub enum Msg {
     Cheer,
 }
 
-/// The history of a race: ghost state that the runners cannot read.
+/// The history of the batons sent and received: ghost state that the runners cannot read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Book {
     /// The number of batons sent, not counting the one in flight in the initial state.
@@ -94,7 +94,7 @@ impl Runner {
 
 /// Builds the actor model.
 ///
-/// No states collide in stateright: the only set is that of the messages.
+/// stateright's hash can confuse adjacent sets, but this model has only one set, the messages.
 pub fn model(setup: &Setup) -> ActorModel<Runner, Setup, Book> {
     let first = Envelope {
         src: 0.into(),

@@ -82,7 +82,7 @@ impl Actor for Node {
         match self {
             Self::Machine { .. } => {
                 let next = if let Some(Stored::Next(next)) = stored { *next } else { 0 };
-                // A machine with nothing in storage starts warm.
+                // A machine needs to warm up only if it restarts with a stored number.
                 let warm = stored.is_none();
                 if !warm {
                     o.set_timer(Warm, model_timeout());
@@ -104,7 +104,7 @@ impl Actor for Node {
     fn on_msg(&self, _: Id, state: &mut Cow<State>, src: Id, msg: Msg, o: &mut Out<Self>) {
         match (self, msg) {
             (Self::Machine { careful }, Msg::Take) => {
-                // A cold machine leaves the request in the network.
+                // Until the machine has warmed up, the request stays in the network.
                 if matches!(**state, State::Machine { warm: false, .. }) {
                     return;
                 }
@@ -135,8 +135,8 @@ impl Actor for Node {
 
 /// Builds the actor model.
 ///
-/// No states collide in stateright. The hash of the timers does not show which machine has set one,
-/// but each machine's state and crash flag determine that.
+/// stateright's hash distinguishes all states of this model. It omits which machine has set a
+/// timer, but that follows from each machine's state and crash flag.
 pub fn model(setup: &Setup) -> ActorModel<Node, Setup> {
     let machine = Node::Machine { careful: setup.careful };
     ActorModel::new(setup.clone(), ())

@@ -7,7 +7,7 @@ use stateright::actor::{Actor, ActorModel, Id, Out, model_peers};
 
 use super::Wire;
 
-/// The parameters of the model, and the boundary.
+/// The parameters of the model, including the bounds that keep it finite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
     /// How many neighbours there are.
@@ -51,8 +51,6 @@ impl Actor for Neighbour {
             *state.to_mut() = level + 1;
             o.broadcast(&self.others, &Level(level + 1));
         } else if level == **state {
-            // A neighbour that receives a bid equal to its own level repeats the bid without
-            // changing state.
             o.broadcast(&self.others, &Level(level));
         }
     }
@@ -60,7 +58,7 @@ impl Actor for Neighbour {
 
 /// Builds the actor model.
 ///
-/// No states collide in stateright: the only set is that of the messages.
+/// stateright's hash can confuse adjacent sets, but this model has only one set, the messages.
 pub fn model(setup: &Setup) -> ActorModel<Neighbour, Setup> {
     let count = setup.neighbours;
     ActorModel::new(setup.clone(), ())

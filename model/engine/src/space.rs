@@ -2,7 +2,8 @@
 
 /// A predicate on states or steps that the search looks for or counts.
 ///
-/// A state or step *hits* a goal if it violates an invariant, or satisfies a goal of another kind.
+/// A state or step *hits* a goal if it satisfies the predicate. An invariant is the exception: it
+/// is hit where it is violated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Goal {
     /// The goal's name in reports.
@@ -11,10 +12,10 @@ pub struct Goal {
     pub sort: GoalKind,
 }
 
-/// What a hit of a goal means.
+/// Whether a goal is an invariant, a condition to reach, or a condition to count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GoalKind {
-    /// An invariant, which a hit violates. The path to the first hit is a shortest counterexample.
+    /// An invariant. The path to the first violation is a shortest counterexample.
     Always,
     /// A condition that must be reachable. The path to the first hit is a shortest witness.
     Sometimes,
@@ -180,7 +181,7 @@ pub trait Sink<A> {
     }
 }
 
-/// An edit has its operation in the two highest bits of a word, and the index in the rest.
+/// An edit begins with a word whose two highest bits are the operation. The rest is the index.
 const SET: u32 = 0;
 const INSERT: u32 = 1 << 30;
 const REMOVE: u32 = 2 << 30;

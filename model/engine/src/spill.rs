@@ -70,7 +70,7 @@ const MAX_STEP: usize = 4096;
 /// The fewest states that are visited between two checks of memory.
 const MIN_STEP: usize = 16;
 
-/// Decides when to spill, and owns the folder and the runs.
+/// Decides when to spill. Owns the spill folder and the sorted files of fingerprints.
 #[derive(Debug)]
 pub struct Spiller {
     pub runs: Runs,
@@ -90,7 +90,8 @@ pub struct Forecast {
     pub visited: u64,
     /// Whether the visited set would grow.
     pub grows: bool,
-    /// Frontier states and predecessor links in memory. Computed only if a test sets thresholds.
+    /// The number of frontier states and predecessor links in memory. It is counted only if a test
+    /// sets `SpillThresholds`.
     pub kept: usize,
     pub unconfirmed: usize,
     /// Memory of the buffers that hold generated successors.
@@ -545,7 +546,7 @@ mod tests {
             let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
             let pool = pool.ok().filter(|_| threads > 1);
             let duplicates = candidates.find_duplicates(&runs, pool.as_ref()).expect("runs");
-            // mix(0) is 0, which is stored as 1.
+            // This also tests the fingerprint `mix(0)`, which is 0 and is therefore stored as 1.
             assert!((0..3000).all(|n| duplicates.contains(n) == (n % 3 == 0)));
         }
     }

@@ -311,8 +311,8 @@ where
         }
     }
 
-    /// The model is not decomposable if sends depend on what is in flight (a duplicating network),
-    /// or if a boundary may inspect the whole state.
+    /// Opts in to memoizing whole transitions, except in two cases. On a duplicating network, the
+    /// effect of a send depends on what is in flight. A boundary check may read the whole state.
     fn apart(&self) -> Option<&dyn Decomposable<Self>> {
         (!self.duplicating && self.boundary != Boundary::Checked).then_some(self)
     }
@@ -374,8 +374,7 @@ where
     }
 }
 
-/// A choice is enabled while the number of crashed actors is below its limit. This limit is never
-/// reached.
+/// The weight limit of a choice that is enabled no matter how many actors have crashed.
 const ALWAYS: u32 = u32::MAX;
 
 impl<A, C, H> Decomposable<Self> for Stateright<A, C, H>
@@ -633,6 +632,6 @@ enum Boundary {
 pub struct Mirrors<A: Actor, H> {
     visited: StateMirror<A, H>,
     generated: StateMirror<A, H>,
-    /// A buffer for the row of either state.
+    /// A buffer for encoding the visited state or the successor.
     row: Vec<u32>,
 }

@@ -84,9 +84,9 @@ pub trait System: Sync + Sized {
         None
     }
 
-    /// Opts in to memoizing whole steps by their [`Footprint`], for a system of at most 8 actors
-    /// that is not decomposable. [`Self::judge`] must then read only the actors and the world, and
-    /// a step that changes nothing is a no-op.
+    /// Opts in to memoizing whole steps by their [`Footprint`]. This applies only to a system that
+    /// has at most 8 actors and is not decomposable. [`Self::judge`] must then read only the actors
+    /// and the world. A step that leaves the state unchanged is reported as a no-op.
     fn has_footprints(&self) -> bool {
         false
     }
@@ -115,8 +115,8 @@ pub trait System: Sync + Sized {
         0
     }
 
-    /// Hashes the part of an actor's state that the [`Self::summarized_goals`] read. They are
-    /// evaluated once for all states that agree in these hashes and in the world.
+    /// Hashes the part of an actor's state that the [`Self::summarized_goals`] read. Those goals
+    /// are evaluated only once for states that have the same hashes and the same world.
     fn goal_summary(&self, local: &Self::Local) -> u64 {
         let _ = local;
         0
@@ -275,8 +275,8 @@ pub trait Decomposable<S: System> {
     /// Whether an actor in this state can receive messages.
     fn hears(&self, local: &S::Local) -> bool;
 
-    /// Enumerates the choices of an actor in this state, each with a limit. A choice is enabled
-    /// while the total [`Self::weight`] of all actors is below its limit.
+    /// Enumerates the choices of an actor in this state, each with a weight limit. A choice is
+    /// enabled while the total [`Self::weight`] of all actors is below that choice's limit.
     fn of_actor(&self, actor: usize, local: &S::Local, each: &mut dyn FnMut(S::Choice, u32));
 
     /// A local state's share of a global budget, such as 1 for a crashed actor.

@@ -160,7 +160,7 @@ impl Shard {
         self.capacity = capacity;
         let (slots, mut rest) = (self.slots_mut(), Vec::new());
         // Write to the new slots although they are already zero. Reading a fresh page before
-        // writing it would cause two page faults, and the second one interrupts every other thread.
+        // writing it would cause two page faults, and the second interrupts all other threads.
         slots[before..].fill(0);
         // Rehash in place from the end, so that entries move into the part that is already done.
         // Those that would move backwards or wrap around are reinserted afterwards.
@@ -282,7 +282,7 @@ mod tests {
         }
         let of = |shard: &Mutex<Shard>| shard.lock().expect("a shard").slots().to_vec();
         let all = table.shards().iter().flat_map(of).filter(|slot| *slot != 0);
-        // mix(0) is 0, which is stored as 1.
+        // The table stores the fingerprint 0 as 1, and `mix(0)` is 0.
         let plain: BTreeSet<u64> = plain.into_iter().map(nonzero).collect();
         assert_eq!(all.collect::<BTreeSet<_>>(), plain);
     }

@@ -1,7 +1,7 @@
 //! A [`Space`] behind a trait object, called once per block of states.
 //!
-//! Only the visit of a block is compiled for each model. Levels, threads, spilling and checkpoints
-//! are compiled once, in this crate.
+//! This saves compile time, because only the code that visits a block is generic over the model.
+//! The code for levels, threads, spilling and checkpoints is compiled once, in this crate.
 
 use super::resume::Picker;
 use super::workers::{Chunk, VisitConfig};

@@ -22,8 +22,8 @@ const PIECE: usize = 16 * 1024;
 /// reports. Under [`crate::Until::AllHit`], if all goals were already hit, it stops after one
 /// round. The checkpoint is extended only after all of it has been verified.
 ///
-/// A changed model is detected only where it affects the ancestors of the last level, which are
-/// expanded again. Beyond that, [`Checkpoint::identity`] is trusted.
+/// Resuming expands the ancestors of the last level again, so it detects a model change that
+/// affects those states. Any other change goes unnoticed unless [`Checkpoint::identity`] differs.
 pub fn resume<S: Space>(space: &S, options: &Options) -> Result<Outcome, ResumeError> {
     resume_with_progress(space, options, &mut |_| {})
 }
@@ -60,7 +60,8 @@ fn resume_erased(
 fn check_limits(saved: &CheckpointReader, options: &Options) -> Result<(), ResumeError> {
     let states: u64 = saved.levels.iter().map(|level| level.states).sum();
     let depth = options.limits.depth.map(u64::from);
-    // Add 1 to `states`, because a search begins a level only if it is still below the state limit.
+    // Each entry ends with the lowest limit under which a search reaches the checkpoint. A search
+    // stops once it has as many states as its limit, so that limit must be greater than `states`.
     let limits = [
         ("levels", depth, saved.levels.len() as u64),
         ("states", options.limits.states, states + 1),
@@ -270,7 +271,7 @@ const STEP: usize = 4096;
 struct Ancestors(Vec<Vec<u64>>);
 
 impl Ancestors {
-    /// Follows the links backwards from the last level.
+    /// Finds the ancestors by following the predecessor links back from the last level.
     fn read(saved: &CheckpointReader) -> Result<Self, ResumeError> {
         let words = saved.levels.iter().map(|level| (level.states as usize).div_ceil(64));
         let mut ancestors = Self(words.map(|words| vec![0; words]).collect());
@@ -388,7 +389,8 @@ impl<'a> Picker<'a> {
         self.mismatch.get_or_insert(Mismatch { index, expected, got });
     }
 
-    /// Ends the visit of a parent state, which must have emitted all its successors in `wanted`.
+    /// Ends the visit of a parent state. Records a mismatch if the parent did not generate one of
+    /// its successors in `wanted`.
     fn close(&mut self) {
         if let Some(next) = self.wanted.as_slice().first().filter(|it| it.parent <= self.parent) {
             self.fail(next, "nothing".to_owned());

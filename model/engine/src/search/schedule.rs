@@ -1,8 +1,8 @@
 //! Assigns the tasks of a round to threads, so that the round's phases overlap.
 //!
-//! A chunk is generated, inserted into each group of shards, and compacted. Each group inserts the
-//! chunks in order, and only that order decides which states are new. All other ordering depends on
-//! thread timing.
+//! A *chunk* holds the successors of one block of states. It is generated, inserted into each group
+//! of shards of the visited set, and compacted to its new states. Each group receives the chunks in
+//! order, so thread timing does not affect which states count as new.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -50,8 +50,8 @@ struct Board {
     /// For each group of shards of the visited set: the next chunk of successors to insert into it,
     /// and whether a thread is inserting that chunk.
     groups: Vec<(usize, bool)>,
-    /// The chunks that all groups have inserted, and whose new states have yet to be extracted
-    /// (*compaction*).
+    /// The chunks that have been inserted into every group of shards. They await *compaction*,
+    /// which extracts their new states.
     inserted: Vec<usize>,
     /// The number of chunks whose compaction has not started.
     left: usize,

@@ -69,7 +69,7 @@ impl<'a> WorkerPool<'a> {
         if self.pool.is_some() { usize::MAX } else { 1 }
     }
 
-    /// Visits these states and inserts their successors.
+    /// Visits these states, and inserts their successors into the visited set.
     pub fn round(
         &mut self,
         visited: &mut VisitedSet,
@@ -310,7 +310,7 @@ pub struct Chunk {
     /// The rows of the new states.
     pub blocks: Vec<Block>,
     pub links: Links,
-    /// The edges out of the visited states. They are logged only if the search records the graph.
+    /// The edges out of the states of this chunk's block. Empty unless the graph is recorded.
     pub edges: EdgeLog,
     /// The duplicate filter. It is disabled while recording the graph, which needs every edge.
     recent: RecentFilter,
@@ -324,7 +324,7 @@ pub struct Chunk {
 
 #[derive(Clone, Copy, Debug)]
 pub struct VisitConfig {
-    /// The depth of the visited states. The initial states are level 0.
+    /// The depth of the states that this round visits. The initial states are level 0.
     pub level: u32,
     /// Bit mask of the goals that have not been hit yet.
     pub open: u64,
@@ -431,7 +431,8 @@ impl Chunk {
     ) -> Result<Vec<u64>, OutOfMemory> {
         assert!(from + shards.len() <= SHARDS);
         owned.resize(owned.len().max(self.fingerprints.len()), 0);
-        // This loop avoids a branch, which the CPU could not predict.
+        // Collect in `owned` the successors that belong to `shards`. The loop uses no `if`, because
+        // the CPU could not predict that branch.
         let (mut more, mut count) = ([0; SHARDS], 0);
         for (n, fingerprint) in self.fingerprints.iter().enumerate() {
             let shard = shard_of(*fingerprint);
@@ -455,8 +456,8 @@ impl Chunk {
         Ok(fresh)
     }
 
-    /// Moves the new states into `blocks` and `links`, in emission order. `parents` are the visited
-    /// states, or `None` for the initial states.
+    /// Moves the new states into `blocks` and `links`, in emission order. `parents` is the block of
+    /// states whose successors this chunk holds. It is `None` if the chunk holds initial states.
     pub fn compact(&mut self, parents: Option<&BlockSlice<'_>>) {
         let fresh: u32 = self.fresh.iter().map(|bits| bits.count_ones()).sum();
         let mut left = fresh as usize;

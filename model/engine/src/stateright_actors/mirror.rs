@@ -26,8 +26,8 @@ pub struct StateMirror<A: Actor, H> {
 
 /// One actor's local states in stateright's representation, ready to be swapped in.
 struct ActorCache<A: Actor> {
-    /// The local states, indexed by interned number. A state is swapped into the `ActorModelState`
-    /// rather than cloned, and its entry meanwhile holds the value that it displaced.
+    /// The local states, indexed by interned number. To avoid cloning, an entry is swapped with the
+    /// value in the `ActorModelState`, and is swapped back after use.
     locals: Vec<Option<CachedLocal<A>>>,
     timers: SwapPool<BTreeSet<A::Timer>, Timers<A::Timer>>,
     random: SwapPool<Randoms<A::Random>, RandomChoices<A::Random>>,
@@ -57,12 +57,13 @@ impl<A: Actor> CachedLocal<A> {
     }
 }
 
-/// Large values that many local states share. They are swapped only when they differ.
+/// Stores large values that many local states share, such as sets of timers. A value stays in the
+/// `ActorModelState` until a local state needs a different one.
 struct SwapPool<K, V> {
     /// The interned form of each value.
     keys: Vec<K>,
-    /// The values. While one is swapped into the `ActorModelState`, its entry holds the value that
-    /// it displaced.
+    /// The values. The entry at `current` is a placeholder, because its value has been swapped into
+    /// the `ActorModelState`.
     values: Vec<V>,
     /// The index of the value that is currently in the `ActorModelState`.
     current: Option<u32>,

@@ -7,7 +7,7 @@ use super::System;
 /// The step's successor, the bounds check, the guards and the goals that are evaluated on steps
 /// must depend only on this part. A step may send to any queue. Any other *write* outside the
 /// footprint is detected, and the step is then not memoized. A *read* outside the footprint makes
-/// the search wrong, so compare its results with a search without footprints.
+/// the search wrong, so check the results against a search without footprints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// Identifies the choice. Footprints with the same id must agree in all other fields.
@@ -38,8 +38,8 @@ pub struct Summary {
     pub narrow: u64,
     /// The part that can affect the next [`System::World`] if the step leaves this actor unchanged.
     pub wide: u64,
-    /// The additional part that can affect the next [`System::World`] if the step changes this
-    /// actor. Both the old and the new value are part of the key.
+    /// The part that, together with `wide`, can affect the next [`System::World`] if the step
+    /// changes this actor. The cache key includes its values before and after the step.
     pub exposed: u64,
 }
 
@@ -57,8 +57,8 @@ pub enum Component<'a, S: System> {
 pub enum CanonicalForm {
     /// The state is already canonical.
     Same,
-    /// Each actor's state and each message is replaced in place. The new value depends only on the
-    /// old value and this number.
+    /// Canonicalization renames each actor's state and each message, and keeps their positions. The
+    /// number identifies the renaming: each new value depends only on it and the old value.
     Renamed(u8),
     /// The effect is not known, so `canonicalize` must be called.
     Unknown,

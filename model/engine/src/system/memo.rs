@@ -131,9 +131,9 @@ const OTHERS: usize = 0;
 const WORDS: usize = 1;
 const ACTORS: usize = 2;
 const EXPOSED: usize = ACTORS + MAX_ACTORS;
-/// The hashes of the messages with their queue positions, as used in the state's fingerprint.
+/// The start of the message hashes that include a message's position in its queue.
 const PLACED: usize = EXPOSED + MAX_ACTORS;
-/// The hashes of the messages without their positions.
+/// The start of the message hashes that leave out a message's position in its queue.
 const MESSAGES: usize = PLACED + MAX_MESSAGES;
 
 /// The visited state, split into the hashes that are summed to form cache keys.
@@ -142,9 +142,9 @@ struct Current {
     parts: [Key; MESSAGES + MAX_MESSAGES],
     /// The queue of each message, followed by the sentinel `u64::MAX`.
     queues: [u64; MAX_MESSAGES + 1],
-    /// Two cache keys for the goals that the state hits. The first covers the actors' whole states.
-    /// The second covers only `System::goal_summary`, and is used if no goal to evaluate reads
-    /// more.
+    /// Two alternative keys for caching which goals the state hits. The first hashes each actor's
+    /// whole state. The second hashes only each `System::goal_summary`, and is used when those
+    /// summaries suffice for all goals to evaluate.
     judged: [Key; 2],
     /// The cache key for the state's enabled actions.
     shape: Key,
@@ -195,15 +195,16 @@ struct Enabled<C> {
 /// The changes that a step makes to a state. A delta and its key fill one cache line.
 #[derive(Clone, Copy, Default)]
 struct Delta {
-    /// How much the changed actors and plain integers add to the sum of hashes from which the
-    /// state's fingerprint is derived.
+    /// How much the step's changes to actors and to `System::words` add to the state's sum of
+    /// hashes. The fingerprint is derived from that sum.
     sum: u64,
     /// The goals that this step is known not to hit, as an index into [`SharedMemo::goals`].
     missed: u16,
     /// The step's contribution to the cache key for the next shared state (`System::World`), or 0
     /// if the step does not call [`Step::widen`].
     world: u64,
-    /// The guards that reject something in this step, numbered from 1, in four bits each.
+    /// A packed list of the guards that reject something in this step. Each entry has four bits,
+    /// and holds the guard's index plus one.
     guards: u16,
     /// Bit mask of the removed messages, with one bit per message that the step may remove.
     removed: u16,
@@ -306,7 +307,8 @@ impl Successor {
     }
 }
 
-/// Where a step leads: out of bounds, or to a state whose components' hashes add up to this value.
+/// Where a step leads: out of bounds, or to a successor. The `u64` is the sum of the successor's
+/// component hashes.
 #[derive(Clone, Copy)]
 enum Target {
     Outside,
@@ -316,8 +318,8 @@ enum Target {
     Written(u64),
 }
 
-/// The enabled choices and queue layout shared by all states that agree in each
-/// [`Summary::enabling`], in their plain integers (`System::words`) and in their queue lengths.
+/// A state's enabled choices and the layout of its queues. States share a `Shape` if they have
+/// equal [`Summary::enabling`] values, `System::words` and queue lengths.
 #[derive(Clone, Copy, Default)]
 struct Shape {
     /// The enabled choices are `first..end` in [`StepMemo::enabled`].
@@ -391,8 +393,8 @@ impl Default for SharedMemo {
     }
 }
 
-/// The goals that the search still has to evaluate on steps. A step that hits one is not memoized,
-/// since the search usually stops evaluating a goal after its first hit.
+/// The goals that the search still has to evaluate on steps. A step that hits such a goal is not
+/// memoized. That is rare, because a goal is usually dropped after its first hit.
 struct StepGoals {
     open: u64,
     /// The index of `open` in [`SharedMemo::goals`].
@@ -741,7 +743,8 @@ impl<S: System> StepMemo<S> {
         Some(Target::Edited(sum))
     }
 
-    /// Returns a bit mask of the remaining messages that the successor [`Self::next`] discards.
+    /// Returns a bit mask of the messages that `System::discards` drops from the successor
+    /// [`Self::next`]. Skips the messages in `removed`.
     #[inline(never)]
     fn discards(&mut self, at: &Visit<'_, S>, removed: u64) -> u64 {
         let (delta, mut others) = (&self.next.delta, self.current.parts[OTHERS]);
@@ -765,8 +768,8 @@ impl<S: System> StepMemo<S> {
         discarded
     }
 
-    /// Executes a choice and memoizes it if possible. Returns its target and the step goals it
-    /// hits.
+    /// Executes a choice, and memoizes the step if possible. Returns where the step leads, and a
+    /// bit mask of the goals that the step hits.
     #[inline(never)]
     fn execute(
         &mut self,
@@ -833,8 +836,8 @@ impl<S: System> StepMemo<S> {
             let [old, new] = [before, after].map(|it| word_term(n, it.word(n), at.store.seed()));
             delta.sum = delta.sum.wrapping_add(new.wrapping_sub(old));
         }
-        // Compare each queue before and after the step. The leading messages that were already
-        // there count as kept, and the rest as sent.
+        // Compare each queue before and after the step. Messages at the front of the new queue
+        // count as kept if the old queue had them too. All later messages count as sent.
         let mut new = after.in_flight().iter().peekable();
         for (n, old) in before.in_flight().iter().enumerate() {
             while let Some(message) = new.next_if(|message| message.key() < old.key()) {
@@ -926,8 +929,8 @@ impl<S: System> StepMemo<S> {
     }
 }
 
-/// Returns the cache key for the canonical form of an actor's state. For a message, `actor` is the
-/// actor count.
+/// Returns the cache key for the result of applying renaming `by` to an actor's state or a message.
+/// For a message, pass the number of actors as `actor`.
 #[inline]
 fn renaming(by: u8, actor: usize, number: u32) -> Key {
     Wrapping(mix(!(u64::from(by) << 40 | (actor as u64) << 32 | u64::from(number))))

@@ -54,7 +54,8 @@ impl<'a, M> MessageRef<'a, M> {
         self.0.mark
     }
 
-    /// The sort key of messages in flight: the queue, or the fingerprint of an unordered message.
+    /// Returns the key by which messages in flight are sorted. It is the id of the message's queue,
+    /// or the message's fingerprint if it has no queue.
     #[inline]
     pub fn key(self) -> u64 {
         self.0.value.queue().unwrap_or(self.0.mark)
@@ -466,7 +467,8 @@ impl<'w, S: System> RowView<'w, S> {
         self.store.message_ref(number)
     }
 
-    /// The [`MessageRef::key`] of a message that is in flight, or was in an earlier visited state.
+    /// Returns the [`MessageRef::key`] of a message. The message must be in flight in this state,
+    /// or in a state that was visited earlier.
     #[inline]
     pub fn key(&self, number: u32) -> u64 {
         match self.components {

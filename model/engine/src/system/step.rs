@@ -158,7 +158,8 @@ pub struct Step<'b, 'a, S: System> {
 }
 
 impl<'b, 'a, S: System> Step<'b, 'a, S> {
-    /// Starts a step. `state` must be a copy of `before`, or the result of an earlier step from it.
+    /// Starts a step. `state` must be a copy of `before`. If an earlier step has changed the copy,
+    /// the copy is reset.
     #[inline]
     pub(super) fn new(
         system: &'a S,
@@ -195,9 +196,9 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         self.discards.is_some()
     }
 
-    /// Asks the search to drop the messages that [`System::discards`] selects after this step, so
-    /// that they need not be in the step's footprint. If this returns false, the caller must drop
-    /// them.
+    /// Asks the search to drop, after this step, the messages that [`System::discards`] selects.
+    /// The step's footprint can then leave those messages out. Returns false if the step is not
+    /// memoized, in which case the caller must drop the messages itself.
     #[inline]
     pub fn defer_discards(&mut self) -> bool {
         self.discards = self.discards.map(|_| true);
@@ -243,8 +244,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         self.apply(actor, reaction)
     }
 
-    /// Like [`Self::react_to_event`], for an event that is determined by the actor's state and the
-    /// id `own`. The event is only constructed if the reaction is not memoized.
+    /// Like [`Self::react_to_event`], but constructs the event only if the reaction is not
+    /// memoized. The actor's state and the id `own` must together determine the event.
     pub fn react_to_own_event(
         &mut self,
         actor: usize,
@@ -326,8 +327,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         self.state.store().intern_message(self.system, message)
     }
 
-    /// Derives a message from another one and returns its number. Memoized by `message` and `key`,
-    /// so `key` must identify `make`.
+    /// Applies `make` to a message, and returns the interned number of the result. The result is
+    /// memoized by `message` and `key`, so different functions need different keys.
     pub fn map_message(
         &mut self,
         message: u32,
@@ -366,8 +367,8 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         self.state.set_world(number);
     }
 
-    /// Applies `change` to the world; `None` leaves it unchanged. Memoized by the world and `key`,
-    /// so `key` must identify `change`.
+    /// Applies `change` to the world. If `change` returns `None`, the world stays the same. The
+    /// result is memoized by the world and `key`, so different changes need different keys.
     pub fn change_world(&mut self, key: u64, change: impl FnOnce(&S::World) -> Option<S::World>) {
         self.note(|record| record.worlds.push(key));
         let (store, before) = (self.state.store(), self.state.world_number());

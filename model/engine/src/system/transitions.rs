@@ -49,7 +49,7 @@ impl Expander {
         self.cache.stats
     }
 
-    /// Evaluates on a state the goals that the sink still needs, and emits the state's successors.
+    /// Evaluates the goals that the sink asks for, and emits the state's successors.
     pub fn visit<S: System>(
         &mut self,
         visit: &mut Visit<'_, S>,
@@ -345,7 +345,7 @@ impl CurrentState {
 pub(super) struct ComponentCache {
     /// The messages, indexed by interned number.
     messages: Vec<MessageInfo>,
-    /// The choices that each message enables, concatenated.
+    /// The choices that the messages enable. Each message has one range of this list.
     destinations: Vec<Destination>,
     /// Each actor's local states, indexed by interned number.
     locals: Vec<Vec<LocalInfo>>,
@@ -373,7 +373,7 @@ const UNCACHED: u32 = u32::MAX;
 /// Marks a message that does not enable exactly one choice.
 const NOT_SINGLE: u32 = u32::MAX - 1;
 
-/// Hashes a queue key to one of 64 bits. Queues may share a bit.
+/// Hashes a queue key to a mask with a single bit set. Two queues may get the same bit.
 #[inline]
 fn queue_bit(key: u64) -> u64 {
     1 << (key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58)
@@ -443,8 +443,8 @@ impl ComponentCache {
         &self.destinations[from as usize..to as usize]
     }
 
-    /// Returns where to look up the cached effect of a message on its optional receiver: an index
-    /// into `deltas`, and the key in that map.
+    /// Returns where a message's effect is cached: the index of a map in `deltas`, and the key in
+    /// that map. `actor` is the receiver, if there is one.
     #[inline]
     fn delta_key(&self, row: &[u32], actor: Option<usize>, message: u32) -> (usize, u64) {
         let message = u64::from(message);
@@ -454,7 +454,7 @@ impl ComponentCache {
         }
     }
 
-    /// Allocates the cache entry for the effect of a message on its optional receiver.
+    /// Allocates the cache entry for a message's effect. `actor` is the receiver, if there is one.
     fn add(&mut self, deltas: &mut Deltas, row: &[u32], actor: Option<usize>, message: u32) -> u32 {
         let (map, key) = self.delta_key(row, actor, message);
         let mut destinations = self.destinations(message).iter();

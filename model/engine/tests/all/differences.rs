@@ -127,8 +127,8 @@ fn colliding_timers_hide_a_violation() {
 
 const AT_END: &str = "the first counter is not at its end";
 
-/// The number of states on stateright's path for [`AT_END`], while another property is undecided
-/// and keeps the search running.
+/// Returns the number of states in stateright's counterexample to [`AT_END`]. The search continues
+/// after the first violation, because another property is still undecided.
 fn path_to_end(max_depth: usize) -> Option<usize> {
     let grid = Grid { counters: 2, top: 3, sum: 5 };
     let checker = grid.checker().threads(1).target_max_depth(max_depth).spawn_bfs().join();

@@ -82,12 +82,12 @@ fn spilling(folder: &Path, tight: SpillThresholds, options: &Options) -> Options
     Options { spill, ..options.clone() }
 }
 
-/// Returns a checkpoint that is written only when the search ends.
+/// Returns settings that write a checkpoint only when the search ends.
 fn checkpoint(folder: &Path) -> Checkpoint {
     Checkpoint { time: None, ..Checkpoint::to(folder, "a space of the tests") }
 }
 
-/// Returns a checkpoint that is also written at the end of each level.
+/// Returns settings that write a checkpoint after each level, and when the search ends.
 fn every_level(folder: &Path) -> Checkpoint {
     Checkpoint { levels: Some(1), ..checkpoint(folder) }
 }
@@ -107,7 +107,7 @@ struct RandomGraph {
     visits: Arc<AtomicU64>,
     /// Simulates a changed model by giving this state different successors.
     changed_at: Option<u64>,
-    /// Makes the space report that it is not repeatable.
+    /// Makes the space report that its fingerprints may differ between runs.
     ambiguous: Arc<AtomicBool>,
 }
 

@@ -168,7 +168,8 @@ fn threads_and_the_graph_change_no_figure() {
     }
 }
 
-/// Returns the graph with each combination of ignored actions, paired with the oracle's `Scope`.
+/// Returns four versions of the graph: with and without no-ops, and with and without the actions
+/// that leave the bounds. Each comes with the matching `Scope` for the oracle.
 fn scoped(graph: Graph) -> [(Scope, Graph); 4] {
     let closed = graph.clone().with_closed_bounds();
     [
@@ -304,8 +305,9 @@ fn assert_is_violation(space: &ExplicitSpace, graph: &Graph, query: &Query<'_>, 
     assert!(query.is_violation(space, &cycle));
 }
 
-/// A liveness formula: its name, its check, where a violating suffix starts, and whether that
-/// suffix avoids RED always or only infinitely often.
+/// A liveness formula: its name, the engine's check, and two fields for the oracle. The predicate
+/// says in which states a violation may begin. The flag is true if a violation never satisfies RED
+/// from then on, and false if RED only has to be false infinitely often.
 type Formula =
     (&'static str, fn(&Graph, &Fairness) -> Answer<Lasso>, fn(&ExplicitSpace, usize) -> bool, bool);
 

@@ -303,7 +303,7 @@ impl Subject for Naive {
     }
 }
 
-/// Checks stateright, and counts the states that it misses.
+/// Runs stateright's search on the samples, and counts the states lost to hash collisions.
 struct StaterightBfs {
     fixed: bool,
     missed: usize,

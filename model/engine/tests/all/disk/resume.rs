@@ -27,7 +27,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Stops a search at each level and resumes it: in memory, with spilling, and in two stages.
+/// Stops a search at each level, resumes it, and asserts that the outcome is unchanged. Some of the
+/// resumed searches spill, and some are stopped and resumed a second time.
 fn same_from_every_level<S: Space>(space: &S, options: &Options)
 where
     S::Action: std::fmt::Debug + PartialEq,
@@ -193,7 +194,7 @@ fn only_ancestors_are_visited_again() {
 fn a_stateright_model_can_be_resumed() {
     use stateright::Model;
 
-    /// A model whose states contain a growing string, so that only a hash identifies a state.
+    /// A model whose states contain a growing string, so they are interned rather than packed.
     struct Strings;
     impl Model for Strings {
         type State = (String, u8);

@@ -183,7 +183,8 @@ fn a_graph_as_deep_as_it_has_states_needs_no_deep_stack() {
     assert_eq!(graph.deadlocks().collect::<Vec<_>>(), [len as u32 - 1]);
 }
 
-/// A ring with an exit at each state. State n's edge has kind n, and its exit has kind 500 + n.
+/// A ring of states, each of which also has an exit edge to one terminal state. From state n, the
+/// edge along the ring has kind n, and the exit has kind 500 + n.
 fn ring(len: usize) -> ExplicitSpace {
     let action = |kind, to| Action { kind, to: Target::State(to), is_bad: false, refused: false };
     let state =
@@ -196,8 +197,8 @@ fn ring(len: usize) -> ExplicitSpace {
 #[test]
 fn a_run_can_be_fair_to_127_kinds_that_occur() {
     let graph = explore(&ring(127), 1);
-    // Only the 127 kinds of the ring's edges count towards the limit. The other kinds below 500
-    // never occur, and the exits are not subject to fairness.
+    // Fairness is limited to 127 kinds of action, but only kinds that occur in the graph count. Of
+    // the 500 kinds given here, only the 127 along the ring occur.
     let answer = graph.eventually(RED, &Fairness::of((0..500).collect()));
     let lasso = answer.violation().expect("it goes round for ever");
     assert_eq!((lasso.stem, lasso.cycle().len()), (0, 127));

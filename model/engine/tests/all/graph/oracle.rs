@@ -91,7 +91,7 @@ impl ExplicitSpace {
         Self { seed, initial, states, kinds, panics: None }
     }
 
-    /// Rows are deliberately not canonical: they include the predecessor.
+    /// Encodes a state together with its predecessor, to test that one state may have many rows.
     fn row(state: usize, from: usize) -> [u32; 2] {
         [state as u32, from as u32]
     }
@@ -167,7 +167,7 @@ impl Space for ExplicitSpace {
     }
 }
 
-/// Which actions are ignored: those that leave the bounds, and no-ops.
+/// Which actions the oracle ignores. `closed` ignores the actions that leave the bounds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Scope {
     pub closed: bool,
@@ -282,7 +282,8 @@ impl Query<'_> {
         }
     }
 
-    /// Whether a run that repeats just these states, with all actions among them, is a violation.
+    /// Whether the property is violated by a run that stays in `states` forever, and keeps taking
+    /// every action between them.
     pub fn is_violation(&self, space: &ExplicitSpace, states: &[usize]) -> bool {
         let inside = |n: usize| {
             let all = space.states[n].actions.iter().filter(|action| exists(action, self.scope));

@@ -255,7 +255,7 @@ impl Protocol {
         if trace.has_former_rules() { Self::former_klog() } else { Self::klog() }
     }
 
-    /// The rules that a trace was recorded under; `None` if it has a rule that is not known here.
+    /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
     pub fn of_trace(trace: &Trace) -> Option<Self> {
         let base = Self { name: trace.header.protocol.clone(), ..Self::klog() };
         let base = base.with_recovery_faults(&Self::klog_for(trace).recovery_faults());
@@ -281,7 +281,8 @@ impl Protocol {
 
     /// Returns the field names of the rules that the faults and custom rules replace.
     pub fn replaced_rules(&self) -> Vec<&'static str> {
-        // `black_box` keeps the optimizer from giving one function two addresses.
+        // Rules are compared by function address. `black_box` keeps the optimizer from giving one
+        // function two addresses.
         let correct = std::hint::black_box(Rules::correct());
         self.applied_to(correct).replaced_since(&correct)
     }

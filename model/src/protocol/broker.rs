@@ -331,8 +331,8 @@ fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
 /// Simulates a process exit. Volatile state is lost, and the log survives up to offset `keep`, or
 /// up to its start if that is higher.
 ///
-/// The result is the state after recovery, which drops epoch entries at or past the log end
-/// (rule D5). It also restores truncated records that are still on disk (bug B77), even after a
+/// The result is the state after recovery, which drops epoch entries at or past the log end (rule
+/// D5). Recovery also restores truncated records that are still on disk (bug B77), even after a
 /// clean shutdown, since nothing on disk marks them as truncated.
 fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8) {
     let keep = keep.max(broker.log_start);

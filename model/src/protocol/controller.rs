@@ -97,8 +97,8 @@ pub fn on_event(
     }
 }
 
-/// Handles a fence or a shutdown like [`on_event`], but any election prefers the brokers in
-/// `order`. Every broker must be a replica.
+/// Handles a fence or a shutdown like [`on_event`], but an election ranks the brokers by `order`.
+/// Every broker must be a replica.
 pub(crate) fn on_event_in_order(
     actor: &NodeActor,
     controller: &mut ControllerView,

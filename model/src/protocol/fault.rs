@@ -38,8 +38,8 @@ pub use crate::deprecated::fault::*;
 pub struct FaultInfo {
     /// The name on the command line.
     pub name: &'static str,
-    /// The fault's source: a public report with its codes in [`crate::cases`], or how it was
-    /// derived.
+    /// Where the fault comes from. This is either a public bug report, with its ids in
+    /// [`crate::cases`], or a note on how the fault was derived.
     pub report: &'static str,
     /// The code in docs/protocol.md of the rule that the fault breaks.
     pub rule: &'static str,
@@ -58,8 +58,8 @@ pub enum Detection {
     By(&'static str, Goal, usize),
     /// Like `By`, but only in combination with this other fault.
     With(Fault, &'static str, Goal, usize),
-    /// The fault is not detected. Holds the scenarios that are exhausted without a violation, and
-    /// the reason.
+    /// The fault is not detected. The fields are the scenarios whose exhaustive search finds no
+    /// violation, and the reason why there is none.
     Never(&'static [&'static str], &'static str),
 }
 
@@ -544,8 +544,8 @@ impl Fault {
 
 // Faulty versions of rules that are too long to write inline in the table above.
 
-/// The epoch lookup before KIP-279. It returns the requested epoch itself, ending where the next
-/// cached epoch starts.
+/// The epoch lookup before KIP-279. It returns the requested epoch even if the cache lacks it. The
+/// end offset is the start of the next cached epoch.
 fn epoch_end_exact(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
     let latest = cache.last()?.epoch;
     if requested >= latest {

@@ -1,8 +1,8 @@
 //! The orders in which elections may prefer the brokers, and the renaming that goes with each.
 //!
-//! Elections prefer lower broker ids, and nothing else depends on an id's value. So a run under
-//! another order becomes a run of the protocol when each broker is renamed to its position in that
-//! order. Broker 1 is always first.
+//! Elections prefer lower broker ids, and nothing else depends on an id's value. So a run whose
+//! elections use another order can be turned into a valid run: rename each broker to its position
+//! in that order. Broker 1 is always first.
 
 use std::array;
 
@@ -14,7 +14,7 @@ pub const MAX_BROKERS: Node = 5;
 pub const NODES: usize = MAX_BROKERS as usize + 1;
 pub const ORDERS: usize = 24;
 
-/// Each node's position in each order. The first (n - 1)! orders permute only the brokers up to n.
+/// Each node's position in each order. A cluster of n brokers uses the first (n - 1)! orders.
 const PLACES: [[Node; NODES]; ORDERS] = {
     let (mut all, mut order) = ([[0, 1, 2, 3, 4, 5]; ORDERS], 0);
     while order < ORDERS {

@@ -14,8 +14,8 @@ use crate::node::{Event, NodeActor, NodeState, Outbox};
 /// The actors of a scenario with [two producers](klog_trace::trace::Bounds::has_two_producers).
 pub(crate) struct TwoProducers<'a> {
     pub actor: &'a NodeActor,
-    /// The idempotent producer writes the values from 1 to `batches`, and the other writes higher
-    /// ones.
+    /// The idempotent producer writes the values 1 to `batches`. The non-idempotent producer writes
+    /// higher values.
     pub batches: u8,
 }
 

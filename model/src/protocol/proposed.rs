@@ -1,4 +1,4 @@
-//! The fixes proposed to Kafka in docs/findings/ that change less than klog's rules do.
+//! Fixes that docs/findings/ proposes for Kafka. Each is smaller than klog's fix for the same gap.
 
 use std::borrow::Cow;
 

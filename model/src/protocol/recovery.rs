@@ -34,9 +34,9 @@ impl Recovery {
     /// The decisions of `klog`.
     pub const CORRECT: Self = Self { crash_is_clean: true, is_by_logs: true, awaits, elects };
 
-    /// Returns whether the controller elects by comparing logs, and if so disables the election of
-    /// the last known leader in `actor` (rule Y3). Logs are not compared without an ELR, with
-    /// unclean elections, or under a fault of rule O2.
+    /// Returns whether the controller elects a leader by comparing logs (rule Y3). If so, also
+    /// disables the election of the last known leader in `actor`. Comparing logs requires that the
+    /// ELR is on, unclean elections are off, and no fault lets rule O2 elect an inactive broker.
     pub fn takes_over(&self, actor: &mut NodeActor) -> bool {
         let inactive = [Session::Fenced, Session::ShuttingDown];
         let takes_over = self.is_by_logs
@@ -121,8 +121,8 @@ impl Holding {
             && appended.iter().flatten().all(|epoch| Some(*epoch) >= other.last_epoch())
     }
 
-    /// Whether `other` has deleted the record at the last common offset and this log has not, so
-    /// that the two cannot be compared.
+    /// Whether a deletion in `other` prevents comparing the two logs. That is so if `other` has
+    /// deleted its record at the last common offset, while this log still has a record there.
     fn may_diverge_from(&self, other: &Self) -> bool {
         let mut both = self.epochs.iter().zip(&other.epochs);
         matches!(both.next_back(), Some((Some(_), None)))

@@ -81,7 +81,7 @@ macro_rules! rules {
             /// The name of every rule's field, in order.
             pub const NAMES: &'static [&'static str] = &[$(stringify!($name)),*];
 
-            /// Parallel to [`Self::NAMES`]: each rule's name, as its method and `check` use it.
+            /// The rules' method names, in the order of [`Self::NAMES`]. `check` uses these names.
             pub const PLAIN_NAMES: &'static [&'static str] =
                 &[$([$(stringify!($plain),)? stringify!($name)][0]),*];
 
@@ -105,7 +105,7 @@ macro_rules! rules {
                 Self::NAMES.iter().zip(same).filter(|rule| !rule.1).map(|rule| *rule.0).collect()
             }
 
-            /// Every single mutation of an argument or of the result, for every rule.
+            /// Returns the mutations of every rule. A mutation changes one argument or the result.
             #[inline]
             pub(crate) fn mutations() -> &'static [Mutations] {
                 const { &[$(mutants_of!($name: fn($($arg: $of),*) -> $result = $correct)),*] }

@@ -48,7 +48,7 @@ impl<'a> FetchResponse<'a> {
     }
 }
 
-/// Restarts the fetcher for a newer epoch, which has another leader or no leader (rules M1 to M4).
+/// Makes the broker a follower in the image's epoch, and restarts its fetcher (rules M1 to M4).
 pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &mut Outbox) {
     let same = |leader| image.leader.is_some() && image.leader == leader;
     let continues = matches!(broker.role, Role::Follower { leader, .. } if same(leader));
@@ -175,8 +175,8 @@ fn is_empty(broker: &BrokerView) -> bool {
     broker.log_start == leo(broker)
 }
 
-/// Handles an OffsetForLeaderEpoch response: the request's leader epoch, the error code, and the
-/// leader's end offset of the requested epoch, if it has one.
+/// Handles an OffsetForLeaderEpoch response. `of_epoch` is the leader epoch in which the request
+/// was sent. `end` is the epoch and end offset that the leader returned, if any.
 pub fn on_epoch_end_response(
     actor: &NodeActor,
     broker: &mut BrokerView,
@@ -197,8 +197,8 @@ pub fn on_epoch_end_response(
         Some(end) => {
             let own = actor.rules.epoch_end(&broker.epochs, leo(broker), end.epoch);
             truncate_divergent(actor, broker, end);
-            // Rule T5 (KIP-279): a follower that lacks the returned epoch requests its next lower
-            // one.
+            // Rule T5 (KIP-279): if the follower's log lacks the epoch that the leader returned,
+            // the follower asks again about its own next lower epoch.
             set_truncating(broker, own.is_some_and(|own| own.epoch != end.epoch));
         }
         // Rule T1: fall back to the high watermark, as before KIP-101.
@@ -224,8 +224,8 @@ fn truncate_divergent(actor: &NodeActor, broker: &mut BrokerView, end: EpochStar
     truncate(actor, broker, to);
 }
 
-/// Rule Q4: appends, then updates the high watermark, then the log start, which only advances
-/// (rule Q4d).
+/// Appends the fetched records, then updates the high watermark and the log start (rule Q4). The
+/// log start never moves back (rule Q4d).
 fn append_fetched(
     actor: &NodeActor,
     broker: &mut BrokerView,

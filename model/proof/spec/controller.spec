@@ -89,7 +89,7 @@ step change_min_isr "An operator changes the min ISR."
   let next_elr(n) = elr(newest, n) and rule elr_after_min_isr()
   do publish_same_isr
 
-# Computes the error code, or 0, for a proposal at a controller whose newest record is w.
+# Computes the error code for proposal p, or 0 if p is valid. The controller is at version w.
 action validate
   choose p, sender_lives: Bool, sender_leads: Bool, sender_is_member: Bool
   choose all_active: Bool, all_live: Bool

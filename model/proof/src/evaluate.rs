@@ -10,8 +10,8 @@ use std::ops::RangeInclusive;
 use crate::spec::{Guard, Kind, Place, Spec, Step, Update};
 use crate::term::{FREE, Op, Sort, SymbolId, Term};
 
-/// A state of the specification. It holds each symbol's value or table number, followed by the
-/// greatest element that quantifiers range over in each sort.
+/// A state of the specification. It begins with one entry per symbol: the symbol's value, or the
+/// number of its table. One entry per sort follows: the upper bound of quantifiers over that sort.
 ///
 /// A message is represented by the table number of its fields, and a set of messages by a sorted
 /// list of those numbers.
@@ -245,7 +245,8 @@ impl<'a> Tables<'a> {
         self.number(&table)
     }
 
-    /// Calls `write` for each argument list that the update assigns and that begins with `args`.
+    /// Calls `write` with the arguments and the new value of each table entry that `update`
+    /// assigns. `args` holds the leading arguments that the recursion has chosen so far.
     fn spread(
         &self,
         update: &Update,

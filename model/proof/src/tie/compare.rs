@@ -1,5 +1,5 @@
-//! Compares a model state with a state of the specification. The refinement check trusts this
-//! module.
+//! Compares a model state with a state of the specification. A bug in this module could make the
+//! refinement check pass wrongly.
 
 use klog_model::state::{State, StateExt as _};
 use klog_trace::action::Node;

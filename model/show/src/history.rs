@@ -123,8 +123,8 @@ impl History {
         self.diverged.is_some() || self.losses().any(|it| it.1.committed.is_some())
     }
 
-    /// Whether this path has the given loss, divergence or stall. Any divergence matches, and the
-    /// loss of an uncommitted record also matches if this path commits that record.
+    /// Whether this path has the given loss, divergence or stall. A divergence matches at any
+    /// offset and between any brokers. A lost record must be committed only if `harm` says so.
     pub fn shows(&self, harm: Harm) -> bool {
         match harm {
             Harm::Diverged { .. } => self.diverged.is_some(),
@@ -291,7 +291,7 @@ mod tests {
     }
 
     /// b1 becomes leader without value 2. Much later, follower b2's high watermark passes that
-    /// value.
+    /// value, which must not count as a commit.
     #[test]
     fn a_follower_commits_nothing() {
         let trace = read("diverge/kip279-as-told.jsonl");

@@ -135,7 +135,7 @@ fn isr_sets(view: &BrokerView) -> Vec<(&'static str, Vec<Member>)> {
     vec![("ISR", committed.collect()), ("maximal ISR", maximal)]
 }
 
-/// Formats the rest of a broker's state, one line per fact.
+/// Formats details of a broker's state, such as a leader's pending proposal, one per line.
 fn notes(cluster: &ClusterView, node: Node) -> Vec<String> {
     let view = cluster.broker(node);
     let mut notes = Vec::new();

@@ -101,8 +101,8 @@ fn when(step: usize) -> String {
     if step == 0 { "sent before".into() } else { format!("sent in step {step}") }
 }
 
-/// Escapes every character that could be markup as `prefix`, its code point and `;`. Common
-/// punctuation is markup only when doubled (`--`, `//`, `[[`).
+/// Escapes every character that could be markup. An escape is `prefix`, the code point and `;`.
+/// Common punctuation is markup only when doubled (`--`, `//`, `[[`).
 fn escape(text: &str, prefix: &str) -> String {
     let mut last = None;
     let mut escape = String::new();

@@ -339,7 +339,7 @@ fn map(entries: impl IntoIterator<Item = (u8, Value)>) -> Value {
     json!({ "#map": list(entries.into_iter().map(|(key, value)| json!([int(key), value]))) })
 }
 
-/// Encodes a tag and the record of its fields.
+/// Encodes an enum variant: `tag` is its name, and `value` holds its fields.
 fn variant(tag: &str, value: Value) -> Value {
     [("tag", tag.into()), ("value", value)].into_iter().collect()
 }

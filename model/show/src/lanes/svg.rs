@@ -80,7 +80,7 @@ pub fn draw(scene: &Scene) -> String {
 /// The SVG that [`draw`] returns, plus the geometry that a page needs to place controls over it.
 pub struct Drawing {
     pub svg: String,
-    /// The drawing's aspect ratio if there is one line of messages between rows, in CSS syntax.
+    /// The usual aspect ratio, in CSS syntax. It assumes one line of message labels between rows.
     pub shape: String,
     /// The top and the height of each broker's row, in percent of the drawing's height.
     pub rows: Vec<(f64, f64)>,
@@ -447,8 +447,8 @@ struct Mark {
     word: &'static str,
 }
 
-/// Returns at most one mark per offset. A loss takes precedence over a missing committed record,
-/// which takes precedence over a record that this step removed.
+/// Returns the marks for a broker's log, at most one per offset. In order of precedence, a mark
+/// shows a lost record, a missing committed record, or a record that this step removed.
 fn marks(Scene { view, history, .. }: &Scene, node: Node) -> Vec<Mark> {
     let leader = view.nodes().find(|it| view.leads_now(*it));
     let lost = history.losses().filter(|(loss, _)| leader.unwrap_or(loss.leader) == node);

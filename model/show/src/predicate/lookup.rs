@@ -261,7 +261,7 @@ impl SerializeStruct for Fields<'_> {
         let Some((Step::Field(name), rest)) = self.lookup.steps.split_first() else {
             return Ok(());
         };
-        // The fields nested in a skipped field are absent too.
+        // A skipped field has its default value. A path to a field inside it finds nothing.
         if name == key && !rest.iter().any(|step| matches!(step, Step::Field(_))) {
             self.found = self.lookup.unset.clone();
         }

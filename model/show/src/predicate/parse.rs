@@ -243,8 +243,8 @@ impl<'t> Parser<'t> {
         };
         self.next += 1;
         let (right_at, right) = self.side()?;
-        // In `life = up`, `up` is known only as a variant of `life`. So each operand is resolved
-        // with the other's enum variants.
+        // In `life = up`, only the type of `life` shows that `up` is an enum variant. So resolving
+        // an operand needs the enum variants of the other operand's type.
         let first = self.resolve(left_at, &left, &[]);
         let words = first.as_ref().map_or(&[][..], |(_, ty)| ty.words());
         let right = self.resolve(right_at, &right, words);

@@ -238,7 +238,7 @@ impl Root {
     }
 }
 
-/// A path being resolved. `schema` is `None` after `.len`.
+/// A path being resolved. `schema` becomes `None` once the path has the segment `.len`.
 struct Resolver {
     schema: Option<Schema>,
     steps: Vec<Step>,

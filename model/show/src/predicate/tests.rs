@@ -20,7 +20,7 @@ fn predicate(text: &str) -> Predicate {
     Predicate::parse(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Predicates, and the steps after which each is true; 0 is the start.
+/// Each predicate with the steps after which it holds, one digit per step. 0 is the initial state.
 const TRUE_AFTER: &[(&str, &str)] = &[
     ("b1.hw > b2.hw", "456789"),
     ("b1.hw < b2.hw and controller.leader = b1", ""),

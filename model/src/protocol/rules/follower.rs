@@ -38,7 +38,8 @@ pub fn restarts_fetcher() -> bool {
     true
 }
 
-/// Rule F5 (KIP-595): a follower fetches at once, because the fetch response reports divergence.
+/// Rule F5 (KIP-595): a new follower fetches without truncating first, because the fetch response
+/// reports any divergence.
 pub fn truncates_before_fetch() -> bool {
     false
 }
@@ -64,9 +65,9 @@ pub fn on_diverging(_own: u8, _leader_hw: u8, _leo: u8) -> DivergenceAction {
     DivergenceAction::CutAtOnce
 }
 
-/// Rules T3 to T5: a follower truncates to the smaller of its own and the leader's end offset of
-/// the epoch. If it lacks the epoch, it truncates to the end of its next lower one, and needs
-/// another round.
+/// Rules T3 to T5: a follower truncates to where the diverging epoch ends, in its own log or in the
+/// leader's, whichever is lower. A follower that lacks this epoch truncates to the end of its next
+/// lower epoch, and then needs another round.
 pub fn truncation_on_diverging(cache: &[EpochStart], leo: u8, leader: EpochStart) -> u8 {
     match epoch_end(cache, leo, leader.epoch) {
         Some(own) if own.epoch == leader.epoch => own.offset.min(leader.offset).min(leo),

@@ -66,8 +66,8 @@ pub enum ProposalStatus {
 }
 
 /// Rules L2, L4, gap X2 (departs from Kafka): metadata overwrites the ISR and clears the proposal
-/// only if its partition epoch is newer than the leader's. The leader may already have learned that
-/// epoch from an AlterPartition response.
+/// only if its partition epoch is newer than the leader's. Metadata can lag behind the leader,
+/// because the leader also learns partition epochs from AlterPartition responses.
 pub fn overwrites_isr(image: u8, mine: u8) -> bool {
     image > mine
 }

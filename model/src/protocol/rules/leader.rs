@@ -161,8 +161,9 @@ pub fn may_delete(to: u8, hw: u8) -> bool {
     to <= hw
 }
 
-/// Rule U2: a fetch shows a follower as caught up if it is at the leader's LEO, or at the LEO as of
-/// the previous fetch. So a follower that is always one round behind stays in sync (KAFKA-4485).
+/// Rule U2: a follower is caught up if its fetch offset has reached the leader's LEO, either the
+/// current one or the one at its previous fetch. So a follower that is always one round behind
+/// stays in sync (KAFKA-4485).
 pub fn shows_caught_up(offset: u8, leo: u8, previous: Option<u8>) -> bool {
     offset >= leo || previous.is_some_and(|then| offset >= then)
 }

@@ -34,8 +34,8 @@ impl NaiveLog {
     }
 }
 
-/// Every cache of up to three entries with epochs below 5 and starts below 4, each with every
-/// LEO from its last start to 4.
+/// Returns every small pair of an epoch cache and an LEO. A cache has up to three entries, with
+/// epochs below 5 and start offsets below 4. The LEO ranges from the last start offset to 4.
 fn caches() -> Vec<(Vec<EpochStart>, u8)> {
     let entries: Vec<EpochStart> =
         (0..5).flat_map(|epoch| (0..4).map(move |offset| EpochStart { epoch, offset })).collect();

@@ -80,7 +80,8 @@ pub(crate) enum Target {
     Acks(AcksGoal),
 }
 
-/// An [`AcksGoal`] that was hit, the length of its path, and the path unless a worker was lost.
+/// An [`AcksGoal`] that was found, the length of its path, and the path. The path is `None` if a
+/// worker of a distributed search was lost.
 pub(crate) type AcksHit = (AcksGoal, usize, Option<Vec<Action>>);
 
 fn acks_number(goal: AcksGoal) -> usize {
@@ -124,7 +125,7 @@ pub enum Engine {
     Levelwise,
     /// stateright's own breadth-first checker, one goal at a time.
     Stateright,
-    /// The same search as a timely dataflow, by one process or several.
+    /// The `Levelwise` search, run on the `timely` dataflow library in one or more processes.
     Timely,
 }
 
@@ -233,7 +234,7 @@ pub struct CheckpointConfig {
 }
 
 impl Files {
-    /// Searches a space with these files. Fails if the search cannot start.
+    /// Runs a search with these spill and checkpoint files. Fails if the search cannot start.
     pub fn search<S: Space>(
         &self,
         space: &S,
@@ -255,7 +256,7 @@ impl Files {
     }
 }
 
-/// A disk error before the first state means that the search never started.
+/// Returns an error if a disk error stopped the search before its first state.
 fn started(outcome: Outcome) -> Result<Outcome, ResumeError> {
     match outcome.disk {
         Some(error) if outcome.unique == 0 => Err(error.into()),
@@ -476,9 +477,9 @@ fn with_progress(
     found
 }
 
-/// Finds a counterexample to a progress property. This is either the shortest path to a state from
-/// which the target is unreachable, or a path into a fair cycle, with the number of steps before
-/// the cycle.
+/// Finds a counterexample to a progress property. One kind is the shortest path to a state from
+/// which the target is unreachable. The other kind is a path into a fair cycle, which is returned
+/// with the number of steps before the cycle.
 fn check_progress(
     graph: &Graph,
     progress: Progress,

@@ -49,8 +49,8 @@ where
 }
 
 impl Statistics {
-    /// Collects the statistics of a dataflow search. `path` is given the index of the action taken
-    /// in each state, and returns one sentence per step.
+    /// Collects the statistics of a dataflow search. The callback `path` turns a list of action
+    /// indices into one sentence per step.
     pub fn across(outcome: &Outcome, path: impl Fn(&[u16]) -> Vec<String>) -> Self {
         let panic = outcome.panic.as_ref().map(|panic| ModelPanic {
             message: panic.message.clone(),

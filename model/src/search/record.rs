@@ -142,8 +142,8 @@ pub fn step_of(
 /// Runs `path` under both the protocol of `system` and the correct one. Returns the first step at
 /// which their states or outputs differ, or `None` if they always agree.
 ///
-/// Both runs drop the same messages. A message that is kept because a fault acts on it is also
-/// delivered to the correct protocol, which ignores it.
+/// The faulty run decides which stale messages both runs drop. So the correct protocol may receive
+/// a stale message, which it ignores.
 pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
     let correct = System::new(Protocol::klog(), system.bounds.clone());
     let (mut faulty_state, mut correct_state) = (system.initial(), correct.initial());

@@ -32,8 +32,7 @@ use class::Classes;
 use safe::Promise;
 use traits::Detail;
 
-/// The kinds of failure under which it is known to be sound to skip states that cannot lose the
-/// record ([`safe`]), and to postpone followers' steps ([`lazy`]).
+/// The kinds of failure for which the reductions in [`safe`] and [`lazy`] are known to be sound.
 const FAILURES: [Budget; 7] = [
     Budget::Moves,
     Budget::Crashes,
@@ -135,8 +134,8 @@ pub(super) struct Worker {
 }
 
 /// Whether the action can trigger an election with several candidates. That requires fencing or
-/// shutting down the leader, or comparing logs. Before any other election no active broker is
-/// eligible, so the only candidate is the broker that has just become eligible.
+/// shutting down the leader, or comparing logs. Any other election has only one candidate: the
+/// broker that has just become eligible.
 fn has_choice(leader: Option<Node>, action: Action) -> bool {
     match action {
         Action::Fence { broker }
@@ -160,8 +159,8 @@ impl<'a> Reduced<'a> {
         orders.map(renamed).next().expect("some order explains the elections")
     }
 
-    /// Returns, for each broker, the orders of preference among brokers under which the action
-    /// elects it. Index 0 holds the orders under which no leader is elected.
+    /// Runs the action's election under every order of preference among brokers. Entry `n` of the
+    /// result is the set of orders under which broker `n` wins. Entry 0 stands for no winner.
     fn winners(&self, worker: &mut Worker, before: &State<'a>, action: Action) -> [u32; NODES] {
         let mut elect = || {
             let (mut winners, mut after) = ([0; NODES], before.clone());
@@ -220,8 +219,8 @@ impl<'a> Reduced<'a> {
         }
     }
 
-    /// Takes an action whose result is the same in whichever of `orders` elections prefer the
-    /// brokers.
+    /// Takes an action once, using the first election order in `orders`. Every order in that set
+    /// must give the same result.
     fn execute(
         &self,
         worker: &mut Worker,
@@ -332,8 +331,8 @@ impl Space for Reduced<'_> {
     }
 }
 
-/// A sink that forwards the successors of a memoized visit, each with the fingerprint of its
-/// symmetry class. It holds back elections, which must be executed once for each winner.
+/// A sink that forwards each successor with the fingerprint of its symmetry class. Elections are
+/// collected in `elections` instead, to be executed later once for each possible winner.
 struct Relay<'a, K> {
     sink: &'a mut K,
     space: &'a Actors<Partition>,

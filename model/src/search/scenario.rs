@@ -1,5 +1,5 @@
-//! The scenarios. Each bounds the brokers, records and failures of a search. It also lists
-//! *witnesses*: situations, such as an ISR shrink, that show that a pass is not vacuous.
+//! A scenario limits the brokers, records and failures of a search. It also lists *witnesses*:
+//! situations that the search must reach, such as an ISR shrink, to rule out a vacuous pass.
 
 use klog_trace::Acks;
 use klog_trace::property::Witness::{
@@ -59,7 +59,7 @@ const USUAL: [Witness; 9] = [
     UnknownEpoch,
 ];
 
-/// The witnesses that most scenarios also show if their ISR can fall below the min ISR.
+/// The additional witnesses of most scenarios in which the ISR can fall below the min ISR.
 const UNDER_MIN: &[Witness] =
     &[Error19, Error20, BelowEpochStart, FrozenUnderMinIsr, TwoRounds, Coalesced];
 

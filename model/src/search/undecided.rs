@@ -22,8 +22,8 @@ const FAILURES: [Budget; 2] = [Budget::Crashes, Budget::PowerLosses];
 pub(super) struct Undecided<'a>(&'a levelwise::system::Actors<Partition>);
 
 impl<'a> Undecided<'a> {
-    /// Returns `None` if symmetry reduction is off, other failures are possible, or a rule is
-    /// replaced.
+    /// Returns the reduced state space, if the reduction applies. It requires symmetry reduction,
+    /// the correct rules, and no failures other than crashes and power losses.
     pub fn of(system: &'a System) -> Option<Self> {
         let mut others = Budget::ALL.into_iter().filter(|it| !FAILURES.contains(it));
         let applies = system.space().system().up_to_symmetry
@@ -111,9 +111,8 @@ mod tests {
     use crate::protocol::Protocol;
     use crate::scenario::by_name;
 
-    /// The test also runs klog with Kafka's recovery rules. Those rules violate
-    /// `one-copy-suffices`, so the test fails if `is_decided` accepts a state that can still lead
-    /// to a violation.
+    /// Kafka's recovery rules are included because they violate `one-copy-suffices`. Without a
+    /// reachable violation, the test could not notice that `is_decided` hides one.
     #[test]
     #[ignore = "slow"]
     fn a_decided_state_has_the_property_and_only_decided_successors() {

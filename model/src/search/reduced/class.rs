@@ -34,14 +34,14 @@ struct Standing {
 #[derive(Clone, Copy)]
 struct Queued {
     queue: u64,
-    /// Set if the item is a broker's last applied metadata image and the search looks for a lost
-    /// record. Holds that broker, and the index of hashes that omit the partition epoch. These
-    /// hashes are used while the broker is not a leader.
+    /// A broker, and the index of alternative hashes to use while that broker is not a leader.
+    /// These hashes omit the partition epoch. The field is set only for a broker's last applied
+    /// metadata image, in a search for a lost record.
     unless_leading: Option<(Node, u32)>,
 }
 
-/// Maps the interned number of a node's state, a ghost state or a queued item to the index of its
-/// hashes in `Hashes::all`, and to the facts that are cached about it.
+/// A cache with one entry per interned state component. An entry holds the index of the component's
+/// hashes in `Hashes::all`, and other facts about the component.
 type Table<T> = Vec<Option<(u32, T)>>;
 
 #[inline]

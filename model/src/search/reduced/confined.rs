@@ -1,8 +1,8 @@
 //! A search for a loss in a subset of the runs, such as those in which a whole zone fails.
 //!
-//! A [`Confinement`] identifies a broker by its position in the order in which elections prefer
-//! brokers. Each state tracks the orders that are still possible, and a confinement can rule some
-//! of them out, as an election does.
+//! Elections choose among brokers by an order of preference. A [`Confinement`] identifies each
+//! broker by its position in that order. Each state tracks which orders are still possible, and
+//! both elections and the confinement narrow that set.
 
 use klog_trace::acks::AcksGoal;
 use klog_trace::action::Node;
@@ -47,8 +47,8 @@ pub trait Confinement: Sync {
     /// Returns an upper bound on how much of this budget a run can still spend.
     fn most(&self, word: u32, budget: Budget) -> u8;
 
-    /// Returns how many more times brokers can be fenced or killed. A failure counts once if it
-    /// fences several brokers, or kills several, while no other broker takes a step.
+    /// Returns how many more failures can fence or kill brokers. Fencing several brokers counts as
+    /// one failure if no other broker takes a step in between. So does killing several brokers.
     ///
     /// If the min ISR equals the number of brokers, the search uses this count to skip a last
     /// failure that cannot lose the record. Returning `None` disables that reduction. The result
@@ -95,8 +95,9 @@ fn split(row: &[u32]) -> (&[u32], Tag, u32) {
 }
 
 impl<'a> Confined<'a> {
-    /// Returns each state that the automaton `self.by` may have after the action. Each comes with
-    /// the orders of preference among brokers under which the automaton reaches it.
+    /// Returns the possible next states of the automaton `self.by`. The next state can depend on
+    /// the order in which elections prefer brokers, so each is paired with the orders that lead to
+    /// it.
     fn words_after(
         &self,
         state: &State<'_>,
@@ -136,9 +137,8 @@ impl<'a> Confined<'a> {
             && full_isr::survives_one_failure(state, promise)
     }
 
-    /// Returns the state with its budgets capped at what this step and later ones can spend.
-    /// Without the cap, few states could be skipped as unable to lose the record, because their
-    /// budgets would allow failures that the `Confinement` forbids.
+    /// Returns the state with its budgets lowered to what the `Confinement` lets this step and
+    /// later ones spend. With lower budgets, the search can prove more states safe and skip them.
     fn capped(&self, state: &State<'_>, spent: Budget, word: u32) -> State<'a> {
         let most = |it| self.by.most(word, it).saturating_add((it == spent).into());
         let (mut row, count) = (state.row(), self.system.space().system().words());

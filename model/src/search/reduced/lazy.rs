@@ -24,9 +24,8 @@ pub fn turn_after(action: Action, after: &State<'_>) -> Option<Node> {
     matches!(after.broker(n).role, Role::Follower { leader: Some(_), .. }).then_some(n)
 }
 
-/// Keeps only the actions that can continue a shortest path to a lost record, among the paths in
-/// which followers postpone their steps. `turn` is the follower that must take part in this step,
-/// if [`turn_after`] returned one for the previous step.
+/// Removes the actions that a shortest path to a lost record can postpone or omit. `turn` is the
+/// follower that must take part in this step, if [`turn_after`] returned one for the previous step.
 pub fn retain_needed(actions: &mut Vec<Action>, state: &State<'_>, turn: Option<Node>) {
     let image = &state.controller().image;
     let last = image.leader.filter(|n| state.is_reachable(*n) && !may_depose(state.budgets()));
@@ -75,9 +74,9 @@ fn is_outdated(state: &State<'_>, turn: Option<Node>, action: Action) -> bool {
     })
 }
 
-/// Whether the action is irrelevant after the last election. From then on, a loss requires only
-/// that a deposed leader appends or commits the record and that the last leader starts to lead. No
-/// other step of the last epoch contributes to either.
+/// Whether the search can skip this action once the final leader is elected. A loss then needs only
+/// two events: a deposed leader appends or commits the record, and the final leader starts to lead.
+/// Other steps in the final leader's epoch contribute to neither event.
 fn is_aftermath(state: &State<'_>, leader: Node, action: Action) -> bool {
     let last = Some(state.controller().image.leader_epoch);
     match action {

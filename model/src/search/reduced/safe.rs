@@ -27,8 +27,8 @@ use crate::state::{Budgets, State, StateExt as _};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
     Append,
-    /// No leader commits while its ISR has fewer members than `min_isr` (rule H1). `min_isr` is 0
-    /// if the protocol lacks that rule, or if the search can change the min ISR.
+    /// The record is committed, which needs an ISR of at least `min_isr` members (rule H1).
+    /// `min_isr` is 0 if the protocol lacks that rule, or if the search can change the min ISR.
     Commit {
         min_isr: u8,
     },
@@ -71,8 +71,8 @@ pub fn depositions_left(budgets: Budgets) -> u32 {
     DEPOSING.iter().map(|it| u32::from(budgets.left(*it))).sum()
 }
 
-/// Returns true only if, in this state and every later one, no leader lacks the record once it is
-/// appended or committed. `promise` says which of the two events counts.
+/// Whether the record can no longer be lost, in this state or any later one. The record is lost if
+/// a leader lacks it after the event that `promise` names. A result of false proves nothing.
 pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
     let budgets = state.budgets();
     if !promise.is_made(state) && is_gone(state) {
@@ -93,10 +93,10 @@ pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
 
 /// Removes the failures after which the record cannot be lost, so that they need not be executed.
 ///
-/// If the budgets allow only one more action that could depose the leader, a failure of another
-/// broker uses it up, and the leader stays forever. No loss is then possible if no deposed leader
-/// remains, and the record is either in the leader's log or not yet appended or committed
-/// (whichever `promise` names).
+/// This applies when the budgets allow only one more action that could depose the leader. If
+/// another broker's failure spends that budget, the leader stays forever. The record is then safe
+/// under two conditions. No deposed leader may remain. And if the event that `promise` names has
+/// happened, the leader must have the record.
 pub fn drop_harmless_failures(actions: &mut Vec<Action>, state: &State<'_>, promise: Promise) {
     let leader = state.controller().image.leader.filter(|n| state.is_reachable(*n));
     let Some(leader) = leader else { return };
@@ -130,8 +130,8 @@ fn is_gone(state: &State<'_>) -> bool {
         })
 }
 
-/// Returns the brokers that have the record, except those that a response in flight will make
-/// truncate it.
+/// Returns the brokers that have the record. A broker is left out if a response in flight will make
+/// it truncate the record.
 fn keepers(state: &State<'_>) -> Set {
     let told = network::messages(state).filter(|it| match *it.envelope.message {
         Message::FetchAnswer { of_offset, diverging, .. } => of_offset > 0 && diverging.is_some(),
@@ -233,14 +233,14 @@ impl Ending {
         needed & !self.keepers == 0
     }
 
-    /// Whether a deposed leader cannot commit the record, or can commit it only once every later
-    /// leader is certain to keep it.
+    /// Whether this deposed leader is unable to cause a loss. Either it cannot commit the record,
+    /// or a commit implies that every later leader keeps the record.
     fn is_harmless(&self, state: &State<'_>, term: &Term) -> bool {
         if term.members == NO_ISR {
             return true;
         }
-        // If the same broker can still lead in an earlier epoch, it may receive fetches there and
-        // keep the followers' LEOs when it enters this epoch. Assume that it can then commit.
+        // A broker that can also lead in an earlier epoch may carry its followers' LEOs from that
+        // epoch into this one. Assume that those LEOs let the broker commit.
         if self.deposed.iter().any(|it| it.leader == term.leader && it.epoch < term.epoch) {
             return false;
         }

@@ -57,7 +57,8 @@ impl Graph {
         Self::overriding(space, |_, _| false)
     }
 
-    /// Like [`Self::of`], but `expand` may add a state's edges itself, and then returns true.
+    /// Like [`Self::of`], but calls `expand` on each state first. If `expand` returns true, the
+    /// edges that it added replace the state's usual edges.
     fn overriding(
         space: &impl Space<Action = Action>,
         expand: impl Fn(&[u32], &mut Self) -> bool,
@@ -113,8 +114,8 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     let mut nearest: Vec<usize> = (0..distances.len()).collect();
     nearest.sort_by_key(|n| distances[*n]);
     let (mut classes, mut by_class) = (Classes::new(system.space(), Detail::Loss), BTreeMap::new());
-    // For each state, the values of `turn` (the follower that must take part in the next step) with
-    // which the reduced search keeps a shortest path to a lost record.
+    // A `turn` names the follower that must take part in the next step. `turns[n]` lists the turns
+    // with which the reduced search still finds a shortest path from state `n` to a loss.
     let (mut turns, mut safe) = (vec![Vec::new(); distances.len()], 0);
     for n in nearest {
         let (state, distance) = (system.state(&graph.rows[n]), distances[n]);
@@ -162,10 +163,10 @@ fn the_distance_to_a_loss_stays_in_every_state() {
     }
 }
 
-/// Builds the unreduced graph of the runs in which the last `at_once` failures are consecutive
-/// steps. Asserts that no loss is reachable from a state that `survives_one_failure` accepts. Among
-/// the states with those failures left, returns how many it accepts and how many can lead to a
-/// loss.
+/// Asserts that no loss is reachable from a state that `survives_one_failure` accepts. The test
+/// uses the unreduced graph, with the last `at_once` failures forced into consecutive steps.
+/// Returns two counts of states with `at_once` failures left: those accepted, and those that can
+/// lead to a loss.
 fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) -> (usize, usize) {
     let system = System::new(protocol(version), bounds(brokers, brokers, failures));
     let space = system.space();
@@ -225,8 +226,7 @@ fn a_state_that_survives_one_failure_survives_that_of_a_zone() {
     }
 }
 
-/// Symmetry reduction misses no symmetry class, and reaches no class that the real election order
-/// rules out.
+/// The search with symmetry reduction reaches exactly the symmetry classes of the unreduced search.
 #[test]
 fn renaming_reaches_the_classes_of_the_unreduced_search() {
     let idle = |bounds| Bounds { records: 0, ..bounds };

@@ -40,7 +40,7 @@ impl Traits {
         Self { of: [0; NODES], salt: mix(!seed), brokers, detail }
     }
 
-    /// Hashes one field, given as a value for each node that the field mentions.
+    /// Adds one field to the hashes. `values` has an entry for each node that the field mentions.
     fn field(&mut self, values: impl IntoIterator<Item = (Node, u64)>) {
         self.salt = mix(!self.salt);
         for (n, value) in values {

@@ -1,5 +1,5 @@
-//! Recognizes the states that are safe although one failure remains, if the min ISR equals the
-//! number of brokers. docs/reductions.md has the argument.
+//! Recognizes the states in which one more failure cannot lose the record. This applies only if the
+//! min ISR equals the number of brokers. docs/reductions.md has the argument.
 //!
 //! Every broker must then acknowledge the record before it is committed. So a later leader can lack
 //! the record only if its acknowledgement was outdated.
@@ -28,9 +28,9 @@ pub fn survives_one_failure(state: &State<'_>, promise: Promise) -> bool {
         && end.is_safe(state, promise)
 }
 
-/// Returns the brokers that can come to lead without a new proposal: the members of the ISR, the
-/// ELR and the proposals in flight, except those that are down after a power loss. Returns `None`
-/// if the ISR and the ELR may both become empty.
+/// Returns the brokers that can be elected without a new proposal. These are the members of the
+/// ISR, of the ELR and of any proposal in flight. Brokers that are down after a power loss are left
+/// out. Returns `None` if the ISR and the ELR may both become empty.
 fn candidates(state: &State<'_>) -> Option<Set> {
     let (image, budgets) = (&state.controller().image, state.budgets());
     let those = |life| set(brokers(state).filter(|n| state.broker(*n).life == life));

@@ -149,7 +149,7 @@ impl System {
         self.space.system().choices(state, &mut |action| actions.push(action));
     }
 
-    /// The state constraint: whether a row is within the bound on leader epochs, if there is one.
+    /// The state constraint: whether an encoded state is within the leader epoch bound, if any.
     pub fn admits(&self, row: &[u32]) -> bool {
         self.bounds.leader_epochs == 0 || self.space.system().admits(&mut (), &self.state(row))
     }
@@ -214,9 +214,9 @@ impl System {
 
 /// One behaviour of a system, with the caller choosing each step.
 ///
-/// A search drops stale messages and merges steps, but a real execution may contain them all. So a
-/// walk merges nothing, and keeps each message until it is delivered or lost. The exception is a
-/// fetch to a dead leader, which is dropped once the follower is in a newer epoch.
+/// Unlike a search, a walk does not merge steps or drop stale messages, so it can follow a real
+/// execution. There is one exception: a fetch to a dead leader is dropped once the follower is in a
+/// newer epoch.
 pub struct Walk<'a> {
     space: &'a Actors<Partition>,
     worker: Worker<Partition>,

@@ -18,7 +18,8 @@ use crate::network;
 use crate::node::NodeState;
 use crate::state::Budgets;
 
-/// Queues are grouped in an 8 by 8 matrix of sender and receiver; see [`network::ends`].
+/// The largest number of brokers that footprints support. A set of queues is a `u64` with one bit
+/// per sender and receiver, which allows only 8 node ids; see [`network::ends`].
 pub(super) const MAX_BROKERS: Node = network::APPLIED - 1;
 const RECORDS: u64 = 0x8040_2010_0804_0201;
 
@@ -64,8 +65,8 @@ impl Partition {
                 consumes = Some((network::records_of(broker), records.into()));
                 (node(broker), link(broker, network::APPLIED))
             }
-            // These actions also read the controller's state. They break connections, and its
-            // partition epoch decides whether a proposal on a broken connection is stale.
+            // These actions break connections. They also read the controller's partition epoch,
+            // which decides whether a proposal on a broken connection is stale.
             Action::Crash { broker }
             | Action::PowerLoss { broker, .. }
             | Action::Stop { broker } => (node(broker) | controller, touching(broker)),
@@ -213,8 +214,8 @@ mod tests {
     use crate::system::System;
     use crate::{scenario, suite};
 
-    /// Everything that a visit emits. Rows depend on the order of interning, so they are not
-    /// compared.
+    /// Everything that a visit to one state emits. The test does not compare `rows`, the encoded
+    /// successors, because the encoding depends on the order of interning.
     #[derive(Default)]
     struct Emitted {
         open: u64,

@@ -23,9 +23,9 @@ pub use crate::deprecated::network::*;
 pub struct InFlight {
     /// Whether its connection is still open, so that a response would reach the sender.
     pub connection: Connection,
-    /// Whether this is a fetch response whose sender has since died. It is set only under bug B08,
-    /// where a response's records are read again from the sender's log at delivery. A response with
-    /// this flag is not read again.
+    /// Under bug B08, a fetch response's records are read again from the sender's log at delivery.
+    /// This flag prevents that second read. It is set when the sender dies, and only under that
+    /// bug.
     pub is_out: bool,
     /// The message with its sender and receiver, as in traces.
     pub envelope: Envelope,
@@ -63,7 +63,8 @@ impl InFlight {
     }
 }
 
-/// Cache keys that identify how a message was rewritten. Symmetry reduction uses 1 to 255.
+/// Cache keys for the rewrites of a queued message: `BROKEN` for `put_broken`, and `FROZEN` for
+/// `freeze_responses`. Symmetry reduction uses the keys 1 to 255.
 const BROKEN: u64 = 0;
 const FROZEN: u64 = 256;
 

@@ -157,16 +157,15 @@ impl Partition {
     ///
     /// The protocol claims to keep committed records only under two assumptions: no leader is
     /// elected uncleanly, and fewer than min ISR brokers lose the same committed record to power
-    /// losses. A state that breaks either is outside the guarantee ([`Ghost::outside_claim`]).
-    /// It is still explored, but the properties about committed records hold there vacuously. The
-    /// count shows how much of a passing run that is.
+    /// losses. A state that breaks either is outside the guarantee ([`Ghost::outside_claim`]). Such
+    /// a state is still explored, but the properties about committed records hold there vacuously.
     pub const OUTSIDE_CLAIM: usize = PROPERTIES.len();
 
     /// The goal index of the first witness; the others follow.
     pub const FIRST_WITNESS: usize = PROPERTIES.len() + 1;
 
-    /// The goal index of the first progress property; the others follow. Each counts the states in
-    /// which its target condition holds.
+    /// The goal index of the first progress property; the others follow. Each of these goals counts
+    /// the states that satisfy the property's target condition.
     pub const FIRST_PROGRESS: usize = Self::FIRST_WITNESS + WITNESSES.len();
 
     /// The goal index of the first [`AcksGoal`]; the others follow.
@@ -233,7 +232,8 @@ impl Partition {
         for number in &step.told.sent {
             let message = step.message(*number).message().expect("what is sent is a message");
             match *message.envelope.message {
-                // Rule F1: a broker without metadata returns error 3. Count it as an unknown epoch.
+                // Rule F1: a broker without metadata returns UNKNOWN_TOPIC_OR_PARTITION (3). Count
+                // that error as UNKNOWN_LEADER_EPOCH (75).
                 Message::FetchAnswer { error: 3, .. }
                 | Message::EpochEndAnswer { error: 3, .. } => {
                     count(Request::Fetch, 75);

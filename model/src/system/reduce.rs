@@ -1,7 +1,7 @@
-//! Step reductions that lose no behaviour: stale messages, no-op responses, irrelevant metadata.
+//! Three reductions that lose no behaviour: dropping stale messages, delivering no-op responses at
+//! once, and skipping irrelevant metadata. The last two are off under [`Interleaving::Full`].
 //!
-//! Each is derived from the rules in force, so a message that a fault would act on is kept. The
-//! last two are off under [`Interleaving::Full`]; tests compare both settings.
+//! The reductions follow the rules in force, so a message that a faulty rule would act on is kept.
 
 use klog_trace::action::{Connection, Node};
 use klog_trace::message::Kind;
@@ -15,9 +15,9 @@ use crate::state::{State, StateExt, newer_than};
 use crate::system::Partition;
 
 impl Partition {
-    /// Delivers the leader's response within the same step if all it causes is the next fetch. The
-    /// intermediate state is unobservable: the follower waits only for this response, and the new
-    /// fetch can still be delayed arbitrarily.
+    /// Delivers the leader's response within the same step, if it only makes the follower fetch
+    /// again. This loses no behaviour: the follower waits only for this response, and the new fetch
+    /// can still be delayed arbitrarily.
     pub(crate) fn deliver_idle_response(
         &self,
         step: &mut Step<'_, '_, Self>,
@@ -50,8 +50,8 @@ impl Partition {
             || step.before.controller().image.is_replica(n) != image.is_replica(n)
     }
 
-    /// Whether neither the message nor its response can have an effect in any later state. If a
-    /// fault removes the fencing, the message is not stale.
+    /// Whether the message is stale: neither it nor its response can have an effect in any later
+    /// state. The answer depends on the rules in force, since a fault may remove an epoch check.
     pub(crate) fn is_stale(&self, state: &State<'_>, m: &InFlight) -> bool {
         let rules = &self.actor.rules;
         let Envelope { from, to, ref message } = m.envelope;

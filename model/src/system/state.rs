@@ -128,7 +128,7 @@ pub trait StateExt<'a> {
     /// Whether the broker has applied metadata since it started.
     fn has_metadata(&self, n: Node) -> bool;
 
-    /// The leader epoch of the newest record this broker can apply, or has applied.
+    /// The leader epoch of the newest metadata record that this broker has queued or applied.
     fn last_published(&self, n: Node) -> Option<u8>;
 }
 

@@ -1,11 +1,11 @@
 //! Symmetry reduction: one canonical state per class of equivalent ones.
 //!
 //! - Partition epochs are only compared with each other, so they are rebased to the oldest in use.
-//! - A leader's progress for a follower outside the maximal ISR is cleared: the next fetch
-//!   overwrites it before it is read (rules E1, U3).
-//! - A follower's partition epoch is cleared: a newer leader epoch ignores it (rule L1).
-//! - Once no more failures are possible, history is dropped: fetches whose broker epoch the leader
-//!   knows to be stale, and the ghost's record of which broker lost what to a power loss.
+//! - A leader forgets the progress of a follower outside the maximal ISR. The follower's next fetch
+//!   overwrites that progress before any rule reads it (rules E1, U3).
+//! - A follower's partition epoch is cleared. It is not read in a newer leader epoch (rule L1).
+//! - Once no more failures are possible, the history of power losses is dropped. So are the fetches
+//!   whose broker epoch the leader knows to be stale.
 //!
 //! In addition, the search may rename brokers (`search/reduced.rs`).
 
@@ -23,10 +23,12 @@ use crate::protocol::Protocol;
 use crate::state::{Budgets, State, StateExt as _};
 use crate::system::{LocalEvent, Partition};
 
-/// The rules that may be replaced with any function without making this reduction unsound. They
-/// read none of the values that it clears, and cannot break its assumptions: a follower enters the
-/// ISR only through the leader's maximal ISR, a rejected fetch changes nothing, and recomputing the
-/// high watermark once more changes nothing.
+/// The rules that can be replaced by any function without making symmetry reduction unsound. None
+/// of these rules reads a value that the reduction clears, or can break the following assumptions:
+///
+/// - A follower enters the ISR only through the leader's maximal ISR.
+/// - A rejected fetch changes nothing.
+/// - Recomputing the high watermark a second time changes nothing.
 const REPLACEABLE: &[&str] = &[
     "admits",
     "waits",
@@ -67,7 +69,7 @@ const REPLACEABLE: &[&str] = &[
 ];
 
 impl Protocol {
-    /// A replaced rule under which symmetry reduction may be unsound, if there is one.
+    /// Returns a rule that this protocol replaces and that may make symmetry reduction unsound.
     pub fn asymmetric_rule(&self) -> Option<&'static str> {
         self.replaced_rules().into_iter().find(|rule| !REPLACEABLE.contains(rule))
     }
@@ -119,8 +121,8 @@ impl Partition {
         }
     }
 
-    /// Predicts what [`Self::drop_history`] would do to a state, without decoding it. `flags` is
-    /// the union of the bits that the function `flags` returns for the state's components.
+    /// Predicts what [`Self::drop_history`] would do to a state, without decoding the state.
+    /// `flags` is the bitwise OR of the flags of all the state's components.
     #[inline]
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
         let drops = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses)
@@ -132,8 +134,8 @@ impl Partition {
         }
     }
 
-    /// Drops the stale fetches and the record of power losses that can no longer matter, and makes
-    /// the partition epochs relative to the oldest one in use. This reads the whole state.
+    /// Drops stale fetches and the history of power losses, once they can no longer matter. Then
+    /// makes the partition epochs relative to the oldest one in use. This reads the whole state.
     pub(crate) fn drop_history(&self, step: &mut Step<'_, '_, Self>) {
         network::take_all(step, |state, flight| self.is_ignored(state, flight));
         if let Some(ghost) = without_losses(step.state) {
@@ -322,7 +324,7 @@ mod tests {
         hasher.finish()
     }
 
-    /// The number of reachable states, and their classes.
+    /// Returns the number of reachable states, and the set of their symmetry classes.
     fn classes(bounds: &Bounds, up_to_symmetry: bool) -> (usize, BTreeSet<u64>) {
         let make = if up_to_symmetry { System::up_to_symmetry } else { System::with_seed };
         let system = make(Protocol::klog(), bounds.clone(), 0);

@@ -14,7 +14,7 @@ pub use crate::deprecated::cases::*;
 /// A bug that a replicated log had, or may have.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
-    /// `B` and a number for a public report, `X` and a number for a bug derived here.
+    /// `B` and a number for a public report, or `X` and a number for a bug that this project found.
     pub code: &'static str,
     /// What goes wrong.
     pub title: &'static str,
@@ -33,7 +33,7 @@ pub enum Coverage {
     Script(&'static str),
     /// A test shows that the real code handles it: `impl/src/...rs::function`.
     Test(&'static str),
-    /// It cannot occur in, or be expressed by, this project.
+    /// The bug cannot occur in this project, or the project cannot express it.
     NotHere {
         /// Why the case does not apply.
         why: &'static str,

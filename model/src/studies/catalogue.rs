@@ -151,8 +151,8 @@ pub fn catalogue() -> Vec<Entry> {
     entries
 }
 
-/// Extends the counterexample to a progress property until it diverges from the correct protocol.
-/// The extension is a shortest sequence of the actions that should make progress.
+/// Appends steps to a progress counterexample until it diverges from the correct protocol. The
+/// added steps are a shortest sequence of the actions that should make progress.
 fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Action>) {
     if diverges_at(system, path).is_some() {
         return;

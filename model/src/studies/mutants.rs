@@ -99,7 +99,8 @@ impl Mutations {
     }
 }
 
-/// Instantiates a const-generic function for each mutation, since a rule is a plain `fn` pointer.
+/// Instantiates a const-generic function once for each mutation number. A rule is a plain `fn`
+/// pointer, so it cannot capture that number as a closure would.
 macro_rules! each_mutation {
     ($f:ident) => {
         each_mutation!($f 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25

@@ -12,8 +12,8 @@ use crate::search::{Checks, Goal};
 
 pub use crate::deprecated::suite::*;
 
-/// One run of a suite, with its expected violations. Every other property that is checked must
-/// hold, with the space exhausted.
+/// One run of a suite, with its expected violations. Every other property that the run checks must
+/// hold in the whole state space.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct SuiteRun {
@@ -52,8 +52,8 @@ impl SuiteRun {
     }
 }
 
-/// Returns the expected result of a scenario with unchanged bounds. If the suite has no such run,
-/// every property is expected to hold under the correct rules. Nothing is expected of custom rules.
+/// Returns the result that the suite expects of this run. If the suite lacks the run and the rules
+/// are correct, every property is expected to hold. Returns `None` for custom rules or bounds.
 pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<Expectation> {
     if !protocol.own.is_empty() {
         return None;

@@ -55,8 +55,8 @@ pub const SCENARIOS: [&str; 31] = [
 /// all other scenarios.
 pub const LARGE: &str = "deep-flush";
 
-/// Standard scenarios that are skipped: the three largest, and those for rules that faults already
-/// cover (a deposed controller, one proposal at a time, reassignment).
+/// The standard scenarios that mutation testing skips. Three are too large. The others exercise
+/// rules that the model's faults already test, such as those for reassignment.
 pub const LEFT_OUT: [&str; 9] = [
     "reassign",
     "reassign-twice",
@@ -116,7 +116,8 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Whether the mutant survives without a listed reason, or is listed but killed or equivalent.
+    /// Whether the outcome contradicts the list of survivors: an unlisted mutant survives, or a
+    /// listed mutant is killed or equivalent.
     pub fn is_unexpected(&self) -> bool {
         let has_reason = reason(&self.name).is_some();
         match self.fate {

@@ -23,14 +23,15 @@ pub trait Mutate: Clone {
     /// The names of the mutations, as suffixes to the name of a value: `/none`, `.hw/zero`.
     fn names() -> Vec<String>;
 
-    /// Applies the mutation with this index, which may leave some values unchanged.
+    /// Applies the mutation with this index. The result may equal the original value.
     #[must_use]
     fn changed(self, mutation: usize) -> Self;
 
     /// Returns small sample values of this type, enough to tell two different rules apart.
     fn small() -> Vec<Self>;
 
-    /// An owned copy, if a rule could return a value of this type.
+    /// Copies an argument, for the mutant that returns this argument instead of the rule's result.
+    /// Returns `None` for a type that cannot be used as a result.
     fn owned(&self) -> Option<Box<dyn Any>> {
         None
     }
@@ -41,13 +42,13 @@ pub fn can_return<A: Mutate, R: 'static>() -> bool {
     A::small().first().and_then(Mutate::owned).is_some_and(|value| value.is::<R>())
 }
 
-/// Applies one mutation to a sequence of values whose mutations are numbered consecutively.
+/// Applies one selected mutation to one of several values, such as a rule's arguments. The
+/// mutations are numbered across all the values, starting with those of the first value.
 #[derive(Clone, Copy, Debug)]
 pub struct Selector(Option<usize>);
 
 impl Selector {
-    /// Selects the mutation with this index. The numbering starts with the mutations of the first
-    /// value in the sequence.
+    /// Selects the mutation with this number.
     pub fn new(mutation: usize) -> Self {
         Self(Some(mutation))
     }

@@ -68,7 +68,7 @@ pub fn summary(verdicts: &[Verdict]) -> String {
     ) + &weak(verdicts)
 }
 
-/// The part of the summary that counts the survivors which the suite should kill.
+/// Formats the part of the summary that counts the survivors assessed as `Assessment::Weak`.
 fn weak(verdicts: &[Verdict]) -> String {
     let survives = |v: &&Verdict| matches!(v.fate, Outcome::Survives { .. });
     let is_weak = |v: &&Verdict| reason(&v.name).is_some_and(|row| row.1 == Assessment::Weak);

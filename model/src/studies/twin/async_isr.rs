@@ -64,7 +64,7 @@ impl AsyncIsr {
     }
 
     /// `Next`: reports every successor with its action. `state` must satisfy the state constraint,
-    /// but its successors need not. Equal actions lead to equal states.
+    /// but its successors need not. An action always determines its successor.
     pub fn successors(&self, state: &State, each: &mut impl FnMut(Action, State)) {
         self.explore(state, each, &mut || ());
     }
@@ -179,7 +179,7 @@ impl AsyncIsr {
 /// A guard that can be removed, to see what it protects against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guard {
-    /// The high watermark also waits for requested ISR members.
+    /// The high watermark also waits for the replicas that the leader has asked to add to the ISR.
     MaximalIsr,
     /// The controller accepts only a request based on its current version.
     VersionCheck,
@@ -201,7 +201,7 @@ impl Guard {
 /// The module's invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Property {
-    /// The controller's ISR has everything below the high watermark.
+    /// Every member of the controller's ISR has all records below the high watermark.
     ValidHighWatermark,
 }
 
@@ -416,7 +416,7 @@ impl State {
 pub struct VersionedIsr {
     /// The members of the ISR, which always include the leader.
     pub isr: Set,
-    /// In a request, the version that the change is based on.
+    /// The ISR's version. In a request, this is the version that the change is based on.
     pub version: u8,
 }
 
@@ -437,8 +437,8 @@ impl fmt::Display for VersionedIsr {
 /// The number of ISR versions that the state constraint can allow.
 const VERSIONS: usize = State::MAX_VERSION as usize + 1;
 
-/// Every request that the leader has sent. Each version has a bit set, with one bit for each ISR
-/// that can be requested.
+/// Every request that the leader has sent. There is one bitmap per version, with one bit for each
+/// ISR that can be requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Requests([u16; VERSIONS]);
 
@@ -467,7 +467,8 @@ impl Requests {
     }
 }
 
-/// The bit that represents an ISR. The leader is in every ISR, so it is left out.
+/// Returns the position of an ISR in a bit set of ISRs. The leader is in every ISR, so only the
+/// followers determine the position.
 fn index(isr: Set) -> u8 {
     isr.bits() >> (LEADER + 1)
 }

@@ -148,7 +148,7 @@ pub enum Guard {
     FenceHw,
     /// A replica must be in the leader's epoch to join the ISR.
     FenceExpand,
-    /// No replica joins before the high watermark has reached the leader's own epoch.
+    /// No replica joins the ISR until the high watermark reaches the start of the leader's epoch.
     EpochHw,
     /// A replica must have reached the high watermark to join the ISR.
     ExpandHw,
@@ -209,15 +209,15 @@ pub enum ActionName {
     FollowerFetch,
     /// Kip320FirstTry: a follower truncates to where its log diverges from the leader's.
     FollowerTruncate,
-    /// Kip320: as `LeaderExpandIsr`, within one leader epoch.
+    /// Kip320: like `LeaderExpandIsr`, with the additional guards `FenceExpand` and `EpochHw`.
     FencedLeaderExpandIsr,
     /// Kip320: as `LeaderShrinkIsr`, and also removes a follower in another leader epoch.
     FencedLeaderShrinkIsr,
-    /// Kip320: as `LeaderIncHighWatermark`, within one leader epoch.
+    /// Kip320: like `LeaderIncHighWatermark`, but every ISR member must be in the leader's epoch.
     FencedLeaderIncHighWatermark,
-    /// Kip320: as `BecomeFollowerTruncateKip279`, within one leader epoch.
+    /// Kip320: like `BecomeFollowerTruncateKip279`, but the leader must be in the request's epoch.
     FencedBecomeFollowerAndTruncate,
-    /// Kip320: as `FollowerReplicate`, within one leader epoch.
+    /// Kip320: like `FollowerReplicate`, but the follower must be in the leader's epoch.
     FencedFollowerFetch,
 }
 

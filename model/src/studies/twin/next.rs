@@ -7,8 +7,8 @@ use super::{
 };
 
 impl Twin {
-    /// `Next`: every successor with its action, as many times as TLC generates it. Equal actions
-    /// lead to equal states.
+    /// `Next`: calls `each` with every successor and its action. A successor is repeated as often
+    /// as TLC generates it. An action always determines its successor.
     pub fn successors(&self, state: &State, each: &mut impl FnMut(Action, State)) {
         self.explore(state, each, &mut |_| ());
     }
@@ -24,7 +24,8 @@ impl Twin {
         self.each_step(state, each, blocked);
     }
 
-    /// Takes trait objects, so that the actions are compiled once and not for every caller.
+    /// Generates every step from `state`. The callbacks are trait objects, so that this code is
+    /// compiled only once.
     fn each_step(
         &self,
         state: &State,
@@ -142,7 +143,7 @@ fn become_leader(state: &State, each: &mut impl FnMut(Arguments, State)) {
     }
 }
 
-/// A request that is newer than the epoch of replica `id` and makes it a follower.
+/// A LeaderAndIsr request that makes replica `id` a follower in a newer epoch.
 struct RoleChange {
     epoch: u8,
     request: LeaderAndIsr,
@@ -184,10 +185,9 @@ fn truncate_to_hw(state: &State, each: &mut impl FnMut(Arguments, State)) {
     });
 }
 
-/// Kip101: a new follower truncates to where the leader's log first has an epoch newer than that of
-/// the follower's last record. If both logs end in the same epoch, it truncates to the leader's log
-/// end. As in the published module, the step is disabled if the follower's log ends before that
-/// offset.
+/// Kip101: a new follower looks up the epoch of its last record in the leader's log, and truncates
+/// to where that epoch ends. If the lookup fails, the follower truncates to its high watermark. As
+/// in the published module, the step is disabled if the offset is beyond the follower's log end.
 fn truncate_by_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     for_each_role_change(state, |change| {
         let (replica, leader) = (state.replica(change.id), state.replica(change.leader));
@@ -212,8 +212,8 @@ fn common_end(state: &State, one: Id, other: Id) -> u8 {
     (1..=one.end().min(other.end())).rev().find(same).unwrap_or(0)
 }
 
-/// Kip279: truncates to where the logs diverge, whatever role the new leader believes it has. As
-/// published, an empty log generates the successor twice.
+/// Kip279: a new follower truncates to where the logs diverge, even if the leader does not yet know
+/// that it leads. If the follower's log is empty, the successor is generated twice, as TLC does.
 fn truncate_at_divergence(state: &State, each: &mut impl FnMut(Arguments, State)) {
     for_each_role_change(state, |change| {
         if state.replica(change.id).log.is_empty() {
@@ -345,7 +345,8 @@ fn advance_hw_if(
     }
 }
 
-/// Up to KIP-279: advances if every ISR member follows the leader and has the record.
+/// Up to KIP-279: advances the high watermark past a record if every ISR member has that record and
+/// follows the leader.
 fn advance_hw(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State)) {
     let has = |leader: Id, id: Id, hw| follows(state, leader, id) && state.replica(id).end() > hw;
     let enabled = |leader: Id, hw| {
@@ -357,7 +358,8 @@ fn advance_hw(twin: &Twin, state: &State, each: &mut impl FnMut(Arguments, State
     advance_hw_if(state, enabled, each);
 }
 
-/// Kip320FirstTry: advances if every ISR member has a record of the same epoch at that offset.
+/// Kip320FirstTry: advances the high watermark past an offset if every ISR member has a record
+/// there with the same epoch as the leader's record.
 fn advance_hw_in_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     let enabled = |leader: Id, hw| {
         let replica = state.replica(leader);
@@ -368,7 +370,8 @@ fn advance_hw_in_epoch(state: &State, each: &mut impl FnMut(Arguments, State)) {
     advance_hw_if(state, enabled, each);
 }
 
-/// Kip320: advances if every ISR member is in the leader's epoch and has the record.
+/// Kip320: advances the high watermark past a record if every ISR member has that record and is in
+/// the leader's epoch.
 fn advance_hw_fenced(
     twin: &Twin,
     state: &State,
@@ -439,8 +442,8 @@ fn expand<R: FnMut(Guard)>(
     }
 }
 
-/// Whether the leader's high watermark has reached its own epoch or its log end. If so, no record
-/// of an earlier epoch can be committed above the high watermark.
+/// Whether the record at the leader's high watermark is from the leader's own epoch, or the log
+/// ends there. If so, no record of an earlier epoch can be committed above the high watermark.
 #[inline]
 fn hw_in_own_epoch(state: &State, leader: Id) -> bool {
     let replica = state.replica(leader);
@@ -495,8 +498,8 @@ fn expand_isr_in_epoch<R: FnMut(Guard)>(
     expand(twin, state, enabled, each, blocked);
 }
 
-/// Kip320: removes a member that is in another epoch or has a shorter log. As published, these are
-/// two disjuncts with the same successor.
+/// Kip320: removes an ISR member that is in another epoch or has a shorter log. If both conditions
+/// hold, the successor is generated twice, as TLC does.
 fn shrink_isr_fenced(
     twin: &Twin,
     state: &State,

@@ -8,10 +8,10 @@ use super::{Id, Set, State};
 /// An invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Property {
-    /// Every member of a presumed leader's own ISR has that leader's log up to its high watermark.
-    WeakIsr,
-    /// Every member of the quorum's ISR has each presumed leader's log, up to that leader's high
+    /// If a replica believes that it leads, every member of its ISR has the records below its high
     /// watermark.
+    WeakIsr,
+    /// Like `WeakIsr`, but for the members of the controller's ISR.
     StrongIsr,
     /// There is no leader, or it is in the ISR.
     LeaderInIsr,
@@ -76,7 +76,8 @@ impl Property {
     }
 }
 
-/// Whether every member of `isr(leader)` has each presumed leader's log below its high watermark.
+/// Checks each replica that believes it leads: every member of `isr(leader)` must have the records
+/// below that leader's high watermark.
 fn each_leader(state: &State, isr: impl Fn(Id) -> Set) -> bool {
     state.ids().filter(|id| state.presumes(*id)).all(|leader| {
         let hw = state.replica(leader).hw;

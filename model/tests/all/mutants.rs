@@ -67,8 +67,8 @@ fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() 
     assert!(!page::human(&good).contains("UNEXPECTED"));
 }
 
-/// The required numbers of kills are below the actual ones, because a new property may kill some
-/// mutants before the existing properties do.
+/// The asserted kill counts leave a margin. A new property may kill some mutants first, which
+/// lowers the counts for the other kinds of kill.
 #[test]
 #[ignore = "slow"]
 fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {

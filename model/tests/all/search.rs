@@ -1,5 +1,5 @@
-//! Compares the searches with each other, with a naive search, and with one that delivers every
-//! message in a step of its own.
+//! Compares the search engines with each other and with a naive search. Also compares merged steps
+//! with full interleaving, in which each message is delivered in a separate step.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -41,8 +41,8 @@ fn text(row: &State<'_>) -> String {
 /// texts. Each text is built once.
 #[derive(Default)]
 struct Keys {
-    /// The id of each text, by component (an actor, the ghost state or a message) and interned
-    /// number.
+    /// Caches the id of each `Debug` text. The key is the component (an actor, the ghost state or a
+    /// message) and the number under which its value is interned.
     parts: BTreeMap<(usize, u32), u32>,
     texts: BTreeMap<String, u32>,
 }
@@ -236,9 +236,9 @@ fn merged_steps_change_no_verdict() {
     }
 }
 
-/// A search may merge a fetch and its response into one step, which leaves the next fetch in flight
-/// instead of the response. A response in flight survives a crash of its sender, so that fetch must
-/// survive the crash too.
+/// A search may merge a fetch and its response into one step. The follower's next fetch is then in
+/// flight instead of the response. The response would survive a crash of the leader, so the next
+/// fetch must survive it too, or some paths would get longer.
 #[test]
 #[ignore = "slow"]
 fn no_path_is_longer_in_merged_steps() {

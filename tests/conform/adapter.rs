@@ -93,7 +93,7 @@ pub struct StepOutput {
     /// The follower that received a fetch response within this step, because that response only
     /// made it repeat its fetch.
     pub idle: Option<Id>,
-    /// The brokers that may apply this step's metadata record without waiting for a later record.
+    /// The brokers for which this step's metadata record was queued.
     pub published_to: Vec<Id>,
 }
 
@@ -103,7 +103,8 @@ pub struct StepOutput {
 pub enum IdleSource {
     /// The trace decides. This is correct as long as the implementation agrees with the trace.
     AsTold,
-    /// The implementation decides, since its response may differ once it diverges from the trace.
+    /// A dry run on the real follower decides. Use this once the implementation may have diverged
+    /// from the trace.
     AsFound,
 }
 
@@ -116,9 +117,9 @@ impl<D: Storage> Cluster<D> {
         Self::with_rules(bounds, false)
     }
 
-    /// Creates the cluster for replaying a trace. For a version 1 trace that depends on Kafka's
-    /// recovery rules, klog runs at metadata version 1, on machines that cannot distinguish a crash
-    /// from a power loss.
+    /// Creates the cluster for replaying a trace. A trace in format version 1 may depend on Kafka's
+    /// recovery rules. For such a trace, klog runs at metadata version 1, and brokers cannot
+    /// distinguish a crash from a power loss.
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
         Self::with_rules(&trace.header.bounds, trace.has_former_rules())
     }
@@ -190,9 +191,8 @@ impl<D: Storage> Cluster<D> {
         Self { memo: Some(memo), ..self }
     }
 
-    /// Executes one step of a trace. Unless interleaving is full, the step also delivers a fetch
-    /// response that only makes the follower fetch again. The caller passes the step's stale
-    /// messages to [`Cluster::discard`].
+    /// Executes one step of a trace; see `Cluster::step`. Afterwards the caller must pass the
+    /// step's stale messages to [`Cluster::discard`].
     pub fn apply(&mut self, step: &Step, idle: IdleSource) -> Result<StepOutput, AdapterError> {
         let is_idle = (idle == IdleSource::AsTold).then_some(step.idle.is_some());
         self.step(step.action, is_idle)
@@ -314,8 +314,8 @@ fn config(broker: Id, replica: Config) -> NodeConfig {
 pub enum AdapterError {
     /// The step is not enabled on the real cluster: nothing to deliver, or the broker is down.
     NotEnabled(String),
-    /// A difference that comparing the trace's fields cannot show: the implementation holds or sent
-    /// something that a trace cannot express, or that is inconsistent.
+    /// The implementation has a state or a message that is inconsistent, or that a trace cannot
+    /// express. Comparing the trace's fields would not show this difference.
     Hidden(String),
     /// The disk or the adapter itself failed.
     Internal(String),

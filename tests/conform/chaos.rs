@@ -202,8 +202,8 @@ impl Report {
         }
     }
 
-    /// Reports lost records that the model allowed because the run's failures exceed what the
-    /// protocol promises to survive. No generated run should have such failures.
+    /// Adds a finding if acknowledged records were lost. The model allows such a loss after more
+    /// failures than replication tolerates, but no generated run should have that many failures.
     pub(crate) fn note_losses(&mut self, lost: u64) {
         let why = format!("{lost} acknowledged records are lost");
         let text = format!("every step is valid, but the run is outside the guarantee, and {why}");

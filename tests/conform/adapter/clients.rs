@@ -97,8 +97,8 @@ impl<D: Storage> Cluster<D> {
         self.route(broker, sent, output).map(|()| is_appended)
     }
 
-    /// Sends a consumer's Fetch and ListOffsets (rules N1, N2) to every leader that the last step
-    /// may have changed. The responses must match the offsets that the properties are evaluated on.
+    /// Checks that leaders expose the same offsets to consumers as in the model (rules N1, N2).
+    /// Sends a Fetch and a ListOffsets request to each leader that the last step may have changed.
     pub fn check_consumers(&self, model: &impl World) -> Result<(), AdapterError> {
         for (id, broker) in (1..).zip(&self.brokers).filter(|(id, _)| self.may_have_changed(*id)) {
             if let Some(ConsumerView { start, upto, end, loaded }) = broker.consumers()? {
@@ -215,8 +215,8 @@ impl Clients {
 
     /// Decodes a Produce response.
     ///
-    /// On the wire the offset is −1 with any error, even if the record was appended and its outcome
-    /// is unknown. A trace has the offset in that case too, so the observed one is returned.
+    /// An error response has offset −1 on the wire, even if the record was appended. A trace needs
+    /// the real offset, so this returns the offset at which the adapter saw the append.
     pub fn on_response(
         &mut self,
         broker: Id,

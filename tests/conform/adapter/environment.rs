@@ -90,7 +90,7 @@ impl<D: Storage> Cluster<D> {
         self.mark_down(id, disk, epoch, ProcessState::Stopped)
     }
 
-    /// Replaces a process by the disk that it left, and updates the network and the clients.
+    /// Marks a broker as down, keeping only its disk. Updates the network and the clients.
     fn mark_down(
         &mut self,
         id: Id,
@@ -365,8 +365,8 @@ fn recovered_view<D: Storage>(
 /// The size of a clock jump, which exceeds `replica.lag.time.max.ms`.
 const JUMP_MS: i64 = 60_000;
 
-/// How far the clock is set back. This exceeds all jumps together, so an earlier timestamp stays in
-/// the future.
+/// How far the clock is set back. The amount exceeds the sum of all forward jumps, so the clock
+/// never catches up with a timestamp from before the setback.
 const SETBACK_MS: i64 = 1 << 40;
 
 /// The one clock that every broker reads.
@@ -391,9 +391,9 @@ impl Time {
         (self.clock == Clock::Exact).then_some(self.now_ms)
     }
 
-    /// The replica's configuration. With the slow clock, more than the lag limit may pass between
-    /// any two steps, so only a follower at the leader's LEO is caught up. A negative limit has
-    /// that effect without advancing time.
+    /// Returns the replica's configuration. `Clock::Slow` assumes that `replica.lag.time.max.ms`
+    /// may expire between any two steps. A negative lag limit simulates that without advancing
+    /// time.
     pub fn config(&self, broker_epoch: BrokerEpoch) -> Config {
         let config = Config::new(broker_epoch);
         match self.clock {

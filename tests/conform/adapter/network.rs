@@ -38,7 +38,7 @@ impl WireMessage {
             | Message::AlterPartition { broker_epoch: life, .. } => {
                 FrameId { asker: *from, life, request, is_answer: false }
             }
-            // A response only ever reaches the incarnation that sent the request.
+            // A response needs no broker epoch: it reaches only the requesting incarnation.
             _ => FrameId { asker: *to, life: 0, request, is_answer: true },
         }
     }
@@ -231,10 +231,9 @@ impl<D: Storage> Cluster<D> {
         Ok(())
     }
 
-    /// Whether the broker can apply this image as a step of its own. To save states, the model's
-    /// merged interleaving (docs/decisions.md) allows that only for an incarnation's first image,
-    /// an image with a new leader epoch, and one that adds or removes the broker or names it as
-    /// leader.
+    /// Whether this image must be queued for the broker. With full interleaving, every image is.
+    /// Otherwise the image must be the incarnation's first, start a leader epoch, add or remove the
+    /// broker, or name the broker as leader. Skipping the rest saves states (docs/decisions.md).
     fn can_apply_alone(&self, id: Id, image: &MetadataImage) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
         let before = broker.unread.back().or(broker.applied.as_ref());

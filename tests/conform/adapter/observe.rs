@@ -117,7 +117,7 @@ pub(super) fn flushing<D: Disk>(
 }
 
 /// Returns every record on disk, preceded by placeholders for the records below the log start. A
-/// placeholder keeps its value if its batch is in the producer snapshot.
+/// placeholder has the deleted record's value if the producer snapshot still lists that batch.
 fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
     let log = node.log();
     let mut records = vec![Record::DELETED; offset(log.start())?.into()];
@@ -143,7 +143,8 @@ fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, AdapterError> {
     ours.map_or(Ok(0), |(_, hw)| offset(hw))
 }
 
-/// Checks the state that a view omits because it must equal the applied metadata.
+/// Checks that the broker registrations, replica list and min ISR match the applied metadata. A
+/// trace records them only for a leader.
 fn check_against_metadata(
     parts: &Parts<'_>,
     image: Option<&MetadataImage>,
@@ -460,7 +461,7 @@ fn fetch_response(
     let has_log_start = matches!(partition.error, ErrorCode::None | ErrorCode::OffsetOutOfRange);
     let log_start = partition.log_start_offset.filter(|_| has_log_start);
     check(log_start.is_some() == has_log_start, "a fetch response without a log start")?;
-    // With an error, the follower ignores the high watermark, and a trace has 0.
+    // The follower ignores the high watermark of an error response, so a trace records it as 0.
     let hw = match partition.high_watermark.filter(|_| !rejected) {
         Some(hw) => offset(hw)?,
         None if rejected => 0,

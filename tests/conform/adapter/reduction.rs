@@ -43,9 +43,9 @@ impl<D: Storage> Cluster<D> {
         self.deliver((from, to, connection, kind), output)
     }
 
-    /// Removes the messages that a step discards as stale, and checks that they have no effect:
-    /// each is delivered to a copy of its receiver, which must not change, nor send anything that
-    /// has an effect.
+    /// Removes the messages that a step discards as stale, and checks that they have no effect.
+    /// Each message is delivered to a copy of its receiver. The copy must not change, and any
+    /// response must have no effect either.
     pub fn discard(&mut self, discarded: &[DiscardedMessage]) -> Result<(), AdapterError> {
         for DiscardedMessage { connection, envelope } in discarded {
             let channel = Channel::of(envelope, *connection);
@@ -96,8 +96,8 @@ impl<D: Storage> Cluster<D> {
         })
     }
 
-    /// Checks a stale fetch. The leader may respond, provided that the follower ignores the
-    /// response.
+    /// Checks that a stale fetch has no effect. The receiver must not change its state, and must
+    /// send at most a response. That response must be lost or ignored.
     fn check_stale_fetch(
         &self,
         connection: Connection,
@@ -113,8 +113,8 @@ impl<D: Storage> Cluster<D> {
         }
     }
 
-    /// Checks a stale AlterPartition request. The controller may reject it, provided that the
-    /// sender ignores the response.
+    /// Checks that a stale AlterPartition request has no effect. The controller must only respond,
+    /// without changing its state. The response must be lost or ignored.
     fn check_stale_proposal(
         &self,
         connection: Connection,

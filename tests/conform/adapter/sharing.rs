@@ -1,8 +1,7 @@
-//! Shares state and work between the many clusters of a lockstep walk.
+//! Shares state and work between the many clusters that a search of the implementation creates.
 //!
-//! A walk clones a cluster for every edge, and a step changes one or two nodes. So nodes are
-//! copy-on-write, equal states are recognized by fingerprint and stored once, and transitions can
-//! be memoized.
+//! The search clones a cluster for every transition, but a step changes only one or two nodes. So
+//! nodes are copy-on-write, equal nodes are stored once, and transitions can be memoized.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};

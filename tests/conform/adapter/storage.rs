@@ -43,8 +43,8 @@ pub trait Storage: Disk + Clone {
     /// Simulates a power loss. Each file in `kept` keeps that many bytes; all others keep what was
     /// flushed.
     ///
-    /// A trace may lose records that are in fact flushed (a truncation flushes the whole file). The
-    /// environment chooses what is lost, so the file is truncated regardless.
+    /// A file in `kept` is truncated even if more of it was flushed. The real log sometimes flushes
+    /// more than the model does, and the trace decides what is lost.
     fn lose_power(&mut self, kept: &[(String, u64)]) -> Result<(), AdapterError>;
 
     /// A copy of the disk in memory.
@@ -232,8 +232,8 @@ impl Disk for SnapshotDisk {
     }
 }
 
-/// Where an append is torn: inside the first field of a batch; after its base offset, length,
-/// leader epoch, checksum and header; in the middle; and before the last byte.
+/// Returns the lengths at which to tear an append. They cover the first byte, several field
+/// boundaries in the batch header, half of the data, and all but the last byte.
 fn torn_lengths(bytes: usize) -> impl Iterator<Item = usize> {
     let mut at = vec![1, 8, 12, 16, 21, 61, bytes / 2, bytes.saturating_sub(1)];
     at.retain(|&at| (1..bytes).contains(&at));

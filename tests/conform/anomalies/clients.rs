@@ -192,8 +192,8 @@ fn poll_model(world: &impl World, broker: Node, from: u8) -> PollResponse {
     PollResponse::Records(readable.map(|at| (at, view.log[usize::from(at)].value)).collect())
 }
 
-/// The client history of the implementation along a trace, on storage `D`. `on_ready` is called
-/// once the partition is set up. An error names the step.
+/// Replays a trace on the implementation, and returns the client history. `on_ready` is called once
+/// the partition is set up. An error names the step that failed.
 pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Result<History, String> {
     let bounds = &trace.header.bounds;
     let at = |step: usize| move |fault: AdapterError| format!("step {step}: {fault}");
@@ -269,8 +269,7 @@ impl ClusterClients {
     }
 }
 
-/// A broker's view without its delayed produces. They do not matter here, and tracking them works
-/// only for the few records of a trace.
+/// Returns a broker's state without its delayed produces, which the client history does not need.
 fn broker_view<D: Storage>(cluster: &Cluster<D>, id: Node) -> Result<BrokerView, AdapterError> {
     Ok(BrokerView { waiting: Vec::new(), ..cluster.observe(id)? })
 }
@@ -297,8 +296,8 @@ fn poll_cluster<D: Storage>(
 pub struct TraceAnomalies {
     /// The anomalies in the model, with the faults that the header names.
     pub model: Vec<Anomaly>,
-    /// The anomalies in the implementation. It takes those steps of the trace that the correct
-    /// rules enable.
+    /// The anomalies in the implementation, which replays the trace but skips the steps that are
+    /// not enabled under the correct rules.
     pub code: Vec<Anomaly>,
 }
 

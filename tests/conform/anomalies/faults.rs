@@ -24,8 +24,8 @@ pub struct FaultSearch {
 }
 
 impl FaultSearch {
-    /// Creates a search in the scenario in which the suite catches the fault, or else in the first
-    /// scenario that the suite tries.
+    /// Creates a search for this fault, using the scenario in which the suite detects it. For an
+    /// undetected fault, uses the first scenario that the suite tries.
     pub fn of(fault: Fault) -> Self {
         let (other, scenario) = match fault.info().caught {
             Detection::By(scenario, ..) => (None, scenario),

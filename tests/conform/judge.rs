@@ -105,8 +105,7 @@ use survey::Survey;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Allowed {
-    /// The number of log lines, excluding headers. A controller step counts once per log that has
-    /// it.
+    /// The number of log lines, excluding headers. Every logged copy of a controller step counts.
     pub events: u64,
     /// The number of processes. Each has one log.
     pub processes: u64,

@@ -17,10 +17,10 @@ use super::window::Window;
 pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
-    /// Whether an unclean election has happened since the ISR was last full. If so, a log without
-    /// records does not count as a continuation of another replica's log (rule Y6). The judge
-    /// implements this exception itself, because the model never combines unclean elections with
-    /// elections that compare logs.
+    /// Whether an unclean election has happened since the ISR was last full. If so, the election
+    /// ignores an empty log, unless it belongs to the last leader or the last known ELR (rule Y6).
+    /// The model lacks this exception, because it never combines unclean elections with elections
+    /// that compare logs.
     has_forked: bool,
 }
 
@@ -71,8 +71,9 @@ impl Election {
         Ok(elected.map(|node| partition.replicas[usize::from(node) - 1]))
     }
 
-    /// Converts a reported log to the epochs of the model's records. One record stands for each
-    /// offset range within which no log ends or starts an epoch.
+    /// Converts a reported log to a log of the model, given as the epoch of each record. The
+    /// offsets are split into ranges at every epoch start and LEO of any reported log. Each range
+    /// becomes one record.
     fn epochs_of(&self, log: &LogReport) -> Vec<Option<i32>> {
         let bounds =
             self.reports.values().flat_map(|it| it.epochs.iter().map(|it| it.1).chain([it.leo]));

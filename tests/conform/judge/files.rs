@@ -24,7 +24,7 @@ pub struct Reader {
     path: PathBuf,
     source: Box<dyn BufRead>,
     text: Vec<u8>,
-    /// The number of the line in `text`.
+    /// The line number of the current line, which `text` holds.
     number: u64,
 }
 

@@ -92,8 +92,8 @@ impl<'a> Cursor<'a> {
 }
 
 impl<'a> Merge<'a> {
-    /// Processes a broker's events until one must wait or the turn ends. Returns whether it
-    /// advanced.
+    /// Processes up to `TURN` events of one broker, and stops early at an event that must wait.
+    /// Returns false if the very first event must wait.
     fn turn(&mut self, cursor: &mut Cursor<'a>) -> Result<bool, JudgeError> {
         for taken in 0..TURN {
             let Some(event) = &cursor.next else { return Ok(true) };
@@ -152,8 +152,8 @@ impl<'a> Merge<'a> {
         JudgeError::Refused(Finding { file: path.clone(), line, what })
     }
 
-    /// Picks the event to report when every broker waits. Most brokers merely wait for another
-    /// waiting broker, so it prefers an event whose input appears in no remaining log line.
+    /// Picks the event to report when every broker is blocked. Prefers an event whose input no
+    /// remaining log line provides, because the other events only wait for another blocked broker.
     fn blame(&self, mut cursors: Vec<Cursor<'a>>) -> Result<JudgeError, JudgeError> {
         let waiting =
             |it: &Cursor<'_>| Some((it.place(), it.waits_for, it.next.as_deref()?.clone()));

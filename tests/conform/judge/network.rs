@@ -29,7 +29,8 @@ pub struct Network {
     responses: Bag<(AlterPartitionRequest, AlterPartitionResponse)>,
 }
 
-/// A received fetch, with a candidate response from each evaluation. Only one response is sent.
+/// A fetch that the leader has received. The leader may compute a response several times while the
+/// fetch waits, but sends only one of these `responses`.
 struct Served {
     request: RequestId,
     fetch: FetchRequest,
@@ -139,8 +140,8 @@ impl Network {
     }
 }
 
-/// Whether `sent` equals `read`, except that it may have only a prefix of the batches. A response
-/// that has reached its size limit may omit some or all of them.
+/// Whether `sent` equals `read`, except that `sent` may have only a prefix of the batches. A
+/// response that has reached its size limit may omit some or all batches.
 fn is_front_of(sent: &FetchResponse, read: &FetchResponse) -> bool {
     let FetchResponse { error, hw, log_start, diverging, ref batches } = *sent;
     (error, hw, log_start, diverging) == (read.error, read.hw, read.log_start, read.diverging)

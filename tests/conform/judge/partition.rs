@@ -113,9 +113,10 @@ impl Partition {
         Ok(replica.ok_or_else(|| NOT_RESTORED.to_owned())?.compact(upto)?)
     }
 
-    /// Checks that the broker may delete its log, normally because it is unassigned (rule J9). A
-    /// replica that is being added may also delete a compacted log, which may have missed a
-    /// tombstone. A corrupt log may be deleted at startup, once another replica leads.
+    /// Checks that the broker may delete its log. The usual reason is that the broker has left the
+    /// assignment (rule J9). A replica that is being added may also delete a compacted log, because
+    /// that log may have missed a tombstone. A corrupt log may be deleted at startup, once another
+    /// replica leads.
     fn remove(&mut self, broker: BrokerId, is_damaged: bool) -> Result<(), Objection> {
         let known = self.replicas.get(&broker);
         let from = known.map_or(0, |it| it.newest_image);
@@ -260,8 +261,8 @@ impl Partition {
 
     // ---- The controller ----
 
-    /// Applies a controller event. The first copy at an index is checked against the model, and the
-    /// copies in other logs must equal it.
+    /// Applies the controller event at a metadata log index. Several brokers may log the same
+    /// event. The first copy is checked against the model, and the others must equal the first.
     fn apply(&mut self, index: u64, event: &Event, lives: &Lives) -> Result<(), Objection> {
         let at = self.indexes.partition_point(|other| *other < index);
         match self.judged.get(at) {
@@ -341,7 +342,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Checks that the broker events that must precede this controller input have happened.
+    /// Checks that the cause of a controller input has happened, such as the sending of a request.
     fn admit(
         &mut self,
         input: &ControllerInput,
@@ -355,9 +356,9 @@ impl Partition {
                 Err(Objection::NotYet("this proposal was not sent, or arrives twice"))
             }
             &ControllerInput::Register { broker, clean_shutdown } => {
-                // Wait for the previous process to end only if the broker is fenced. Otherwise the
-                // registration is rejected, and may be a late request from a process that exited
-                // long ago.
+                // If the broker is fenced, wait for its previous process to end. If it is not
+                // fenced, do not wait: the controller rejects the registration, which may be a late
+                // request from a process that exited long ago.
                 let old = before.image.brokers.get(&broker);
                 let old = old.filter(|it| it.state == BrokerState::Fenced).map(|it| it.epoch);
                 let life = old.and_then(|old| lives.get(&(broker, old)));
@@ -376,7 +377,8 @@ impl Partition {
         }
     }
 
-    /// Compares a logged step of the controller with the model's, and passes on its effects.
+    /// Compares a logged step of the controller with the model's step. Then puts the step's
+    /// responses in flight, and publishes its metadata.
     fn settle(
         &mut self,
         (shows, did): (&ControllerState, &[ControllerEffect]),

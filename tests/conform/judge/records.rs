@@ -63,8 +63,8 @@ impl Records {
         self.epochs.get_mut(&epoch).expect("it has begun").batches.push(batch);
     }
 
-    /// Records that the leader of `epoch` acknowledged the batch at `base`. For a retry, the
-    /// original may be from an earlier epoch, or already deleted.
+    /// Records that the leader of `epoch` acknowledged the batch at `base`. If the producer retried
+    /// the batch, it may have been written in an earlier epoch, or may already be deleted.
     pub fn acknowledge(&mut self, log: &Log, epoch: Epoch, base: Offset) {
         let is_own = self.epochs[&epoch].leo <= base;
         let of = if is_own { Some(epoch) } else { log.epoch_at(base) };
@@ -144,7 +144,8 @@ impl Records {
         Ok(())
     }
 
-    /// Returns the offset up to which these batches, fetched at `from`, show signs of compaction.
+    /// Returns the end offset of the last gap or rewritten batch among `batches`, or 0 if there is
+    /// none. Both are signs of compaction. `from` is the fetch offset.
     pub fn cleaned_in(&self, from: Offset, batches: &[BatchShape], crcs: &[u32]) -> Offset {
         let (mut offset, mut cleaned) = (from, Offset(0));
         for (&BatchShape { base, next, epoch }, &crc) in batches.iter().zip(crcs) {

@@ -11,7 +11,7 @@ use super::state::{Log, State};
 /// The known state of a replica's disk, apart from its latest log.
 #[derive(Default)]
 pub struct Disk {
-    /// The log before each write of the last step, which a crash may have cut short.
+    /// The log as it was before each write of the last step. A crash may leave any of these.
     pub before_writes: Vec<Log>,
     /// The highest high watermark so far, which no checkpoint can exceed.
     pub highest_hw: Offset,
@@ -29,8 +29,8 @@ pub enum Removal {
 }
 
 impl Disk {
-    /// Checks a restored replica whose log was `last` before `ending`. Returns the model's state,
-    /// and whether the replica lost records that it had not meant to delete.
+    /// Checks the log that a replica recovered. `last` is its log before the broker exited. Returns
+    /// the model's state, and whether the replica lost records that it had not meant to delete.
     pub fn recover(
         &self,
         (id, last): (BrokerId, &Log),

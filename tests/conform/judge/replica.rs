@@ -18,14 +18,14 @@ pub struct Replica {
     /// The last logged role and epochs. A step logs them only if they have changed.
     logged: Standing,
     fetch_max_bytes: u32,
-    /// How the broker exited, or `None` while this replica runs. If an unclean exit is followed by
-    /// further exits before the replica runs again, this is the one that can lose the most data.
+    /// How the broker exited, or `None` while this replica runs. After an unclean exit, the broker
+    /// may exit again before it opens this replica. The exit that can lose the most data is kept.
     pub ending: Option<Ending>,
     disk: Disk,
-    /// Whether the replica's last image shows its broker as not active, and so as leading nothing.
+    /// Whether this broker is inactive according to the last metadata image that the replica got.
     pub has_resigned: bool,
-    /// Whether the broker registered as intact after an unclean exit, and so stayed in the ELR
-    /// (rule Y1).
+    /// Whether the broker stayed in the ELR after an unclean exit, by claiming that it still has
+    /// every record that it acknowledged (rule Y1).
     pub is_vouched_for: bool,
     /// The number of the controller's images that the current process has applied or skipped.
     pub images_read: usize,
@@ -101,9 +101,9 @@ impl Replica {
         if let Input::FetchAnswer { now_ms, from, request, ref answer } = step.took
             && step.did.iter().any(|it| matches!(it, Effect::AdvanceLogStart { .. }))
         {
-            // Compute the log as it was after the append, by repeating the step without advancing
-            // the log start. A full truncation needs the response's log start, so in that case omit
-            // only the high watermark: nothing is deleted until the high watermark rises.
+            // Compute the log as it was between the append and the advance of the log start. To do
+            // so, repeat the step with a response that has no high watermark, which prevents the
+            // advance. The response keeps its log start only if a full truncation needs it.
             let log_start = restart.and(answer.log_start);
             let answer = FetchResponse { hw: None, log_start, ..answer.clone() };
             let (standing, in_progress) = (self.state.standing.clone(), &Reassignment::default());

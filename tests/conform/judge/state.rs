@@ -78,8 +78,8 @@ impl Log {
         Some(self.epochs[after.checked_sub(1)?].0)
     }
 
-    /// Selects the epoch cache entries to pass to the model. The cache grows with the run, but a
-    /// rule reads only its ends and the neighbours of an epoch or offset that it looks up.
+    /// Selects the epoch cache entries to pass to the model, because the cache grows with the run.
+    /// The model needs only the entries at both ends, and those near an epoch or offset it uses.
     fn entries_near(&self, epochs: &[Epoch], offsets: &[Offset]) -> Vec<usize> {
         let cache = &self.epochs;
         let by_epoch = epochs.iter().map(|it| cache.partition_point(|entry| entry.0 <= *it));
@@ -165,8 +165,8 @@ impl State {
         }
     }
 
-    /// Returns the delayed produces that end in the real offset range for which the model's
-    /// `offset` stands.
+    /// Returns the indices of the delayed produces that end within the model's record at `offset`.
+    /// One record of the model stands for a range of real offsets.
     pub fn waiting_in(&self, window: &Window, offset: u8) -> std::ops::Range<usize> {
         let place = |offset| {
             let offset = window.offsets.real(offset);
@@ -261,8 +261,8 @@ impl State {
         };
     }
 
-    /// Converts a follower's state back. A known follower keeps its timestamps. A new follower that
-    /// is caught up gets the current time.
+    /// Converts a follower's state from the model's numbers to real ones. A known follower keeps
+    /// its timestamps. If a new follower is caught up, its last caught-up time is set to now.
     fn stamped(&self, follower: FollowerState, window: &Window) -> Follower {
         let id = window.broker(follower.broker);
         let last_caught_up_ms = follower.heard.filter(|it| it.caught_up).map(|_| self.now_ms);

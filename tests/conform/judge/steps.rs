@@ -75,7 +75,8 @@ impl Stepper<'_> {
             Input::ListOffset { request, current_epoch, wanted } => {
                 vec![self.list_offset(request, current_epoch, wanted)]
             }
-            // Ignore the response to a proposal of a replica that the broker has since removed.
+            // Ignore an AlterPartition response that is meant for an earlier replica of this
+            // partition, which the broker has since deleted.
             Input::AlterPartitionAnswer { ref proposal, .. }
                 if self.state.standing.proposed_at
                     != Some((proposal.leader_epoch, proposal.partition_epoch)) =>
@@ -323,8 +324,8 @@ impl Stepper<'_> {
         follower.last_fetch_ms = Some(*now_ms);
     }
 
-    /// Responds to a consumer's fetch or re-evaluates a parked fetch, without changing state. The
-    /// model handles either as a follower's fetch that does not count as progress.
+    /// Responds to a consumer's fetch or re-evaluates a parked fetch, without changing state. Both
+    /// are passed to the model as a follower's fetch, with progress tracking switched off.
     fn look(&self, request: RequestId, fetch: &FetchRequest) -> Effect {
         let mut reaction = self.state.before(|window| fetch_event(fetch, window));
         let (rules, broker) = (&mut reaction.actor.rules, reaction.from);
@@ -484,8 +485,8 @@ fn fetch_event(fetch: &FetchRequest, window: &mut Window) -> (Node, Event) {
     (window.node(fetch.replica_id.unwrap_or(BrokerId(-1))), Event::Peer(Arc::new(message)))
 }
 
-/// Converts the model's fetch response, which has all records up to the LEO. A consumer gets only
-/// the readable ones.
+/// Converts the model's fetch response to the effect expected of the real replica. The model
+/// returns all records up to the LEO, so for a consumer the range is cut at the high watermark.
 fn fetch_response(
     request: RequestId,
     event: &Event,

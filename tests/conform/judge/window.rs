@@ -23,8 +23,8 @@ use klog_trace::view::{self, Session};
 use klog_trace::{EpochStart, Image, Message};
 use stateright::actor::Command;
 
-/// With more brokers, one event could involve more than 255 distinct offsets or epochs, and the
-/// model stores each in a byte.
+/// The largest cluster that can be validated. With more brokers, one event could involve more than
+/// 255 distinct offsets or epochs, and the model stores each in a byte.
 pub const MAX_BROKERS: usize = 50;
 
 /// The model sees a broker that has never registered as fenced in broker epoch 0.
@@ -65,11 +65,11 @@ pub struct Window {
     pub broker_epochs: Scale<BrokerEpoch>,
     /// The brokers, each keyed by its position in `first`.
     brokers: Scale<(u8, BrokerId)>,
-    /// The brokers that are numbered first, in this order. The model's reassignment targets are
-    /// always ascending, so this is how a target's order reaches the model.
+    /// The brokers that get the lowest ids in the model, in this order. The model lists a
+    /// reassignment's target replicas by ascending id, so the ids must follow the target's order.
     pub first: Vec<BrokerId>,
-    /// The min ISR values above any possible number of brokers. Smaller values are not mapped,
-    /// because the model compares min ISR with broker counts.
+    /// The min ISR values that exceed any possible number of brokers. Smaller values reach the
+    /// model unchanged, because the model compares them with numbers of brokers.
     large_min_isrs: Scale<u32>,
 }
 
@@ -88,16 +88,16 @@ impl Window {
         }
     }
 
-    /// Builds a window from the numbers that `convert` uses, and returns it with the converted
-    /// value.
+    /// Runs `convert` on a new window. Returns the window, which now maps every number that
+    /// `convert` used, and the result of `convert`.
     pub fn around<T>(convert: impl Fn(&mut Self) -> T) -> (Self, T) {
         let mut window = Self::new();
         let converted = window.settle(convert);
         (window, converted)
     }
 
-    /// Repeats `convert` until it meets no new real number, and returns its last result. A new
-    /// number shifts the small numbers of all higher ones, which invalidates earlier results.
+    /// Repeats `convert` until it adds no number to the window, and returns its last result. Adding
+    /// a number changes the ranks of all higher numbers, which invalidates earlier results.
     pub fn settle<T>(&mut self, convert: impl Fn(&mut Self) -> T) -> T {
         loop {
             let (before, converted) = (self.size(), convert(self));

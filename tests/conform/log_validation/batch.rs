@@ -63,7 +63,7 @@ pub struct Tally {
     pub acknowledged: usize,
     /// Client-visible anomalies, by seed.
     pub anomalies: Vec<(u64, Anomaly)>,
-    /// The sum of the fingerprints of all logs; equal for equal batches.
+    /// The sum of the fingerprints of all logs. Repeating the same runs gives the same sum.
     pub fingerprint: u64,
     /// CPU time spent parsing and validating.
     pub judging: Duration,

@@ -212,7 +212,7 @@ impl EditableLogs {
             if let EventKind::Message { from, number } | EventKind::OldMessage { from, number } =
                 &mut data.took
             {
-                // The receiver of a removed message gets a number that does not exist.
+                // An event that received a removed message now names a message that does not exist.
                 *number = new.get(&(*from, *number)).copied().unwrap_or(u32::MAX);
             }
         }

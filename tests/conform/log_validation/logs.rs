@@ -65,7 +65,7 @@ pub enum EventKind {
     /// A message arrives, identified by its sender and its [`SentMessage::number`]:
     /// `{"kind":"message","from":2,"number":14}`.
     Message { from: Node, number: u32 },
-    /// A produce request arrives. Clients number them from 1 across all brokers.
+    /// A produce request arrives. The requests are numbered from 1 across all brokers.
     Produce { number: u32, acks: Acks },
     /// The broker applies the next `records` metadata records as one update. Metadata is read in
     /// order, so the count identifies them.
@@ -365,8 +365,8 @@ pub struct Run {
 }
 
 impl Run {
-    /// Combines exactly one log per process, all of the same run. An error is a one-line message.
-    /// [`Run::check`] tests whether their contents are consistent.
+    /// Builds a run from its logs. Fails with a one-line message unless there is exactly one log
+    /// per process, all from the same run. [`Run::check`] tests whether the logs are consistent.
     pub fn join(mut logs: Vec<Log>) -> Result<Self, String> {
         logs.sort_by_key(|log| log.header.process);
         let Some(first) = logs.first() else {
@@ -440,8 +440,8 @@ impl Run {
         let mut read: Vec<Vec<bool>> =
             self.logs.iter().map(|log| vec![false; log.sent.len()]).collect();
         let mut used = [0; Budget::ALL.len()];
-        // The bounds limit only how often a running broker is fenced, so each broker exit allows
-        // one extra fencing.
+        // Fencing a dead broker does not count against the budget, so allow one extra fencing for
+        // each broker exit.
         let deaths = |log: &Log| log.events.iter().filter(|e| ends_incarnation(e.did.took)).count();
         let deaths: usize = self.logs.iter().map(deaths).sum();
         for (process, log) in (0..).zip(&self.logs) {

@@ -36,8 +36,8 @@ pub struct Simulation {
     /// The number of Produce requests sent, whether or not their records were appended.
     produce_requests: u32,
     produced: u8,
-    /// Counters that number the events that several processes log, indexed by a pair of ids: both
-    /// ends for a disconnect, the broker twice for a heartbeat, and (0, 0) for a clock change.
+    /// Counters for the events that several processes log, indexed by a pair of ids. The pair is
+    /// the two ends for a disconnect, (b, b) for a heartbeat of b, and (0, 0) for a clock change.
     shared_counts: Vec<u32>,
     clients: Option<ClusterClients>,
 }
@@ -299,8 +299,8 @@ impl Simulation {
         }
     }
 
-    /// Executes an action and logs it at each participant. Returns whether it was an event; a
-    /// periodic task with nothing to do is not.
+    /// Executes an action and logs it at each participant. Returns false if no event was logged, as
+    /// for a periodic task with nothing to do.
     pub fn take(&mut self, action: Action) -> Result<bool, AdapterError> {
         let delivered = self.delivered_by(action);
         if let Action::Restart { broker } = action {
@@ -476,8 +476,9 @@ impl Simulation {
     }
 }
 
-/// Whether the action is logged only if it has an effect: a periodic task, or a registration, which
-/// fails while the broker's old session lasts.
+/// Returns true for the actions that may have no effect: periodic tasks, DeleteRecords, and a
+/// restart, whose registration fails while the old session lasts. The caller does not log such an
+/// action when it had no effect.
 fn may_be_idle(action: Action) -> bool {
     matches!(
         action,
@@ -581,8 +582,8 @@ impl Recorder {
         self.in_flight.iter().find(|known| known.0 == frame).map(|known| known.1)
     }
 
-    /// Numbers the messages of a step, per sender. A new in-flight message that is not in
-    /// `reported` is a request that its sender retried.
+    /// Gives each message sent in a step the next sequence number of its sender. That includes
+    /// retried requests, which appear in `in_flight` but not in `reported`.
     pub fn number<'a>(
         &mut self,
         reported: &[Envelope],

@@ -146,8 +146,8 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    /// Takes each process's events up to its next exit. With `deaths`, takes one exit instead.
-    /// Returns whether any event was taken.
+    /// Takes each process's events until the next one is an exit or must wait. If `deaths` is true,
+    /// takes a single exit event instead. Returns whether any event was taken.
     fn take_some(
         &mut self,
         run: &Run,
@@ -529,7 +529,7 @@ struct Channel {
     broken: u32,
     /// Responses sent before this event index were lost with their connection.
     reset: u32,
-    /// Anything sent before this was for an earlier incarnation of the receiver.
+    /// Messages sent before this event index were for an earlier incarnation of the receiver.
     gone: u32,
 }
 
@@ -556,7 +556,7 @@ impl Cursor {
         run.log(process).events.get(next).map(|event| &event.did)
     }
 
-    /// Describes a cause of this event that has not happened yet.
+    /// If this event must wait for another event that has not happened yet, describes that event.
     fn missing_cause(
         &self,
         run: &Run,
@@ -656,8 +656,8 @@ impl Snapshots {
         }
     }
 
-    /// Searches depth first for an order that takes more than `stuck_at` events. Adds the number of
-    /// visited states to `explored`.
+    /// Searches depth first for an order of events in which the model accepts more than `stuck_at`
+    /// events. Adds the number of states that the search tried to `explored`.
     fn search(
         &self,
         validator: &mut Validator<'_>,
@@ -707,7 +707,7 @@ pub enum Reason {
     NeverSent { from: Node, number: u32 },
     /// The event receives a message for the second time.
     ReadTwice { from: Node, number: u32 },
-    /// Several processes must log the event, and this one did not.
+    /// The event is missing from the log of this process, which must also have logged it.
     Alone(Node),
     /// The event exceeds a budget of the run.
     Spent(Budget),
@@ -736,7 +736,7 @@ pub struct Rejection {
     pub why: Reason,
     /// The corresponding action of the model.
     pub action: Option<Action>,
-    /// The events that led there, oldest first.
+    /// The last events before the rejected one, oldest first.
     pub before: Vec<(Node, usize)>,
     /// The actions that the model enables instead.
     pub enabled: Vec<Action>,

@@ -388,8 +388,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Returns the partition of a response entry, after checking that it follows the request's
-    /// order.
+    /// Returns the requested partition `led`. Fails if the response has another partition `index`
+    /// in its place.
     fn answered(&mut self, led: Led, index: i32) -> Result<&mut Partition, String> {
         let partition = &mut self.partitions[led.at];
         if partition.index != index {

@@ -320,7 +320,7 @@ impl Cluster {
         self.bury(broker, End::Crash)
     }
 
-    /// Counts an exit. It is a failure unless its cause is the one that was injected.
+    /// Counts a broker's exit if the injected fault `doom` caused it. Otherwise records a failure.
     fn account_for(&mut self, broker: Node, doom: Option<Doom>, how: ExitStatus) -> io::Result<()> {
         let name = format!("-{}.stderr", self.host(broker).incarnation);
         let said = String::from_utf8_lossy(&fs::read(self.path(broker, &name))?).into_owned();
@@ -366,7 +366,7 @@ impl Cluster {
         }
     }
 
-    /// Whether the last proposal has completed.
+    /// Whether the most recently proposed metadata change has completed.
     pub fn has_proposed(&self) -> bool {
         self.proposals.0 == self.proposals.1
     }

@@ -413,8 +413,8 @@ impl Script {
         self.then(Step::PowerLoss { broker, batches }).then(Step::Start { broker })
     }
 
-    /// Makes the follower fetch on a new connection, since its held fetch may cover only some
-    /// partitions.
+    /// Makes the follower fetch again on a new connection. Releasing the fetch that the proxy holds
+    /// would not be enough, because that fetch may cover only some partitions.
     fn refetch(&mut self, follower: Node, leader: Node) -> &mut Self {
         self.strand(Fetches, follower).open(Fetches, follower, &[leader])
     }

@@ -2,7 +2,7 @@
 //!
 //! The anomalies are found by [`crate::anomalies::checker`]. That checker expects one producer, and
 //! consumers that begin at the start of the log. So the order of sends is checked for each
-//! connection, and a reader gets its own check for lost writes only if it reads the whole log.
+//! connection, and each full read of a replica's log is checked separately for lost writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -121,8 +121,8 @@ impl Told {
     }
 }
 
-/// Formats an anomaly. A poll can have thousands of records, so it shows only those that conflict
-/// with another operation, or else the first and last.
+/// Formats an anomaly. A poll can have thousands of records, so at most two are shown: records that
+/// conflict with another operation if there are any, and otherwise the first and the last.
 fn describe(mut anomaly: Anomaly<u64, Reader>) -> String {
     let all = anomaly.shown_by.clone();
     let clashes = |record: &(u64, u64)| {

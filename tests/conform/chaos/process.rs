@@ -85,7 +85,7 @@ impl View {
 
 // ---- The parent's side ----
 
-/// How to start a broker: a program that calls [`serve`] with its last argument.
+/// The command that starts a broker. The program must pass its last argument to [`serve`].
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Launcher {

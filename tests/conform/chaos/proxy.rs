@@ -234,7 +234,7 @@ impl Entrance {
         let thread = thread::Builder::new().spawn(move || {
             for dialer in listener.incoming().take_while(|_| !ends.load(SeqCst)).flatten() {
                 let network = network.clone();
-                // If this fails, the dialer sees a closed connection, which brokers must survive.
+                // If no thread can be started, the connection closes. Brokers must tolerate that.
                 drop(thread::Builder::new().spawn(move || network.relay(dialer, route)));
             }
         })?;

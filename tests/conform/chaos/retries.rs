@@ -20,7 +20,8 @@ pub const RETRIED: &str = "retried";
 pub const OFFSETS: &str = "__consumer_offsets";
 
 const PRODUCER: (i64, i16) = (1 << 40, 0);
-/// The number of records that a deletion keeps. No retry goes back that far.
+/// How many of the newest records a DeleteRecords request keeps. The producer never retries an
+/// older record.
 const KEPT: i32 = 8;
 /// Offset commits rotate through this many groups. With one group, a commit that timed out could
 /// arrive late and overwrite a newer one.

@@ -58,7 +58,8 @@ impl Run {
         Self { cluster, clients, tally: Arc::default(), stall: None, episode, next_tick }
     }
 
-    /// Executes the steps until the cluster stalls or a broker fails, and reads back what it can.
+    /// Executes the schedule, and then reads the logs back. Skips the remaining steps if the
+    /// cluster stalls or a broker fails.
     pub fn go(&mut self, schedule: &Schedule) -> io::Result<()> {
         self.recover()?;
         self.create_topics(schedule.segment_bytes)?;

@@ -105,8 +105,8 @@ pub enum Step {
     MoveLeaders {
         to: Node,
     },
-    /// For `ms` milliseconds, the operator requests this broker as leader as soon as it is in an
-    /// ISR.
+    /// For the next `ms` milliseconds, whenever broker `to` is in a partition's ISR, the operator
+    /// asks for that broker to become the leader.
     Ambush {
         to: Node,
         ms: u16,

@@ -54,7 +54,7 @@ const CREATION: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct Clients {
     scene: Arc<Scene>,
-    /// The source of seeds for the probes.
+    /// The source of seeds for the clients that check liveness or force an election.
     seeds: Arc<Mutex<SplitMix64>>,
 }
 
@@ -195,8 +195,8 @@ impl Clients {
     }
 }
 
-/// Creates the topics. If there are groups, it also creates `__consumer_offsets` while every broker
-/// is up to host its replicas.
+/// Creates the topics. If the workload has consumer groups, also creates `__consumer_offsets` now,
+/// while every broker is still up to host a replica.
 async fn found(mut client: Client) {
     let scene = client.scene.clone();
     for topic in 0..scene.work.topics.len() {

@@ -128,8 +128,9 @@ impl Client {
         Some(response.topics.first()?.partitions.first()?.error)
     }
 
-    /// Deletes the records below `to`, or below the high watermark if `to` is `None`. Also returns
-    /// the low watermark if the topic's incarnation is known.
+    /// Deletes the records below `to`, or below the high watermark if `to` is `None`. Returns the
+    /// error code and the new low watermark. The low watermark is `None` if the client cannot tell
+    /// which incarnation of the topic the response is about.
     pub async fn delete_records(
         &mut self,
         broker: u8,

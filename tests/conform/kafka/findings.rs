@@ -90,9 +90,9 @@ pub struct Cause {
     pub faults: Vec<Fault>,
 }
 
-/// Removes steps, then faults, for as long as the model still reaches the finding. Returns `None`
-/// if the model does not reach it along this trace. The faults of known gaps (see [`gap_of`]) are
-/// removed first, so that they are not blamed for what also happens without them.
+/// Finds a minimal set of steps and faults with which the model still reaches the finding. Returns
+/// `None` if the model does not reach the finding along this trace. Tries first to remove the
+/// faults of known Kafka flaws (see [`gap_of`]), so that a known flaw is blamed only if needed.
 pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
     let bounds = &trace.header.bounds;
     let path_to_finding = |system: &System, steps: &[Action]| {

@@ -9,15 +9,15 @@ use klog_trace::{Action, BrokerView, Connection, Role, Trace};
 use super::driver::{Observation, Run};
 use super::replay::Mismatch;
 
-/// A known difference, defined narrowly so that it excuses nothing else.
+/// A known difference between the model and Kafka. It is defined narrowly, so as to hide no others.
 #[derive(Debug)]
 pub struct Limit {
     /// The id that reports print.
     pub name: &'static str,
     /// How the model and Kafka differ, and why, in one sentence.
     pub reason: &'static str,
-    /// The limit applies only if the path of every differing field contains one of these names. The
-    /// list is empty if the difference is that Kafka rejects the step.
+    /// The fields that may differ, each given as a substring of the field's path. The list is empty
+    /// if the known difference is that Kafka rejects the step.
     fields: &'static [&'static str],
     /// Whether the limit applies to this step after this history.
     applies: fn(Action, &History<'_>) -> bool,
@@ -185,9 +185,8 @@ pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
     }
 }
 
-/// Whether this step may lead to a known difference between the model and Kafka. Nothing after such
-/// a difference is compared, so the traces that cover all classes of step take this step only to
-/// reach a class that needs it.
+/// Whether this step may lead to a known difference between the model and Kafka. A replay compares
+/// nothing after such a difference, so the search for covering traces avoids the step if it can.
 pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
     match action {
         Action::ClockJump

@@ -1,7 +1,8 @@
 //! Replays a trace on Kafka, compares the result, and explains any difference.
 //!
-//! A difference is explained only if the protocol `kafka-4.x`, along the same steps, matches Kafka
-//! in every field or does not enable that step, or if one of the [`limits`] applies.
+//! After a difference, the same steps are run in the model `kafka-4.x`. The difference counts as
+//! explained if that model matches Kafka in every field, or does not enable the differing step. It
+//! also counts as explained if one of the [`limits`] applies.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +33,8 @@ pub struct Mismatch {
 pub enum Verdict {
     /// Kafka matches the whole trace.
     Agrees,
-    /// Kafka matches `kafka-4.x` instead. The difference is due to these faults, which only one of
-    /// the two protocols has.
+    /// Kafka differs from the trace, but matches the model `kafka-4.x`. The listed faults cause the
+    /// difference: each is in either the trace's protocol or `kafka-4.x`, but not in both.
     Differs(Mismatch, Vec<Fault>),
     /// The model is known to differ from Kafka in this step.
     NotApplicable(Mismatch, &'static Limit),
@@ -60,8 +61,8 @@ pub struct Replay {
     pub run: Run,
     /// Whether the trace and the run agree, and if not, why.
     pub verdict: Verdict,
-    /// If the trace and the run differ, a replay of the same steps under `kafka-4.x`, so that the
-    /// steps after the difference are compared too.
+    /// A second replay of the same actions, with `kafka-4.x` as the model. It is made after a
+    /// difference, so that the steps that follow the difference are compared too.
     pub under_kafka: Option<Box<Replay>>,
 }
 
@@ -148,12 +149,13 @@ fn diverges_at(trace: &Trace, other: &Trace) -> Option<usize> {
     compare(trace, &Run::of(&other)).map(|mismatch| mismatch.step)
 }
 
-/// Returns the faults that make the trace's protocol and `kafka-4.x` differ in this step. Turns the
-/// former into the latter one fault at a time, and collects the faults that change the trace.
-/// Returns `None` if the trace is not a behaviour of its own protocol.
+/// Returns the faults that make the trace's protocol and `kafka-4.x` differ in this step. To find
+/// them, toggles each fault that only one of the protocols has, and checks whether the trace
+/// changes. Returns `None` if the trace is not a behaviour of its own protocol.
 fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
     let Some(protocol) = Protocol::of_trace(trace) else {
-        // User-defined rules cannot run here, so only the fingerprint can reveal an edited trace.
+        // User-defined rules are not available here, so the trace cannot be regenerated. Use its
+        // fingerprint to check that it has not been edited.
         let is_known = |name: &String| {
             name.starts_with("own:") || klog_check::names::described(name).is_some()
         };
@@ -220,7 +222,7 @@ pub fn rules_of(action: Action) -> &'static str {
 
 /// Tests the comparison itself: changes each compared field of a trace that agrees with `run`.
 /// Returns the number of changes and how many the comparison detects. Changes that do not parse, or
-/// that alter the instruction to Kafka, are skipped.
+/// that alter what Kafka is asked to do, are skipped.
 pub fn corrupt(trace: &Trace, run: &Run) -> (usize, usize) {
     let (mut changed, mut all, mut detected) = (trace.clone(), 0, 0);
     for (at, step) in trace.steps.iter().enumerate() {

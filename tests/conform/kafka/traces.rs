@@ -23,8 +23,8 @@ use crate::core_set::{NAME, classes_along, core_set_of, default_scenarios, widen
 use crate::rng::SplitMix64;
 use crate::script::TraceBuilder;
 
-/// The length limit of a walk. The model stores epochs in a byte, and a step raises one by at most
-/// 1.
+/// The maximum length of a walk. A step raises an epoch by at most 1, so this limit keeps every
+/// epoch within the byte in which the model stores it.
 const MAX_WALK_STEPS: usize = 200;
 
 const RECORDS_PER_WALK: u8 = 16;
@@ -89,7 +89,7 @@ pub fn walk(seed: u64) -> Trace {
     if rng.ratio(1, 4) {
         bounds.interleaving = Interleaving::Full;
     }
-    // Races need a slow participant, so each kind of step gets its own pace at each node.
+    // Races need a slow participant, so each kind of step gets a random weight at each node.
     let mut paces = BTreeMap::new();
     let system = System::new(Protocol::kafka(), bounds);
     let (mut row, mut taken) = (system.initial(), Vec::new());

@@ -37,8 +37,8 @@ struct Document {
     schema: &'static str,
     /// The number of transitions in each class of step that was reached.
     classes: BTreeMap<String, u64>,
-    /// The number of combinations of a kind of action with one outcome of a condition that the
-    /// action depends on. `never` lists the combinations that occur in no step.
+    /// The number of possible cases. A case is a kind of action with one value of one condition,
+    /// such as a fetch with an older leader epoch. `never` lists the cases that no step covers.
     values: usize,
     never: Vec<String>,
     traces: usize,
@@ -95,7 +95,7 @@ fn named_or_standard(names: &[String]) -> Result<Vec<Scenario>, String> {
 }
 
 /// Makes the folder hold exactly these traces, and returns the files that changed. With `check`,
-/// only reports them.
+/// writes nothing and returns the files that would change.
 pub fn sync_folder(
     folder: &Path,
     texts: &BTreeMap<String, String>,

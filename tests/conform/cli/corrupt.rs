@@ -52,7 +52,7 @@ struct Document {
     rows: Vec<Row>,
     /// The percentage of field changes that were rejected.
     refused_percent: f64,
-    /// The percentage rejected among all changes that make a trace invalid.
+    /// Of all changes that make a trace invalid, the percentage that were rejected.
     untrue_refused_percent: f64,
     accepted: Vec<AcceptedChange>,
     exit: u8,

@@ -159,7 +159,7 @@ fn lose(args: &LoseArgs) -> Result<u8, Failure> {
     Err(exec(&mut java))
 }
 
-/// Replaces this process, so that signals reach the JVM that has to stop the brokers.
+/// Replaces this process with the JVM, so that the JVM receives signals and can stop the brokers.
 #[cfg(unix)]
 fn exec(java: &mut process::Command) -> Failure {
     let error = std::os::unix::process::CommandExt::exec(java);
@@ -372,8 +372,7 @@ struct Survey<'a> {
     folder: Option<&'a Path>,
     /// The classes of the steps on which Kafka agrees.
     classes: BTreeSet<Class>,
-    /// For each cause and finding, the number of traces that reach the finding, and the shortest of
-    /// them.
+    /// For each cause and finding: how many traces reach the finding, and the shortest such trace.
     found: BTreeMap<(String, Finding), (usize, Trace)>,
 }
 

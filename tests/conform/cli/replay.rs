@@ -192,8 +192,8 @@ fn replay_one<D: Storage>(path: &str, trace: &Trace) -> Outcome {
     }
 }
 
-/// Returns a line that describes the model's step that is closest to what the implementation did,
-/// or an empty string if there is no such step.
+/// Returns one line about the model step that best matches what the implementation did, or an empty
+/// string if there is no such step.
 pub(super) fn nearest_step(trace: &Trace, failure: &Failure) -> String {
     let differs = matches!(failure.why, FailureKind::Differs(_));
     let nearest = differs.then(|| nearest(trace, failure.step)).flatten();

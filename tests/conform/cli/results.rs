@@ -90,7 +90,7 @@ fn update(args: &Args) -> Result<u8, String> {
     Ok(exit)
 }
 
-/// The figures that have a mark and that the flags ask for.
+/// Returns the figures that appear in the page and that the command-line flags select.
 fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
     let mut figures: Vec<_> = FIGURES.iter().filter(|it| it.name.contains(&args.only)).collect();
     let Some(&Figure { name, .. }) = figures.first().copied() else {
@@ -117,11 +117,12 @@ fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
 struct Mark {
     name: &'static str,
     is_total: bool,
-    /// The text between the mark's line and [`END`].
+    /// The byte range of the text between the opening HTML comment and [`END`].
     body: Range<usize>,
 }
 
-/// Every mark of a page. A misspelt one is an error, because its figure would silently go stale.
+/// Finds the HTML comments that mark the figures in a page. An unknown figure name is an error,
+/// because a misspelled figure would silently go stale.
 fn marks(page: &str) -> Result<Vec<Mark>, String> {
     let (mut marks, mut start) = (Vec::new(), 0);
     for (number, line) in (1..).zip(page.split_inclusive('\n')) {
@@ -180,7 +181,7 @@ fn run_command(command: &str, folder: &Path) -> Result<Value, String> {
 
 /// A result that can be measured and written to the page.
 struct Figure {
-    /// The command that shows the figure. The page's marks use it as the figure's name.
+    /// The command that shows the figure. The HTML comments in the page use it to name the figure.
     name: &'static str,
     /// The commands to run; each prints one JSON document.
     commands: &'static [&'static str],

@@ -66,8 +66,8 @@ impl Verdict {
         self.finding.as_ref().map(|finding| finding.kind)
     }
 
-    /// Runs a mutant until a record is lost or the runs are used up. A lesser finding does not stop
-    /// it, because a later run may still lose a record.
+    /// Runs a mutant until a record is lost or the run limit is reached. Continues after less
+    /// serious findings, because a later run may still lose a record.
     fn of(plan: &Plan<'_>, name: &'static str) -> io::Result<Self> {
         let mut verdict = Self { name, runs: 0, finding: None, seed: None };
         while verdict.runs < plan.args.runs.unwrap_or(28) && verdict.kind() != Some(Kind::Lost) {

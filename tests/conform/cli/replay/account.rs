@@ -23,7 +23,7 @@ const DESCRIBED_DIFFERENCES: usize = 3;
 /// The longest value that a sentence quotes.
 const QUOTED_CHARACTERS: usize = 40;
 
-/// Kafka's terms for the fields of a trace. The fields that matter most to a record come first.
+/// Kafka's terms for the fields of a trace, in the order in which differences are described.
 const FIELDS: [(&str, &str); 15] = [
     ("log", "log"),
     ("hw", "high watermark"),

@@ -133,8 +133,8 @@ impl Class {
         };
         let epoch = delivery.epoch.map(|epoch| Some(epoch).cmp(&own));
         let response = response(action, &delivery, after);
-        // Only a leader in the fetch's epoch examines the fetch. A fetch that is not served does
-        // not update the follower's progress, so the ISR is irrelevant to it.
+        // Ignore what cannot affect the step. The fetch position matters only if the receiver leads
+        // in the fetch's epoch. The ISR matters to a fetch only if the leader serves that fetch.
         let same_epoch = epoch == Some(Ordering::Equal);
         let leader = receiver.filter(|view| same_epoch && view.leads().is_some());
         let is_fetch = matches!(action, Action::DeliverFetch { .. });
@@ -161,8 +161,8 @@ impl Class {
         Action::KINDS[usize::from(self.kind)]
     }
 
-    /// The facts that decided the step, other than the broker's status: name, value, and all
-    /// possible values.
+    /// Returns the conditions that decided the step, other than the broker's status. Each entry has
+    /// the condition's name, its value in this step, and all its possible values.
     fn causes(&self) -> Vec<(&'static str, &'static str, &'static [&'static str])> {
         let label = |order: Ordering, labels: &'static [&str]| labels[(order as i8 + 1) as usize];
         let mut all = Vec::new();
@@ -304,7 +304,7 @@ fn response_in(message: &Message) -> Response {
     }
 }
 
-/// The response that the step delivers, or else the one that it sends to a client or a requester.
+/// Returns the response that the step delivers. If there is none, returns the response it sends.
 fn response(action: Action, delivery: &Delivery, after: &Outcome<'_>) -> Response {
     let requester = action.nodes().map(|[from, _]| from);
     let sent = || {

@@ -34,9 +34,9 @@ const RECORDS: u8 = 5;
 /// The budget for each kind of failure on one path.
 const BUDGET: u8 = 20;
 
-/// How much each pass demands of a path. At 600, covering the path's new classes with one trace
-/// each must take at least six times as much replay work as the path does. The thresholds fall, so
-/// the best paths of all scenarios are taken first.
+/// The minimum efficiency of a path in each pass, in percent. At 600, replaying the path must be
+/// six times cheaper than replaying a separate trace for each of its new classes. The thresholds
+/// decrease, so that the best paths of all scenarios are chosen first.
 const THRESHOLDS: [u64; 7] = [600, 400, 300, 200, 150, 120, 100];
 
 /// A path of the model, with the class of each step.
@@ -151,8 +151,8 @@ fn greedy_paths(
     paths
 }
 
-/// Finds paths through the scenarios' graphs to the remaining classes, each extended by a greedy
-/// walk. `classes` is the total number of classes.
+/// Searches the scenarios' graphs for paths to the uncovered classes, and extends each path with a
+/// greedy walk. `classes` is the total number of classes.
 fn guided_paths(
     protocol: &Protocol,
     avoids: AvoidFilter,

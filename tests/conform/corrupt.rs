@@ -188,7 +188,7 @@ pub enum Detection {
     Read,
     /// The replay on the implementation detects the corruption.
     Replayed,
-    /// The check of the header against the steps detects the corruption.
+    /// Comparing the trace's header with its steps detects the corruption.
     Claimed,
     /// Undetected, and rightly so: the result is another valid behavior of the model.
     True,
@@ -200,8 +200,8 @@ pub enum Detection {
     Never,
 }
 
-/// Runs every check on a corrupted trace. The fingerprint is recomputed first, since it would
-/// reveal any change. `None` if the text parses to `original`.
+/// Returns which check detects a corrupted trace, or `None` if `text` parses to `original`. The
+/// trace's fingerprint is recomputed first, because a stale fingerprint would reveal every change.
 pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
     let Ok(mut trace) = Trace::parse(text) else { return Some(Detection::Read) };
     if trace == *original {
@@ -333,7 +333,7 @@ pub fn survey(trace: &Trace) -> Survey {
     survey
 }
 
-/// A shortcut: if the changed line does not parse, the others need not be parsed.
+/// Whether `text` parses as line `number` of a trace. This is faster than parsing the whole trace.
 fn parses_as_line(number: usize, text: &str) -> bool {
     match number {
         0 => serde_json::from_str::<Header>(text).is_ok(),

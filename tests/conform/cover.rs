@@ -51,8 +51,8 @@ pub fn cover(nodes: usize, edges: &[(u32, u32)], longest: usize) -> Cover {
 /// The index of a virtual edge back to node 0.
 const RESTART: u32 = u32::MAX;
 
-/// Returns paths from node 0 that take each edge `i` exactly `times[i]` times. With these counts,
-/// only node 0 may be left more often than it is entered.
+/// Returns paths from node 0 that take each edge `i` exactly `times[i]` times. `times` must be such
+/// that the paths enter every node except node 0 at least as often as they leave it.
 ///
 /// A path ends at a node with surplus incoming edges. A virtual edge from there to node 0 balances
 /// the graph, so that it has an Euler circuit (Hierholzer 1873), which is split at these edges.

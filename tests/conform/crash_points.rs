@@ -26,7 +26,7 @@ pub use crate::deprecated::crash_points::*;
 /// The numbers of crash points and recoveries that [`check`] tested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CrashPointCounts {
-    /// Crash points: disk states, each different from the one before.
+    /// The number of crash points. A crash point is a disk state that differs from the one before.
     pub moments: u64,
     /// Recoveries run. Crashes that leave the same disk count once.
     pub recoveries: u64,
@@ -41,7 +41,7 @@ pub struct BadRecovery {
     pub step: usize,
     /// The broker that crashed.
     pub broker: Id,
-    /// The crash point within the step, from 1, and how many the step has.
+    /// The number of the crash point, counted from 1, and the total number of them in the step.
     pub moment: (usize, usize),
     /// How the broker crashed.
     pub end: CrashKind,
@@ -190,8 +190,9 @@ fn crash_states(system: &System, row: &State<'_>, broker: Id) -> Vec<DurableStat
     states
 }
 
-/// A follower appends records first and then advances its log start (rule Q4). That is atomic in
-/// the model; the implementation can crash in between, with any number of the new records.
+/// Returns the states in which a follower has appended some or all of the fetched records, but has
+/// not yet advanced its log start (rule Q4). The model does both atomically, but the implementation
+/// can crash in between.
 fn partial_appends(before: &BrokerView, after: &BrokerView) -> Vec<DurableState> {
     if after.log_start <= before.log_start || after.log.len() <= before.log.len() {
         return Vec::new();

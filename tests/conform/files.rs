@@ -17,9 +17,9 @@ const COMMITTED: [&str; 3] = ["traces/conform", "traces/core", "traces/diverge"]
 
 const SUFFIX: &str = "jsonl";
 
-/// Expands paths into trace files. A folder stands for its `*.jsonl` files, sorted by name, or for
-/// those in its subfolders `conform`, `core` and `diverge` if it has any. A folder without traces
-/// is an error. An error is one line with the path and the remedy.
+/// Expands each folder in `paths` into its `*.jsonl` files, sorted by name. If the folder has
+/// subfolders named `conform`, `core` or `diverge`, those are expanded instead. A folder without
+/// traces is an error. An error is one line with the path and the remedy.
 pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for path in paths {

@@ -58,7 +58,7 @@ pub struct Difference {
     pub failure: Box<Failure>,
 }
 
-/// Takes every step of every state within the system's bounds, on this many threads.
+/// Compares the implementation with the model on every transition within the system's bounds.
 pub fn walk(system: &System, threads: usize) -> Result<WalkSummary, AdapterError> {
     walk_with_progress(system, threads, false, &mut |_| ())
 }
@@ -93,7 +93,7 @@ pub(crate) trait SystemUnderTest: Clone + Send + Sync {
 
     fn fingerprint(&self, scope: FingerprintScope) -> u64;
 
-    /// Shares equal parts with other stored states. It is called before this state is stored.
+    /// Saves memory by sharing identical parts with other stored states. Called before storing.
     fn intern(&mut self, _: &mut Pool) {}
 
     /// Takes the step that leads the model from `before` to `outcome`.
@@ -127,7 +127,8 @@ fn product_key(system: &System, row: &[u32], sut: &impl SystemUnderTest) -> Prod
 struct ProductState<S> {
     row: Vec<u32>,
     sut: S,
-    /// Whether the search reached this model state here first. Only then are its edges counted.
+    /// Whether this is the first `ProductState` found with this model state. Only the first counts
+    /// the model state's edges, so that no edge is counted twice.
     is_first: bool,
 }
 
@@ -152,9 +153,9 @@ struct Expansion<S: SystemUnderTest> {
     differs: Option<Action>,
 }
 
-/// Walks the graph with any system under test. Leaves `difference` empty, and instead returns a
-/// shortest path to the first difference. `add` gets each state's statistics in search order, and
-/// the number of edges so far. No count depends on the number of threads.
+/// Compares any system under test with the model on every edge. Returns the counts, which do not
+/// depend on `threads`, and a shortest path to the first difference. The summary's `difference` is
+/// left empty. `add` gets each state's statistics in search order, and the number of edges so far.
 pub(crate) fn walk_with<S: SystemUnderTest>(
     system: &System,
     sut: S,

@@ -25,8 +25,8 @@ pub fn mutants() -> impl Iterator<Item = Fault> {
     Fault::ALL.iter().copied().filter(|fault| NAMES.contains(&fault.info().name))
 }
 
-/// The switches that turn on the mutants of these faults and turn off the implementation's own
-/// assertions. Returns a one-line error if a fault has no mutant.
+/// Returns the names of the switches that turn on these faults' mutants, plus the switch that turns
+/// off the implementation's assertions. Returns a one-line error if a fault has no mutant.
 pub fn switches(faults: &[Fault]) -> Result<Vec<&'static str>, String> {
     let switch = |fault: &Fault| {
         let name = fault.info().name;

@@ -29,8 +29,8 @@ pub use diagnosis::{Diagnosis, KnownBug, Violation};
 
 /// A broker under test.
 ///
-/// Every step is taken on a clone. `Hash` identifies its states, so it must cover everything that
-/// affects the broker's behavior, and no ever-growing counter.
+/// Every step is taken on a clone. States are told apart by `Hash`, so the hash must cover
+/// everything that affects the broker's behavior. It must not cover a counter that grows forever.
 pub trait Broker: Clone + Hash + Send + Sync {
     /// Paths of the [`BrokerView`] fields that the broker does not maintain, such as `role.known`.
     /// They are not compared, and the report lists them.
@@ -143,7 +143,7 @@ impl Output {
 pub struct ConsumerOffsets {
     /// Consumers may read below this offset.
     pub readable: u8,
-    /// The latest offset by ListOffsets; `None` while the leader withholds it (KIP-207).
+    /// The latest offset that ListOffsets returns; `None` while the leader withholds it (KIP-207).
     pub end: Option<u8>,
 }
 
@@ -168,8 +168,8 @@ pub fn new_view(me: Node) -> BrokerView {
     }
 }
 
-/// Takes every step within these bounds, on this many threads. `make` creates the broker with a
-/// given id, in its first incarnation and without metadata.
+/// Compares your brokers with the model on every transition within `bounds`. `make` creates the
+/// broker with a given id, in its first incarnation and without metadata.
 ///
 /// # Panics
 /// If a broker panics. The bounds must have at least one broker and a min ISR of at least 1.

@@ -97,9 +97,9 @@ pub struct FollowSummary {
     pub broken: Vec<(&'static str, usize)>,
 }
 
-/// Replays a trace of a faulty protocol on an implementation with the same bug. It must agree with
-/// every step, even where the header predicts that correct code diverges; violations are collected.
-/// A trace starts from a correctly initialized partition, so `enable_bugs` is called after setup.
+/// Replays a trace of a faulty protocol on an implementation with the same bug. The implementation
+/// must match every step, even where correct code would diverge. Property violations are collected.
+/// `enable_bugs` is called after setup, because a trace starts from a correctly set up partition.
 pub fn follow<D: Storage>(
     trace: &Trace,
     enable_bugs: impl FnOnce(),
@@ -125,8 +125,8 @@ pub fn follow<D: Storage>(
     Ok(FollowSummary { steps: run.steps, broken })
 }
 
-/// Rejects a trace for which no cluster can be built. A trace made in memory has not been
-/// validated.
+/// Rejects a trace for which no cluster can be built. This check is needed for traces that were
+/// built in memory, because they have not been through the parser.
 fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
     trace.check_shape().map_err(|error| {
         let TraceError { line, what, remedy, .. } = error;

@@ -24,8 +24,8 @@ impl<'a> TraceBuilder<'a> {
         Self { system, empty: record(system, &[], &purpose) }
     }
 
-    /// The trace of these actions. `visit` gets each step with the state before it. The header
-    /// keeps the fingerprint of the empty trace; see [`with_fingerprint`].
+    /// Builds the trace of these actions. `visit` gets each step with the state before it. The
+    /// fingerprint in the header is not updated; call [`with_fingerprint`] for that.
     pub fn build(
         &self,
         actions: impl IntoIterator<Item = Action>,

@@ -129,8 +129,8 @@ impl PathFinder {
         Self { visits: vec![Visit::default(); graph.states()], graph, step_cost, searches: 0 }
     }
 
-    /// `costs` has, for each class, the least replay work (steps times brokers) of a trace that
-    /// covers it. Lowers each entry for which this graph has a cheaper trace.
+    /// Lowers `costs[class]` for each class that this graph can cover more cheaply. The cost of a
+    /// trace is its replay work: steps times brokers.
     pub fn lower_costs(&self, costs: &mut [u64]) {
         let mut steps = vec![u64::MAX; self.graph.states()];
         steps[0] = 1;
@@ -149,10 +149,10 @@ impl PathFinder {
 
     /// Finds a path that covers new classes for little replay work (steps times brokers).
     ///
-    /// `values` has, for each class, the work of covering it with a trace of its own. The sum over
-    /// the path's classes must be at least `threshold` percent of the path's own work. The path is
-    /// then extended for as long as an extension saves at least as much work as it adds. The
-    /// entries of the covered classes are set to 0.
+    /// `values[class]` is the work that a separate trace for that class would need. A path saves
+    /// that work for each class that it covers. The savings must be at least `threshold` percent of
+    /// the path's own work. The path is then extended while an extension saves at least as much
+    /// work as it adds. Sets the values of the covered classes to 0.
     pub fn next_path(&mut self, values: &mut [u64], threshold: u64) -> Option<Vec<Edge<u32>>> {
         let mut path = Vec::new();
         let mut extension = self.best(0, u64::MAX, values, threshold);
@@ -168,9 +168,9 @@ impl PathFinder {
         (!path.is_empty()).then_some(path)
     }
 
-    /// Among the shortest paths from `from` with at most `max_depth` steps, returns the one whose
-    /// classes have the highest sum in `values` relative to the path's replay work (steps times
-    /// brokers). That ratio must be at least `threshold` percent.
+    /// Searches breadth first from `from`, up to `max_depth` steps, for the path with the best
+    /// ratio of value to cost. The value is the sum of `values` over the path's classes, and the
+    /// cost is steps times brokers. Returns `None` if no ratio reaches `threshold` percent.
     fn best(
         &mut self,
         from: u32,

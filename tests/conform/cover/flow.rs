@@ -94,8 +94,8 @@ impl Network {
         usize::try_from(cost).expect("reduced costs of residual arcs are non-negative")
     }
 
-    /// Adds to each potential the node's distance from the source under reduced costs. These are
-    /// small, so Dijkstra's algorithm uses a bucket queue.
+    /// Adds to each potential the node's distance from the source under reduced costs. The
+    /// distances are small, so Dijkstra's algorithm uses a bucket queue.
     fn raise_potentials(&mut self) {
         let mut distance = vec![usize::MAX; self.arcs.len()];
         distance[SOURCE] = 0;
@@ -124,8 +124,8 @@ impl Network {
         }
     }
 
-    /// Each node's depth from the source over arcs with zero reduced cost; `None` if they reach no
-    /// node with demand.
+    /// Returns each node's depth from the source, using only arcs with zero reduced cost. Returns
+    /// `None` if those arcs reach no node with demand.
     fn levels(&self) -> Option<Vec<u32>> {
         let mut levels = vec![u32::MAX; self.arcs.len()];
         levels[SOURCE] = 0;

@@ -33,17 +33,18 @@ pub struct Bug {
     pub property: String,
     /// The length of the trace.
     pub steps: usize,
-    /// The mutant's run along the whole trace, or why it stopped following.
+    /// The result of replaying the whole trace on the mutant, or the reason why the replay failed.
     pub followed: Result<FollowSummary, String>,
     /// The first of the implementation's own assertions that the mutant fails.
     pub stopped: Option<String>,
-    /// The predicted step at which the unmutated code diverges, or what it did instead.
+    /// The step at which the unmutated code diverged as predicted, or an error if it did not.
     pub parted: Result<usize, String>,
 }
 
 impl Bug {
-    /// Whether the mutant followed the whole trace and violated its property. A trace does not
-    /// record loss of progress, so a mutant only has to follow the trace of a progress property.
+    /// Whether the mutant followed the whole trace and violated its property, while the unmutated
+    /// code diverged as predicted. For a liveness property no violation is required, because a
+    /// trace does not record one.
     pub fn is_reproduced(&self) -> bool {
         let is_safety = klog_trace::progress::Progress::by_id(&self.property).is_none();
         let violates = |followed: &FollowSummary| {

@@ -353,7 +353,8 @@ fn changes_nothing(before: &State<'_>, action: Action, cluster: &Cluster<MemDisk
         && controller.is_ok_and(|view| view == *before.controller())
 }
 
-/// The first item for which `find` returns something, by index. Parallel but deterministic.
+/// Returns the lowest index for which `find` returns `Some`, with that result. The search runs in
+/// parallel, but its result is deterministic.
 pub(super) fn find_first<T: Sync, R: Send>(
     items: &[T],
     threads: usize,

@@ -41,7 +41,7 @@ impl From<NotSupported> for Disagreement {
 pub struct SkippedChecks {
     /// For each field in [`Broker::NOT_KEPT`], how often comparing it would have failed.
     pub fields: BTreeMap<&'static str, u64>,
-    /// How often a leader did not report its consumer offsets.
+    /// How often a leader did not report the offsets that it exposes to consumers.
     pub consumers: u64,
 }
 
@@ -118,8 +118,8 @@ impl<B: Broker> Brokers<B> {
             self.dispatch(to, input, &mut output)?;
         }
         if let Some(follower) = outcome.idle {
-            // A fetch response whose only effect is the next fetch is delivered in the step that
-            // sends it.
+            // The fetch response only makes the follower fetch again. The model delivers such a
+            // response in the same step that sends it, so do the same here.
             let response = output.sent.iter().rfind(|sent| sent.to == follower).cloned();
             if let Some(Envelope { from, message, .. }) = response {
                 self.dispatch(follower, Input::Message(from, &message), &mut output)?;
@@ -197,7 +197,8 @@ impl<B: Broker> Brokers<B> {
         }
     }
 
-    /// Delivers a message to a copy of its receiver, which must not change. Returns what it sends.
+    /// Delivers a message to a copy of its receiver, and returns the messages that the copy sends.
+    /// Fails if the copy's state changes.
     fn dry_run(&self, envelope: &Envelope) -> Result<Vec<Envelope>, Disagreement> {
         let &Envelope { from, to, ref message } = envelope;
         let mut copy = self.clone();
@@ -245,8 +246,8 @@ impl<B: Broker> Brokers<B> {
         ReplayedStep { before, brokers, disagreement: None }
     }
 
-    /// The difference at the end of this path, as a replay reports it, and the nearest step of the
-    /// model.
+    /// Replays a path that is known to end in a difference. Returns that difference, and the step
+    /// of the model that best matches what the brokers did.
     ///
     /// # Panics
     /// If there is no difference this time, which means that a broker is nondeterministic.
@@ -307,8 +308,8 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
     }
 }
 
-/// The inputs that an action causes, each with its broker; empty for a step of the controller.
-/// `None` if no [`Input`] expresses the action.
+/// Translates an action into inputs, each with the broker that receives it. The list is empty for a
+/// step of the controller. Returns `None` if no [`Input`] expresses the action.
 fn inputs<'a>(
     before: &State<'a>,
     action: Action,

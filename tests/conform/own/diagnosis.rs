@@ -35,12 +35,12 @@ pub struct Diagnosis {
 pub struct KnownBug {
     /// The name of the fault, or of an older Kafka version with several faults.
     pub name: &'static str,
-    /// A one-sentence description of the bug, with its public report.
+    /// A one-sentence description of the bug, with its source, such as a Kafka issue.
     pub what: String,
     /// Whether the brokers match the faulty protocol on every edge, not just on the path to the
     /// difference.
     pub everywhere: bool,
-    /// A property that the brokers violate as a result, within the same bounds.
+    /// A property that the brokers violate because of this bug, within the bounds of the check.
     pub loss: Option<Violation>,
 }
 
@@ -55,8 +55,8 @@ pub struct Violation {
     pub way: Vec<Action>,
 }
 
-/// Finds a known bug that makes the model match the brokers on every edge. If there is none,
-/// returns the first bug that makes the model match them along `path`.
+/// Injects each known bug into the model, and returns one with which the model matches the brokers
+/// on every edge. If there is none, returns the first bug that gives a match along `path`.
 pub fn find_known_bug<B: Broker>(
     fresh: &Brokers<B>,
     bounds: &Bounds,
@@ -127,8 +127,8 @@ fn agreement_along<B: Broker>(fresh: &Brokers<B>, system: &System, path: &[Actio
     }
 }
 
-/// A counterexample of the faulty protocol that also holds for the observed brokers. Prefers a lost
-/// committed record, then diverged logs, then the shortest.
+/// Finds a counterexample of the faulty protocol that the brokers under test reproduce. Prefers one
+/// that loses a committed record, then one in which logs diverge, and otherwise takes the shortest.
 fn find_violation<B: Broker>(
     fresh: &Brokers<B>,
     system: &Arc<System>,
@@ -158,7 +158,8 @@ fn find_violation<B: Broker>(
 #[derive(Clone)]
 struct ObservedWorld {
     view: ClusterView,
-    /// The offsets that each broker reports; if it reports none, they are derived from its view.
+    /// The offsets that each broker exposes to consumers. For `None`, they are derived from the
+    /// broker's state.
     consumers: Vec<Option<ConsumerOffsets>>,
 }
 

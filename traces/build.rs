@@ -3,7 +3,7 @@
 fn main() {
     let dir = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets it");
     println!("cargo::metadata=dir={dir}");
-    // The traces are not watched, so recording them does not rebuild the model. The path is
-    // absolute so that moving the checkout runs this script again.
+    // Have Cargo watch only this script, so that recording traces does not rebuild the model. The
+    // path is absolute, so that the script runs again if the checkout is moved.
     println!("cargo::rerun-if-changed={dir}/build.rs");
 }

@@ -19,7 +19,7 @@ pub struct Difference {
 /// Returns every field in which `left` and `right` differ. The result is sorted by path, regardless
 /// of the features that `serde_json` was built with.
 ///
-/// Two lists of different lengths differ as a whole, so that one lost record is one row.
+/// Two lists of different lengths count as one difference, and their elements are not compared.
 pub fn diff<T: Serialize>(left: &T, right: &T) -> Vec<Difference> {
     let mut rows = Vec::new();
     let as_value = |v: &T| serde_json::to_value(v).expect("observations are plain data");

@@ -1,7 +1,7 @@
 //! Ghost state: history variables that record what clients were promised.
 //!
-//! Properties read it; no node does. It is updated from what a step makes observable, by the same
-//! code in the model and in a replay.
+//! Only properties read the ghost state; brokers and the controller do not. The model and a replay
+//! use the same code to update it from the observable effects of each step.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -143,9 +143,9 @@ impl Ghost {
 
     /// Returns the ghost state after a step, or `None` if it is unchanged.
     ///
-    /// Searches memoize the result, so if the step neither names nor changes a node, this function
-    /// may read only part of its state: a broker's log and delayed produces, and the controller's
-    /// assignment.
+    /// Searches memoize the result, and the cache key has only part of the state of nodes that are
+    /// not involved in the step. For such nodes, this function may read only a broker's log and
+    /// delayed produces, and the controller's assignment.
     pub fn after<W: World>(
         &self,
         before: &W,
@@ -181,9 +181,9 @@ impl Ghost {
         ghost.epoch_shared |= shares;
         ghost.unclean |= match new.leader.filter(|_| elects) {
             Some(leader) if action == Action::RECOVER => {
-                // In an election that compares logs, a leader that a reassignment has removed does
-                // not report its log, but may still commit its records. So the election counts as
-                // unclean if a removed replica still has a log.
+                // A former leader that a reassignment has removed may still commit records, but the
+                // controller does not see that broker's log. So the election also counts as unclean
+                // if a removed replica still has records.
                 let is_unheard = |n: Node| !new.is_replica(n) && !after.log(n).is_empty();
                 !self.is_complete(after.log(leader)) || after.nodes().any(is_unheard)
             }
@@ -215,8 +215,7 @@ impl Ghost {
         for response in responses {
             match (response.error, response.offset) {
                 (0, Some(offset)) => {
-                    // If one step both appends and responds, only the state after it has the
-                    // record.
+                    // Pass both states, because this step may itself have appended the record.
                     let views = [before.broker(acker), after.broker(acker)];
                     self.acknowledged(after.brokers(), views, offset, response.value);
                 }
@@ -257,8 +256,9 @@ impl Ghost {
         }
     }
 
-    /// Forgets the committed records whose last copy this step destroyed, either in a power loss or
-    /// on a broker that a reassignment has removed or is still adding.
+    /// Forgets each committed record whose last copy a power loss or a reassignment destroyed in
+    /// this step. A reassignment is the cause if the copy was on a replica that has been removed or
+    /// is still being added.
     fn forget_destroyed<W: World>(&mut self, before: &W, after: &W, action: Action) {
         let image = &after.controller().image;
         let is_excused =
@@ -280,8 +280,8 @@ impl Ghost {
         })
     }
 
-    /// Records what `broker` exposes after a step that changed it, and compares that with what was
-    /// exposed earlier. `old` is its state before the step.
+    /// Records the values that are readable or committed on `broker` after a step. Flags a changed
+    /// value, or a decrease of a leader's HW. `old` is the broker's state before the step.
     fn observe<W: World>(&mut self, world: &W, broker: Node, old: &BrokerView) {
         if !world.is_up(broker) {
             return;
@@ -317,7 +317,7 @@ impl Ghost {
         }
     }
 
-    /// Tracks which brokers have held the record of each delayed produce, until it completes.
+    /// For each produce that is still delayed, tracks which brokers have held its record.
     fn track_holders<W: World>(&mut self, world: &W) {
         let brokers = || (1..=world.brokers()).map(|n| (n, world.broker(n)));
         let waiting = brokers().flat_map(|(_, view)| view.waiting.iter().map(|w| w.value));

@@ -1,8 +1,7 @@
 //! Messages between nodes, the metadata image, and responses to clients.
 //!
 //! Messages have only the fields that a receiver's decision depends on. Epochs, offsets and values
-//! are small integers here. A replay on the real broker checks that its messages carry the same
-//! ones.
+//! are small integers here. A replay checks that the real broker sends the same numbers.
 
 use std::sync::Arc;
 

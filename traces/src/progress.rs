@@ -48,8 +48,8 @@ pub const PROGRESS: [(Progress, &str, &str); 3] = [
 pub enum Requirement {
     /// A goal state is reachable from every state (`AG EF goal`).
     Possible,
-    /// Every run that is weakly fair to each kind of action, stuttering steps aside, visits goal
-    /// states infinitely often (`[]<>goal`).
+    /// Every fair run visits goal states infinitely often (`[]<>goal`). Fairness is weak fairness
+    /// for each kind of action. Stuttering steps do not count.
     Fair,
 }
 
@@ -110,7 +110,7 @@ impl Progress {
         }
     }
 
-    /// Whether this is a goal state: the goal is met, or the property's precondition is not.
+    /// Whether this is a goal state. A state in which no progress is required also counts.
     pub fn is_done<W: World>(self, world: &W) -> bool {
         match self {
             Self::CanSettle | Self::NoFairLivelock => !must_settle(world) || is_settled(world),
@@ -122,9 +122,10 @@ impl Progress {
     }
 }
 
-/// Whether the partition must be able to return to a full ISR with equal logs. Unless the protocol
-/// always recovers, this is required only if replication tolerates the failures so far, and a
-/// member of the ISR or ELR is running or was shut down cleanly.
+/// Whether the partition must be able to return to a full ISR with equal logs.
+///
+/// A protocol that does not always recover is exempt in two cases. One is after more failures than
+/// replication tolerates. The other is when every member of the ISR and ELR has stopped uncleanly.
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     let mut members = image.isr.iter().chain(&image.elr);
@@ -159,8 +160,8 @@ pub fn is_recovered<W: World>(world: &W) -> bool {
     is_settled(world) && leader.is_some_and(|leader| first_missing(world, leader).is_none())
 }
 
-/// Returns the leader if it should be able to commit. The min ISR must be met. The leader, the ISR
-/// and every follower about to join it must be running and agree with the controller.
+/// Returns the leader if it should be able to commit. That requires an ISR of at least min ISR
+/// brokers. All ISR members and joining followers must also be running, with current metadata.
 fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let image = &world.controller().image;
     let leader = image.leader?;

@@ -312,8 +312,8 @@ properties! {
             committed record, and no more than they can read there",
         within_claim_only: true,
         check: |world| {
-            // An end offset that was reported earlier covered only committed records. Each later
-            // report must cover those too, so reported offsets never decrease.
+            // This check implies that reported offsets never decrease: an earlier report covered
+            // only committed records, and a later report must cover all committed records.
             let last = world.ghost().committed.iter().rposition(Option::is_some);
             let committed = last.map_or(0, |last| last as u8 + 1);
             world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
@@ -377,8 +377,8 @@ properties! {
     }
 }
 
-/// The first committed offset and value that this broker lacks. Records below its log start do not
-/// count if a leader deleted them.
+/// Returns the offset and value of the first committed record that this broker lacks. Ignores
+/// records that both this broker and a leader have deleted by advancing the log start offset.
 pub(crate) fn first_missing<W: World>(world: &W, broker: Node) -> Option<(u8, u8)> {
     let BrokerView { log, log_start, .. } = world.broker(broker);
     let deleted = (*log_start).min(world.ghost().deleted);

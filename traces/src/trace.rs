@@ -190,8 +190,8 @@ impl Trace {
         Self::parse(&text)
     }
 
-    /// Reads a trace. Every line must be complete; unknown fields, another format or version, a
-    /// step out of order and a missing or surplus line are errors.
+    /// Parses a trace. Rejects an unknown format, version or field, a step that is out of order,
+    /// and a line that is incomplete, missing or extra.
     pub fn parse(text: &str) -> Result<Self, TraceError> {
         let fail = |line, what: String, remedy| TraceError { line, column: 0, what, remedy };
         let truncated = "the file is truncated: restore it, or record it again with `check record`";

@@ -52,8 +52,8 @@ pub fn one_line(program: &str, subcommand: Option<&str>, printed: &str) -> Strin
     format!("{program}: {what}; see `{} --help`", command(program, subcommand, printed))
 }
 
-/// The command whose `--help` to refer to, taken from the usage line. Errors about a value have no
-/// usage line.
+/// Returns the command whose `--help` the user should read, as named in clap's usage line. Falls
+/// back to `program` and `subcommand`, because clap prints no usage line for an invalid value.
 fn command(program: &str, subcommand: Option<&str>, printed: &str) -> String {
     let Some(usage) = printed.lines().find_map(|line| line.trim().strip_prefix("Usage: ")) else {
         return [Some(program), subcommand].into_iter().flatten().collect::<Vec<_>>().join(" ");

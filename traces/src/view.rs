@@ -1,5 +1,5 @@
-//! The observable state of brokers, controller and cluster, on which model and implementation are
-//! compared.
+//! The observable state of the brokers, the controller and the cluster. The model and the
+//! implementation must agree on this state.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -410,8 +410,8 @@ pub trait World {
             _ => None,
         }
     }
-    /// The offset up to which the broker has loaded its log as a group coordinator, which treats
-    /// each record as an offset commit. `None` if the broker is not a leader, or does not serve
+    /// The offset up to which a group coordinator on this broker has loaded the log. Each record
+    /// stands for an offset commit. `None` if the broker is not a leader, or does not serve
     /// requests yet (rule N4).
     fn loaded(&self, broker: Node) -> Option<u8> {
         let hw = self.hw(broker);

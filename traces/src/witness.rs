@@ -20,10 +20,11 @@ pub struct Transition<'a, W> {
     pub answers: &'a [ClientResponse],
 }
 
-/// Defines [`Witness`] and [`WITNESSES`] from one entry per witness. An entry has one of two
-/// predicates. `occurs` takes a [`Transition`], and may depend only on the nodes that act in it,
-/// because searches memoize the result by those nodes. `reaches` takes the whole [`World`] after
-/// the step.
+/// Defines [`Witness`] and [`WITNESSES`] from one entry per witness.
+///
+/// An entry has one of two predicates. `reaches` takes the whole [`World`] after the step. `occurs`
+/// takes a [`Transition`], and may read only the nodes that take part in the step. Searches memoize
+/// the result of `occurs`, with those nodes as the cache key.
 macro_rules! witnesses {
     ($($name:ident {
         id: $id:literal,
@@ -67,7 +68,7 @@ macro_rules! witnesses {
                 }
             }
 
-            /// Whether the witness is a state predicate that holds in `state`.
+            /// Whether the witness holds in `state`. Always false for a witness that needs a step.
             #[inline]
             pub fn holds_in<W: World>(self, state: &W) -> bool {
                 match self {
@@ -488,7 +489,7 @@ fn applies_metadata<W: World>(
     }
 }
 
-/// Whether the broker is a leader, and its LEO and those of the selected followers exceed its HW.
+/// Whether the broker is a leader whose HW is below its own LEO and every selected follower's LEO.
 fn all_past_hw(view: &BrokerView, selected: impl Fn(Node) -> bool) -> bool {
     let Role::Leader { followers, .. } = &view.role else { return false };
     let past_hw = |leo: u8| leo > view.hw;

@@ -42,8 +42,8 @@ pub struct Survival {
     pub records_given_up: u64,
 }
 
-/// The tail of a partition's committed log is gone through no fault of a broker. Such a loss does
-/// not fail the run.
+/// A loss of committed records from the end of a partition's log. No broker is at fault, so the
+/// loss does not fail the run.
 #[derive(Clone, Debug)]
 pub struct Loss {
     pub at: Duration,
@@ -66,7 +66,7 @@ pub type Losses = Arc<Mutex<Vec<Loss>>>;
 pub struct Copies {
     partitions: BTreeMap<PartitionId, Partition>,
     pub losses: Losses,
-    /// The time, partition and description of the first leader that lacked a committed record.
+    /// The first time that a leader lacked a committed record, with the partition and a message.
     given_up: Option<(Duration, PartitionId, String)>,
 }
 
@@ -90,8 +90,8 @@ impl Epochs {
 
 #[derive(Default)]
 struct Partition {
-    /// The metadata log index of the assignment, and its replicas. A deleted partition has no
-    /// replicas.
+    /// The metadata log index of the latest assignment, and the assigned brokers. The list is empty
+    /// once the partition is deleted.
     replicas: (u64, Vec<Place>),
     /// The topic's name, which is empty until a failure hits the partition.
     topic: String,
@@ -101,8 +101,8 @@ struct Partition {
     starts: BTreeMap<Place, u64>,
     /// The leader epochs that began with an election that the operator forced.
     forced: BTreeSet<Epoch>,
-    /// The leader epoch of the last election that compared logs, and whether the partition is still
-    /// waiting for a leader to take over after that election.
+    /// The leader epoch of the last election that compared logs. The flag is true from that
+    /// election until a broker starts to lead.
     recovered: (Epoch, bool),
     /// The brokers that consider themselves leader, with their leader epochs.
     leaders: BTreeMap<Place, Epoch>,
@@ -215,7 +215,7 @@ impl Copies {
         logs().any(|(start, end)| start == end && logs().any(|it| it.0 < end && end < it.1))
     }
 
-    /// Records the partition's topic name, which the clients need to excuse a loss.
+    /// Records the partition's topic name. The clients use it to match a loss to their records.
     pub fn name(&mut self, of: PartitionId, topic: &str) {
         topic.clone_into(&mut self.partitions.entry(of).or_default().topic);
     }
@@ -233,8 +233,8 @@ impl Copies {
         }
     }
 
-    /// Returns the number of committed offsets that were lost through no fault of a broker,
-    /// including deleted ones.
+    /// Returns the number of committed offsets that were lost through no fault of a broker. The
+    /// count includes offsets whose records were already deleted.
     pub fn offsets_excused(&self) -> u64 {
         lock(&self.losses).iter().map(|it| it.offsets.end - it.offsets.start).sum()
     }
@@ -326,8 +326,8 @@ impl Partition {
         reaches.sort_unstable();
         let [best, second] = [(); 2].map(|()| reaches.pop().unwrap_or(0));
         self.lone.extend(second.max(taken.start).max(self.start)..best.min(taken.end));
-        // If this replica did not have the last committed record either, that record was gone
-        // before the failure. A broker must have dropped it, so do not blame the failure.
+        // Blame the failure only if the damaged replica had the whole committed log. Otherwise any
+        // loss began before the failure, and a broker is at fault.
         (best < taken.end && taken.end == self.end).then_some(best)
     }
 

@@ -44,8 +44,7 @@ enum Call {
 #[derive(Debug)]
 pub struct Disk {
     store: Store,
-    /// The boot id. A power loss ends a boot, and the next begins when a process first asks for the
-    /// id.
+    /// The boot id, which each power loss increments. `booted` is when the id was first read.
     boots: u128,
     booted: Option<Nanos>,
     locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,
@@ -232,8 +231,8 @@ impl Files for Mount {
         Ok(Box::new(held))
     }
 
-    /// Returns the inode number and change time. Only brokers change simulated files, so every
-    /// change counts as a write. Inode numbers are never reused. Directories have no change time.
+    /// Returns the inode number and change time. Inode numbers are never reused, and a directory's
+    /// change time is 0. `is_written` is always true, because only brokers change simulated files.
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let store = &self.disk()?.store;
         let (inode, changed) = match store.find(path).ok_or(ErrorKind::NotFound)? {

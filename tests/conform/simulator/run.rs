@@ -34,7 +34,7 @@ pub struct Outcome {
     pub report: Report,
     /// The simulated time, from the start of the brokers to the last read.
     pub simulated: Duration,
-    /// A hash of every byte that was sent or written to a disk, and of its time.
+    /// A hash of all network and disk writes and their times. Identical runs have equal digests.
     pub digest: u64,
     /// The counts of client operations and observations, by name.
     pub tally: BTreeMap<&'static str, u64>,
@@ -172,7 +172,7 @@ struct Run {
 }
 
 impl Run {
-    /// Returns the clients' verdict, unless the cluster never started.
+    /// Runs the workload and the failures. Returns `None` if the cluster never started.
     async fn go(&self, failures: Vec<Failure>) -> Option<(Counts, Vec<Finding>)> {
         let (cluster, stage) = (&self.cluster, &self.cluster.stage);
         self.slow_down(stage.slow_disks.filter(|it| it.from_the_start));
@@ -261,8 +261,8 @@ impl Run {
         self.recovers_after(class, || Duration::ZERO).await
     }
 
-    /// Like `recovers`, but the timeout counts from the time that `progress` returns, if that is
-    /// later.
+    /// Like `recovers`, but progress restarts the timeout. `progress` returns the time at which the
+    /// cluster last made progress.
     async fn recovers_after(&self, class: &str, progress: impl Fn() -> Duration) -> bool {
         let (cluster, mut deadline) = (&self.cluster, self.cluster.host.now() + self.patience);
         loop {

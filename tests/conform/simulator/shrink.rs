@@ -37,8 +37,8 @@ pub fn shrink(failed: &Outcome, patience: Duration) -> Option<Outcome> {
     search.best
 }
 
-/// Returns the kind of the first finding, and its label, such as `not-healed`, if its text begins
-/// with one.
+/// Returns the kind and label of the first finding. The label is a prefix of the finding's text,
+/// such as `not-healed`, and may be empty.
 fn class(outcome: &Outcome) -> Option<(Kind, &str)> {
     let first = outcome.report.findings.first()?;
     let words = first.text.split_once(':').map(|it| it.0);
@@ -58,7 +58,8 @@ impl Search<'_> {
         &self.best.as_ref().unwrap_or(self.failed).plan
     }
 
-    /// Runs the changed plan, and keeps it if it gives the same finding. Returns whether it did.
+    /// Runs the plan with `change` applied. If the same finding occurs, keeps the change and
+    /// returns true.
     fn attempt(&mut self, change: impl FnOnce(&mut Plan)) -> bool {
         let mut plan = self.plan().clone();
         change(&mut plan);

@@ -37,7 +37,7 @@ pub struct Reply {
     broker: u8,
     /// When the request was sent.
     pub sent: Duration,
-    /// The incarnation of each topic that the broker had before it got the request.
+    /// For each topic, the incarnation that the broker had before the request arrived.
     incarnations: BTreeMap<usize, usize>,
 }
 
@@ -204,9 +204,10 @@ impl Client {
         layouts
     }
 
-    /// Returns the topic incarnation that a response refers to, for a request by topic name. It is
-    /// known only if the broker had that incarnation before the request, no later one can exist
-    /// yet, and the partition has lost no record since the request.
+    /// Returns the topic incarnation that a response refers to, for a request by topic name.
+    ///
+    /// Returns `None` unless the broker already had the latest incarnation before the request. Also
+    /// returns `None` if the partition has lost records since the request.
     pub fn incarnation(&self, reply: &Reply, place: Place) -> Option<usize> {
         let latest = self.scene.judge(|it| it.latest(place.topic));
         let is_known = reply.incarnations.get(&place.topic) == Some(&latest);

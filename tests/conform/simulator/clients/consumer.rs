@@ -13,7 +13,7 @@ use crate::simulator::chance::Chance as _;
 pub struct Consumer {
     client: Client,
     plan: work::Consumer,
-    /// The next offset to fetch, by partition and by how often its topic had been recreated.
+    /// The next offset to fetch, keyed by partition and topic incarnation.
     positions: BTreeMap<(Place, usize), u64>,
 }
 

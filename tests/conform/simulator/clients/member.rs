@@ -8,8 +8,8 @@ use super::client::{Client, Request};
 use super::{Place, work};
 use crate::simulator::chance::Chance as _;
 
-/// Returns the name of a group. The names of groups `n` and `n + 6` have hashes that differ by 6,
-/// so they share a coordinator if `__consumer_offsets` has at most 3 partitions.
+/// Returns the name of a group. Groups `n` and `n + 6` share a coordinator if `__consumer_offsets`
+/// has at most 3 partitions, because the hashes of their names differ by 6.
 pub fn group_name(number: usize) -> String {
     format!("g{}", char::from(b'a' + number as u8))
 }
@@ -61,9 +61,10 @@ impl Client {
         Some(error)
     }
 
-    /// Checks the committed offsets of a group and of a second, memberless group with the same
-    /// coordinator. A deposed coordinator may return stale offsets, so the broker must first accept
-    /// a commit for the second group.
+    /// Fetches and checks a group's committed offsets.
+    ///
+    /// A deposed coordinator may return stale offsets. To rule that out, this function first
+    /// commits offsets for a memberless group with the same coordinator, and checks those too.
     pub async fn audit(&mut self, broker: u8, group: usize) -> Option<ErrorCode> {
         let (as_of, twin) = (self.scene.host.now(), group_name(group + 6));
         let mut error = self.commit(broker, (&twin, -1), "").await?;

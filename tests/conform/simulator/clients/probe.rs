@@ -74,8 +74,9 @@ impl Probe {
 
     // ---- While a part of the cluster is cut off ----
 
-    /// Checks that the partition accepts and serves a write, provided that it has enough replicas
-    /// in `core` and its leader is not in `excused`.
+    /// Checks that a record can be written to the partition and read back. `core` lists the healthy
+    /// brokers. The check is skipped if too few replicas are healthy, or the leader is in
+    /// `excused`.
     pub async fn served_by(mut self, core: Vec<u8>, excused: Vec<u8>) -> Result<(), Finding> {
         while let Err(why) = self.try_core(&core, &excused).await {
             self.bear("not-served", &format!("with {core:?} healthy, {why}")).await?;
@@ -195,7 +196,8 @@ impl Probe {
         }
     }
 
-    /// Reads back one more replica and returns its id, or `None` if all have been read.
+    /// Picks a replica that is not in `read`, makes it the leader, and reads its log. Returns the
+    /// replica's id, or `None` if all replicas have been read.
     async fn try_next(&mut self, read: &BTreeSet<u8>) -> Attempt<Option<u8>> {
         let any = self.client.any_broker();
         let mut leader = self.look(any).await?.leader.ok_or("it has no leader")?;

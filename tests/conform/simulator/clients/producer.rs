@@ -14,7 +14,8 @@ use super::records::{self, Draft};
 use super::work::{self, Mode};
 use crate::simulator::chance::Chance as _;
 
-/// The number of acknowledged batches per partition kept for resending. A broker remembers fewer.
+/// How many acknowledged batches per partition a producer keeps in order to resend them. This is
+/// more than a broker remembers for detecting duplicates.
 const KEPT: usize = 8;
 
 #[derive(Clone)]
@@ -202,9 +203,8 @@ impl Producer {
         (0..count).map(request).collect()
     }
 
-    /// Builds requests from each partition's unacknowledged batches, topped up to `count` with new
-    /// ones. Sometimes an acknowledged batch comes first, as if a response had been lost or a
-    /// request delayed.
+    /// Builds requests from each partition's unacknowledged batches, after adding new batches until
+    /// there are `count`. Sometimes also resends an acknowledged batch, to simulate a late retry.
     fn with_retries(&mut self, places: &[Place], count: usize) -> Vec<(i16, Vec<Batch>)> {
         let mut requests = Vec::new();
         for &place in places {
@@ -232,7 +232,7 @@ impl Producer {
         room = if rng.ratio(1, 50) { room * 3 } else { room };
         let (wall_ms, mut drafts) = (self.client.scene.host.wall_ms(), Vec::new());
         for _ in 0..rng.between(1, self.plan.records.into()) {
-            // Some keys are in use for only a second, so that their last records grow old.
+            // Use some keys for only a second, so that compaction has old records to preserve.
             let passing = 50 + (wall_ms / 500 % 199) as u8;
             let key = topic.keys.map(|keys| {
                 let (first, count) = rng.one_of(&[(0, keys), (0, keys), (passing, 2)]);

@@ -50,7 +50,7 @@ pub struct Polled {
     pub next: Option<u64>,
 }
 
-/// Builds a partition's batch `number`, compressed with `codec` and without a producer id.
+/// Builds a batch that has no producer id. `number` identifies the batch within its partition.
 pub fn build(place: Place, number: usize, drafts: &[Draft], codec: u8) -> (Vec<u8>, Vec<Written>) {
     let name = |index: usize| {
         let [.., a, b, c, d] = number.to_be_bytes();

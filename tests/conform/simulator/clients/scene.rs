@@ -60,7 +60,7 @@ pub struct Scene {
     pub places: Vec<Place>,
     judge: Mutex<Judge>,
     losses: Losses,
-    /// The last acknowledged batch, by partition and number of the idempotent producer.
+    /// The last acknowledged batch of each idempotent producer in each partition.
     last_batches: Mutex<BTreeMap<(Place, usize), Batch>>,
     /// When the current liveness probe began, if one is running.
     pub probed_since: Mutex<Option<Duration>>,

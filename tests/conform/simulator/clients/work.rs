@@ -32,7 +32,7 @@ pub(super) struct Topic {
     pub segment_ms: Option<u32>,
     pub flush_messages: Option<u32>,
     pub retention: Retention,
-    /// The number of keys in constant use. A topic with keys is compacted.
+    /// The number of record keys that producers keep overwriting. If set, the topic is compacted.
     pub keys: Option<u8>,
     /// `delete.retention.ms`. If it is `None`, no tombstone expires during the run.
     pub tombstone_ms: Option<u32>,
@@ -178,8 +178,8 @@ impl Work {
         bounds.into_iter().find(|it| !it.0).map(|it| it.1)
     }
 
-    /// Returns the candidates for shrinking. Each omits one feature, and the largest omissions come
-    /// first.
+    /// Returns simpler workloads to try when shrinking a failed run. Each omits one feature, and
+    /// the largest simplifications come first.
     pub fn simpler(&self) -> Vec<Self> {
         let mut all = Vec::new();
         let mut add = |change: &dyn Fn(&mut Self)| {

@@ -53,7 +53,7 @@ pub enum Harm {
     Refuse,
     /// Traffic is delayed by up to this many milliseconds.
     Delay(u32),
-    /// One in this many packets is lost. Only its connection waits for the retransmission.
+    /// One in this many packets is lost. The retransmission delays only that packet's connection.
     Loss(u8),
 }
 

@@ -116,8 +116,8 @@ impl Cluster {
         if found.is_empty() { vec![self.state().last_hit] } else { found }
     }
 
-    /// Whether at most half of the voters would lack the quorum's log if these brokers lost their
-    /// disks too. Beyond that the quorum needs an operator, and may lose metadata.
+    /// Whether at least half of the voters would still have the metadata log if these brokers lost
+    /// their disks. With fewer, the quorum needs an operator and may lose metadata.
     fn keeps_quorum_without(&self, brokers: &[Place]) -> bool {
         let is_empty = |it: &Place| brokers.contains(it) || self.state().seat(*it).is_empty_voter();
         self.stage.has_quorum_disk

@@ -9,8 +9,8 @@ use crate::simulator::clients::Clients;
 use crate::simulator::copies::Copies;
 use crate::simulator::lock;
 
-/// Forces an election in each waiting partition whose logs diverge or cannot be compared. A
-/// partition that waits for any other reason is left alone, so that it shows up as a stall.
+/// Forces an election in each leaderless partition whose logs diverge or cannot be compared. Other
+/// leaderless partitions are left alone, so that the run reports them as stalled.
 pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
     loop {
         cluster.host.sleep(TICK * 100).await;

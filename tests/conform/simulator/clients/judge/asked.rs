@@ -16,7 +16,7 @@ pub struct Asked {
     /// The batches, indexed by their number.
     pub(super) batches: Vec<Batch>,
     pub(super) deletions: Vec<Deletion>,
-    /// The number of records sent, including retries. No log can be longer.
+    /// The number of records sent, including retries. This is an upper bound on the log end offset.
     pub(super) offsets: u64,
 }
 

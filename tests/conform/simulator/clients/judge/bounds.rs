@@ -1,5 +1,5 @@
-//! Checks that the log start offset does not advance too far, and that neither it nor the latest
-//! offset decreases.
+//! Checks the log start offsets and latest offsets that brokers return. Neither may decrease, and
+//! the log start may advance only as far as DeleteRecords and retention allow.
 //!
 //! A leader that does not know it was deposed returns stale offsets. So an offset is compared only
 //! with offsets from the same or an earlier leader epoch.
@@ -12,7 +12,7 @@ use super::asked::Deletion;
 use super::ledger::Committed;
 use super::{At, Ledger};
 
-/// For each leader epoch, the increasing offsets that brokers returned, with their times.
+/// For each leader epoch, every new highest offset that a broker returned, and when it was seen.
 #[derive(Default)]
 pub struct Marks(BTreeMap<i32, Vec<(u64, Duration)>>);
 
@@ -51,8 +51,9 @@ impl Ledger<'_> {
         self.high_watermark(epoch, offset);
     }
 
-    /// Checks the response to an OffsetForLeaderEpoch request sent at `sent`. An end offset below
-    /// the committed offset signals log truncation to a consumer (KIP-320).
+    /// Checks the response to an OffsetForLeaderEpoch request sent at `sent`. The epoch must not
+    /// end below a high watermark that it had reached, or a consumer would see truncation
+    /// (KIP-320).
     pub fn epoch_ends(&mut self, epoch: i32, end: u64, sent: Duration) {
         if let Some((high, when)) = self.log.high_watermarks.floor(epoch, sent)
             && end < high
@@ -89,8 +90,8 @@ impl Ledger<'_> {
     fn check_start(&mut self, start: u64) {
         let asked = self.deletions().filter_map(|it| it.to).max().unwrap_or(0);
         let offsets = asked.max(self.log.start)..start;
-        // A request to delete up to the high watermark covers at most the batches sent before its
-        // response.
+        // Find when the last DeleteRecords up to the high watermark completed. That request cannot
+        // have deleted a batch that was sent later.
         let emptied = self.deletions().filter(|it| it.to.is_none()).map(|it| it.until).max();
         let retention = self.asked.topic.retention;
         let is_over_size =

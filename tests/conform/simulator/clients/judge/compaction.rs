@@ -37,7 +37,7 @@ impl Ledger<'_> {
         all
     }
 
-    /// Checks that each record that a consumer skipped could have been removed by then.
+    /// Checks the offset gaps that consumers saw. Compaction or deletion must explain each gap.
     pub(super) fn check_gaps(&mut self) {
         let (by_key, expires) = (self.by_key(), self.asked.topic.tombstone_ms.is_some());
         for (offset, when) in std::mem::take(&mut self.log.gaps) {

@@ -14,8 +14,8 @@ pub struct Share {
     pub high_watermark: Option<u64>,
     pub bytes: usize,
     pub batches: usize,
-    /// A fetch from a compacted log may return nothing, because a restart can lower the high
-    /// watermark below the remaining records.
+    /// Whether the topic is compacted. If so, a fetch may return nothing, because a restart can
+    /// lower the high watermark below the records that compaction has kept.
     pub is_compacted: bool,
 }
 

@@ -14,8 +14,8 @@ use crate::chaos::Kind;
 #[derive(Default)]
 pub struct Groups {
     commits: Vec<Commit>,
-    /// By group and generation: the number that the group leader gave the assignment, and when the
-    /// first member received it.
+    /// Maps a group and generation to the id of its assignment, and the time at which a member
+    /// first received that assignment.
     generations: BTreeMap<(String, i32), (String, Duration)>,
 }
 
@@ -60,7 +60,7 @@ impl Judge {
         }
     }
 
-    /// Returns the offset to commit for this partition of the first topic.
+    /// Records a new commit for this partition of the first topic. Returns the offset to commit.
     pub fn commits(&mut self, (group, generation): (&str, i32), partition: i32) -> usize {
         let (group, sent, acknowledged) = (group.to_owned(), self.verdict.now, None);
         let commit = Commit {
@@ -76,7 +76,7 @@ impl Judge {
         self.groups.commits.len() - 1
     }
 
-    /// Records the response to a commit, and checks that a fenced generation was not accepted.
+    /// Records the response to a commit. Reports a commit that succeeded with a stale generation.
     pub fn committed(&mut self, offset: usize, error: ErrorCode) {
         use ErrorCode::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
         let commit = &mut self.groups.commits[offset];
@@ -111,8 +111,8 @@ impl Judge {
                 format!("{group} has offset {offset} in {place}, which nobody has committed");
             return self.verdict.anomaly("commit-invented", &text);
         }
-        // A commit replaces the fetched one for certain only if it was sent after that one was
-        // acknowledged. An unacknowledged commit may have arrived at any later time.
+        // Look for a commit that must have overwritten the fetched offset. The order of two commits
+        // is certain only if the second was sent after the first was acknowledged.
         let replaces =
             |it: &Commit| told.is_none_or(|told| told.acknowledged.is_some_and(|at| at < it.sent));
         let newer = commits.iter().enumerate().rev().filter(|it| is_here(&it.1) && replaces(it.1));

@@ -13,8 +13,8 @@ use super::{Judge, Ledger};
 use crate::simulator::copies::Loss;
 
 impl Judge {
-    /// Stops expecting the records of the new entries in `losses`, which lists all losses so far.
-    /// `offsets_partitions` is the partition count of `__consumer_offsets`.
+    /// Forgets the lost records, so that they are not reported as missing. `losses` lists all
+    /// losses so far. `offsets_partitions` is the partition count of `__consumer_offsets`.
     pub fn excuse(&mut self, losses: &[Loss], offsets_partitions: u8) {
         for loss in &losses[std::mem::replace(&mut self.losses, losses.len())..] {
             let mut topics = self.partitions.keys().map(|it| it.topic);
@@ -57,8 +57,8 @@ impl Ledger<'_> {
     }
 }
 
-/// Returns the offsets committed in these batches of `__consumer_offsets`. A commit record has key
-/// type 1, and the offset follows the version in its value.
+/// Returns the offsets committed in these batches of `__consumer_offsets`. A commit record's key
+/// has type 1. Its value begins with a version, followed by the offset.
 fn commits_in(batches: &[Vec<u8>]) -> BTreeSet<usize> {
     let records = batches.iter().flat_map(|it| batch::records(it)).flatten().flatten();
     let values = records.filter(|it| matches!(it.key, Some([0, 1, ..]))).filter_map(|it| it.value);

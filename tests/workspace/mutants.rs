@@ -42,7 +42,7 @@ fn every_mutant_is_killed_or_has_a_reason() {
     }
 }
 
-/// Enabling a mutant affects the whole process, so the other tests use child processes.
+/// This test enables mutants for its whole process. The other tests therefore use child processes.
 #[test]
 fn known_bugs_lose_records_as_their_traces_say() {
     let bugs = bugs(&Corpus::load(root()).expect("the committed traces").committed);

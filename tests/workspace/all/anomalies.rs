@@ -132,8 +132,8 @@ fn real_files_show_clients_the_same() {
     }
 }
 
-/// Each anomaly class that a fault can cause, the fault that causes it in the fewest steps, and
-/// that number of steps.
+/// Each entry has an anomaly class, the fault that causes it in the fewest steps, and that number
+/// of steps.
 const FIRST: [(Class, Fault, usize); 7] = [
     (Class::Duplicate, Fault::RetryAppendedAgain, 5),
     (Class::LostWrite, Fault::ElectOutsideIsr, 8),
@@ -144,7 +144,8 @@ const FIRST: [(Class, Fault, usize); 7] = [
     (Class::NonmonotonicSend, Fault::AcknowledgeOnAppend, 4),
 ];
 
-/// Each anomaly appears after the listed number of steps, and not without its fault.
+/// Each fault in `FIRST` causes its anomaly in the listed number of steps. Without the fault, the
+/// anomaly does not occur.
 #[test]
 #[ignore = "slow"]
 fn a_broken_rule_shows_to_clients() {

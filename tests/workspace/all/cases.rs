@@ -24,8 +24,7 @@ const ORIGINS: [&str; 10] = [
     "tlaplus",
 ];
 
-/// Returns whether a source file has a test of this name, including one that a macro runs on both
-/// disks.
+/// Returns whether a source file has a test of this name, under `#[test]` or in `on_both_disks!`.
 fn has_test(source: &str, name: &str) -> bool {
     let lines: Vec<&str> = source.lines().map(str::trim).collect();
     let begins = |line: &str| {

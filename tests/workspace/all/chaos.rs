@@ -1,4 +1,4 @@
-//! `conform chaos`: real processes pass, a real loss is noticed, and nothing is left behind.
+//! Tests that `conform chaos` passes on correct brokers, detects data loss, and cleans up.
 
 use std::fs;
 use std::path::Path;

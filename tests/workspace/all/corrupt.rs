@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::support::{NamedTrace, committed, conforming, run};
 
-/// Returns every value of the type that differs from `value` in one place.
+/// Returns corrupted copies of `value`, each with a single change.
 fn one_place_off<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
     let whole = serde_json::to_value(value).expect("plain data");
     // Skip the corruptions that do not deserialize, since the parser already rejects them.
@@ -144,7 +144,7 @@ fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
     });
 }
 
-/// Every reference in a trace file is validated before it is used.
+/// The parser must reject out-of-range broker ids and values, which later checks use as indexes.
 #[test]
 fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
@@ -216,8 +216,8 @@ fn whatever_is_accepted_has_a_reason() {
     assert!(all > 1_000 && refused * 100 >= all * 95, "{refused} of {all}");
 }
 
-/// `conform corrupt` skips diverging traces, so it must fail if it gets no others. Otherwise its
-/// result would look as if every corruption had been detected.
+/// `conform corrupt` skips traces that are expected to diverge. It must fail if it skips every
+/// trace, because success would suggest that all corruptions were detected.
 #[test]
 fn traces_that_the_code_must_diverge_from_are_no_use() {
     let ran = run("conform", &["corrupt", "traces/diverge/truncate-to-hw.jsonl"]);

@@ -175,7 +175,7 @@ fn entries<'a>(manifest: &'a str, table: &str) -> Vec<(&'a str, &'a str)> {
     found
 }
 
-/// Returns whether a member's line takes the dependency from the workspace's table.
+/// Returns whether a manifest entry inherits its dependency from `[workspace.dependencies]`.
 fn is_from_table(name: &str, value: &str) -> bool {
     (name.ends_with(".workspace") && value == "true") || value.contains("workspace = true")
 }
@@ -210,7 +210,8 @@ fn every_dependency_comes_from_the_table_of_the_workspace() {
     }
 }
 
-/// Returns the crates of a plain cargo command with their features, for these kinds of dependency.
+/// Returns the crates that Cargo builds by default, with their features. `kinds` lists the
+/// dependency kinds to follow.
 fn resolved(kinds: &str) -> BTreeSet<String> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(root()).args(["tree", "--prefix=none", "--format={p} {f}"]);
@@ -229,8 +230,8 @@ fn tests_and_binaries_share_one_build_of_every_dependency() {
     assert!(twice.is_empty(), "name their features in tests/Cargo.toml: {twice:?}");
 }
 
-/// The mutants match lines of `impl/src`. If they were built by default, an edit to such a line
-/// would fail the whole build.
+/// Each mutant patches a line of `impl/src`, and fails to build if that line is edited. Such a
+/// failure must not break the default build.
 #[test]
 fn plain_cargo_commands_build_every_member_but_the_mutants() {
     let built = resolved("normal,build,dev");

@@ -17,7 +17,7 @@ enum Impurity {
     Process,
 }
 
-/// The identifiers that reveal an impurity.
+/// The identifiers that indicate I/O or nondeterminism.
 const WORDS: &[(&str, Impurity)] = &[
     ("Instant", Impurity::Clock),
     ("SystemTime", Impurity::Clock),
@@ -151,7 +151,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("model/check/src/", Impurity::Process, "ends the process with a code"),
 ];
 
-/// Returns every impurity in the code of a file, with its line and word.
+/// Returns each use of I/O or nondeterminism in a source file, with its line and identifier.
 fn impurities(text: &str) -> Vec<(usize, &'static str, Impurity)> {
     let (numbers, lines): (Vec<usize>, Vec<&str>) = without_tests(text).into_iter().unzip();
     let code = HARMLESS.iter().fold(code_only(&lines.join("\n")), |code, it| code.replace(it, ""));

@@ -138,7 +138,7 @@ fn a_process_that_is_killed_is_reported_and_nothing_holds() {
     }
 }
 
-/// A search that reaches its depth limit with no states left is exhausted, not bounded.
+/// A search that has no states left to explore at its depth limit must be reported as complete.
 #[test]
 fn the_depth_may_be_just_enough() {
     let run = |depth: &str, engine: &[&str]| {

@@ -1,4 +1,4 @@
-//! Every name and link in the documents must exist. Prose and figures are not tested.
+//! Checks that the files, items, ids and link targets that the documents mention exist.
 
 use crate::support::{files, read, root};
 
@@ -141,7 +141,7 @@ fn resolve(file: &str, path: &str) -> String {
     parts.join("/")
 }
 
-/// Returns the relative links of a document whose file or heading is missing.
+/// Returns a document's relative links that point to a missing file or heading.
 fn dead_links(file: &str, text: &str) -> Vec<String> {
     let leads_somewhere = |target: &str| {
         let (path, anchor) = target.split_once('#').unwrap_or((target, ""));

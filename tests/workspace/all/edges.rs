@@ -106,7 +106,7 @@ fn what_is_not_there_is_refused_in_one_line() {
 /// Scenarios that are quick to search. They cover leader changes, lag, sessions, deletion and time.
 const SMALL: [&str; 6] = ["fast-failover", "lag", "fenced", "timeout", "round-behind", "deletion"];
 
-/// Returns the core set in two parts: the traces that cover the classes, and the counterexamples.
+/// Returns the traces in `traces/core`, split into coverage traces and counterexamples.
 fn core_set() -> (Vec<Trace>, Vec<Trace>) {
     let paths = files::find(&[root().join("traces/core")]).expect("the core set is committed");
     let traces = paths.iter().map(|path| files::read(path).expect("a trace"));
@@ -176,7 +176,7 @@ fn the_core_set_shows_every_class_of_the_small_scenarios() {
     assert_eq!(missing, Vec::<String>::new());
 }
 
-/// `conform core` must also work when all uncovered classes of step are close to the initial state.
+/// `conform core` must also work on a small scenario, where short paths reach every class of step.
 #[test]
 #[ignore = "slow"]
 fn few_scenarios_have_a_core_set_of_their_own() {

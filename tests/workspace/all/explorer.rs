@@ -357,7 +357,7 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     assert!(places.is_sorted(), "{places:?}");
     let states = thousands(sweep::size(question::SCENARIO, "klog"));
     assert!(page.contains(&format!(" in all {states} states")), "{page}");
-    // Both buttons play the steps that plain `check` prints, and only one of them loses the record.
+    // Both buttons play the trace that `check` prints by default. Only the first ends in data loss.
     let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");
     let way = format!("&way={}", StepCode::encode(&StepCode::path(&printed.steps)));
     let loses = |button: &str| {

@@ -1,4 +1,4 @@
-//! A user's own rule and own broker: correct ones, faulty ones, and the two examples.
+//! Tests the checking of user-defined rules and brokers, and runs the two example programs.
 
 use std::fs;
 use std::hash::{Hash, Hasher};
@@ -195,8 +195,8 @@ fn the_result_is_the_same_for_any_number_of_threads() {
     }
 }
 
-/// A broker that rejects the second consecutive fetch that changes nothing. Its view does not show
-/// that it has seen the first.
+/// A broker with state that its `BrokerView` does not show. If two consecutive fetches leave the
+/// view unchanged, the broker rejects the second fetch.
 #[derive(Clone, Hash)]
 struct Impatient {
     right: Actor,

@@ -1,6 +1,7 @@
-//! What a newcomer sees first: the screen of plain `check`, its commands, and `--help`.
+//! Tests what a new user sees first: the output of `check` without arguments, the commands that it
+//! suggests, and `--help`.
 //!
-//! The whole suite takes a minute, so these tests bound it. `.ci/tutorial` runs it in full.
+//! The full search takes a minute, so these tests stop it early. `.ci/tutorial` runs it in full.
 
 use std::fs;
 use std::path::Path;

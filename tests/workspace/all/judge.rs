@@ -20,9 +20,9 @@ use tempfile::TempDir;
 
 use crate::support::{CommandResult, root, run};
 
-/// The logs of three brokers, with kcat as the client: a follower is paused, the leader is killed
-/// with a record that it later truncates, its successor is stopped and started, and a topic is
-/// deleted.
+/// The process logs of a run with three brokers and kcat as the client. A follower is paused. The
+/// leader is killed while it holds a record that it later truncates. The next leader is restarted,
+/// and a topic is deleted.
 const SAMPLE: &str = "tests/workspace/process-logs";
 
 /// A copy of the sample, with the lines of each log.

@@ -159,8 +159,8 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     assert_eq!(missing, ["truncate", "reassign", "send"]);
 }
 
-/// Kafka agrees with these traces, so each fault is confirmed by running Kafka, and not only by
-/// reading its source.
+/// Each fault that the model attributes to Kafka must affect a trace that is replayed on real
+/// Kafka. The replay then confirms that Kafka has the fault.
 #[test]
 fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
     let of_gaps = scripted().into_iter().map(|(_, trace)| trace);

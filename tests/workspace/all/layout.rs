@@ -14,7 +14,7 @@ fn without_comments(text: &str) -> String {
     text.lines().filter(|it| !it.trim().starts_with("//")).collect()
 }
 
-/// Returns the names that follow `prefix` in the code, also within braces.
+/// Returns each name that follows `prefix` in the code. For `prefix{a, b}` it returns both names.
 fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     let name = |it: &'a str| it.trim().split(|c: char| !c.is_alphanumeric() && c != '_').next();
     let paths = code.split(prefix).skip(1).flat_map(|rest| match rest.strip_prefix('{') {

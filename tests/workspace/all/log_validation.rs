@@ -66,7 +66,6 @@ fn the_same_seed_writes_the_same_bytes() {
     assert_ne!(logs(1, 200), logs(2, 200));
 }
 
-/// Tries every kind of single change on each run.
 #[test]
 fn a_run_with_one_thing_changed_is_refused() {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds::usual() };

@@ -226,8 +226,8 @@ fn the_recorded_losses_of_settings_happen_on_the_real_code() {
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
 }
 
-/// The settings of docs/configurations.md, each with the names of the stored traces in which it
-/// loses a record.
+/// The configurations in docs/configurations.md. Each entry has the flags of `check config`, and
+/// the names of the stored traces that show a data loss with those flags.
 const TWELVE: [(&str, &[&str]); 12] = [
     ("--replicas 1", &[]),
     ("--replicas 2", &["lag-power-loss"]),

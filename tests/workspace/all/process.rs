@@ -18,7 +18,7 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
             return result;
         }
         assert!(began.elapsed() < PATIENCE, "timed out waiting: {what}");
-        // The pause grows with the wait, so that an early event is noticed at once.
+        // Poll often at first, and less often as the wait gets longer.
         std::thread::sleep((began.elapsed() / 50).min(Duration::from_millis(50)));
     }
 }

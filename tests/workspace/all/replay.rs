@@ -1,5 +1,5 @@
-//! The real code against the committed traces: it agrees, diverges as predicted, ignores stale
-//! messages, and recovers from every crash point.
+//! Replays the committed traces on the real code. The code must match each trace or diverge as
+//! predicted. It must also ignore stale messages, and recover from a crash at any point.
 
 use std::collections::BTreeSet;
 

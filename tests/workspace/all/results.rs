@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use crate::support::{CommandResult, read, root, run_in};
 
-/// Runs the command in a project with this results page, and returns the page afterwards too. The
-/// project's `traces/core` holds one small trace, so that the figure `corrupt` is quick to measure.
+/// Runs `conform results` in a temporary project whose results page is `page`. Also returns the
+/// page after the run. The project has only one small core trace, to keep the measurements fast.
 fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
     let project = TempDir::new().unwrap();
     let path = |name: &str| project.path().join(name);
@@ -67,7 +67,8 @@ fn a_missing_or_malformed_mark_is_refused() {
     }
 }
 
-/// These figures take too long for CI to measure, and a new scenario outdates them.
+/// CI cannot repeat the slow measurements in docs/results.md. This test fails when a new scenario
+/// makes them out of date.
 #[test]
 fn the_long_figures_cover_every_standard_scenario() {
     let (page, count) = (read("docs/results.md").replace('\n', " "), standard().len());

@@ -49,9 +49,9 @@ fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
     assert!(retried > 0, "no deleted batch was retried");
 }
 
-/// Rule T10: broker 1 rejoins the ISR with the epoch of a record that was never committed. Broker 3
-/// then becomes the leader without knowing that the log start has advanced, and responds to broker
-/// 1 that this epoch ends at offset 0.
+/// Tests rule T10. Broker 1 rejoins the ISR with an empty log that ends at offset 1, and a stale
+/// entry in its leader epoch cache. Broker 3 then becomes the leader, and responds that the stale
+/// epoch ends at offset 0. Broker 1 must not truncate to that offset.
 #[test]
 fn an_isr_member_with_an_empty_log_keeps_its_end() {
     let (acks, base) = (vec![Acks::All], Bounds::NOTHING);

@@ -73,8 +73,8 @@ fn stuck_disks() -> String {
     plan.lines().next().expect("a header").replace(":215,", ":600000,")
 }
 
-/// On slow disks, the deadlines restart as long as a backlog is being committed. Nothing is
-/// committed in this test, so the deadlines must expire.
+/// On slow disks, the liveness checks extend their deadlines while records are being committed.
+/// Nothing is committed in this test, so the deadlines must expire.
 #[test]
 #[ignore = "slow"]
 fn a_stall_on_slow_disks_is_noticed() {

@@ -83,8 +83,8 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
     assert!(unwrapped(&ran.out).contains("of them only in part. None of them violated"));
 }
 
-/// The rule keeps the ELR empty, which forces an unclean election. The loss that follows must still
-/// be reported.
+/// The custom rule in this test keeps the ELR empty, which forces an unclean election. The
+/// resulting data loss must be reported, although an unclean election normally permits a loss.
 #[test]
 fn a_rule_cannot_pass_by_leaving_the_claim() {
     // Electing a leader by comparing logs would hide this rule's effect, so `--fault` disables that

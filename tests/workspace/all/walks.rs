@@ -78,9 +78,8 @@ fn with_retries_or_reassignments() -> Vec<Bounds> {
     ]
 }
 
-/// Returns a walk that both `system` and the correct protocol can take. It ends at the first step
-/// in which they differ, if there is one. Also returns whether the faults of `system` had no effect
-/// on the choice of steps or on the resulting trace.
+/// Returns a random walk that both `system` and `correct` can take. The walk ends at the first step
+/// whose results differ. The flag is true if the faults of `system` did not affect the walk.
 fn walk(system: &System, correct: &System, stream: &mut XorShift) -> (Vec<Action>, bool) {
     let (mut row, mut twin) = (system.initial(), correct.initial());
     let mut agreed = start_of(system, &row) == start_of(correct, &twin);
@@ -109,7 +108,8 @@ fn walk(system: &System, correct: &System, stream: &mut XorShift) -> (Vec<Action
             && (outcome.idle, &outcome.published_to) == (right.idle, &right.published_to)
             && (outcome.row.ghost(), &outcome.discarded) == (right.row.ghost(), &right.discarded);
         if same && outcome.discarded != right.discarded {
-            // The two systems have different messages in flight, which a trace does not show.
+            // Stop, because the systems now differ only in their in-flight messages. A trace cannot
+            // show that difference.
             break;
         }
         path.push(action);
@@ -142,8 +142,8 @@ fn describe(trace: &Trace, seed: u64, failure: &Failure) -> String {
 }
 
 /// Replays a walk for each of these bounds and each seed. Returns the number of steps replayed, and
-/// the number of walks that diverged. Under a fault, it skips the walks that the fault does not
-/// affect, because they are the correct protocol's walks for the same seeds.
+/// the number of walks that diverged. If the protocol has faults, only the walks that they affect
+/// are replayed.
 fn replayed(
     protocol: &Protocol,
     all: Vec<Bounds>,
@@ -207,11 +207,11 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
         let undeleted = all_bounds().into_iter().map(|bounds| Bounds { deletions: 0, ..bounds });
         shows(all_bounds()) || shows(with_retries_or_reassignments()) || shows(undeleted.collect())
     };
-    // The runs below skip the walks that their fault does not affect. Replay those walks once here,
-    // under the correct protocol.
+    // `replayed` skips the walks on which a fault has no effect. Cover those walks once here, under
+    // the correct protocol.
     assert!(!diverges(Protocol::klog()));
-    // Tests start in name order, so this one is among the last. It splits the faults across all
-    // cores, which would otherwise be idle.
+    // Split the faults across all cores. This test is among the last to start, so the other cores
+    // would be idle.
     let cores = available_parallelism().map_or(1, NonZero::get);
     let never: Vec<&str> = scope(|scope| {
         let never = |faults: &[Fault]| {

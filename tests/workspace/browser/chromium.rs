@@ -1,5 +1,5 @@
-//! Headless Chromium, driven by the DevTools protocol over two pipes. This opens no port, and needs
-//! no crate whose features would force a rebuild of the model.
+//! Drives headless Chromium with the DevTools protocol over two pipes. Pipes need no port and no
+//! extra crate. An extra crate could enable Cargo features that force a rebuild of the model.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -52,7 +52,7 @@ impl Chromium {
         Self { process, to, from, commands: 0, tab: None, events: Vec::new(), folder }
     }
 
-    /// Returns the next message. A dialog would block the page, so it fails the test.
+    /// Returns the next message. Panics if the page opens a dialog, which would block the page.
     fn receive(&mut self) -> Value {
         let mut message = Vec::new();
         self.from.read_until(0, &mut message).expect("a pipe");

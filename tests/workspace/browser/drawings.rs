@@ -52,8 +52,8 @@ fn nothing_leaves_its_border_and_no_text_covers_another() {
     assert!(drawings > 3000, "{drawings} drawings");
 }
 
-/// A README shows the figure as an image, on a page whose colour scheme may differ from the
-/// system's.
+/// The figure follows the system's colour scheme, but the page around it may not. Without its own
+/// background, the figure could be unreadable.
 #[test]
 fn the_figure_of_the_readme_has_its_own_background_in_light_and_dark() {
     let figure = target().join("../docs/img/without-epochs.svg");

@@ -1,5 +1,5 @@
-//! Feeds the output of `check export` to the tools it is meant for: every committed trace, and one
-//! with markup in its names.
+//! Checks that third-party tools can read the output of `check export`. The tests export every
+//! committed trace, and one trace whose names contain markup.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -85,8 +85,8 @@ fn plantuml_reads_each_broker() {
     assert_eq!(lines.next(), Some("ERROR"));
 }
 
-/// Prints a line per trace: the step number of each state, or the error. The parser creates a type
-/// for every record; caching those makes it ten times faster.
+/// A script that parses ITF traces, and prints each trace's step numbers or error on one line. It
+/// caches `namedtuple`, which `itf_py` calls for every record, and so runs ten times faster.
 const READ_ITF: &str = "
 import collections, functools, itf_py, json, sys
 alike = functools.cache(collections.namedtuple)

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::long_path::Page;
 
-/// The most that a step at depth `FAR` may cost, relative to one at depth `NEAR`.
+/// The maximum cost of a step at depth `FAR`, as a percentage of the cost at depth `NEAR`.
 const MAX_PERCENT: u64 = 150;
 const NEAR: u64 = 10;
 const FAR: u64 = 120;

@@ -19,7 +19,7 @@ impl Page {
     /// Starts with a cold cache.
     pub fn new() -> Self {
         let first = scenarios().swap_remove(0);
-        // The step is an empty fetch, so that every state on the path costs the same.
+        // Repeat a fetch that returns no records, so that every state is equally costly to render.
         let step = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
         let step = StepCode::of(step).to_string();
         Self { models: Models::new(first.name, first.bounds), step }

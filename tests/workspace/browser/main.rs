@@ -53,7 +53,7 @@ impl Explorer {
     }
 }
 
-/// Presses a key that leads to this step.
+/// Presses a key, and waits until the page shows `step`.
 fn go(chromium: &mut Chromium, key: &str, step: usize) {
     chromium.press(key);
     let condition =

@@ -1,4 +1,5 @@
-//! What a newcomer does: asks one of the first page's questions, watches the loss, and reads why.
+//! Tests a new user's path: click a question on the first page, watch the trace, and read why the
+//! record was lost.
 
 use serde_json::json;
 
@@ -20,7 +21,7 @@ fn follow(chromium: &mut Chromium, selector: &str) {
     chromium.eval_and_navigate(&format!("document.querySelector('{selector}').click()"));
 }
 
-/// Waits until the page has played to its end by itself, and returns the account of the loss.
+/// Waits until playback ends, and returns the page's explanation of the data loss.
 fn watch(chromium: &mut Chromium) -> String {
     chromium.wait("document.querySelector('.account') && !document.querySelector('.playing')");
     chromium.text("document.querySelector('.account').innerText")
@@ -166,7 +167,7 @@ const OUT_OF_SIGHT: &str = "(() => { \
       ...buttons.filter(it => it.offsetHeight < 40 || it.scrollWidth > it.offsetWidth)] \
       .map(it => it.outerHTML.slice(0, 80)); })()";
 
-/// Also saves a screenshot of the last step of each loss.
+/// The explanation of each data loss must be visible without scrolling. Also saves screenshots.
 #[test]
 fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
     let explorer = Explorer::start();

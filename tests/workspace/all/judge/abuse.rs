@@ -1,6 +1,7 @@
-//! Negative controls for the judge (`conform accept`), which allows some steps that the model
-//! lacks. The replica and controller code is correct, but the test harness that drives it misuses
-//! those steps.
+//! Negative controls for the judge (`conform accept`).
+//!
+//! The judge allows some kinds of step that the model lacks. In these tests the harness misuses
+//! such steps while driving correct replica and controller code. The judge must reject the runs.
 
 use klog::controller::{ControllerInput, LogReport, UncleanElection};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};

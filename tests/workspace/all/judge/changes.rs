@@ -1,4 +1,5 @@
-//! Negative controls on the stored logs of a real run: every kind of single change.
+//! Negative controls for `conform accept`. The tests corrupt the stored process logs of a real run,
+//! one change at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -33,7 +34,7 @@ fn kind(line: &Value) -> String {
     format!("{name}{took}{}", if is_consumers { "(consumer)" } else { "" })
 }
 
-/// Collects the JSON pointer and a changed value for each number, boolean, `null` and known word.
+/// Collects the JSON pointer of each scalar, with a wrong value for it. Skips unknown strings.
 fn fields(value: &Value, pointer: &str, all: &mut Vec<(String, Value)>) {
     let other = match value {
         Value::Object(members) => {
@@ -93,8 +94,8 @@ fn each_kind_of_changed_field_is_refused_or_has_a_reason() {
             let (line, mut all) = (serde_json::from_str::<Value>(text).unwrap(), Vec::new());
             fields(&line, "", &mut all);
             for (pointer, other) in all {
-                // Treat a field as the same in all brokers' registrations, so that it is changed
-                // only once.
+                // Remove the broker id from the key, so that each field of a registration is tried
+                // for only one broker.
                 let field = (1..=3)
                     .fold(pointer.clone(), |it, n| it.replace(&format!("brokers/{n}"), "brokers"));
                 tried.entry(format!("{} {field}", kind(&line))).or_insert_with(|| {

@@ -158,7 +158,7 @@ impl Shell {
         self.broker(id).process = Some(process());
     }
 
-    /// Starts a broker without its last `lost` batches. It is still fenced.
+    /// Restarts a broker that has lost its last `lost` batches. The broker stays fenced.
     pub fn restart(&mut self, id: BrokerId, lost: usize, hw: Offset, has_marker: bool) {
         self.start(id);
         let old = self.controller.brokers()[&id];
@@ -214,8 +214,8 @@ impl Shell {
         effects
     }
 
-    /// Logs that the controller elects leaders by comparing their logs. The controller really does
-    /// so only if `does` is true.
+    /// Writes to the process logs that elections now compare the replicas' logs. If `does` is
+    /// false, the controller is left unchanged, so the process logs are wrong.
     pub fn recover_by_logs(&mut self, does: bool) {
         let index = self.request().0;
         self.watches().for_each(|it| it.recovers_by_logs(index));

@@ -99,8 +99,8 @@ final class Clients {
             consumer
                 .poll(Duration.ofMillis(100))
                 .forEach(record -> log.put(record.offset(), record.value()));
-            // Wait for the first record before asking for the lag, which would otherwise cost a
-            // request. The partition always has at least one record here.
+            // Ask for the lag only after the first record, because an earlier call would send an
+            // extra request. The partition always has at least one record here.
             return !log.isEmpty() && consumer.currentLag(Cluster.PARTITION).orElse(1) == 0;
           });
     }

@@ -50,7 +50,7 @@ public final class Link {
         forward(request, server);
       }
     } catch (IOException ended) {
-      // As with TCP, the node reads the data that was sent before it sees the connection close.
+      // The node still receives the requests that were forwarded before this close.
       close();
     }
   }

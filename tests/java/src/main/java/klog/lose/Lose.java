@@ -11,7 +11,7 @@ public final class Lose {
 
   /** Takes {@code GAP [--control] [--keep DIR]}. */
   public static void main(String[] arguments) {
-    // The clients would warn of each broker that the story stops on purpose.
+    // Turn logging off, or the clients would warn about each broker that is stopped on purpose.
     System.getProperties().putIfAbsent("org.slf4j.simpleLogger.defaultLogLevel", "off");
     System.exit(run(arguments));
   }

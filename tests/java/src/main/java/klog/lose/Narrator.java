@@ -25,7 +25,7 @@ final class Narrator {
       line.append(' ').append(word);
     }
     System.out.println(line);
-    // The JVM ignores SIGPIPE, and would keep running without a reader.
+    // Exit if stdout is closed. The JVM ignores SIGPIPE, so it would otherwise keep running.
     if (System.out.checkError()) {
       System.exit(EXIT_OF_SIGPIPE);
     }

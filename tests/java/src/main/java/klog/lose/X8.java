@@ -5,8 +5,7 @@ import java.util.List;
 
 /** Gap X8: lowering the min ISR does not complete a produce that only the min ISR blocked. */
 final class X8 implements Gap {
-  // A stall is the absence of an event, so this story waits for a fixed time instead of a
-  // condition.
+  // How long to wait before declaring a stall. No event signals a stall, so the time is fixed.
   private static final Duration STALL = Duration.ofSeconds(10);
 
   @Override

@@ -124,7 +124,7 @@ final class Cluster {
       long epoch = controller.register(id, disk.marker());
       brokers.put(id, new Broker(id, epoch, disk, clock, wire));
     } catch (DuplicateBrokerRegistrationException e) {
-      // A real broker would retry, and would have no visible effect until it registers.
+      // Leave the broker down. A real broker would only keep retrying the registration.
     }
   }
 

@@ -77,7 +77,7 @@ pub struct Sequences {
     pub highest: u8,
     /// A leader appended a value that its log had already.
     pub has_duplicate: bool,
-    /// A leader appended a value whose predecessor its log lacked.
+    /// A leader appended a value although its log lacked the previous value.
     pub has_gap: bool,
 }
 

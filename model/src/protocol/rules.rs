@@ -196,11 +196,11 @@ rules! {
     /// Rule M6: whether a leader applies the partition state of every metadata image, or only of
     /// one that changes it.
     reads_whole_image: fn() -> bool = isr::reads_whole_image,
-    /// Rule H5, gap X8: whether a lowered min ISR already applies when its metadata update makes
-    /// the leader recompute the high watermark.
+    /// Rule H5, gap X8: whether the leader recomputes the high watermark with the new min ISR when
+    /// a metadata update lowers the min ISR.
     heeds_lower_min_isr as applies_lower_min_isr: fn() -> bool = isr::applies_min_isr_atomically,
-    /// Rule H1, gap X3: whether a raised min ISR already applies when its metadata update makes the
-    /// leader recompute the high watermark.
+    /// Rule H1, gap X3: whether the leader recomputes the high watermark with the new min ISR when
+    /// a metadata update raises the min ISR.
     heeds_higher_min_isr as applies_higher_min_isr: fn() -> bool = isr::applies_min_isr_atomically,
 
     /// Rule D1: the high watermark of a broker that starts with this checkpoint and LEO.
@@ -317,8 +317,8 @@ rules! {
     /// Rules 18.n: the error with which the controller rejects a proposal, 0 if it accepts it.
     refuse_proposal as validate_proposal: fn(facts: ProposalFacts) -> i16 =
         controller::validate_proposal,
-    /// Rule K1: whether the controller sends a response with this error (or 0) although the
-    /// metadata record behind it is not committed.
+    /// Rule K1: whether the controller sends a response with this error code before the metadata
+    /// that it depends on is committed.
     told_uncommitted as responds_before_commit: fn(error: i16) -> bool =
         controller::responds_before_commit,
     /// Rule R2, gap X6: whether a rejection with this error bumps the partition epoch.
@@ -348,8 +348,8 @@ rules! {
         controller::min_isr_change_bumps_epoch,
     /// Rule J2: whether a new reassignment keeps the replicas that the running one was adding.
     keeps_added as keeps_adding_replicas: fn() -> bool = controller::keeps_adding_replicas,
-    /// Rule J3: whether a reassignment completes, given whether the ISR has the whole target,
-    /// whether it has the target's new replicas, and whether more replicas are removed than added.
+    /// Rule J3: whether a reassignment completes. The inputs say whether the ISR has all target
+    /// replicas, whether it has all new ones, and whether the replication factor falls.
     completes as reassignment_completes: fn(
         has_target: bool, has_added: bool, shrinks: bool
     ) -> bool = controller::reassignment_completes,

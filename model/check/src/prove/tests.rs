@@ -92,7 +92,7 @@ fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
         }
     }
     // `followed` counts the faults for which the check names a violated clause of the invariant.
-    // For five other faults, it reports only that no step of the specification matches.
+    // For the other faults, it reports only that no step of the specification matches.
     assert!(followed >= 23, "{followed}");
 }
 

@@ -196,7 +196,8 @@ pub enum ActionName {
     BecomeFollowerTruncateKip101,
     /// Kip279: a new follower truncates to where its log diverges from the leader's.
     BecomeFollowerTruncateKip279,
-    /// Kip320FirstTry: like `LeaderExpandIsr`, but also compares the epochs of records.
+    /// Kip320FirstTry: like `LeaderExpandIsr`, but also compares the epochs of records, and has the
+    /// guard `EpochHw`.
     LeaderExpandIsrBetterFencing,
     /// Kip320FirstTry: like `LeaderShrinkIsr`, but also compares the epochs of records.
     LeaderShrinkIsrBetterFencing,

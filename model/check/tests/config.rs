@@ -48,6 +48,22 @@ fn the_gate_fails_on_a_loss_and_on_what_it_cannot_judge() {
 }
 
 #[test]
+fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let module = "variable \"n\" {}\nresource \"kafka_topic\" \"a\" { replication_factor = var.n }";
+    std::fs::write(folder.path().join("main.tf"), module).unwrap();
+    for name in ["terraform.tfvars", "given.auto.tfvars", "a.auto.tfvars", "staging.tfvars"] {
+        std::fs::write(folder.path().join(name), "n = 1").unwrap();
+    }
+    let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
+    check.current_dir(&folder).args("config main.tf ./given.auto.tfvars --format json".split(' '));
+    let document: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
+    let warnings = document["warnings"].as_array().unwrap().iter();
+    let files: Vec<_> = warnings.filter_map(|it| it.as_str()?.split(':').next()).collect();
+    assert_eq!(files, ["a.auto.tfvars", "terraform.tfvars"]);
+}
+
+#[test]
 fn the_answer_fits_a_screen_unless_more_is_asked_for() {
     let out = config(TOPICS, "--topic c").1;
     assert_fits(&out);

@@ -2,8 +2,9 @@
 
 mod output;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -207,7 +208,32 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
         protocol: args.protocol.as_deref(),
         topic: args.topic.as_deref(),
     };
-    plan(&input::read(&files)?, &flags)
+    let mut plan = plan(&input::read(&files)?, &flags)?;
+    let omitted = omitted_variable_files(&args.files).into_iter().map(|it| {
+        format!("{}: Terraform loads this file, but it was not read; name it too", it.display())
+    });
+    plan.warnings.extend(omitted);
+    Ok(plan)
+}
+
+/// Returns the `.tfvars` files that Terraform would load automatically, and that `files` lacks.
+fn omitted_variable_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
+    let given: BTreeSet<_> = files.iter().filter_map(|it| it.canonicalize().ok()).collect();
+    let is_terraform = |it: &&PathBuf| it.extension().is_some_and(|it| it == "tf" || it == "tofu");
+    let folders: BTreeSet<_> =
+        files.iter().filter(is_terraform).filter_map(|it| it.parent()).collect();
+    let mut omitted = BTreeSet::new();
+    for folder in folders {
+        for entry in fs::read_dir(folder.join(".")).into_iter().flatten().flatten() {
+            let (name, path) = (entry.file_name(), folder.join(entry.file_name()));
+            let name = name.to_str().unwrap_or_default().trim_end_matches(".json");
+            let is_loaded = name == "terraform.tfvars" || name.ends_with(".auto.tfvars");
+            if is_loaded && path.canonicalize().is_ok_and(|it| !given.contains(&it)) {
+                omitted.insert(path);
+            }
+        }
+    }
+    omitted
 }
 
 fn read(file: &Path) -> Result<String, UsageError> {

@@ -35,7 +35,7 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     let files = in_order(files).map(Parsed::new).collect::<Result<Vec<_>, _>>()?;
     let (module, before) = (Module::new(&files)?, sources.understood);
     let (mut names, mut has_cluster) = (BTreeSet::new(), false);
-    let known = TOPICS.map(|it| it[0]).join(", ");
+    sources.warnings.extend(undeclared_variables(&files));
     for file in &files {
         let context = Context { module: &module, file, bound: Map::new() };
         for block in file.body.blocks() {
@@ -85,12 +85,25 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
         }
     }
     if sources.understood == before {
-        return Err(format!(
-            "{}: it has no topic; name a Terraform file with one of {known}",
-            first.name
-        ));
+        let (name, known) = (&first.name, TOPICS.map(|it| it[0]).join(", "));
+        return Err(format!("{name}: it has no topic; name a Terraform file with one of {known}"));
     }
     Ok(())
+}
+
+/// Warns about each variable that a `.tfvars` file sets but no file declares. If its name is
+/// misspelled, the intended variable keeps its default.
+fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
+    let blocks = files.iter().flat_map(|file| file.body.get_blocks("variable"));
+    let declared: BTreeSet<_> = blocks.filter_map(|it| Some(it.labels.first()?.as_str())).collect();
+    let mut warnings = Vec::new();
+    for file in files {
+        for it in file.body.attributes().filter(|it| !declared.contains(it.key.as_str())) {
+            let (place, name) = (file.place(it), shown(it.key.as_str()));
+            warnings.push(format!("{place}: no given file declares `{name}`; check its spelling"));
+        }
+    }
+    warnings
 }
 
 /// Sorts the files in the order in which Terraform loads them. The last value of a variable wins.

@@ -192,6 +192,15 @@ fn a_terraform_variable_follows_its_declaration() {
 }
 
 #[test]
+fn a_misspelled_terraform_variable_gets_a_warning() {
+    let files = [file("a.tf", TERRAFORM), file("a.tfvars", "topics = {}\ntopcis = {}")];
+    let mut warnings = read(&files).unwrap().warnings;
+    warnings.retain(|it| it.starts_with("a.tfvars"));
+    let expected = "a.tfvars: line 2: no given file declares `topcis`; check its spelling";
+    assert_eq!(Vec::from_iter(warnings), [expected]);
+}
+
+#[test]
 fn plain_settings_are_found_in_their_usual_wrappers() {
     for (text, line) in [
         (

@@ -28,7 +28,15 @@ impl Parsed {
     pub fn new(File { name, text }: &File) -> Result<Self, String> {
         let body = hcl_edit::parser::parse_body(text).map_err(|error| {
             let (line, why) = (error.location().line(), error.message().replace('\n', " "));
-            format!("{name}: line {line}: not valid Terraform ({why}); see `terraform validate`")
+            if why.contains("expected at most") {
+                return format!("{name}: line {line}: too complex to read ({why}); simplify it");
+            }
+            // The parser reports an unclosed string at the start of the enclosing attribute.
+            let is_unclosed = |it: &str| it.replace("\\\"", "").matches('"').count() % 2 == 1;
+            let unclosed = (1..).zip(text.lines()).find(|it| it.0 >= line && is_unclosed(it.1));
+            let hint = unclosed.map(|it| format!("check the quotes on line {}, or ", it.0));
+            let remedy = hint.unwrap_or_default() + "see `terraform validate`";
+            format!("{name}: line {line}: not valid Terraform ({why}); {remedy}")
         })?;
         let line_ends = text.match_indices('\n').map(|it| it.0).collect();
         Ok(Self { name: name.as_str().into(), body, line_ends })
@@ -167,6 +175,11 @@ impl Context<'_> {
     fn key(&self, key: &ObjectKey) -> Result<String, String> {
         match key {
             ObjectKey::Ident(name) => Ok(name.as_str().to_owned()),
+            ObjectKey::Expression(it @ Expression::Traversal(_)) => {
+                let place = self.file.place(it);
+                let unquoted = |_| format!("{place}: this key has dots; put it in quotes");
+                self.eval(it).text().map(str::to_owned).map_err(unquoted)
+            }
             ObjectKey::Expression(it) => self.eval(it).text().map(str::to_owned),
         }
     }

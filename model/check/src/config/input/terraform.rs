@@ -86,7 +86,9 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     }
     if sources.understood == before {
         let (name, known) = (&first.name, TOPICS.map(|it| it[0]).join(", "));
-        return Err(format!("{name}: it has no topic; name a Terraform file with one of {known}"));
+        return Err(format!(
+            "{name}: it creates no topic; name a file that creates one of {known}"
+        ));
     }
     Ok(())
 }
@@ -162,7 +164,9 @@ fn instances<'a>(
     let Some(count) = block.body.get_attribute("count") else {
         return Ok(vec![(String::new(), context.clone())]);
     };
-    let count: usize = parsed(&context.eval(&count.value))?;
+    let count = context.eval(&count.value);
+    let count = usize::try_from(parsed::<i64>(&count)?)
+        .map_err(|_| format!("{}: the count is negative; correct it", count.place))?;
     context.spend(count.saturating_mul(INSTANCE), &place)?;
     let instance = |index: usize| {
         let node = Node::new(Value::Text(index.to_string()), place.clone())?;

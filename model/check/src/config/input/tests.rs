@@ -201,6 +201,20 @@ fn a_misspelled_terraform_variable_gets_a_warning() {
 }
 
 #[test]
+fn ordinary_terraform_mistakes_are_named() {
+    let nested = format!("count = {}1{}", "(".repeat(70), ")".repeat(70));
+    for (body, part) in [
+        ("config = {\na = \"\\\"\"\nb = \"1\n}", "quotes on line 4"),
+        ("config = {\nmin.insync.replicas = 2\n}", "line 3: this key has dots"),
+        ("count = -1", "line 2: the count is negative"),
+        ("count = 0", "creates no topic"),
+        (&nested, "line 2: too complex"),
+    ] {
+        assert_refused(&format!("resource \"kafka_topic\" \"a\" {{\n{body}\n}}"), part);
+    }
+}
+
+#[test]
 fn plain_settings_are_found_in_their_usual_wrappers() {
     for (text, line) in [
         (
@@ -253,7 +267,7 @@ fn what_is_too_deep_or_expands_too_far_is_refused() {
     assert_refused(&format!("{topic}a0 = 1\n{longer}}}"), "it expands");
     assert_refused(&format!("{topic}a19 = local.a19 + local.a19\n}}"), "refers to itself");
     for open in ["[", "(", "{a=", "\"${", "f(", "!"] {
-        assert_refused(&format!("{topic}a = {}", open.repeat(9999)), "not valid Terraform");
+        assert_refused(&format!("{topic}a = {}", open.repeat(9999)), "too complex to read");
     }
 }
 

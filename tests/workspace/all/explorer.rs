@@ -318,11 +318,13 @@ fn each_loss_has_a_link(query: &str) {
         let page = other.get(&format!("/?{link}&at=99")).1;
         assert!(page.contains("Value 1 is lost") && !page.contains("was skipped"), "{link}");
     }
-    for wrong in ["/config?acks=2", "/config?replication.factor=6", "/config?a=1", "/?of=config.9"]
-    {
-        let (status, message) = explorer.get(wrong);
+    for wrong in ["/config?acks=2", "/config?replication.factor=6", "/config?a=1"] {
+        let (status, page) = explorer.get(wrong);
+        let message = between(&page, "role=\"alert\">", "</p>");
         assert_eq!((status, message.lines().count()), (404, 1), "{wrong}: {message}");
     }
+    let (status, message) = explorer.get("/?of=config.9");
+    assert_eq!((status, message.lines().count()), (404, 1), "{message}");
 }
 
 #[test]
@@ -338,6 +340,10 @@ fn a_configuration_is_judged_under_the_chosen_version() {
     assert!(command.ends_with("--protocol kafka-0.10"), "{command}");
     assert!(unwrapped(&printed).starts_with(&unwrapped(&answer)), "{printed}");
     assert_eq!(explorer.get("/config?protocol=kafka-9").0, 404);
+    let page = explorer.get("/config?racks=a,,%3Cb&min.insync.replicas=4&protocol=kafka-0.10").1;
+    for kept in ["role=\"alert\"", "value=\"a,,&lt;b\"", "selected>4<", "selected>kafka-0.10<"] {
+        assert!(page.contains(kept), "{kept}");
+    }
 }
 
 #[test]

@@ -120,9 +120,7 @@ async fn page(
 
 /// Serves the result of `check config` for the settings in the query.
 async fn config(library: SharedLibrary, QueryParams(query): QueryParams<Fields>) -> Response {
-    let render =
-        move |library: &dyn Library| Ok(html(page::config::config(library, &query)?.into_string()));
-    run_blocking(library, render).await
+    config_page(library, query, StatusCode::NOT_FOUND).await
 }
 
 /// Serves the result of `check config` for a pasted file. This uses POST, because the file may be
@@ -135,12 +133,15 @@ async fn pasted(library: SharedLibrary, form: Result<Form<Fields>, FormRejection
             return (error.status(), message).into_response();
         }
     };
+    config_page(library, fields, StatusCode::UNPROCESSABLE_ENTITY).await
+}
+
+/// Serves the result for a form. An invalid form is shown again, with the status `on_error`.
+async fn config_page(library: SharedLibrary, fields: Fields, on_error: StatusCode) -> Response {
     let render = move |library: &dyn Library| {
         let (status, page) = match page::config::config(library, &fields) {
             Ok(page) => (StatusCode::OK, page),
-            Err(why) => {
-                (StatusCode::UNPROCESSABLE_ENTITY, page::config::refusal(library, &fields, &why))
-            }
+            Err(why) => (on_error, page::config::refusal(library, &fields, &why)),
         };
         Ok((status, html(page.into_string())).into_response())
     };

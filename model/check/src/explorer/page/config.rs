@@ -2,7 +2,7 @@
 
 pub mod form;
 
-use klog_model::protocol::KAFKA;
+use klog_model::protocol::{KAFKA, LADDER};
 use klog_model::search::{Limits, Observer};
 use maud::{Markup, html};
 
@@ -67,10 +67,16 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
     Ok(page(library, &content, &form::forms(settings, version, fields)))
 }
 
-/// Says why a pasted file was refused, and offers it for correction.
+/// Says why a form was refused, and offers it for correction.
 pub fn refusal(library: &dyn Library, fields: &Fields, why: &str) -> Markup {
     let content = html! { p.warning role="alert" { (why) } };
-    page(library, &content, &form::forms(Settings::DEFAULT, KAFKA, fields))
+    let mut settings = Settings::DEFAULT;
+    for key in Key::all() {
+        // An invalid value leaves the default selected.
+        let _ = fields.get(key.name()).map(|value| settings.set(key, value));
+    }
+    let version = fields.get(PROTOCOL).filter(|it| LADDER.iter().any(|known| known.0 == *it));
+    page(library, &content, &form::forms(settings, version.map_or(KAFKA, String::as_str), fields))
 }
 
 fn page(library: &dyn Library, content: &Markup, forms: &Markup) -> Markup {

@@ -81,12 +81,14 @@ fn failures(fields: &Fields) -> Option<u8> {
     count.ok().filter(|it| (1..=DEFAULT_FAILURES).contains(it))
 }
 
-/// Renders both forms, filled in with `settings` and with any previously pasted file.
+/// Renders both forms, filled in with `settings` and with any text that was typed or pasted.
 pub fn forms(settings: Settings, version: &str, fields: &Fields) -> Markup {
     let is_pasted = fields.contains_key(TEXT);
     let sent = |name| fields.get(name).filter(|_| is_pasted).map_or("", String::as_str);
     let zones = |value| line("Zone of each replica, the leader first", RACKS, value, "as in a,a,b");
-    let (racks, out_of_sync) = (settings.racks_value(), settings.out_of_sync_value());
+    let typed = |name| fields.get(name).filter(|_| !is_pasted).cloned();
+    let racks = typed(RACKS).unwrap_or_else(|| settings.racks_value());
+    let out_of_sync = typed(OUT_OF_SYNC).unwrap_or_else(|| settings.out_of_sync_value());
     let end = html! {
         label { "Maximum number of failures" select name=(FAILURES) {
             @for count in (1..=DEFAULT_FAILURES).rev() {

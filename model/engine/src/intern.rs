@@ -21,8 +21,8 @@ const SHARDS: usize = 32;
 pub struct Entry<T> {
     /// The single stored copy.
     pub value: T,
-    /// The value's fingerprint. It depends only on the value and the seed. If two values have the
-    /// same hash, it also depends on which was interned first.
+    /// The value's fingerprint, which is its seeded hash. If two hashes collide, the value that is
+    /// interned later gets a different fingerprint.
     pub mark: u64,
     /// The number that [`Interner::intern`] returns for the value.
     pub number: u32,

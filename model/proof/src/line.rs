@@ -1,5 +1,5 @@
-//! Translates a one-line rule into a term of first-order logic, given the inputs (*facts*) that a
-//! step passes to the rule.
+//! Translates a rule's expression, as `check list rules` prints it, into first-order logic. The
+//! protocol step that uses the rule supplies its inputs (*facts*).
 
 use klog_show::predicate::formula::{Arithmetic, Formula, Term as Syntax};
 use klog_show::predicate::{Operator, Value as Literal};

@@ -105,8 +105,8 @@ pub enum Outcome {
     Violated,
     /// A witness with a path.
     Witnessed,
-    /// No path was found. For a witness in an exhausted space there is none. Nothing is proven if
-    /// the search was bounded, or for a progress property if steps lead out of the bounds.
+    /// No path was found. If the search was exhaustive, a witness with this result is unreachable.
+    /// A bounded search proves nothing. Nor does a progress check in which steps leave the bounds.
     NotFound,
 }
 

@@ -119,8 +119,8 @@ fn dot_has_a_forward_edge_to_each_step() {
     is_dot("hostile", &trace, &exported(&trace, "dot"));
 }
 
-/// Whether two values have the same TLA+ type. Null has no type, records must have the same fields,
-/// and variants are compared only if their tags are equal.
+/// Whether two values have the same TLA+ type. Null matches nothing, and records must have the same
+/// fields. Variants with different tags always match.
 fn same_type(one: &Value, other: &Value) -> bool {
     let by_position = |one: &Value, other: &Value| {
         let (Some(one), Some(other)) = (one.as_array(), other.as_array()) else { return false };

@@ -148,8 +148,8 @@ fn remedy(page: &PageState, harm: Harm, blame: &Blame) -> Markup {
 
 /// Describes the fix, using the story's `saved_by` text if it applies, or else the correct rules.
 fn correct_rules(page: &PageState, harm: Harm, culprits: &Culprits) -> Markup {
-    // `saved_by` describes the outcome at the end of the story. Use it only if the current step has
-    // the same outcome with the same cause.
+    // `saved_by` describes the fix for the story's final outcome. Use it only if the current step
+    // has the same outcome with the same cause.
     let is_its_harm = |story: &&Story| {
         let end = page.navigator.follow(&story.path, 0).scene.history;
         let is_same = |blame| matches!(blame, Blame::Rules(it) if it == *culprits);

@@ -14,9 +14,9 @@ use crate::names::shown;
 pub const HEADER: [&str; 4] = ["loses a record with", "settings", "topics", "for example"];
 
 /// The note that is printed under the table to explain the limits of the analysis.
-pub const CAVEAT: &str = "Each row shows a smallest set of failures that was found to lose a \
-    record. A bounded search can miss a loss; the report for a single topic says what was not \
-    tried.";
+pub const CAVEAT: &str = "Larger sets of failures that destroy copies were tried too. Each row \
+    shows a smallest set that was found to lose a record. A bounded search can miss a loss; the \
+    report for a single topic says what was not tried.";
 
 #[derive(Debug)]
 pub struct Judged {

@@ -72,7 +72,7 @@ public final class Mirror {
     kafka.brokers().start(List.of(1));
     klog.brokers().start(Brokers.IDS);
     for (int n = 0; n < TOPICS.size(); n++) {
-      fill(kafka, "t" + n, TOPICS.get(n));
+      fill(kafka, "t" + n, 1, TOPICS.get(n));
     }
     Path file = janitor.folder().resolve("mirror.properties");
     Files.writeString(
@@ -94,7 +94,7 @@ public final class Mirror {
     // Ensure that retention has run since the copy: write expired records to one control topic per
     // broker, and wait until they are deleted.
     for (int id : Brokers.IDS) {
-      fill(klog, "control" + id, "cleanup.policy=delete");
+      fill(klog, "control" + id, id, "cleanup.policy=delete min.insync.replicas=1");
       Await.until("retention", () -> read(klog, "control" + id).isEmpty());
     }
     System.out.println("| settings | same settings | same records |\n|---|---|---|");
@@ -112,10 +112,12 @@ public final class Mirror {
     System.exit(isWhole ? 0 : 1);
   }
 
-  private static void fill(Clients clients, String name, String settings) throws Exception {
+  /** Creates a topic whose only replica is on the given broker, and writes old records to it. */
+  private static void fill(Clients clients, String name, int broker, String settings)
+      throws Exception {
     try (var admin = clients.admin();
         var producer = clients.bulkProducer()) {
-      var topic = new NewTopic(name, Optional.of(1), Optional.empty());
+      var topic = new NewTopic(name, Map.of(0, List.of(broker)));
       admin.createTopics(List.of(topic.configs(Utils.parseMap(settings, "=", " ")))).all().get();
       long first = System.currentTimeMillis() - AGE.toMillis();
       for (int n = 0; n < RECORDS; n++) {

@@ -227,7 +227,7 @@ fn omitted_variable_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
         for entry in fs::read_dir(folder.join(".")).into_iter().flatten().flatten() {
             let (name, path) = (entry.file_name(), folder.join(entry.file_name()));
             let name = name.to_str().unwrap_or_default().trim_end_matches(".json");
-            let is_loaded = name == "terraform.tfvars" || name.ends_with(".auto.tfvars");
+            let is_loaded = input::Loading::of(name) != input::Loading::OnRequest;
             if is_loaded && path.canonicalize().is_ok_and(|it| !given.contains(&it)) {
                 omitted.insert(path);
             }

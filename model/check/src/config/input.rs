@@ -12,6 +12,8 @@ mod tests;
 mod tree;
 mod yaml;
 
+pub use terraform::Loading;
+
 use super::sources::Sources;
 
 /// A file of this size or larger is rejected.

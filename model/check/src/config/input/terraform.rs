@@ -111,12 +111,26 @@ fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
 /// Sorts the files in the order in which Terraform loads them. The last value of a variable wins.
 fn in_order<'a>(files: &[&'a File]) -> impl Iterator<Item = &'a File> {
     let mut files = files.to_vec();
-    files.sort_by_key(|it| match it.name.rsplit(['/', '\\']).next().unwrap_or_default() {
-        "terraform.tfvars" => (0, ""),
-        name if name.ends_with(".auto.tfvars") => (1, name),
-        _ => (2, ""),
-    });
+    files.sort_by_key(|it| Loading::of(it.name.rsplit(['/', '\\']).next().unwrap_or_default()));
     files.into_iter()
+}
+
+/// When Terraform loads a file of variables, from first to last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loading<'a> {
+    First,
+    ByName(&'a str),
+    OnRequest,
+}
+
+impl<'a> Loading<'a> {
+    pub fn of(file_name: &'a str) -> Self {
+        match file_name {
+            "terraform.tfvars" => Self::First,
+            name if name.ends_with(".auto.tfvars") => Self::ByName(name),
+            _ => Self::OnRequest,
+        }
+    }
 }
 
 fn msk_configuration(

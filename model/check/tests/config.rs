@@ -52,15 +52,18 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let module = "variable \"n\" {}\nresource \"kafka_topic\" \"a\" { replication_factor = var.n }";
     std::fs::write(folder.path().join("main.tf"), module).unwrap();
-    for name in ["terraform.tfvars", "given.auto.tfvars", "a.auto.tfvars", "staging.tfvars"] {
+    for name in ["terraform.tfvars", "given.auto.tfvars", "a.auto.tfvars.json", "staging.tfvars"] {
         std::fs::write(folder.path().join(name), "n = 1").unwrap();
     }
     let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
     check.current_dir(&folder).args("config main.tf ./given.auto.tfvars --format json".split(' '));
     let document: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
-    let warnings = document["warnings"].as_array().unwrap().iter();
-    let files: Vec<_> = warnings.filter_map(|it| it.as_str()?.split(':').next()).collect();
-    assert_eq!(files, ["a.auto.tfvars", "terraform.tfvars"]);
+    let cause = "Terraform loads this file, but it was not read";
+    let expected = [
+        format!("a.auto.tfvars.json: {cause}; convert it to .tfvars and name that"),
+        format!("terraform.tfvars: {cause}; name it too"),
+    ];
+    assert_eq!(document["warnings"], Value::from_iter(expected));
 }
 
 #[test]

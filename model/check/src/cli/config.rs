@@ -210,7 +210,9 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
     };
     let mut plan = plan(&input::read(&files)?, &flags)?;
     let omitted = omitted_variable_files(&args.files).into_iter().map(|it| {
-        format!("{}: Terraform loads this file, but it was not read; name it too", it.display())
+        let is_json = it.extension().is_some_and(|it| it == "json");
+        let remedy = if is_json { "convert it to .tfvars and name that" } else { "name it too" };
+        format!("{}: Terraform loads this file, but it was not read; {remedy}", it.display())
     });
     plan.warnings.extend(omitted);
     Ok(plan)

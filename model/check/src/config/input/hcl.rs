@@ -177,8 +177,9 @@ impl Context<'_> {
             ObjectKey::Ident(name) => Ok(name.as_str().to_owned()),
             ObjectKey::Expression(it @ Expression::Traversal(_)) => {
                 let place = self.file.place(it);
-                let unquoted = |_| format!("{place}: this key has dots; put it in quotes");
-                self.eval(it).text().map(str::to_owned).map_err(unquoted)
+                let remedy = "put it in quotes, or in parentheses if it is a reference";
+                let ambiguous = |_| format!("{place}: this key has dots; {remedy}");
+                self.eval(it).text().map(str::to_owned).map_err(ambiguous)
             }
             ObjectKey::Expression(it) => self.eval(it).text().map(str::to_owned),
         }

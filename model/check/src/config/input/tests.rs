@@ -206,6 +206,8 @@ fn ordinary_terraform_mistakes_are_named() {
     for (body, part) in [
         ("config = {\na = \"\\\"\"\nb = \"1\n}", "quotes on line 4"),
         ("config = {\nmin.insync.replicas = 2\n}", "line 3: this key has dots"),
+        ("config = { var.key = 2 }", "in parentheses if it is a reference"),
+        ("config = { (var.key) = 2 }", "line 2: var.key has no value"),
         ("count = -1", "line 2: the count is negative"),
         ("count = 0", "creates no topic"),
         (&nested, "line 2: too complex"),

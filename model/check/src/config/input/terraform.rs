@@ -64,8 +64,8 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
                         )
                     })?;
                     for (index, inner) in instances(&context, block)? {
-                        let scope = Scope::Topic(name(&inner, block, kind, &index, &mut names)?);
-                        topic(sources, &scope, &inner, block, kind);
+                        let name = name(sources, &inner, block, kind, &index, &mut names)?;
+                        topic(sources, &Scope::Topic(name), &inner, block, kind);
                     }
                 }
                 ("module", _) => {
@@ -191,6 +191,7 @@ fn instances<'a>(
 
 /// Returns the topic's name, or the resource's address if the name is unknown or already in use.
 fn name(
+    sources: &mut Sources,
     context: &Context<'_>,
     block: &Block,
     kind: &Kind,
@@ -200,11 +201,17 @@ fn name(
     let own = block.body.get_attribute(kind[1]).map(|it| context.eval(&it.value).stated().value);
     let address =
         format!("{}.{}{index}", kind[0], block.labels.get(1).map_or("", |it| it.as_str()));
+    let place = context.file.place(block);
     if !taken.insert(address.clone()) {
-        let (place, address) = (context.file.place(block), shown(&address));
-        return Err(format!("{place}: a second {address}; check one module at a time"));
+        return Err(format!("{place}: a second {}; check one module at a time", shown(&address)));
     }
-    Ok(own.and_then(Result::ok).filter(|it| taken.insert(it.clone())).unwrap_or(address))
+    let Some(Ok(own)) = own else { return Ok(address) };
+    if taken.insert(own.clone()) {
+        return Ok(own);
+    }
+    let warning = format!("{place}: a second topic is named {}", shown(&own));
+    sources.warnings.insert(warning + "; it is checked under its resource's address");
+    Ok(address)
 }
 
 fn topic(sources: &mut Sources, scope: &Scope, context: &Context<'_>, block: &Block, kind: &Kind) {

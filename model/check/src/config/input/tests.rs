@@ -201,6 +201,15 @@ fn a_misspelled_terraform_variable_gets_a_warning() {
 }
 
 #[test]
+fn two_resources_with_one_topic_name_are_both_checked_with_a_warning() {
+    let resource = |label| format!("resource \"kafka_topic\" \"{label}\" {{ name = \"x\" }}\n");
+    let plan = of(&(resource("a") + &resource("b")));
+    assert_eq!(Vec::from_iter(plan.groups[0].topics.keys()), ["kafka_topic.b", "x"]);
+    let expected = "file: line 2: a second topic is named x";
+    assert!(plan.warnings.iter().any(|it| it.starts_with(expected)), "{:?}", plan.warnings);
+}
+
+#[test]
 fn ordinary_terraform_mistakes_are_named() {
     let nested = format!("count = {}1{}", "(".repeat(70), ")".repeat(70));
     for (body, part) in [

@@ -32,6 +32,7 @@ pub fn refused(arguments: &[&str]) -> String {
 fn an_unknown_flag_ends_with_2_and_a_suggestion() {
     for (arguments, meant) in [
         (["run", "--protocl", "klog"], "--protocol"),
+        (["explore", "--port", "8080"], "--address"),
         (["run", "--max-state", "5"], "--max-states"),
         (["shw", "x.jsonl", "--as"], "show"),
     ] {

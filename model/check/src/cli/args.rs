@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use clap::builder::{
+    PossibleValue, PossibleValuesParser, TypedValueParser, UnknownArgumentValueParser,
+};
+use clap::{Arg, Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use klog_show::export;
 use klog_show::predicate::HELP;
 
@@ -369,6 +371,9 @@ pub struct Find {
 }
 
 #[derive(Debug, ClapArgs)]
+// By spelling alone, clap would suggest `--protocol` for `--port`.
+#[command(arg = Arg::new("port").long("port").hide(true)
+    .value_parser(UnknownArgumentValueParser::suggest_arg("--address")))]
 pub struct Explore {
     /// A trace file to open.
     #[arg(conflicts_with = "stock")]
@@ -376,7 +381,7 @@ pub struct Explore {
     /// Serve stateright's own Explorer instead.
     #[arg(long)]
     pub stock: bool,
-    /// The address to listen on.
+    /// The IP address and port to listen on.
     #[arg(long, default_value = "127.0.0.1:3000")]
     pub address: std::net::SocketAddr,
     #[command(flatten)]

@@ -169,8 +169,9 @@ impl dyn Files + '_ {
     }
 }
 
-/// Whether a flush failed because this process may not write to the directory. That is common for
-/// the parent directory of a mount point.
+/// Whether a flush failed because this process has no access to the directory, or because the file
+/// system is read-only or cannot flush directories. That is common for the parent directory of a
+/// mount point.
 fn is_foreign(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
     matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | InvalidInput)

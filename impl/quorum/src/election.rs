@@ -88,8 +88,9 @@ async fn contact(voter: &Voter) -> Result<Contact, Fatal<Types>> {
     voter.raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified())).await
 }
 
-/// Lets the voters with lower ids go first, and then requests pre-votes. Stops when a leader makes
-/// contact or this voter votes (see [`Contact`]). Pre-votes cannot depose a healthy leader.
+/// Lets the voters with lower ids go first, and then requests pre-votes. Stops when `is_due`
+/// returns false, a leader makes contact, or this voter votes (see [`Contact`]). Pre-votes cannot
+/// depose a healthy leader.
 async fn stand(
     voter: &Voter,
     last: Contact,

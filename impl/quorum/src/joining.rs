@@ -73,7 +73,9 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
             admission.doubted.notified().await;
         }
         let most = ask_all(&voter).await;
-        // In a new quorum no voter is behind, so the voters skip this loop and can vote at once.
+        // In a new quorum no voter is behind, so the voters skip this loop. They then grant no
+        // pre-vote until `complete` returns. A majority has therefore durably recorded that it has
+        // caught up before the first vote is cast.
         while log.position().term < most.term || log.position().last < most.last {
             admission.bound(most);
             if log.position().last >= most.last {

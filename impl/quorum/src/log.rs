@@ -178,7 +178,8 @@ impl LogStore {
         }
     }
 
-    /// Returns the current term and last entry. They may not be durable yet.
+    /// Returns the current term and last entry. They are sure to be durable only once a later write
+    /// has completed.
     pub fn position(&self) -> Position {
         let log = lock(&self.log);
         Position { term: log.vote.map_or(0, |vote| vote.leader_id.term), last: log.last() }

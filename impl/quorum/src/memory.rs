@@ -17,7 +17,9 @@ use crate::{lock, scope};
 /// The maximum number of folder ids that are remembered for each member.
 const FOLDERS: usize = 8;
 
-/// A folder's id, with the Raft term and the number of log entries in that folder.
+/// A folder's id, with the Raft term and the entry count that the folder has reached. The count
+/// includes the entries that a snapshot has replaced. Unless data is lost, neither `term` nor
+/// `entries` falls below a value that was reported as durable.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
     pub folder: u128,
@@ -96,8 +98,8 @@ impl Memory {
         lock(&self.0).durable = Some(mark);
     }
 
-    /// Returns the term and entry count that member `id` last reported for each folder that it has
-    /// run on, oldest folder first.
+    /// Returns the term and entry count that member `id` last reported for each of its most recent
+    /// folders, oldest folder first.
     pub fn of(&self, id: u64) -> Vec<Mark> {
         lock(&self.0).others.get(&id).cloned().unwrap_or_default()
     }

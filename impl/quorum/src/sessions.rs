@@ -33,8 +33,9 @@ impl Sessions {
 pub struct Session {
     /// The time of the last accepted heartbeat.
     pub heard: Instant,
-    /// The number of entries that the follower must have, and the time when that many were
-    /// committed. The goal is raised only periodically, since followers always trail a busy leader.
+    /// The number of entries that the follower must have, and the time when this goal was set. The
+    /// goal is raised to the number of committed entries only periodically, because followers
+    /// always trail a busy leader.
     goal: Option<(u64, Instant)>,
 }
 

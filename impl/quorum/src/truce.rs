@@ -13,12 +13,13 @@ use rand_core::Rng as _;
 use crate::lock;
 use crate::runtime::{Chance, Instant};
 
-/// The upper limit on a voter's backoff after voting, and on a candidate's wait for a vote.
+/// The upper limit on a voter's backoff after voting, before jitter is added. It is also the
+/// minimum timeout of a vote request.
 pub const LONGEST: Duration = Duration::from_secs(30);
 
 pub struct Truce {
-    /// The maximum length of the backoff after the first vote. One slow flush does not prove that
-    /// the disk is slow, because the process may have been paused.
+    /// The maximum length of the backoff after the first vote, before jitter is added. One slow
+    /// flush does not prove that the disk is slow, because the process may have been paused.
     first: Duration,
     state: Mutex<Option<State>>,
 }

@@ -63,8 +63,8 @@ pub struct Hello {
     pub is_dynamic: bool,
     /// The sender's folder id, with its current term and entry count.
     pub mark: Option<Mark>,
-    /// The term and entry count that the receiver reported earlier, for each folder that it has run
-    /// on. They let the receiver detect that its folder was restored from an older copy.
+    /// The term and entry count that the receiver reported earlier, for each of its most recent
+    /// folders. They let the receiver detect that its folder was restored from an older copy.
     #[serde(default)]
     pub remembered: Vec<Mark>,
 }

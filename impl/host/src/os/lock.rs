@@ -1,8 +1,9 @@
 //! An exclusive file lock that is compatible with Java's.
 //!
-//! Like Java's `FileLock`, it uses `fcntl` and not `flock`. An `fcntl` lock belongs to the whole
-//! process, which causes two problems. The process can acquire the lock twice, and closing any
-//! descriptor of the file releases the lock. This module therefore lists the locked files in
+//! Like Java's `FileLock`, it uses `fcntl` and not `flock`. (On Linux the two kinds of lock ignore
+//! each other, and on macOS they conflict even within one process.) An `fcntl` lock belongs to the
+//! whole process, which causes two problems. The process can acquire the lock twice, and closing
+//! any descriptor of the file releases the lock. This module therefore lists the locked files in
 //! [`HELD`], and never opens one of them again.
 
 use std::collections::BTreeMap;

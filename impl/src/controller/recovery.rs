@@ -57,7 +57,8 @@ pub(super) struct Recovery {
     members: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
     /// Set by an unclean election, and cleared once all replicas are in the ISR (rule Y6). While it
-    /// is set, a log without records cannot be trusted: its LEO may date from before the election.
+    /// is set, an empty log of a replica outside `members` does not count as longer than the
+    /// members' logs, because its LEO may date from before the election.
     has_forked: bool,
 }
 
@@ -107,9 +108,10 @@ impl LogReport {
 }
 
 impl Controller {
-    /// Enables elections by log comparison (rule Y3). They replace the election of the last known
-    /// leader when the ISR and the ELR are empty. The caller must pass the replicas' log reports to
-    /// [`Self::recover`]. This has no effect if the ELR is disabled.
+    /// Enables elections by log comparison (rule Y3). Unless unclean elections are allowed, they
+    /// replace the election of the last known leader when the ISR and the ELR are empty. The caller
+    /// must pass the replicas' log reports to [`Self::recover`]. This has no effect if the ELR is
+    /// disabled.
     #[must_use]
     pub fn with_recovery_by_logs(mut self) -> Self {
         if self.elr == Elr::On {

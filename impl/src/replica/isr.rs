@@ -70,8 +70,8 @@ impl IsrState {
     }
 
     /// Returns the ISR without its lagging followers (rule S1). Returns `None` if no follower lags,
-    /// or if an ISR change is pending. A follower does not lag if it was caught up at or after
-    /// `now_ms - lag_max_ms`.
+    /// or if an ISR change is pending. A follower does not lag if its LEO equals `leader_leo`, or
+    /// if it was caught up at or after `now_ms - lag_max_ms`.
     pub fn shrink_isr(
         &self,
         leader_leo: Offset,

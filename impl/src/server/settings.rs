@@ -155,9 +155,8 @@ impl Settings {
         self.defaults.clone().into_iter().chain(changed).collect()
     }
 
-    /// Returns the listeners on which clients are expected to present certificates. The
-    /// inter-broker listener is assumed to have no clients if there are other listeners and
-    /// per-listener settings are in use.
+    /// Returns the listeners that clients are expected to use. The inter-broker listener is assumed
+    /// to have no clients if there are other listeners and per-listener settings are in use.
     pub(crate) fn client_listeners(&self) -> &[Listener] {
         &self.listeners[usize::from(self.listeners.len() > 1 && !self.of_listeners.is_empty())..]
     }

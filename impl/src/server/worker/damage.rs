@@ -41,7 +41,8 @@ impl Damage {
 
 impl Worker {
     /// Returns true if this replica's log is damaged and must stay offline for now. A damaged log
-    /// that is no longer needed is removed.
+    /// that is no longer needed is renamed to a stray directory, or deleted if its topic was
+    /// deleted.
     pub(super) fn stays_offline(
         &mut self,
         (id, topic): (PartitionId, &Topic),

@@ -60,10 +60,10 @@ impl Inquiry {
         for (peer, ids) in peers {
             connected.push((link::connect(&self.shared, peer).await.ok(), ids));
         }
-        // Ask each replica twice on the same connection, and take the lower offset. All replicas
-        // had then reached their offsets at the same moment, between the two passes. One pass is
-        // not enough: replica A could respond, lose its disk, and copy old values from replica B
-        // before B compacts and responds.
+        // Ask each replica twice on the same connection, and take the lower offset. There was then
+        // a moment between the two passes at which every replica's log was compacted at least that
+        // far. One pass is not enough: replica A could respond, lose its disk, and copy old values
+        // from replica B before B compacts and responds.
         for _ in 0..2 {
             for (reader, ids) in &mut connected {
                 let mut told = None;

@@ -29,8 +29,9 @@ impl Keeping {
     }
 
     /// Saves the records that a step is about to truncate, which start at `from`. They are copied
-    /// to a stray directory only if this log may be the last copy of committed records. `hw` is the
-    /// high watermark before the step, and `after` is the replica's state after the step.
+    /// to a stray directory if this log may be the last copy of committed records, or if an
+    /// assigned replica truncates below its high watermark. `hw` is the high watermark before the
+    /// step, and `after` is the replica's state after the step.
     pub(super) fn keep<D: Disk>(
         self,
         (name, hw): (&TopicPartition, Offset),

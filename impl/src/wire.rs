@@ -238,8 +238,8 @@ fn write_response<'a, M: Codec<'a>>(
 }
 
 /// Splits a fetch response into the pieces before, between and after its non-empty record sets, so
-/// that the caller can send the records separately. `frame` is the response encoded without
-/// records. `lengths` has the size in bytes of each partition's records.
+/// that the caller can send the records separately. `frame` is the response encoded with empty (not
+/// null) record sets. `lengths` has the size in bytes of each partition's records.
 pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
     const OURS: &str = "we have encoded it";
     let (api, partitions): (_, Vec<_>) = if Api::Fetch.versions().contains(&version) {

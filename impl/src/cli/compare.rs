@@ -390,8 +390,9 @@ impl Merge<'_> {
     /// `heads` holds each replica's record at the same offset.
     fn judge(&mut self, entry: Entry, heads: &[Option<Entry>]) -> Result<(), CompareError> {
         let on: Vec<usize> = (0..heads.len()).filter(|at| heads[*at] == Some(entry)).collect();
-        // A replica does not count as lacking a record that retention or compaction removed. That
-        // is assumed below the replica's log start, and below the offset where the logs diverge.
+        // A replica does not count as lacking a record that retention or compaction removed. If the
+        // replica has no record at this offset, such a removal is assumed below its log start, and
+        // below the offset where the logs diverge.
         let lacks = |at: usize| match heads[at] {
             Some(other) => other != entry,
             None => entry.offset >= self.replicas[at].survey.start.max(self.cuts[on[0]][at]),

@@ -40,7 +40,7 @@ pub fn replace_disk(folder: &Path, broker: BrokerId) -> io::Result<()> {
     log.end(Some(&Event::DiskReplaced), how)
 }
 
-/// The event log of a broker process that has exited.
+/// The process log of a broker that has exited.
 struct Abandoned {
     file: File,
     broker: BrokerId,

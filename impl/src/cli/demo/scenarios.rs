@@ -111,8 +111,8 @@ pub(super) fn shrink(
     Ok(Shrink { before, at, result, isr_after, under_min_isr: under })
 }
 
-/// Shows the two ways to leave the ISR. The leader removes broker 3, which sends heartbeats but
-/// does not fetch. The controller removes broker 2, which fetches but sends no heartbeats.
+/// Shows two ways to leave the ISR. The leader removes broker 3, which sends heartbeats but does
+/// not fetch. The controller removes broker 2, which fetches but sends no heartbeats.
 pub(super) fn leader_and_controller_shrink(
     root: &Path,
     settings: Settings,

@@ -164,8 +164,9 @@ impl Slot {
         }
         let was_promised = self.promises_flushes();
         self.of.write(self.block, entry.words())?;
-        // If the log has shrunk, a power loss must not bring back the old entry, because that entry
-        // would make truncated or expired records look lost.
+        // An entry that promises flushes is trusted after a power loss. If the log has shrunk, such
+        // an entry must be replaced durably, or it would make truncated or expired records look
+        // lost.
         let has_shrunk = self.written.replace(entry).is_some_and(|it| !it.is_in(log));
         Ok(entry.is_flushed != was_promised || was_promised && has_shrunk)
     }

@@ -7,8 +7,9 @@ use crate::log::{SUMMARY_FILE, checkpoint, is_segment, split_name};
 /// Whether startup may skip validating the log below its recovery point. `root` is the data folder.
 ///
 /// The log must have a summary file, because a broker removes that file when it finds damage. Also,
-/// no closed segment may be newer than both the summary and the recovery point checkpoint. A newer
-/// segment may have been restored from a backup.
+/// no segment may be newer than both the summary and the recovery point checkpoint, because a newer
+/// segment may have been restored from a backup. After an unclean shutdown, this applies only to
+/// the closed segments below the recovery point.
 pub fn is_trusted(root: &FsDisk, Directory { disk, checkpoints, .. }: &Directory) -> bool {
     let changed = |it: &FsDisk, name: &str| Some(it.system().stamp(&it.path(name)).ok()?.changed);
     let Some(summary) = changed(disk, SUMMARY_FILE) else { return false };

@@ -96,7 +96,8 @@ pub fn read_offsets<D: Disk>(disk: &D, name: &str) -> Result<Offsets, LogError> 
     Ok(offsets)
 }
 
-/// Replaces `name` atomically and durably. Fails if a topic name is empty or contains white space.
+/// Replaces `name` atomically and durably. Fails if a topic name is empty or contains a space or a
+/// line break.
 pub fn write_offsets<D: Disk>(disk: &mut D, name: &str, offsets: &Offsets) -> Result<(), LogError> {
     if let Some((topic, _)) = offsets.keys().find(|(topic, _)| !writable(topic)) {
         return Err(LogError::TopicName(topic.clone()));

@@ -116,8 +116,9 @@ impl Row {
     }
 
     /// Replaces the shortest path to a loss, which may need a race or lose an unacknowledged
-    /// record. The candidates are the path found under `klog`, then `orderly`. Only a path that
-    /// loses a record that the producer considers written is kept.
+    /// record. Tries the path found under `klog` and then `orderly`, and takes the first in which
+    /// the producer considers the record written. If neither qualifies, the shortest path is kept
+    /// if it meets that condition itself, and is removed otherwise.
     fn prefer_plain_loss(&mut self, trial: &Trial, orderly: Option<Path>) {
         let of_klog = self.klog.iter().filter_map(|it| Path::of(trial, it.path.as_ref()?.script()));
         let plain = of_klog.chain(orderly).find(Path::is_relied_on);

@@ -147,7 +147,7 @@ fn cites(source: &str, typed: &str) -> bool {
         word.starts_with(['K', 'X', 'B']) && word.ends_with(|c: char| c.is_ascii_digit())
     };
     let codes = source.split([' ', ',', '(', ')']).filter(is_code);
-    // A source marked "derived" cites a rule of the protocol, such as rule B2. Skip it, so that the
+    // A source marked "derived" cites a rule of the protocol, such as rule K1. Skip it, so that the
     // rule's number is not mistaken for a bug's id.
     !source.starts_with("derived") && spelled(typed, codes).is_some()
 }

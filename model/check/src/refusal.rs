@@ -51,8 +51,8 @@ pub fn sentence(message: &str) -> Option<String> {
     })
 }
 
-/// Runs a command, and silences any panic that a user's rule causes. If such a panic aborts the
-/// command, returns the error message from [`sentence`].
+/// Runs a command, and silences the panics that [`sentence`] attributes to a user's rule or to an
+/// epoch overflow. If such a panic aborts the command, returns its error message.
 pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> {
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -138,7 +138,8 @@ pub fn take(report: &mut Report) -> Option<String> {
     Some(sentence)
 }
 
-/// Returns an error if a user's rule aborted the search before any violation was found.
+/// Returns an error if a user's rule or an epoch overflow aborted the search before any violation
+/// was found.
 pub fn review(mut report: Report) -> Result<Report, String> {
     match take(&mut report) {
         Some(sentence) if report.violated().next().is_none() => return Err(sentence),

@@ -283,7 +283,8 @@ impl Slots {
     }
 }
 
-/// Whether this process has ever installed a one-line rule. Rules without inputs do not count.
+/// Whether this process has ever stored a one-line rule in a slot. A rule that is installed by
+/// `Install::Switch` uses no slot, so it does not count.
 pub(crate) fn any_was_used() -> bool {
     let used = |form: &Form| matches!(form.install, Install::Slot(it, _) if it.read(0).is_some());
     FORMS.iter().any(used)

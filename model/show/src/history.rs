@@ -124,7 +124,8 @@ impl History {
     }
 
     /// Whether this path has the given loss, divergence or stall. A divergence matches at any
-    /// offset and between any brokers. A lost record must be committed only if `harm` says so.
+    /// offset and between any brokers. If `harm` is the loss of an uncommitted record, it also
+    /// matches a path in which that record is committed and lost.
     pub fn shows(&self, harm: Harm) -> bool {
         match harm {
             Harm::Diverged { .. } => self.diverged.is_some(),

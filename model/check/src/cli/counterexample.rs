@@ -33,7 +33,7 @@ pub fn counterexample(run: &Report, row: &Row) -> String {
     let Some((navigator, path)) = replay else { return text::path(sentences) };
     let end = navigator.follow(&path, usize::MAX);
     let steps = taken(end.recent);
-    // A liveness counterexample ends in a cycle. The last line refers to the cycle's first step by
+    // If the counterexample ends in a cycle, the last line refers to the cycle's first step by
     // number, so every step must be listed.
     if let Some(first) = row.round_from {
         let text = describe_steps(&end.before, &steps, QuietSteps::List);

@@ -77,8 +77,8 @@ fn agrees(racks: &[&str], largest: usize) {
             for (protocol, orderly) in protocols.iter().zip(&mut runs) {
                 let (trial, name) = (Trial::new(protocol, settings, &set), &protocol.name);
                 let counted = loses(&kinds, harm, Settings { min_isr, ..settings }, name == KAFKA);
-                // Counting copies cannot predict a loss that is due to Kafka's gap X3 alone, so
-                // ignore such a loss.
+                // A zone failure can put two elections into one metadata update, which triggers
+                // Kafka's gap X3. Counting copies cannot predict such a loss, so ignore it.
                 let is_x3 =
                     |it: &[_]| Path::shortened(&trial, it).unwrap().causes(&trial.system) == ["X3"];
                 let found = orderly.explore(&set).loss.is_some_and(|it| counted || !is_x3(&it));

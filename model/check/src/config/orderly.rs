@@ -1,8 +1,8 @@
 //! Explores *orderly* runs, in which the cluster becomes idle after each failure and after the
 //! produce. Each such idle state is a *stage*.
 //!
-//! A failed broker returns only when the partition has no leader. As an exception, part of a zone
-//! may return before the record is produced.
+//! A failed broker returns only when the partition has no leader. As an exception, if the failures
+//! include a zone failure, any failed broker may return before the record is produced.
 //!
 //! There are few orderly runs, so exploring them finds losses that are too deep for a search of all
 //! interleavings. They contain hardly any races, so they cannot show that a configuration is safe.

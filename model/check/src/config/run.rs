@@ -75,8 +75,8 @@ impl<'a> Run<'a> {
         changes
     }
 
-    /// Delivers messages and metadata and runs the brokers' own tasks until the state stops
-    /// changing, for at most [`MAX_SETTLING_STEPS`] steps.
+    /// Takes the steps that happen by themselves, such as delivering a message or fencing a dead
+    /// broker. Stops when none of them changes the state, or after [`MAX_SETTLING_STEPS`] steps.
     pub fn settle(&mut self) {
         for _ in 0..MAX_SETTLING_STEPS {
             let mut due: Vec<_> =

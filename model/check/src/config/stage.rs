@@ -132,8 +132,9 @@ impl<'a> Stage<'a> {
         (1..n).filter(move |other| self.standing(*other) == own)
     }
 
-    /// Applies `event` in every possible way, and returns the resulting idle states. Among
-    /// equivalent brokers, the event is applied only to the one with the lowest id.
+    /// Returns the idle states that `event` can lead to. Among equivalent brokers, the event is
+    /// applied only to the one with the lowest id. A broker that loses unflushed records in a power
+    /// loss always loses all of them.
     pub fn after(&self, event: Event) -> Vec<Self> {
         let failures = match event {
             Event::Fail(Failure::Lag) => return self.after_lag(),

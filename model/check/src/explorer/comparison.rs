@@ -56,7 +56,8 @@ impl Comparison {
     }
 
     /// Describes each loss or divergence that the protocol at index `side` avoids and the other
-    /// protocol has. If neither protocol has any, says that no record is lost.
+    /// protocol has. If there is nothing to describe, and this protocol has no loss or divergence
+    /// of its own, says that no record is lost.
     pub fn spared(&self, side: usize) -> Vec<String> {
         let (ours, theirs) = (&self.sides[side], &self.sides[1 - side]);
         let Scene { view, history, .. } = &ours.scene;

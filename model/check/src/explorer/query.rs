@@ -77,8 +77,9 @@ pub struct Query {
     pub compare: Option<String>,
     /// A predicate: advance to the nearest state that satisfies it.
     pub find: Option<String>,
-    /// `any` makes `find` search all reachable states. Any other value restricts it to the current
-    /// path. If this parameter is set, an empty `find` defaults to `FIND_EXAMPLE`.
+    /// With `any`, `find` searches the states that are reachable from the current state. Any other
+    /// value restricts it to the rest of the current path. If this parameter is set, an empty
+    /// `find` defaults to `FIND_EXAMPLE`.
     pub along: Option<String>,
     /// Comma-separated expressions whose values are shown after each step.
     pub watch: Option<String>,

@@ -54,8 +54,8 @@ pub struct Form {
 pub(super) enum Install {
     /// The rule has no inputs, so its expression is always true or always false.
     Switch(fn(&mut Rules, fn() -> bool)),
-    /// The rule has inputs, so its custom expressions are stored in these slots. The function makes
-    /// the rule evaluate the expression in a given slot.
+    /// The rule's custom expressions are stored in these slots. The function makes the rule
+    /// evaluate the expression in a given slot.
     Slot(&'static Slots, fn(&mut Rules, usize)),
 }
 

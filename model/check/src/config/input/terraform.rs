@@ -115,7 +115,8 @@ fn in_order<'a>(files: &[&'a File]) -> impl Iterator<Item = &'a File> {
     files.into_iter()
 }
 
-/// When Terraform loads a file of variables, from first to last.
+/// The order in which Terraform loads files of variables: `terraform.tfvars`, then the
+/// `.auto.tfvars` files by name, then the files that are given with `-var-file`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loading<'a> {
     First,

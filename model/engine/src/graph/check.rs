@@ -144,7 +144,7 @@ impl<A> Sink<A> for SuccessorProbe {
 /// A run is *weakly fair* to a kind if ◇□enabled → □◇taken. All actions of one kind count as one
 /// action; [`crate::RelabeledActions`] can give each action its own kind. An action that leaves the
 /// bounds counts as enabled, but is never taken. So every counterexample is also fair in the
-/// unbounded model.
+/// unbounded model, unless [`Graph::with_closed_bounds`] has disabled those actions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fairness {
     kinds: Kinds,
@@ -235,7 +235,7 @@ impl Graph {
     ///
     /// # Panics
     ///
-    /// If `goal` is not a recorded state predicate (tally). The other checks then panic too.
+    /// If `goal` is not a recorded state predicate (tally). The same applies to the other checks.
     pub fn eventually(&self, goal: usize, fair: &Fairness) -> Answer<Lasso> {
         let avoids = Some(self.marked(goal));
         self.find_lasso(&Query {
@@ -288,8 +288,9 @@ impl Graph {
         })
     }
 
-    /// Checks each of stateright's `eventually` properties, and returns the results by name. As in
-    /// stateright, no fairness is assumed. No-ops and actions that leave the bounds are ignored.
+    /// Checks each recorded state predicate (tally) as one of stateright's `eventually` properties,
+    /// and returns the results by name. As in stateright, no fairness is assumed. No-ops and
+    /// actions that leave the bounds are ignored.
     ///
     /// This check can find violations that stateright misses, because stateright examines only
     /// terminal states, and not all paths to them.
@@ -416,9 +417,9 @@ enum SuffixStart {
     Marked(usize),
 }
 
-/// Describes the fair runs that violate a liveness property. From some point on, such a run never
-/// visits a state in `avoids`. It visits states outside `lacks` infinitely often. Only one of the
-/// two sets is given.
+/// Describes the fair runs that violate a liveness property. If `avoids` is given, such a run stays
+/// outside that set from some point on. If `lacks` is given, the run visits states outside that set
+/// infinitely often.
 struct Query<'a> {
     from: SuffixStart,
     avoids: Option<&'a BitSet>,

@@ -22,8 +22,9 @@ const PIECE: usize = 16 * 1024;
 /// reports. Under [`crate::Until::AllHit`], if all goals were already hit, it stops after one
 /// round. The checkpoint is extended only after all of it has been verified.
 ///
-/// Resuming expands the ancestors of the last level again, so it detects a model change that
-/// affects those states. Any other change goes unnoticed unless [`Checkpoint::identity`] differs.
+/// Resuming detects a changed model if its goals, action kinds or guards differ, or if it no longer
+/// generates the states of the last level and their ancestors. Other changes to the model go
+/// unnoticed unless [`Checkpoint::identity`] differs.
 pub fn resume<S: Space>(space: &S, options: &Options) -> Result<Outcome, ResumeError> {
     resume_with_progress(space, options, &mut |_| {})
 }

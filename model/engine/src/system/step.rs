@@ -197,8 +197,9 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
     }
 
     /// Asks the search to drop, after this step, the messages that [`System::discards`] selects.
-    /// The step's footprint can then leave those messages out. Returns false if the step is not
-    /// memoized, in which case the caller must drop the messages itself.
+    /// The step's footprint can then leave those messages out. Returns false if the step is
+    /// executed without the cache of footprints, in which case the caller must drop the messages
+    /// itself.
     #[inline]
     pub fn defer_discards(&mut self) -> bool {
         self.discards = self.discards.map(|_| true);

@@ -477,9 +477,9 @@ fn with_progress(
     found
 }
 
-/// Finds a counterexample to a progress property. One kind is the shortest path to a state from
-/// which the target is unreachable. The other kind is a path into a fair cycle, which is returned
-/// with the number of steps before the cycle.
+/// Finds a counterexample to a progress property. For `Requirement::Possible`, that is the shortest
+/// path to a state from which the target is unreachable. For `Requirement::Fair`, it is a path to a
+/// terminal state or into a fair cycle. A cycle is returned with the number of steps before it.
 fn check_progress(
     graph: &Graph,
     progress: Progress,

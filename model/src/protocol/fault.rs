@@ -544,8 +544,8 @@ impl Fault {
 
 // Faulty versions of rules that are too long to write inline in the table above.
 
-/// The epoch lookup before KIP-279. It returns the requested epoch even if the cache lacks it. The
-/// end offset is the start of the next cached epoch.
+/// The epoch lookup before KIP-279. For an epoch older than the latest, it returns the requested
+/// epoch even if the cache lacks it, with the start of the next cached epoch as the end offset.
 fn epoch_end_exact(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
     let latest = cache.last()?.epoch;
     if requested >= latest {

@@ -134,8 +134,8 @@ pub(super) struct Worker {
 }
 
 /// Whether the action can trigger an election with several candidates. That requires fencing or
-/// shutting down the leader, or comparing logs. Any other election has only one candidate: the
-/// broker that has just become eligible.
+/// shutting down the leader, or comparing logs. Before any other election, no active broker is
+/// eligible, so the only candidate is the broker that has just become eligible.
 fn has_choice(leader: Option<Node>, action: Action) -> bool {
     match action {
         Action::Fence { broker }

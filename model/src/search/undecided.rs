@@ -23,7 +23,8 @@ pub(super) struct Undecided<'a>(&'a levelwise::system::Actors<Partition>);
 
 impl<'a> Undecided<'a> {
     /// Returns the reduced state space, if the reduction applies. It requires symmetry reduction,
-    /// the correct rules, and no failures other than crashes and power losses.
+    /// and no failures other than crashes and power losses. No rule may be replaced, except for the
+    /// rules of leader recovery.
     pub fn of(system: &'a System) -> Option<Self> {
         let mut others = Budget::ALL.into_iter().filter(|it| !FAILURES.contains(it));
         let applies = system.space().system().up_to_symmetry

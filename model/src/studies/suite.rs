@@ -13,7 +13,7 @@ use crate::search::{Checks, Goal};
 pub use crate::deprecated::suite::*;
 
 /// One run of a suite, with its expected violations. Every other property that the run checks must
-/// hold in the whole state space.
+/// hold in the whole state space, or up to the depth limit if `levels` is set.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct SuiteRun {

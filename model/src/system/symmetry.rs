@@ -4,8 +4,10 @@
 //! - A leader forgets the progress of a follower outside the maximal ISR. The follower's next fetch
 //!   overwrites that progress before any rule reads it (rules E1, U3).
 //! - A follower's partition epoch is cleared. It is not read in a newer leader epoch (rule L1).
-//! - Once no more failures are possible, the history of power losses is dropped. So are the fetches
-//!   whose broker epoch the leader knows to be stale.
+//! - Once no more power losses are possible, their history is dropped, unless they have destroyed
+//!   more copies than replication tolerates.
+//! - Once no more connections can break, the fetches on a broken connection are dropped if the
+//!   leader knows that all their broker epochs are stale.
 //!
 //! In addition, the search may rename brokers (`search/reduced.rs`).
 

@@ -68,7 +68,7 @@ pub fn summary(verdicts: &[Verdict]) -> String {
     ) + &weak(verdicts)
 }
 
-/// Formats the part of the summary that counts the survivors assessed as `Assessment::Weak`.
+/// Formats the part of the summary that counts the surviving mutants that the suite ought to kill.
 fn weak(verdicts: &[Verdict]) -> String {
     let survives = |v: &&Verdict| matches!(v.fate, Outcome::Survives { .. });
     let is_weak = |v: &&Verdict| reason(&v.name).is_some_and(|row| row.1 == Assessment::Weak);

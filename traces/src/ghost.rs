@@ -1,7 +1,8 @@
 //! Ghost state: history variables that record what clients were promised.
 //!
-//! Only properties read the ghost state; brokers and the controller do not. The model and a replay
-//! use the same code to update it from the observable effects of each step.
+//! Properties, witnesses and searches read the ghost state, but brokers and the controller never
+//! do. The model and a replay use the same code to update it from the observable effects of each
+//! step.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -317,7 +318,8 @@ impl Ghost {
         }
     }
 
-    /// For each produce that is still delayed, tracks which brokers have held its record.
+    /// Tracks which brokers have held the record of each delayed produce. The idempotent producer's
+    /// records stay tracked after their produce completes, because a retry may arrive at any time.
     fn track_holders<W: World>(&mut self, world: &W) {
         let brokers = || (1..=world.brokers()).map(|n| (n, world.broker(n)));
         let waiting = brokers().flat_map(|(_, view)| view.waiting.iter().map(|w| w.value));

@@ -160,8 +160,9 @@ pub fn is_recovered<W: World>(world: &W) -> bool {
     is_settled(world) && leader.is_some_and(|leader| first_missing(world, leader).is_none())
 }
 
-/// Returns the leader if it should be able to commit. That requires an ISR of at least min ISR
-/// brokers. All ISR members and joining followers must also be running, with current metadata.
+/// Returns the leader if it should be able to commit. The ISR must have at least min ISR members,
+/// and the leader must know the current partition epoch and min ISR. Every ISR member, and every
+/// follower that is about to join, must be running, active and in the current leader epoch.
 fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let image = &world.controller().image;
     let leader = image.leader?;

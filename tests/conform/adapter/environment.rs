@@ -391,9 +391,9 @@ impl Time {
         (self.clock == Clock::Exact).then_some(self.now_ms)
     }
 
-    /// Returns the replica's configuration. `Clock::Slow` assumes that `replica.lag.time.max.ms`
-    /// may expire between any two steps. A negative lag limit simulates that without advancing
-    /// time.
+    /// Returns the replica's configuration. With `Clock::Slow`, `replica.lag.time.max.ms` counts as
+    /// expired in every step, so only a follower at the leader's LEO is caught up. A negative lag
+    /// limit has that effect without advancing time.
     pub fn config(&self, broker_epoch: BrokerEpoch) -> Config {
         let config = Config::new(broker_epoch);
         match self.clock {

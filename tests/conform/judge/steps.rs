@@ -406,9 +406,9 @@ impl Stepper<'_> {
         let mut before = self.state.log.offsets;
         let mut at = (fetch.current_epoch.unwrap_or_default(), restart.unwrap_or(fetch.offset));
         let runs = self.runs_without_gaps(at, &answer.batches);
-        // If compaction left a gap before the first batch, the model sees that gap as records of
-        // the follower's last epoch. They must not count as proof that the logs match (rule T9), so
-        // the model first gets a response without records.
+        // If compaction left a gap before the first batch of a newer epoch, the model sees that gap
+        // as records of the follower's last epoch. They must not count as proof that the logs match
+        // (rule T9), so the model first gets a response without records.
         let has_filler = runs.first().map(|it| it.0) != answer.batches.first().map(|it| it.epoch);
         let (mut rest, mut most) = (&runs[..], if has_filler { 0 } else { EPOCHS_AT_ONCE });
         loop {

@@ -1,8 +1,9 @@
 //! Replays a trace on Kafka, compares the result, and explains any difference.
 //!
-//! After a difference, the same steps are run in the model `kafka-4.x`. The difference counts as
-//! explained if that model matches Kafka in every field, or does not enable the differing step. It
-//! also counts as explained if one of the [`limits`] applies.
+//! After a difference, the same steps are run in the model `kafka-4.x`. That model explains the
+//! difference if it first departs from the trace in the same step, and either matches Kafka in
+//! every field of that step or does not enable the step. A difference also counts as explained if
+//! one of the [`limits`] applies.
 
 use std::collections::BTreeMap;
 

@@ -44,7 +44,8 @@ enum Call {
 #[derive(Debug)]
 pub struct Disk {
     store: Store,
-    /// The boot id, which each power loss increments. `booted` is when the id was first read.
+    /// The boot id, which each power loss increments. `booted` is when a process first read the
+    /// current id, and serves as the boot time.
     boots: u128,
     booted: Option<Nanos>,
     locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,

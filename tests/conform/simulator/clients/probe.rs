@@ -75,8 +75,8 @@ impl Probe {
     // ---- While a part of the cluster is cut off ----
 
     /// Checks that a record can be written to the partition and read back. `core` lists the healthy
-    /// brokers. The check is skipped if too few replicas are healthy, or the leader is in
-    /// `excused`.
+    /// brokers. The check is skipped if too few replicas are healthy, if no healthy replica is in
+    /// the ISR or the ELR, or if the leader is in `excused`.
     pub async fn served_by(mut self, core: Vec<u8>, excused: Vec<u8>) -> Result<(), Finding> {
         while let Err(why) = self.try_core(&core, &excused).await {
             self.bear("not-served", &format!("with {core:?} healthy, {why}")).await?;
@@ -120,8 +120,8 @@ impl Probe {
         };
         let layout = self.look(broker).await?;
         let healthy = |all: &[u8]| all.iter().filter(|it| core.contains(it)).count();
-        // Expect no service if too few replicas are healthy, if the leader is in `excused`, or if
-        // no healthy replica can be elected because none is in the ISR or the ELR.
+        // The partition may be unavailable in these cases. Only a member of the ISR or the ELR is
+        // known to have every committed record, so one of them must be healthy.
         if healthy(&layout.replicas) < layout.replicas.len().min(min_isr.into())
             || healthy(&layout.isr) + healthy(&layout.elr) == 0
             || layout.leader.is_some_and(|it| excused.contains(&it))

@@ -1,5 +1,6 @@
-//! Checks the log start offsets and latest offsets that brokers return. Neither may decrease, and
-//! the log start may advance only as far as DeleteRecords and retention allow.
+//! Checks the latest offsets and log start offsets that brokers return. The latest offset must not
+//! decrease. The log start offset must not fall below an offset that DeleteRecords acknowledged,
+//! and may advance only as far as DeleteRecords and retention allow.
 //!
 //! A leader that does not know it was deposed returns stale offsets. So an offset is compared only
 //! with offsets from the same or an earlier leader epoch.
@@ -90,8 +91,9 @@ impl Ledger<'_> {
     fn check_start(&mut self, start: u64) {
         let asked = self.deletions().filter_map(|it| it.to).max().unwrap_or(0);
         let offsets = asked.max(self.log.start)..start;
-        // Find when the last DeleteRecords up to the high watermark completed. That request cannot
-        // have deleted a batch that was sent later.
+        // If a request to delete up to the high watermark failed or got no response, it is unknown
+        // how much it deleted. It cannot have deleted a batch that was sent after its response, so
+        // find the time of the last such response. A missing response counts as infinitely late.
         let emptied = self.deletions().filter(|it| it.to.is_none()).map(|it| it.until).max();
         let retention = self.asked.topic.retention;
         let is_over_size =

@@ -140,7 +140,7 @@ impl Folder {
         Ok(self.files.entry(&path).map_err(at(&path))?.is_some())
     }
 
-    /// Removes a file if it is there, durably.
+    /// Durably removes a file, if it exists.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.path.join(name);
         if self.has(name)? {

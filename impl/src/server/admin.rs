@@ -198,9 +198,9 @@ async fn find_coordinator(
     })
 }
 
-/// The error code for transactional requests. No other code makes librdkafka stop retrying and show
-/// our message. Java's producer hides the message of this code, so FindCoordinator returns the code
-/// only up to version 2, which librdkafka sends.
+/// The error code for transactional requests. It is the only code that makes librdkafka stop
+/// retrying and show our message. Java's producer would hide the message, so FindCoordinator uses
+/// this code only for request versions up to 2, which librdkafka sends.
 const NO_TRANSACTIONS: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
 /// Handles InitProducerId. An idempotent producer always gets a new id, never a bumped epoch.

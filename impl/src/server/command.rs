@@ -282,8 +282,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the broker, quorum and metrics ports. Ports that the operating system chose stay
-    /// reserved, so that it does not assign them to another socket while a broker is not listening.
+    /// Returns the broker, quorum and metrics ports. Ports that were picked automatically stay
+    /// reserved, so that no other socket gets one while its broker is not listening.
     fn ports(&self) -> Result<(Vec<u16>, Vec<ReservedPort>), ServerError> {
         let mut reservations = Vec::new();
         let choose = |nth| {

@@ -328,8 +328,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether the log promises to flush every write, but its high watermark covers unflushed
-    /// records. That happens when the leader is alone in the ISR. Followers must not learn that
+    /// Whether the high watermark covers unflushed records although the log is configured to flush
+    /// every write. That happens when the leader is alone in the ISR. Followers must not learn that
     /// high watermark before the flush, because such a log is trusted to have every committed
     /// record after a power loss.
     fn commits_unflushed(&self, id: PartitionId) -> bool {

@@ -103,8 +103,9 @@ pub(crate) struct Damaged {
     pub error: String,
 }
 
-/// Who opens the folders. A tool validates every batch, and fails on a damaged log. A broker skips
-/// the batches that it can trust (`trust.rs`), and leaves a damaged log offline.
+/// The kind of program that opens the folders. A tool validates every batch, and fails on a damaged
+/// log. A broker skips the batches that it can trust (`trust.rs`), and leaves a damaged log
+/// offline.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Starter {
     Tool,

@@ -317,8 +317,8 @@ rules! {
     /// Rules 18.n: the error with which the controller rejects a proposal, 0 if it accepts it.
     refuse_proposal as validate_proposal: fn(facts: ProposalFacts) -> i16 =
         controller::validate_proposal,
-    /// Rule K1: whether the controller sends a response with this error code before the metadata
-    /// that it depends on is committed.
+    /// Rule K1: whether the controller sends a response with this error code (0 for success) before
+    /// the metadata that it depends on is committed.
     told_uncommitted as responds_before_commit: fn(error: i16) -> bool =
         controller::responds_before_commit,
     /// Rule R2, gap X6: whether a rejection with this error bumps the partition epoch.

@@ -59,8 +59,8 @@ pub struct Hosted<D> {
     pub was_truncated: bool,
     /// The outcomes of the group coordinator's writes that the coordinator has not yet processed.
     pub written: Vec<(RequestId, ErrorCode)>,
-    /// The metadata that decides which records to save before a truncation. It is `None` in a
-    /// standalone `Node`, which saves no records and treats a damaged log as fatal.
+    /// The metadata that decides which records to back up before a truncation. It is `None` in a
+    /// standalone `Node`, which makes no backups and treats a damaged log as fatal.
     pub keeping: Option<Keeping>,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,

@@ -48,9 +48,9 @@ struct Parked {
 }
 
 impl Fetch {
-    /// Returns the byte budget for the partition at position `place` in the response, and whether
-    /// no earlier partition has records. `own` is the size of the partition's previous result,
-    /// which the next read replaces.
+    /// Returns how many bytes the partition at position `place` may add to the response, and
+    /// whether it would be the first partition with records. `own` is the size of the partition's
+    /// previous result, which the next read replaces.
     fn room(&self, place: usize, own: usize) -> (usize, bool) {
         let is_first = self.first.is_none_or(|first| place <= first);
         (self.wait.max_bytes.saturating_sub(self.bytes - own), is_first)

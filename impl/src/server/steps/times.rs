@@ -1,7 +1,7 @@
 //! A log's in-memory time index, for lookups by timestamp and for retention.
 //!
-//! The log is divided into stretches, which never span segments. Timestamps need not increase, so
-//! each stretch stores its own maximum.
+//! Each index entry covers consecutive batches of one segment, called a *stretch*. Timestamps need
+//! not increase, so each entry stores the maximum of its own batches.
 
 use std::cmp::Reverse;
 use std::ops::Range;

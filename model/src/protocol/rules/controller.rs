@@ -86,7 +86,8 @@ pub fn member_epoch_is_current(claimed: Option<u8>, registered: u8) -> bool {
     claimed.is_none_or(|claimed| claimed == registered)
 }
 
-/// Rules 18.n: the first check that fails determines the error.
+/// Validates an AlterPartition request (rules 18.n). The first check that fails determines the
+/// error.
 pub fn validate_proposal(facts: ProposalFacts) -> i16 {
     let checks = [
         (facts.sender_lives, STALE_BROKER_EPOCH),

@@ -284,7 +284,7 @@ impl Shell {
         }
     }
 
-    /// Has the controller handle a proposal.
+    /// Passes a proposal to the controller.
     pub fn propose(&mut self, request: &AlterPartitionRequest) -> AlterPartitionResponse {
         let (from, request) = (request.broker, request.clone());
         match self.decide(ControllerInput::AlterPartition { from, request }).pop() {

@@ -6,7 +6,8 @@ use crate::disk::Disk;
 use crate::log::LogError;
 use crate::partition::Partition;
 
-/// The next summary waits until the log has grown by this multiple of the last summary's size.
+/// A new summary is written only once the log has grown by this factor times the size of the
+/// previous summary.
 const SPACING: u64 = 16;
 
 /// Within a segment, a new summary is written only after this many appended bytes.

@@ -124,8 +124,9 @@ impl Progress {
 
 /// Whether the partition must be able to return to a full ISR with equal logs.
 ///
-/// A protocol that does not always recover is exempt in two cases. One is after more failures than
-/// replication tolerates. The other is when every member of the ISR and ELR has stopped uncleanly.
+/// A protocol that does not always recover is exempt once the state is outside the guarantee, for
+/// example after an unclean election. It is also exempt if every member of the ISR and ELR has
+/// stopped uncleanly.
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     let mut members = image.isr.iter().chain(&image.elr);

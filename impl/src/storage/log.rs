@@ -1061,8 +1061,9 @@ impl<D: Disk> Log<D> {
     /// are durable.
     pub(crate) fn after_checkpoint(&mut self) -> Result<(), LogError> {
         self.checkpointed_start = self.start;
-        // Keep the `log-start` file until the log is flushed up to its start. A power loss could
-        // leave the LEO below the log start, which recovery accepts only with that file (rule D5).
+        // Keep the `log-start` file until the flushed offset reaches the log start offset. A power
+        // loss could leave the LEO below the log start, which recovery accepts only with that file
+        // (rule D5).
         let had_start = self.start <= self.flushed
             && checkpoint::remove_if_there(&mut self.disk, checkpoint::START_FILE)?;
         if checkpoint::remove_if_there(&mut self.disk, checkpoint::TRUNCATED_FILE)? || had_start {

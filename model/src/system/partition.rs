@@ -488,8 +488,8 @@ impl System for Partition {
     }
 }
 
-/// Returns the mask of the goals in `table` that are hit and still sought (`open`). The table
-/// starts at goal `first`.
+/// Returns the mask of the goals in `table` that are hit and still sought (`open`). `table[i]`
+/// corresponds to bit `first + i` of both masks.
 #[inline]
 fn hits<T>(open: u64, first: usize, table: &[T], is_hit: impl Fn(&T) -> bool) -> u64 {
     let (mut open, mut hits) = (open >> first & ((1 << table.len()) - 1), 0);

@@ -9,7 +9,7 @@ use std::thread::{self, Thread};
 use std::time::Instant;
 
 thread_local! {
-    /// The earliest time that the task of this thread waits for.
+    /// When to wake this thread: the earliest deadline of its task's pending sleeps.
     static ALARM: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 

@@ -86,7 +86,8 @@ pub struct ModelArgs {
     /// Budget of produce timeouts.
     #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub timeouts: Option<u8>,
-    /// Budget of clock jumps past the lag limit, with `--clock exact`.
+    /// Budget of forward clock jumps, each longer than replica.lag.time.max.ms. Needs `--clock
+    /// exact`.
     #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub clock_jumps: Option<u8>,
     /// Budget of backward clock jumps, with `--clock exact`.

@@ -58,8 +58,8 @@ impl Finding {
 
 impl Path {
     /// Replays `script`, skipping the steps that the trial does not allow. Returns the path if it
-    /// loses the record. Adds a successful produce response where possible, because a shortest path
-    /// omits that response.
+    /// loses the record. Where possible, inserts a successful produce response, so that the path
+    /// shows the loss of an acknowledged record.
     pub(super) fn of(trial: &Trial, script: &[Action]) -> Option<Self> {
         let mut path = Self::bare(trial, script)?;
         let steps = path.script();

@@ -69,8 +69,8 @@ struct Resolver<'a> {
     protocol: Protocol,
     release: Option<Stated>,
     of_cluster: BTreeMap<Key, (Option<&'a Stated>, Option<String>)>,
-    /// Whether there are several topics. A topic that cannot be searched must then not abort the
-    /// check of the others.
+    /// Whether there are several topics. If so, a topic with unsupported settings must not prevent
+    /// the others from being checked.
     has_many: bool,
     warnings: BTreeSet<String>,
 }

@@ -143,8 +143,8 @@ struct Current {
     /// The queue of each message, followed by the sentinel `u64::MAX`.
     queues: [u64; MAX_MESSAGES + 1],
     /// Two alternative keys for caching which goals the state hits. The first hashes each actor's
-    /// whole state. The second hashes only each `System::goal_summary`, and is used when those
-    /// summaries suffice for all goals to evaluate.
+    /// whole state. The second hashes only each `System::goal_summary`. It is used if the goals
+    /// that remain to be checked depend only on those summaries.
     judged: [Key; 2],
     /// The cache key for the state's enabled actions.
     shape: Key,

@@ -30,7 +30,7 @@ struct Standing {
     is_up: bool,
 }
 
-/// The facts about a queued item that are cached with its hashes.
+/// What the cache stores for a queued item, besides its hash under each renaming of the brokers.
 #[derive(Clone, Copy)]
 struct Queued {
     queue: u64,

@@ -126,7 +126,8 @@ impl<'a> Confined<'a> {
         words
     }
 
-    /// Whether at most one failure remains, and it cannot lose the record.
+    /// Returns true only if at most one more failure can happen, and the record is certain to
+    /// survive that failure.
     fn survives_last_failure(&self, state: &State<'_>, word: u32) -> bool {
         let Reductions { loss: Some(promise), needs_full_isr: true, .. } = self.reduced.by else {
             return false;

@@ -145,8 +145,8 @@ fn keepers(state: &State<'_>) -> Set {
 struct Term {
     leader: Node,
     epoch: u8,
-    /// The intersection of the ISRs with which the leader may still commit; [`NO_ISR`] if it cannot
-    /// commit.
+    /// The leader's ISR may still change. These brokers are in every ISR that would let it commit
+    /// the record. [`NO_ISR`] means that there is no such ISR.
     members: Set,
 }
 

@@ -116,8 +116,8 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Returns the offset below which tombstones may be removed. The last committed batch keeps its
-    /// tombstones, because kafka-go rereads a log that ends in an empty batch. There is no such
-    /// limit if the topic's `delete.retention.ms` or `max.compaction.lag.ms` is below the default.
+    /// tombstones, because kafka-go rereads a log that ends in an empty batch. That batch is not
+    /// spared if the topic's `delete.retention.ms` or `max.compaction.lag.ms` is below the default.
     fn tombstones_end(&self) -> Offset {
         let (own, usual) = (self.config, TopicConfig::default());
         let is_urgent = own.tombstone_ms < usual.tombstone_ms

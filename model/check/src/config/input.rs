@@ -12,7 +12,7 @@ mod tests;
 mod tree;
 mod yaml;
 
-pub use terraform::Loading;
+pub use terraform::files::Loading;
 
 use super::sources::Sources;
 

@@ -1,12 +1,15 @@
 //! Reads topic resources and MSK cluster configurations from a Terraform module.
 
+pub mod files;
+mod msk;
+
 use std::collections::BTreeSet;
 
 use hcl_edit::structure::Block;
 
+use super::File;
 use super::hcl::{Context, Module, Parsed, parsed, unknown};
 use super::tree::{Map, Node, Value};
-use super::{File, properties};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 use crate::names::shown;
@@ -32,10 +35,10 @@ const INSTANCE: usize = 100;
 
 pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     let Some(first) = files.first() else { return Ok(()) };
-    let files = in_order(files).map(Parsed::new).collect::<Result<Vec<_>, _>>()?;
+    let files = files::in_order(files).map(Parsed::new).collect::<Result<Vec<_>, _>>()?;
     let (module, before) = (Module::new(&files)?, sources.understood);
     let (mut names, mut has_cluster) = (BTreeSet::new(), false);
-    sources.warnings.extend(undeclared_variables(&files));
+    sources.warnings.extend(files::undeclared_variables(&files));
     for file in &files {
         let context = Context { module: &module, file, bound: Map::new() };
         for block in file.body.blocks() {
@@ -46,14 +49,9 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
                 }
                 ("resource", "aws_msk_configuration") => {
                     has_cluster = true;
-                    msk_configuration(sources, &context, block)?;
+                    msk::configuration(sources, &context, block)?;
                 }
-                ("resource", "aws_msk_cluster") => {
-                    let version = block.body.get_attribute("kafka_version");
-                    sources
-                        .releases
-                        .extend(version.map(|it| msk_release(&context.eval(&it.value))));
-                }
+                ("resource", "aws_msk_cluster") => msk::cluster(sources, &context, block),
                 ("resource", label)
                     if label.ends_with("kafka_topic") || label == "aws_msk_topic" =>
                 {
@@ -91,72 +89,6 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
         ));
     }
     Ok(())
-}
-
-/// Warns about each variable that a `.tfvars` file sets but no file declares. If its name is
-/// misspelled, the intended variable keeps its default.
-fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
-    let blocks = files.iter().flat_map(|file| file.body.get_blocks("variable"));
-    let declared: BTreeSet<_> = blocks.filter_map(|it| Some(it.labels.first()?.as_str())).collect();
-    let mut warnings = Vec::new();
-    for file in files {
-        for it in file.body.attributes().filter(|it| !declared.contains(it.key.as_str())) {
-            let (place, name) = (file.place(it), shown(it.key.as_str()));
-            warnings.push(format!("{place}: no given file declares `{name}`; check its spelling"));
-        }
-    }
-    warnings
-}
-
-/// Sorts the files in the order in which Terraform loads them. The last value of a variable wins.
-fn in_order<'a>(files: &[&'a File]) -> impl Iterator<Item = &'a File> {
-    let mut files = files.to_vec();
-    files.sort_by_key(|it| Loading::of(it.name.rsplit(['/', '\\']).next().unwrap_or_default()));
-    files.into_iter()
-}
-
-/// The order in which Terraform loads files of variables: `terraform.tfvars`, then the
-/// `.auto.tfvars` files by name, then the files that are given with `-var-file`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loading<'a> {
-    First,
-    ByName(&'a str),
-    OnRequest,
-}
-
-impl<'a> Loading<'a> {
-    pub fn of(file_name: &'a str) -> Self {
-        match file_name {
-            "terraform.tfvars" => Self::First,
-            name if name.ends_with(".auto.tfvars") => Self::ByName(name),
-            _ => Self::OnRequest,
-        }
-    }
-}
-
-fn msk_configuration(
-    sources: &mut Sources,
-    context: &Context<'_>,
-    block: &Block,
-) -> Result<(), String> {
-    let place = context.file.place(block);
-    let unclean = Stated::new("true", &format!("{place}, MSK's default"));
-    sources.add(&Scope::All, Key::Unclean, Rank::Implied, unclean);
-    if let Some(it) = block.body.get_attribute("kafka_versions") {
-        sources.releases.extend(context.eval(&it.value).items().iter().map(msk_release));
-    }
-    if let Some(it) = block.body.get_attribute("server_properties") {
-        let text = context.eval(&it.value);
-        let line = text.place.line + usize::from(it.value.is_heredoc_template());
-        properties::read(sources, &text.place.file, line, text.text()?)?;
-    }
-    Ok(())
-}
-
-/// Returns the major and minor version, without a suffix such as `.x.kraft`.
-fn msk_release(node: &Node) -> Stated {
-    let Stated { value, place } = node.stated();
-    Stated { value: value.map(|it| it.split('.').take(2).collect::<Vec<_>>().join(".")), place }
 }
 
 /// Expands a resource's `for_each` or `count`. Returns the index suffix and scope of each instance.

@@ -1,12 +1,13 @@
 //! Tests how files are resolved into groups of settings. No search runs here.
 
+mod terraform;
+
 use super::{File, read};
 use crate::config::groups::{Condition, Flags, Plan, plan};
 use crate::config::settings::{Key, Settings};
 
 const STRIMZI: &str = include_str!("../../../tests/config/strimzi.yaml");
 const COMPOSE: &str = include_str!("../../../tests/config/compose.yaml");
-const TERRAFORM: &str = include_str!("../../../tests/config/topics.tf");
 
 fn file(name: &str, text: &str) -> File {
     File { name: name.to_owned(), text: text.to_owned() }
@@ -138,91 +139,6 @@ fn the_least_safe_and_the_oldest_broker_of_a_compose_file_count() {
     assert_refused(&unset, "line 3: `${MIN_ISR:-${OTHER}}` has no default");
     assert_eq!(settings(&unset, None, &[(Key::MinIsr, "1")]).unwrap().min_isr, 1);
     assert_refused(&COMPOSE.replace("two:", "two:\n    extends: one"), "line 13: `extends`");
-}
-
-#[test]
-fn terraform_resources_are_expanded_with_their_variables() {
-    let (logs, groups) = ("logs 2 1 all true 1 none", rows(&of(TERRAFORM)));
-    assert_eq!(groups, ["shop.orders 2 1 all false 1 1", logs, "shop.audit 3 2 all false 1 1"]);
-    let files = [file("a.tfvars", "topics = { b = { replicas = 4 } }"), file("a.tf", TERRAFORM)];
-    let plan = plan(&read(&files).unwrap(), &Flags::default()).unwrap();
-    assert_eq!(rows(&plan), [logs, "shop.b 4 3 all false 1 1"]);
-    assert_eq!(plan.groups[1].places["replication.factor"], "a.tfvars: line 1");
-    let counted = "resource \"confluent_kafka_topic\" \"a\" {\ncount = 2\n\
-                   topic_name = \"t${count.index}\"\n}";
-    assert_eq!(rows(&of(counted)), ["t0 t1 3 2 all false 1 none"]);
-    assert_refused(&counted.replace('2', "9999999999"), "it expands");
-}
-
-#[test]
-fn a_terraform_expression_is_evaluated_or_refused() {
-    let with = |it| TERRAFORM.replace("replication = 2", &format!("replication = {it}"));
-    for four in [
-        "length(var.topics) > 1 && !false ? 4 : 1",
-        "try(var.topics.other.replicas, 4)",
-        "lookup(local.shared, \"other\", max(1, 2) * 2)",
-        "coalesce(null, tonumber(\"4\"))",
-        "[for name, it in var.topics : it.replicas + 2 if name != \"audit\"][0]",
-    ] {
-        assert_eq!(settings(&with(four), Some("logs"), &[]).unwrap().replicas, 4, "{four}");
-    }
-    assert_refused(&with("var.other"), "line 19: var.other has no value");
-    assert_refused(&with("try(data.a.b, 3)"), "line 19: data.a cannot be evaluated");
-    assert_refused(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
-    assert_refused(&with("try(tonumber(\"x\"), 0) == 0 ? 1 : 3"), "`x` has the wrong type");
-    assert_refused(&with("\" ${~3}\""), "line 19: a `~`");
-    assert_refused(&with("= 3"), "line 19: not valid Terraform");
-    assert_refused(&TERRAFORM.replace("merge", "zipmap"), "line 14: this call of zipmap()");
-    assert_refused(&TERRAFORM.replace("aiven_", "other_"), "other_kafka_topic is not read");
-}
-
-#[test]
-fn a_terraform_variable_follows_its_declaration() {
-    for (declaration, value, one) in [
-        ("nullable = false\ndefault = 1", "null", "var.n"),
-        ("type = number", "\"2.0\"", "var.n == 2 ? 1 : 3"),
-        ("type = tuple([object({ a = optional(number, 1) })])", "[{}]", "try(var.n[0].a, 3)"),
-    ] {
-        let topic = format!("resource \"kafka_topic\" \"a\" {{ replication_factor = {one} }}");
-        let module = format!("variable \"n\" {{\n{declaration}\n}}\n{topic}");
-        let files = [file("a.tf", &module), file("a.tfvars", &format!("n = {value}"))];
-        let plan = plan(&read(&files).unwrap(), &Flags::default()).unwrap();
-        assert_eq!(plan.groups[0].settings.replicas, 1, "{declaration}");
-    }
-}
-
-#[test]
-fn a_misspelled_terraform_variable_gets_a_warning() {
-    let files = [file("a.tf", TERRAFORM), file("a.tfvars", "topics = {}\ntopcis = {}")];
-    let mut warnings = read(&files).unwrap().warnings;
-    warnings.retain(|it| it.starts_with("a.tfvars"));
-    let expected = "a.tfvars: line 2: no given file declares `topcis`; check its spelling";
-    assert_eq!(Vec::from_iter(warnings), [expected]);
-}
-
-#[test]
-fn two_resources_with_one_topic_name_are_both_checked_with_a_warning() {
-    let resource = |label| format!("resource \"kafka_topic\" \"{label}\" {{ name = \"x\" }}\n");
-    let plan = of(&(resource("a") + &resource("b")));
-    assert_eq!(Vec::from_iter(plan.groups[0].topics.keys()), ["kafka_topic.b", "x"]);
-    let expected = "file: line 2: a second topic is named x";
-    assert!(plan.warnings.iter().any(|it| it.starts_with(expected)), "{:?}", plan.warnings);
-}
-
-#[test]
-fn ordinary_terraform_mistakes_are_named() {
-    let nested = format!("count = {}1{}", "(".repeat(70), ")".repeat(70));
-    for (body, part) in [
-        ("config = {\na = \"\\\"\"\nb = \"1\n}", "quotes on line 4"),
-        ("config = {\nmin.insync.replicas = 2\n}", "line 3: this key has dots"),
-        ("config = { var.key = 2 }", "in parentheses if it is a reference"),
-        ("config = { (var.key) = 2 }", "line 2: var.key has no value"),
-        ("count = -1", "line 2: the count is negative"),
-        ("count = 0", "creates no topic"),
-        (&nested, "line 2: too complex"),
-    ] {
-        assert_refused(&format!("resource \"kafka_topic\" \"a\" {{\n{body}\n}}"), part);
-    }
 }
 
 #[test]

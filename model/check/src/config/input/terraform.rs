@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use hcl_edit::structure::Block;
 
 use super::File;
-use super::hcl::{Context, Module, Parsed, parsed, unknown};
+use super::hcl::{Context, Module, parsed, unknown};
 use super::tree::{Map, Node, Value};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
@@ -35,10 +35,9 @@ const INSTANCE: usize = 100;
 
 pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     let Some(first) = files.first() else { return Ok(()) };
-    let files = files::in_order(files).map(Parsed::new).collect::<Result<Vec<_>, _>>()?;
+    let files = files::parse(sources, files)?;
     let (module, before) = (Module::new(&files)?, sources.understood);
     let (mut names, mut has_cluster) = (BTreeSet::new(), false);
-    sources.warnings.extend(files::undeclared_variables(&files));
     for file in &files {
         let context = Context { module: &module, file, bound: Map::new() };
         for block in file.body.blocks() {

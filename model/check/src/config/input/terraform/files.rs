@@ -1,15 +1,71 @@
 //! Decides in which order the files of a Terraform module apply, and warns about those that may not
 //! have the intended effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{self, PathBuf};
 
 use crate::config::input::File;
 use crate::config::input::hcl::Parsed;
+use crate::config::sources::Sources;
 use crate::names::shown;
+
+/// The order in which Terraform loads files of variables: `terraform.tfvars`, then the
+/// `.auto.tfvars` files by name, then the files that are given with `-var-file`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loading {
+    First,
+    ByName(String),
+    OnRequest,
+}
+
+impl Loading {
+    /// Classifies a file in the module's own folder.
+    pub fn of(file_name: &str) -> Self {
+        match file_name {
+            "terraform.tfvars" => Self::First,
+            name if name.ends_with(".auto.tfvars") => Self::ByName(name.to_owned()),
+            _ => Self::OnRequest,
+        }
+    }
+}
+
+/// Parses the files, and sorts them as Terraform does. The last value of a variable wins.
+pub fn parse(sources: &mut Sources, files: &[&File]) -> Result<Vec<Parsed>, String> {
+    let mut files = files.iter().map(|it| Parsed::new(it)).collect::<Result<Vec<_>, _>>()?;
+    let module = module_folder(&files)?;
+    let loading = |file: &Parsed| match file.name.rsplit(['/', '\\']).next() {
+        Some(name) if folder(file) == module => Loading::of(name),
+        _ => Loading::OnRequest,
+    };
+    files.sort_by_cached_key(loading);
+    let requested = files.iter().filter(|it| loading(it) == Loading::OnRequest);
+    sources.warnings.extend(overridden_variables(requested));
+    sources.warnings.extend(undeclared_variables(&files));
+    Ok(files)
+}
+
+/// Returns the folder of the files that have blocks. A second folder is an error, because a child
+/// module would be checked with its defaults instead of its caller's arguments.
+fn module_folder(files: &[Parsed]) -> Result<Option<PathBuf>, String> {
+    let mut files = files.iter().filter(|it| it.body.blocks().next().is_some());
+    let Some(first) = files.next() else { return Ok(None) };
+    match files.find(|it| folder(it) != folder(first)) {
+        None => Ok(folder(first)),
+        Some(Parsed { name, .. }) => Err(format!(
+            "{name}: it is in another module than {}; check one module at a time, with its \
+             arguments in a .tfvars file",
+            first.name
+        )),
+    }
+}
+
+fn folder(file: &Parsed) -> Option<PathBuf> {
+    Some(path::absolute(&*file.name).ok()?.parent()?.to_owned())
+}
 
 /// Warns about each variable that a `.tfvars` file sets but no file declares. If its name is
 /// misspelled, the intended variable keeps its default.
-pub fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
+fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
     let blocks = files.iter().flat_map(|file| file.body.get_blocks("variable"));
     let declared: BTreeSet<_> = blocks.filter_map(|it| Some(it.labels.first()?.as_str())).collect();
     let mut warnings = Vec::new();
@@ -22,28 +78,15 @@ pub fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
     warnings
 }
 
-/// Sorts the files in the order in which Terraform loads them. The last value of a variable wins.
-pub fn in_order<'a>(files: &[&'a File]) -> impl Iterator<Item = &'a File> {
-    let mut files = files.to_vec();
-    files.sort_by_key(|it| Loading::of(it.name.rsplit(['/', '\\']).next().unwrap_or_default()));
-    files.into_iter()
-}
-
-/// The order in which Terraform loads files of variables: `terraform.tfvars`, then the
-/// `.auto.tfvars` files by name, then the files that are given with `-var-file`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loading<'a> {
-    First,
-    ByName(&'a str),
-    OnRequest,
-}
-
-impl<'a> Loading<'a> {
-    pub fn of(file_name: &'a str) -> Self {
-        match file_name {
-            "terraform.tfvars" => Self::First,
-            name if name.ends_with(".auto.tfvars") => Self::ByName(name),
-            _ => Self::OnRequest,
+/// Warns about each variable that several of these files set. They may belong to different
+/// environments, of which only the last would be checked.
+fn overridden_variables<'a>(files: impl Iterator<Item = &'a Parsed>) -> Vec<String> {
+    let (mut places, mut warnings) = (BTreeMap::new(), Vec::new());
+    for file in files {
+        for it in file.body.attributes() {
+            let earlier = places.insert(it.key.as_str(), file.place(it));
+            warnings.extend(earlier.map(|place| format!("{} overrides {place}", file.place(it))));
         }
     }
+    warnings
 }

@@ -88,3 +88,30 @@ fn ordinary_terraform_mistakes_are_named() {
         assert_refused(&format!("resource \"kafka_topic\" \"a\" {{\n{body}\n}}"), part);
     }
 }
+
+const MAIN: (&str, &str) = (
+    "main.tf",
+    "variable \"replicas\" { default = 3 }\n\
+     resource \"kafka_topic\" \"a\" {\nname = \"a\"\nreplication_factor = var.replicas\n}",
+);
+
+/// Reads files from their names and texts. Returns the first group's replicas, and all warnings.
+fn replicas(files: &[(&str, &str)]) -> Result<(u8, String), String> {
+    let files: Vec<_> = files.iter().map(|it| file(it.0, it.1)).collect();
+    let plan = plan(&read(&files)?, &Flags::default())?;
+    Ok((plan.groups[0].settings.replicas, Vec::from_iter(plan.warnings).join("\n")))
+}
+
+#[test]
+fn only_the_modules_own_folder_has_files_that_load_first() {
+    let with = |name| replicas(&[MAIN, ("a.tfvars", "replicas = 2"), (name, "replicas = 1")]);
+    assert_eq!(with("./terraform.tfvars"), Ok((2, String::new())));
+    let warning = "prod/terraform.tfvars: line 1 overrides a.tfvars: line 1";
+    assert_eq!(with("prod/terraform.tfvars"), Ok((1, warning.into())));
+}
+
+#[test]
+fn a_child_module_is_not_merged_with_its_caller() {
+    let error = replicas(&[("a.tf", "module \"m\" { replicas = 1 }"), ("m/main.tf", MAIN.1)]);
+    assert!(error.unwrap_err().starts_with("m/main.tf: it is in another module than a.tf"));
+}

@@ -33,59 +33,81 @@ const TOPICS: [Kind; 6] = [
 /// module to 40,000 instances.
 const INSTANCE: usize = 100;
 
+const DESCRIBE: &str = "use kafka-topics --describe";
+
+/// The resources that have been read so far.
+#[derive(Default)]
+struct Seen {
+    /// The names of topics, and the addresses of their resources.
+    names: BTreeSet<String>,
+    has_cluster: bool,
+    /// The error to report if the module turns out to create no topic.
+    why_empty: Option<String>,
+}
+
 pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     let Some(first) = files.first() else { return Ok(()) };
     let files = files::parse(sources, files)?;
-    let (module, before) = (Module::new(&files)?, sources.understood);
-    let (mut names, mut has_cluster) = (BTreeSet::new(), false);
+    let (module, before, mut seen) = (Module::new(&files)?, sources.understood, Seen::default());
     for file in &files {
         let context = Context { module: &module, file, bound: Map::new() };
         for block in file.body.blocks() {
             let place = file.place(block);
-            match (block.ident.as_str(), block.labels.first().map_or("", |it| it.as_str())) {
-                ("resource", "aws_msk_configuration") if has_cluster => {
-                    return Err(format!("{place}: a second cluster; check one at a time"));
+            match block.ident.as_str() {
+                "resource" => resource(sources, &context, block, &mut seen)?,
+                "module" => {
+                    let warning =
+                        format!("{place}: topics in this module are not read; {DESCRIBE}");
+                    sources.warnings.insert(warning.clone());
+                    seen.why_empty.get_or_insert(warning);
                 }
-                ("resource", "aws_msk_configuration") => {
-                    has_cluster = true;
-                    msk::configuration(sources, &context, block)?;
-                }
-                ("resource", "aws_msk_cluster") => msk::cluster(sources, &context, block),
-                ("resource", label)
-                    if label.ends_with("kafka_topic") || label == "aws_msk_topic" =>
-                {
-                    let kind = TOPICS.iter().find(|it| it[0] == label).ok_or_else(|| {
-                        format!(
-                            "{place}: {} is not read; use kafka-topics --describe",
-                            shown(label)
-                        )
-                    })?;
-                    for (index, inner) in instances(&context, block)? {
-                        let name = name(sources, &inner, block, kind, &index, &mut names)?;
-                        topic(sources, &Scope::Topic(name), &inner, block, kind);
-                    }
-                }
-                ("module", _) => {
-                    let warning = format!("{place}: topics in this module are not read");
-                    sources.warnings.insert(warning + "; use kafka-topics --describe");
-                }
-                (
-                    "resource" | "variable" | "locals" | "terraform" | "provider" | "data"
-                    | "output" | "moved" | "import" | "removed" | "check" | "ephemeral" | "action",
-                    _,
-                ) => {}
-                (other, _) => {
+                "variable" | "locals" | "terraform" | "provider" | "data" | "output" | "moved"
+                | "import" | "removed" | "check" | "ephemeral" | "action" => {}
+                other => {
                     let kind = format!("a file with the block `{}`", shown(other));
                     return Err(super::refusal(&place.to_string(), &kind));
                 }
             }
         }
     }
-    if sources.understood == before {
+    if sources.understood > before {
+        return Ok(());
+    }
+    Err(seen.why_empty.unwrap_or_else(|| {
         let (name, known) = (&first.name, TOPICS.map(|it| it[0]).join(", "));
-        return Err(format!(
-            "{name}: it creates no topic; name a file that creates one of {known}"
-        ));
+        format!("{name}: it creates no topic; name a file that creates one of {known}")
+    }))
+}
+
+fn resource(
+    sources: &mut Sources,
+    context: &Context<'_>,
+    block: &Block,
+    seen: &mut Seen,
+) -> Result<(), String> {
+    let place = context.file.place(block);
+    let unread = |what: &str| format!("{place}: {what} is not read; {DESCRIBE}");
+    match block.labels.first().map_or("", |it| it.as_str()) {
+        "aws_msk_configuration" => {
+            if std::mem::replace(&mut seen.has_cluster, true) {
+                return Err(format!("{place}: a second cluster; check one at a time"));
+            }
+            msk::configuration(sources, context, block)?;
+        }
+        "aws_msk_cluster" => msk::cluster(sources, context, block),
+        label if label.ends_with("kafka_topic") || label == "aws_msk_topic" => {
+            let kind = TOPICS.iter().find(|it| it[0] == label);
+            let kind = kind.ok_or_else(|| unread(&shown(label)))?;
+            seen.why_empty = Some(format!(
+                "{place}: this resource creates no topic; name the .tfvars file that sets its \
+                 count or for_each, and check the spelling there"
+            ));
+            for (index, inner) in instances(context, block)? {
+                let name = name(sources, &inner, block, kind, &index, &mut seen.names)?;
+                topic(sources, &Scope::Topic(name), &inner, block, kind);
+            }
+        }
+        _ => {}
     }
     Ok(())
 }

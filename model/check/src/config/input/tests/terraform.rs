@@ -115,3 +115,10 @@ fn a_child_module_is_not_merged_with_its_caller() {
     let error = replicas(&[("a.tf", "module \"m\" { replicas = 1 }"), ("m/main.tf", MAIN.1)]);
     assert!(error.unwrap_err().starts_with("m/main.tf: it is in another module than a.tf"));
 }
+
+#[test]
+fn a_module_without_topics_is_refused_with_the_likely_cause() {
+    assert_refused("module \"m\" {}", "line 1: topics in this module are not read");
+    assert_refused("resource \"kafka_topic\" \"a\" { for_each = {} }", "name the .tfvars file");
+    assert_refused("resource \"other\" \"a\" {}", "name a file that creates one of");
+}

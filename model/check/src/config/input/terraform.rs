@@ -107,6 +107,25 @@ fn resource(
                 topic(sources, &Scope::Topic(name), &inner, block, kind);
             }
         }
+        label @ ("aiven_kafka" | "yandex_mdb_kafka_cluster") => {
+            if block.body.blocks().any(|it| it.has_ident("topic") || it.has_labels(&["topic"])) {
+                return Err(unread("a topic inside a cluster resource"));
+            }
+            sources.warnings.insert(format!(
+                "{place}: {label} is not read; pass its release with --protocol, and its \
+                 defaults in a properties file"
+            ));
+        }
+        "kubernetes_manifest" | "kubectl_manifest" => {
+            let manifest = block.body.get_attribute("manifest").map(|it| context.eval(&it.value));
+            match manifest.as_ref().and_then(|it| it.text_at(&["kind"])) {
+                Some("Kafka" | "KafkaTopic") => {
+                    return Err(unread("a Strimzi resource in Terraform"));
+                }
+                Some(_) => {}
+                None => sources.warnings.extend([unread("a topic in this manifest")]),
+            }
+        }
         _ => {}
     }
     Ok(())

@@ -122,3 +122,20 @@ fn a_module_without_topics_is_refused_with_the_likely_cause() {
     assert_refused("resource \"kafka_topic\" \"a\" { for_each = {} }", "name the .tfvars file");
     assert_refused("resource \"other\" \"a\" {}", "name a file that creates one of");
 }
+
+#[test]
+fn a_topic_that_is_nested_in_another_resource_is_not_skipped_silently() {
+    let with = |kind, body| {
+        replicas(&[MAIN, ("b.tf", &format!("resource \"{kind}\" \"b\" {{\n{body}\n}}"))])
+    };
+    for (kind, body) in [
+        ("yandex_mdb_kafka_cluster", "topic {}"),
+        ("yandex_mdb_kafka_cluster", "dynamic \"topic\" {}"),
+        ("kubernetes_manifest", "manifest = { kind = \"KafkaTopic\" }"),
+    ] {
+        assert!(with(kind, body).unwrap_err().contains("is not read"), "{body}");
+    }
+    assert!(with("kubectl_manifest", "yaml_body = file(\"a\")").unwrap().1.contains("is not read"));
+    assert!(with("aiven_kafka", "kafka_user_config {}").unwrap().1.contains("--protocol"));
+    assert_eq!(with("kubernetes_manifest", "manifest = { kind = \"Secret\" }").unwrap().1, "");
+}

@@ -89,12 +89,18 @@ fn resource(
     let unread = |what: &str| format!("{place}: {what} is not read; {DESCRIBE}");
     match block.labels.first().map_or("", |it| it.as_str()) {
         "aws_msk_configuration" => {
-            if std::mem::replace(&mut seen.has_cluster, true) {
-                return Err(format!("{place}: a second cluster; check one at a time"));
+            for (_, inner) in instances(context, block)? {
+                if std::mem::replace(&mut seen.has_cluster, true) {
+                    return Err(format!("{place}: a second cluster; check one at a time"));
+                }
+                msk::configuration(sources, &inner, block)?;
             }
-            msk::configuration(sources, context, block)?;
         }
-        "aws_msk_cluster" => msk::cluster(sources, context, block),
+        "aws_msk_cluster" => {
+            for (_, inner) in instances(context, block)? {
+                msk::cluster(sources, &inner, block);
+            }
+        }
         label if label.ends_with("kafka_topic") || label == "aws_msk_topic" => {
             let kind = TOPICS.iter().find(|it| it[0] == label);
             let kind = kind.ok_or_else(|| unread(&shown(label)))?;

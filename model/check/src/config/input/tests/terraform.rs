@@ -139,3 +139,23 @@ fn a_topic_that_is_nested_in_another_resource_is_not_skipped_silently() {
     assert!(with("aiven_kafka", "kafka_user_config {}").unwrap().1.contains("--protocol"));
     assert_eq!(with("kubernetes_manifest", "manifest = { kind = \"Secret\" }").unwrap().1, "");
 }
+
+#[test]
+fn msk_resources_are_expanded_like_topics() {
+    let msk = |repeat, text| {
+        format!(
+            "resource \"aws_msk_configuration\" \"a\" {{\n{repeat}\n\
+             server_properties = {text}\n}}\n"
+        )
+    };
+    let unused = msk("count = 0", "\"min.insync.replicas=3\"");
+    let used = msk("for_each = { a = 2 }", "\"min.insync.replicas=${each.value}\"");
+    assert_eq!(rows(&of(&(used + &unused))), ["3 2 all true 1 none"]);
+    assert_refused(&msk("count = 2", "\"\""), "a second cluster");
+    assert!(of("resource \"aws_msk_cluster\" \"a\" {}").groups[0].settings.unclean);
+    let unknown = msk("", "file(\"a\")");
+    assert_refused(&unknown, "this call of file()");
+    let flags =
+        [(Key::Replicas, "2"), (Key::MinIsr, "1"), (Key::Unclean, "false"), (Key::Flush, "1")];
+    assert_eq!(settings(&unknown, None, &flags).unwrap().replicas, 2);
+}

@@ -59,6 +59,8 @@ pub struct Module<'a> {
     /// The defaults of the variables with `nullable = false`, which replace a null.
     fallbacks: Definitions<'a>,
     evaluated: RefCell<Map>,
+    /// Whether the current argument of `try` has referred to an element that does not exist.
+    has_failed: Cell<bool>,
     depth: Cell<usize>,
     work: Cell<usize>,
 }
@@ -149,11 +151,7 @@ impl Context<'_> {
                 return Ok(self.eval(if holds { &it.true_expr } else { &it.false_expr }));
             }
             Expression::FuncCall(call) => return self.call(call, place),
-            Expression::Traversal(it) => {
-                return self
-                    .traverse(it, place)?
-                    .ok_or_else(|| unknown(place, "a missing element"));
-            }
+            Expression::Traversal(it) => return self.traverse(it, place),
             Expression::UnaryOp(it) => Value::Text(match it.operator.value() {
                 UnaryOperator::Not => (!parsed::<bool>(&self.eval(&it.expr))?).to_string(),
                 UnaryOperator::Neg => (-parsed::<f64>(&self.eval(&it.expr))?).to_string(),
@@ -267,9 +265,8 @@ impl Context<'_> {
         Node::new(value, node.place.clone())
     }
 
-    /// Evaluates a chain of attribute and index accesses. Returns `None` if the element is known to
-    /// be missing.
-    fn traverse(&self, traversal: &Traversal, place: &Place) -> Result<Option<Node>, String> {
+    /// Evaluates a chain of attribute and index accesses.
+    fn traverse(&self, traversal: &Traversal, place: &Place) -> Result<Node, String> {
         let mut keys = traversal.operators.iter().map(|operator| match operator.value() {
             TraversalOperator::GetAttr(name) => Ok(name.as_str().to_owned()),
             TraversalOperator::Index(index) => self.eval(index).text().map(str::to_owned),
@@ -292,7 +289,12 @@ impl Context<'_> {
                 _ => None,
             };
         }
-        Ok(node.cloned())
+        node.cloned().ok_or_else(|| self.missing(place))
+    }
+
+    fn missing(&self, place: &Place) -> String {
+        self.module.has_failed.set(true);
+        unknown(place, "a missing element")
     }
 
     fn call(&self, call: &FuncCall, place: &Place) -> Result<Node, String> {
@@ -302,11 +304,12 @@ impl Context<'_> {
             return Err(refused());
         }
         if name == "try" {
-            let attempt = |argument: &Expression| match argument {
-                Expression::Traversal(it) => self.traverse(it, place).transpose(),
-                other => Some(Ok(self.eval(other))),
+            let attempt = |argument| {
+                let outer = self.module.has_failed.replace(false);
+                let node = self.eval(argument);
+                (!self.module.has_failed.replace(outer)).then_some(node)
             };
-            return call.args.iter().find_map(attempt).ok_or_else(refused)?;
+            return call.args.iter().find_map(attempt).ok_or_else(|| self.missing(place));
         }
         let arguments: Vec<Node> = call.args.iter().map(|it| self.eval(it)).collect();
         if matches!(name, "merge" | "toset") {
@@ -320,7 +323,7 @@ impl Context<'_> {
                     .get(key.text()?)
                     .or(default.first())
                     .cloned()
-                    .ok_or_else(refused);
+                    .ok_or_else(|| self.missing(place));
             }
             ("coalesce", all) => {
                 let is_set = |it: &&Node| !it.is_null() && it.text() != Ok("");
@@ -347,7 +350,13 @@ impl Context<'_> {
     }
 
     fn operation(&self, operation: &BinaryOp) -> Result<String, String> {
-        let (left, right) = (self.eval(&operation.lhs_expr), self.eval(&operation.rhs_expr));
+        let left = self.eval(&operation.lhs_expr);
+        if let (BinaryOperator::And, Ok(result @ "false"))
+        | (BinaryOperator::Or, Ok(result @ "true")) = (operation.operator.value(), left.text())
+        {
+            return Ok(result.to_owned());
+        }
+        let right = self.eval(&operation.rhs_expr);
         let (a, b) = (parsed::<f64>(&left), parsed::<f64>(&right));
         let equal = || match (left.value(), right.value()) {
             (Value::Unknown(why), _) | (_, Value::Unknown(why)) => Err(why.clone()),

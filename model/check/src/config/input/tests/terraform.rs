@@ -24,6 +24,10 @@ fn a_terraform_expression_is_evaluated_or_refused() {
     for four in [
         "length(var.topics) > 1 && !false ? 4 : 1",
         "try(var.topics.other.replicas, 4)",
+        "try(tonumber(var.topics.other), 4)",
+        "try({ n = 1, unused = var.topics.other }, { n = 4 }).n",
+        "try([try(var.topics.other, 4)], [1])[0]",
+        "try([var.topics.other, try(1, 2)][1], 4)",
         "lookup(local.shared, \"other\", max(1, 2) * 2)",
         "coalesce(null, tonumber(\"4\"))",
         "[for name, it in var.topics : it.replicas + 2 if name != \"audit\"][0]",

@@ -237,7 +237,8 @@ impl Context<'_> {
                 return self.converted(default.as_ref().unwrap_or(node), inner);
             }
             ("set", Value::List(items), _) if items.iter().all(|it| it.text().is_ok()) => {
-                set(items)?
+                let items = items.iter().map(|it| self.converted(it, inner));
+                set(&items.collect::<Result<Vec<_>, _>>()?)?
             }
             ("list" | "set", Value::List(items), _) => {
                 let items = items.iter().map(|it| self.converted(it, inner));
@@ -337,6 +338,7 @@ impl Context<'_> {
             ("toset", [it]) => set(it.items())?,
             ("length", [it]) => Value::Text(match it.value() {
                 Value::List(items) => items.len().to_string(),
+                Value::Text(_) => return Err(refused()),
                 _ => it.map()?.len().to_string(),
             }),
             ("min" | "max", all) => {
@@ -366,7 +368,8 @@ impl Context<'_> {
             _ if left.is_string != right.is_string => {
                 Err(unknown(&left.place, "a comparison of different types"))
             }
-            _ => Ok(left.text()? == right.text()?),
+            (Value::Text(left), Value::Text(right)) => Ok(left == right),
+            _ => Err(unknown(&left.place, "a comparison of lists or maps")),
         };
         Ok(match operation.operator.value() {
             BinaryOperator::Eq => equal()?.to_string(),
@@ -435,6 +438,10 @@ fn cast(node: &Node, kind: &str) -> Result<Node, String> {
 
 /// Converts a set into a map from each item to itself, which is how Terraform iterates over it.
 fn set(items: &[Node]) -> Result<Value, String> {
+    // Terraform sorts numbers by value, whereas the map would sort them as text.
+    if let Some(number) = items.iter().find(|it| !it.is_string && parsed::<f64>(it).is_ok()) {
+        return Err(unknown(&number.place, "a set of numbers"));
+    }
     let entries = items.iter().map(|it| Ok((it.text()?.to_owned(), it.clone())));
     entries.collect::<Result<_, _>>().map(Value::Map)
 }

@@ -39,6 +39,9 @@ fn a_terraform_expression_is_evaluated_or_refused() {
     assert_refused(&with("\"1\" == 1 ? 3 : 1"), "line 19: a comparison of different types");
     assert_refused(&with("try(tonumber(\"x\"), 0) == 0 ? 1 : 3"), "`x` has the wrong type");
     assert_refused(&with("\" ${~3}\""), "line 19: a `~`");
+    assert_refused(&with("[for it in toset([10, 2]) : it][0]"), "a set of numbers cannot");
+    assert_refused(&with("{} == {} ? 3 : 1"), "a comparison of lists or maps cannot");
+    assert_refused(&with("length(\"abc\")"), "this call of length() cannot");
     assert_refused(&with("= 3"), "line 19: not valid Terraform");
     assert_refused(&TERRAFORM.replace("merge", "zipmap"), "line 14: this call of zipmap()");
     assert_refused(&TERRAFORM.replace("aiven_", "other_"), "other_kafka_topic is not read");

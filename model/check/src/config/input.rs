@@ -89,6 +89,7 @@ fn syntax(file: &File) -> Syntax {
         "json" if file.name.to_lowercase().ends_with(".tfvars.json") => {
             Syntax::Other("Terraform's JSON syntax")
         }
+        "hcl" if file.name.ends_with("terragrunt.hcl") => Syntax::Other("a Terragrunt file"),
         "toml" => Syntax::Other("TOML"),
         _ if first.starts_with('<') => Syntax::Other("XML"),
         _ if is_json => Syntax::Yaml,

@@ -92,6 +92,8 @@ pub struct Sources {
     pub(super) unknown_racks: Option<String>,
     /// The releases of Kafka that the brokers run.
     pub(super) releases: Vec<Stated>,
+    /// Where properties files use a name without dots, which may be meant as a Terraform variable.
+    pub(super) plain_names: BTreeMap<String, String>,
     /// Warnings about input that may not have the effect its author intended.
     pub(super) warnings: BTreeSet<String>,
 }

@@ -96,6 +96,9 @@ impl Section {
             sources.add_rack(id, rack.clone())?;
         }
         for (name, stated) in self.pairs {
+            if !name.contains('.') {
+                sources.plain_names.insert(name.clone(), stated.place.clone());
+            }
             let is_variable = name == name.to_uppercase();
             match Key::of(&name).map(|it| it.0) {
                 // Treat each `acks` property of each file as belonging to a separate producer.

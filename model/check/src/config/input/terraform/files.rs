@@ -40,7 +40,7 @@ pub fn parse(sources: &mut Sources, files: &[&File]) -> Result<Vec<Parsed>, Stri
     files.sort_by_cached_key(loading);
     let requested = files.iter().filter(|it| loading(it) == Loading::OnRequest);
     sources.warnings.extend(overridden_variables(requested));
-    sources.warnings.extend(undeclared_variables(&files));
+    check_declarations(sources, &files);
     Ok(files)
 }
 
@@ -63,19 +63,23 @@ fn folder(file: &Parsed) -> Option<PathBuf> {
     Some(path::absolute(&*file.name).ok()?.parent()?.to_owned())
 }
 
-/// Warns about each variable that a `.tfvars` file sets but no file declares. If its name is
-/// misspelled, the intended variable keeps its default.
-fn undeclared_variables(files: &[Parsed]) -> Vec<String> {
+/// Warns about each value that fails to set its variable, because the name is misspelled or the
+/// file is not a `.tfvars` file.
+fn check_declarations(sources: &mut Sources, files: &[Parsed]) {
+    let Sources { warnings, plain_names, .. } = sources;
     let blocks = files.iter().flat_map(|file| file.body.get_blocks("variable"));
     let declared: BTreeSet<_> = blocks.filter_map(|it| Some(it.labels.first()?.as_str())).collect();
-    let mut warnings = Vec::new();
     for file in files {
         for it in file.body.attributes().filter(|it| !declared.contains(it.key.as_str())) {
             let (place, name) = (file.place(it), shown(it.key.as_str()));
-            warnings.push(format!("{place}: no given file declares `{name}`; check its spelling"));
+            warnings
+                .insert(format!("{place}: no given file declares `{name}`; check its spelling"));
         }
     }
-    warnings
+    for (name, place) in plain_names.iter().filter(|it| declared.contains(it.0.as_str())) {
+        let name = shown(name);
+        warnings.insert(format!("{place} does not set var.{name}; put it in a .tfvars file"));
+    }
 }
 
 /// Warns about each variable that several of these files set. They may belong to different

@@ -55,12 +55,17 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
     for name in ["terraform.tfvars", "given.auto.tfvars", "a.auto.tfvars.json", "staging.tfvars"] {
         std::fs::write(folder.path().join(name), "n = 1").unwrap();
     }
+    for name in ["b.tf.json", "c_override.tf", "network.tf", "package.json"] {
+        std::fs::write(folder.path().join(name), "").unwrap();
+    }
     let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
     check.current_dir(&folder).args("config main.tf ./given.auto.tfvars --format json".split(' '));
     let document: Value = serde_json::from_slice(&check.output().unwrap().stdout).unwrap();
     let cause = "Terraform loads this file, but it was not read";
     let expected = [
         format!("a.auto.tfvars.json: {cause}; convert it to .tfvars and name that"),
+        format!("b.tf.json: {cause}; convert it to .tf and name that"),
+        format!("c_override.tf: {cause}; name it too"),
         format!("terraform.tfvars: {cause}; name it too"),
     ];
     assert_eq!(document["warnings"], Value::from_iter(expected));

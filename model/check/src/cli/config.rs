@@ -209,17 +209,12 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
         topic: args.topic.as_deref(),
     };
     let mut plan = plan(&input::read(&files)?, &flags)?;
-    let omitted = omitted_variable_files(&args.files).into_iter().map(|it| {
-        let is_json = it.extension().is_some_and(|it| it == "json");
-        let remedy = if is_json { "convert it to .tfvars and name that" } else { "name it too" };
-        format!("{}: Terraform loads this file, but it was not read; {remedy}", it.display())
-    });
-    plan.warnings.extend(omitted);
+    plan.warnings.extend(omitted_files(&args.files));
     Ok(plan)
 }
 
-/// Returns the `.tfvars` files that Terraform would load automatically, and that `files` lacks.
-fn omitted_variable_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
+/// Returns warnings about the files that Terraform would load, and that `files` lacks.
+fn omitted_files(files: &[PathBuf]) -> BTreeSet<String> {
     let given: BTreeSet<_> = files.iter().filter_map(|it| it.canonicalize().ok()).collect();
     let is_terraform = |it: &&PathBuf| it.extension().is_some_and(|it| it == "tf" || it == "tofu");
     let folders: BTreeSet<_> =
@@ -228,10 +223,11 @@ fn omitted_variable_files(files: &[PathBuf]) -> BTreeSet<PathBuf> {
     for folder in folders {
         for entry in fs::read_dir(folder.join(".")).into_iter().flatten().flatten() {
             let (name, path) = (entry.file_name(), folder.join(entry.file_name()));
-            let name = name.to_str().unwrap_or_default().trim_end_matches(".json");
-            let is_loaded = input::Loading::of(name) != input::Loading::OnRequest;
-            if is_loaded && path.canonicalize().is_ok_and(|it| !given.contains(&it)) {
-                omitted.insert(path);
+            if let Some(remedy) = name.to_str().and_then(input::remedy_if_omitted)
+                && path.canonicalize().is_ok_and(|it| !given.contains(&it))
+            {
+                let cause = "Terraform loads this file, but it was not read";
+                omitted.insert(format!("{}: {cause}; {remedy}", path.display()));
             }
         }
     }

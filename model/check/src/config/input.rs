@@ -12,7 +12,7 @@ mod tests;
 mod tree;
 mod yaml;
 
-pub use terraform::files::Loading;
+pub use terraform::files::remedy_if_omitted;
 
 use super::sources::Sources;
 

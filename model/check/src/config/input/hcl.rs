@@ -18,6 +18,8 @@ use super::File;
 use super::tree::{Map, Node, Place, Value, check_limits};
 use crate::names::shown;
 
+pub const ONE_DEFINITION: &str = "keep one definition, because override files are not merged";
+
 pub struct Parsed {
     pub name: Rc<str>,
     pub body: Body,
@@ -85,7 +87,7 @@ impl<'a> Module<'a> {
             for (name, it) in all {
                 if module.values.insert(name.clone(), (file, &it.value)).is_some() {
                     let (place, name) = (file.place(it), shown(&name));
-                    return Err(format!("{place}: a second {name}; check one module at a time"));
+                    return Err(format!("{place}: a second {name}; {ONE_DEFINITION}"));
                 }
             }
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use hcl_edit::structure::Block;
 
 use super::File;
-use super::hcl::{Context, Module, parsed, unknown};
+use super::hcl::{Context, Module, ONE_DEFINITION, parsed, unknown};
 use super::tree::{Map, Node, Value};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
@@ -182,7 +182,7 @@ fn name(
         format!("{}.{}{index}", kind[0], block.labels.get(1).map_or("", |it| it.as_str()));
     let place = context.file.place(block);
     if !taken.insert(address.clone()) {
-        return Err(format!("{place}: a second {}; check one module at a time", shown(&address)));
+        return Err(format!("{place}: a second {}; {ONE_DEFINITION}", shown(&address)));
     }
     let Some(Ok(own)) = own else { return Ok(address) };
     if taken.insert(own.clone()) {

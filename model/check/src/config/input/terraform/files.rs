@@ -12,7 +12,7 @@ use crate::names::shown;
 /// The order in which Terraform loads files of variables: `terraform.tfvars`, then the
 /// `.auto.tfvars` files by name, then the files that are given with `-var-file`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loading {
+enum Loading {
     First,
     ByName(String),
     OnRequest,
@@ -20,12 +20,26 @@ pub enum Loading {
 
 impl Loading {
     /// Classifies a file in the module's own folder.
-    pub fn of(file_name: &str) -> Self {
+    fn of(file_name: &str) -> Self {
         match file_name {
             "terraform.tfvars" => Self::First,
             name if name.ends_with(".auto.tfvars") => Self::ByName(name.to_owned()),
             _ => Self::OnRequest,
         }
+    }
+}
+
+/// Returns a remedy if Terraform would load this file from the module's folder, and leaving the
+/// file out could change the result unnoticed.
+pub fn remedy_if_omitted(file_name: &str) -> Option<&'static str> {
+    let sets_variables = |name| Loading::of(name) != Loading::OnRequest;
+    match file_name.rsplit_once('.')? {
+        (stem, "json") if sets_variables(stem) => Some("convert it to .tfvars and name that"),
+        (stem, "json") if matches!(stem.rsplit_once('.'), Some((_, "tf" | "tofu"))) => {
+            Some("convert it to .tf and name that")
+        }
+        (stem, "tf" | "tofu") if stem.rsplit('_').next() == Some("override") => Some("name it too"),
+        _ => sets_variables(file_name).then_some("name it too"),
     }
 }
 

@@ -112,15 +112,26 @@ impl Sources {
         self.declare(scope);
         let is_shared = matches!((scope, key), (Scope::Broker(_), Key::Acks | Key::Elr));
         let scope = if is_shared { Scope::All } else { scope.clone() };
+        let is_ignored = key == Key::Replicas && self.is_described_elsewhere(&scope, &stated.place);
         let entries = self.entries.entry(scope).or_default();
         match entries.get(&key) {
             Some(other) if other.rank > rank => return,
             Some(other) if other.rank == rank && other.stated.value != stated.value => {
-                self.warnings.insert(format!("{} overrides {}", stated.place, other.stated.place));
+                let (new, old) = (&stated.place, &other.stated.place);
+                let (winner, loser) = if is_ignored { (old, new) } else { (new, old) };
+                self.warnings.insert(format!("{winner} overrides {loser}"));
             }
             _ => {}
         }
         entries.insert(key, Entry { rank, serial: self.understood, stated });
+    }
+
+    /// Whether `kafka-topics --describe` has listed the topic's partitions, and `place` is not the
+    /// heading of that list. The listed replicas take precedence over any replication factor.
+    fn is_described_elsewhere(&self, scope: &Scope, place: &str) -> bool {
+        let Scope::Topic(name) = scope else { return false };
+        let Topic { partitions, heading } = &self.topics[name];
+        !partitions.is_empty() && heading.as_ref().is_some_and(|it| it.place != place)
     }
 
     /// Adds a value under any of a setting's names. Warns about a name that looks like a typo.

@@ -176,3 +176,11 @@ fn a_variable_in_another_kind_of_file_is_not_ignored_silently() {
     let error = replicas(&[MAIN, ("terragrunt.hcl", "inputs = {\nreplicas = 1\n}")]).unwrap_err();
     assert!(error.contains("a Terragrunt file is not read"), "{error}");
 }
+
+#[test]
+fn described_replicas_override_the_declared_number() {
+    let heading = "Topic: a PartitionCount: 1 ReplicationFactor: 2";
+    let described = format!("{heading}\nTopic: a Partition: 0 Leader: 1 Replicas: 1,2 Isr: 1,2");
+    let warning = "a.txt: line 1 overrides main.tf: line 1";
+    assert_eq!(replicas(&[MAIN, ("a.txt", &described)]), Ok((2, warning.into())));
+}

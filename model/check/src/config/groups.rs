@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::has_elr;
 use super::settings::{Key, MAX_REPLICAS, OUT_OF_SYNC, RACKS, Settings, numbered};
-use super::sources::{Partition, Sources, Stated};
+use super::sources::{Partition, Sources, Stated, safety};
 use crate::names::{self, shown};
 
 pub const PROTOCOL: &str = "protocol";
@@ -205,6 +205,16 @@ impl Resolver<'_> {
             (key == Key::Replicas).then(|| Stated::new(&count.to_string(), place))
         };
         let flag = flags.values.get(&key).map(|it| Stated::new(it, flags.place));
+        if flag.is_some() && self.has_many {
+            let own = topic.and_then(|it| self.sources.of_topic(it, key));
+            let own = own.and_then(|it| safety(key, Some(it)));
+            if own.is_some() && own < safety(key, flag.as_ref()) {
+                self.warnings.insert(format!(
+                    "--{} hides the less safe values of some topics; limit it with --topic",
+                    key.name()
+                ));
+            }
+        }
         flag.or_else(|| count(partition?.replicas.len(), &partition?.place))
             .or_else(|| self.sources.of_topic(topic?, key).cloned())
             .or_else(|| {

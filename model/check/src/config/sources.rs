@@ -252,7 +252,7 @@ impl Sources {
 }
 
 /// Ranks a value; higher is safer. An unreadable value ranks lowest, so that its error is reported.
-fn safety(key: Key, stated: Option<&Stated>) -> Option<u8> {
+pub(super) fn safety(key: Key, stated: Option<&Stated>) -> Option<u8> {
     let mut settings = Settings::DEFAULT;
     stated.map_or(Ok(()), |it| it.apply(key, &mut settings)).ok()?;
     Some(match key {

@@ -184,3 +184,13 @@ fn described_replicas_override_the_declared_number() {
     let warning = "a.txt: line 1 overrides main.tf: line 1";
     assert_eq!(replicas(&[MAIN, ("a.txt", &described)]), Ok((2, warning.into())));
 }
+
+#[test]
+fn a_flag_that_hides_another_topics_weakness_gets_a_warning() {
+    let warnings = |value, topic| {
+        let flags = Flags { topic, values: [(Key::Replicas, value)].into(), ..Flags::default() };
+        Vec::from_iter(planned(&[TERRAFORM], &flags).unwrap().warnings).join("\n")
+    };
+    assert!(warnings("3", None).starts_with("--replication.factor hides the less safe values"));
+    assert_eq!([warnings("2", None), warnings("3", Some("logs"))], ["", ""]);
+}

@@ -75,7 +75,7 @@ fn a_misspelled_terraform_variable_gets_a_warning() {
 fn two_resources_with_one_topic_name_are_both_checked_with_a_warning() {
     let resource = |label| format!("resource \"kafka_topic\" \"{label}\" {{ name = \"x\" }}\n");
     let plan = of(&(resource("a") + &resource("b")));
-    assert_eq!(Vec::from_iter(plan.groups[0].topics.keys()), ["kafka_topic.b", "x"]);
+    assert_eq!(plan.groups[0].topics.keys().collect::<Vec<_>>(), ["kafka_topic.b", "x"]);
     let expected = "file: line 2: a second topic is named x";
     assert!(plan.warnings.iter().any(|it| it.starts_with(expected)), "{:?}", plan.warnings);
 }

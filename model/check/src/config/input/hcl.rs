@@ -213,7 +213,10 @@ impl Context<'_> {
             });
         };
         let within = |file| Context { module, file, bound: Map::new() };
+        // An error in a definition is not one that `try` can catch.
+        let had_failed = module.has_failed.get();
         let mut node = within(file).eval(expression);
+        module.has_failed.set(had_failed);
         if let Some(&(file, default)) = module.fallbacks.get(name).filter(|_| node.is_null()) {
             node = within(file).eval(default);
         }
@@ -303,7 +306,8 @@ impl Context<'_> {
     fn call(&self, call: &FuncCall, place: &Place) -> Result<Node, String> {
         let name = call.name.name.as_str();
         let refused = || unknown(place, &format!("this call of {}()", shown(name)));
-        if call.args.expand_final() || !call.name.namespace.is_empty() {
+        // `can` catches errors too, so its argument must not count as a failure of an outer `try`.
+        if name == "can" || call.args.expand_final() || !call.name.namespace.is_empty() {
             return Err(refused());
         }
         if name == "try" {
@@ -441,8 +445,11 @@ fn cast(node: &Node, kind: &str) -> Result<Node, String> {
 /// Converts a set into a map from each item to itself, which is how Terraform iterates over it.
 fn set(items: &[Node]) -> Result<Value, String> {
     // Terraform sorts numbers by value, whereas the map would sort them as text.
-    if let Some(number) = items.iter().find(|it| !it.is_string && parsed::<f64>(it).is_ok()) {
-        return Err(unknown(&number.place, "a set of numbers"));
+    let numbers = items.iter().filter(|it| !it.is_string);
+    let by_text: BTreeMap<_, f64> =
+        numbers.filter_map(|it| it.text().ok().zip(parsed(it).ok())).collect();
+    if !by_text.values().is_sorted() {
+        return Ok(Value::Unknown(unknown(&items[0].place, "a set of numbers")));
     }
     let entries = items.iter().map(|it| Ok((it.text()?.to_owned(), it.clone())));
     entries.collect::<Result<_, _>>().map(Value::Map)

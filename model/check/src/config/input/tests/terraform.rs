@@ -25,6 +25,8 @@ fn a_terraform_expression_is_evaluated_or_refused() {
         "length(var.topics) > 1 && !false ? 4 : 1",
         "try(var.topics.other.replicas, 4)",
         "try(tonumber(var.topics.other), 4)",
+        "try([4, can(var.topics.other)][0], 1)",
+        "length(toset([4, 3, 2, 1]))",
         "try({ n = 1, unused = var.topics.other }, { n = 4 }).n",
         "try([try(var.topics.other, 4)], [1])[0]",
         "try([var.topics.other, try(1, 2)][1], 4)",
@@ -51,6 +53,7 @@ fn a_terraform_expression_is_evaluated_or_refused() {
 fn a_terraform_variable_follows_its_declaration() {
     for (declaration, value, one) in [
         ("nullable = false\ndefault = 1", "null", "var.n"),
+        ("type = object({ a = number, b = set(number) })", "{ a = 1, b = [2, 10] }", "var.n.a"),
         ("type = number", "\"2.0\"", "var.n == 2 ? 1 : 3"),
         ("type = tuple([object({ a = optional(number, 1) })])", "[{}]", "try(var.n[0].a, 3)"),
     ] {

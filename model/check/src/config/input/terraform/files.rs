@@ -48,7 +48,7 @@ pub fn parse(sources: &mut Sources, files: &[&File]) -> Result<Vec<Parsed>, Stri
     let mut files = files.iter().map(|it| Parsed::new(it)).collect::<Result<Vec<_>, _>>()?;
     let module = module_folder(&files)?;
     let loading = |file: &Parsed| match file.name.rsplit(['/', '\\']).next() {
-        Some(name) if folder(file) == module => Loading::of(name),
+        Some(name) if module.is_none() || folder(file) == module => Loading::of(name),
         _ => Loading::OnRequest,
     };
     files.sort_by_cached_key(loading);
@@ -58,10 +58,11 @@ pub fn parse(sources: &mut Sources, files: &[&File]) -> Result<Vec<Parsed>, Stri
     Ok(files)
 }
 
-/// Returns the folder of the files that have blocks. A second folder is an error, because a child
-/// module would be checked with its defaults instead of its caller's arguments.
+/// Returns the folder of the files that have blocks, other than standard input. A second folder is
+/// an error, because a child module would be checked with its defaults instead of its caller's
+/// arguments.
 fn module_folder(files: &[Parsed]) -> Result<Option<PathBuf>, String> {
-    let mut files = files.iter().filter(|it| it.body.blocks().next().is_some());
+    let mut files = files.iter().filter(|it| it.body.blocks().next().is_some() && &*it.name != "-");
     let Some(first) = files.next() else { return Ok(None) };
     match files.find(|it| folder(it) != folder(first)) {
         None => Ok(folder(first)),
@@ -74,7 +75,8 @@ fn module_folder(files: &[Parsed]) -> Result<Option<PathBuf>, String> {
 }
 
 fn folder(file: &Parsed) -> Option<PathBuf> {
-    Some(path::absolute(&*file.name).ok()?.parent()?.to_owned())
+    let folder = path::absolute(&*file.name).ok()?.parent()?.to_owned();
+    Some(folder.canonicalize().unwrap_or(folder))
 }
 
 /// Warns about each value that fails to set its variable, because the name is misspelled or the
@@ -96,13 +98,14 @@ fn check_declarations(sources: &mut Sources, files: &[Parsed]) {
     }
 }
 
-/// Warns about each variable that several of these files set. They may belong to different
+/// Warns about each variable that these files set to different values. They may belong to different
 /// environments, of which only the last would be checked.
 fn overridden_variables<'a>(files: impl Iterator<Item = &'a Parsed>) -> Vec<String> {
     let (mut places, mut warnings) = (BTreeMap::new(), Vec::new());
     for file in files {
         for it in file.body.attributes() {
-            let earlier = places.insert(it.key.as_str(), file.place(it));
+            let earlier = places.insert(it.key.as_str(), (file.place(it), &it.value));
+            let earlier = earlier.filter(|old| *old.1 != it.value).map(|old| old.0);
             warnings.extend(earlier.map(|place| format!("{} overrides {place}", file.place(it))));
         }
     }

@@ -116,6 +116,9 @@ fn replicas(files: &[(&str, &str)]) -> Result<(u8, String), String> {
 fn only_the_modules_own_folder_has_files_that_load_first() {
     let with = |name| replicas(&[MAIN, ("a.tfvars", "replicas = 2"), (name, "replicas = 1")]);
     assert_eq!(with("./terraform.tfvars"), Ok((2, String::new())));
+    assert_eq!(with("src/../terraform.tfvars"), Ok((2, String::new())));
+    let same = [MAIN, ("a.tfvars", "replicas = 1"), ("b.tfvars", "\nreplicas=1")];
+    assert_eq!(replicas(&same), Ok((1, String::new())));
     let warning = "prod/terraform.tfvars: line 1 overrides a.tfvars: line 1";
     assert_eq!(with("prod/terraform.tfvars"), Ok((1, warning.into())));
 }

@@ -9,7 +9,7 @@ use hcl_edit::structure::Block;
 
 use super::File;
 use super::hcl::{Context, Module, ONE_DEFINITION, parsed, unknown};
-use super::tree::{Map, Node, Value};
+use super::tree::{Map, Node, Place, Value};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 use crate::names::shown;
@@ -40,7 +40,9 @@ const DESCRIBE: &str = "use kafka-topics --describe";
 struct Seen {
     /// The names of topics, and the addresses of their resources.
     names: BTreeSet<String>,
-    has_cluster: bool,
+    has_configuration: bool,
+    /// Where an MSK cluster refers to its configuration.
+    configured_at: Option<Place>,
     /// The error to report if the module turns out to create no topic.
     why_empty: Option<String>,
 }
@@ -48,7 +50,7 @@ struct Seen {
 pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     let Some(first) = files.first() else { return Ok(()) };
     let files = files::parse(sources, files)?;
-    let (module, before, mut seen) = (Module::new(&files)?, sources.understood, Seen::default());
+    let (module, mut seen) = (Module::new(&files)?, Seen::default());
     for file in &files {
         let context = Context { module: &module, file, bound: Map::new() };
         for block in file.body.blocks() {
@@ -70,7 +72,17 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
             }
         }
     }
-    if sources.understood > before {
+    if let Some(place) = seen.configured_at.filter(|_| !seen.has_configuration) {
+        let remedy = "add the output of kafka-configs --describe";
+        sources
+            .warnings
+            .insert(format!("{place}: this configuration is not in the files; {remedy}"));
+    }
+    if !seen.names.is_empty() {
+        return Ok(());
+    }
+    if seen.has_configuration {
+        sources.warnings.extend(seen.why_empty);
         return Ok(());
     }
     Err(seen.why_empty.unwrap_or_else(|| {
@@ -89,16 +101,18 @@ fn resource(
     let unread = |what: &str| format!("{place}: {what} is not read; {DESCRIBE}");
     match block.labels.first().map_or("", |it| it.as_str()) {
         "aws_msk_configuration" => {
-            for (_, inner) in instances(context, block)? {
-                if std::mem::replace(&mut seen.has_cluster, true) {
+            for inner in likely_instances(sources, context, block) {
+                if std::mem::replace(&mut seen.has_configuration, true) {
                     return Err(format!("{place}: a second cluster; check one at a time"));
                 }
                 msk::configuration(sources, &inner, block)?;
             }
         }
         "aws_msk_cluster" => {
-            for (_, inner) in instances(context, block)? {
+            for inner in likely_instances(sources, context, block) {
                 msk::cluster(sources, &inner, block);
+                let reference = block.body.get_blocks("configuration_info").next();
+                seen.configured_at = reference.map(|it| context.file.place(it));
             }
         }
         label if label.ends_with("kafka_topic") || label == "aws_msk_topic" => {
@@ -123,18 +137,42 @@ fn resource(
             ));
         }
         "kubernetes_manifest" | "kubectl_manifest" => {
-            let manifest = block.body.get_attribute("manifest").map(|it| context.eval(&it.value));
-            match manifest.as_ref().and_then(|it| it.text_at(&["kind"])) {
-                Some("Kafka" | "KafkaTopic") => {
-                    return Err(unread("a Strimzi resource in Terraform"));
-                }
-                Some(_) => {}
-                None => sources.warnings.extend([unread("a topic in this manifest")]),
+            for inner in likely_instances(sources, context, block) {
+                manifest(sources, &inner, block)?;
             }
         }
         _ => {}
     }
     Ok(())
+}
+
+/// Rejects a Kubernetes manifest of a topic, and warns about one that may concern Kafka.
+fn manifest(sources: &mut Sources, context: &Context<'_>, block: &Block) -> Result<(), String> {
+    let place = context.file.place(block);
+    let manifest = block.body.get_attribute("manifest").map(|it| context.eval(&it.value));
+    match manifest.as_ref().and_then(|it| it.text_at(&["kind"])) {
+        Some("KafkaTopic") => return Err(format!("{place}: this topic is not read; {DESCRIBE}")),
+        Some("Kafka") | None => {
+            let remedy = "if it is Strimzi's, name it as a YAML file";
+            sources.warnings.insert(format!("{place}: this manifest is not read; {remedy}"));
+        }
+        Some(_) => {}
+    }
+    Ok(())
+}
+
+/// Like [`instances`], but warns and assumes one instance if their number cannot be evaluated.
+fn likely_instances<'a>(
+    sources: &mut Sources,
+    context: &Context<'a>,
+    block: &Block,
+) -> Vec<Context<'a>> {
+    if let Ok(all) = instances(context, block) {
+        return all.into_iter().map(|it| it.1).collect();
+    }
+    let place = context.file.place(block);
+    sources.warnings.insert(format!("{place}: the number of instances is unknown; one is assumed"));
+    vec![context.clone()]
 }
 
 /// Expands a resource's `for_each` or `count`. Returns the index suffix and scope of each instance.

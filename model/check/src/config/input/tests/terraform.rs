@@ -149,6 +149,8 @@ fn a_topic_that_is_nested_in_another_resource_is_not_skipped_silently() {
         assert!(with(kind, body).unwrap_err().contains("is not read"), "{body}");
     }
     assert!(with("kubectl_manifest", "yaml_body = file(\"a\")").unwrap().1.contains("is not read"));
+    let unused = "count = 0\nmanifest = { kind = \"KafkaTopic\" }";
+    assert_eq!(with("kubernetes_manifest", unused).unwrap().1, "");
     assert!(with("aiven_kafka", "kafka_user_config {}").unwrap().1.contains("--protocol"));
     assert_eq!(with("kubernetes_manifest", "manifest = { kind = \"Secret\" }").unwrap().1, "");
 }
@@ -165,7 +167,12 @@ fn msk_resources_are_expanded_like_topics() {
     let used = msk("for_each = { a = 2 }", "\"min.insync.replicas=${each.value}\"");
     assert_eq!(rows(&of(&(used + &unused))), ["3 2 all true 1 none"]);
     assert_refused(&msk("count = 2", "\"\""), "a second cluster");
-    assert!(of("resource \"aws_msk_cluster\" \"a\" {}").groups[0].settings.unclean);
+    assert!(of(&msk("count = data.a.b", "\"\"")).warnings.first().unwrap().ends_with("is assumed"));
+    let cluster = "resource \"aws_msk_cluster\" \"a\" {\nconfiguration_info {}\n}\n";
+    assert_refused(cluster, "creates no topic");
+    let plan = of(&format!("{cluster}{}", MAIN.1));
+    assert!(plan.groups[0].settings.unclean);
+    assert!(plan.warnings.first().unwrap().contains("line 2: this configuration is not in"));
     let unknown = msk("", "file(\"a\")");
     assert_refused(&unknown, "this call of file()");
     let flags =

@@ -65,7 +65,7 @@ fn an_omitted_file_that_terraform_would_load_gets_a_warning() {
     let expected = [
         format!("a.auto.tfvars.json: {cause}; convert it to .tfvars and name that"),
         format!("b.tf.json: {cause}; convert it to .tf and name that"),
-        format!("c_override.tf: {cause}; name it too"),
+        format!("c_override.tf: {cause}; merge it into the files that it overrides"),
         format!("terraform.tfvars: {cause}; name it too"),
     ];
     assert_eq!(document["warnings"], Value::from_iter(expected));

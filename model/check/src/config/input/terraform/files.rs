@@ -38,7 +38,9 @@ pub fn remedy_if_omitted(file_name: &str) -> Option<&'static str> {
         (stem, "json") if matches!(stem.rsplit_once('.'), Some((_, "tf" | "tofu"))) => {
             Some("convert it to .tf and name that")
         }
-        (stem, "tf" | "tofu") if stem.rsplit('_').next() == Some("override") => Some("name it too"),
+        (stem, "tf" | "tofu") if stem.rsplit('_').next() == Some("override") => {
+            Some("merge it into the files that it overrides")
+        }
         _ => sets_variables(file_name).then_some("name it too"),
     }
 }
@@ -94,7 +96,7 @@ fn check_declarations(sources: &mut Sources, files: &[Parsed]) {
     }
     for (name, place) in plain_names.iter().filter(|it| declared.contains(it.0.as_str())) {
         let name = shown(name);
-        warnings.insert(format!("{place} does not set var.{name}; put it in a .tfvars file"));
+        warnings.insert(format!("{place} does not set var.{name}; only a .tfvars file does"));
     }
 }
 

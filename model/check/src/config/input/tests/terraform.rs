@@ -183,7 +183,7 @@ fn msk_resources_are_expanded_like_topics() {
 #[test]
 fn a_variable_in_another_kind_of_file_is_not_ignored_silently() {
     for (name, text) in [("a.vars", "replicas = 1"), ("a.json", "{\"replicas\": 1}")] {
-        let warning = format!("{name}: line 1 does not set var.replicas; put it in a .tfvars file");
+        let warning = format!("{name}: line 1 does not set var.replicas; only a .tfvars file does");
         assert_eq!(replicas(&[MAIN, (name, text)]), Ok((3, warning)));
     }
     let error = replicas(&[MAIN, ("terragrunt.hcl", "inputs = {\nreplicas = 1\n}")]).unwrap_err();

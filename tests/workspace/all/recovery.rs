@@ -83,12 +83,32 @@ fn no_rule_can_tell_which_of_two_diverged_logs_outside_the_isr_is_committed() {
     );
 }
 
+/// Runs the command of docs/recovery.md that has these flags, which must find a violation.
+fn corner_case(flags: &str) -> String {
+    let page = read("docs/recovery.md");
+    let command = page.lines().find(|line| line.contains(flags)).expect("its command");
+    let result = run("check", &command.split(' ').skip(1).collect::<Vec<_>>());
+    assert_eq!(result.code, Some(12), "{}", result.out);
+    result.out
+}
+
 #[test]
 fn a_stale_truncation_is_reported_as_a_corner() {
-    let page = read("docs/recovery.md");
-    let command = page.lines().find(|it| it.contains("--fences 2")).expect("its command");
-    let result = run("check", &command.split(' ').skip(1).collect::<Vec<_>>());
-    assert!(result.code == Some(12) && result.out.contains("is truncated to []"), "{}", result.out);
+    let out = corner_case("--crashes 2 --power-losses 1");
+    assert!(out.contains("is truncated to []"), "{out}");
+}
+
+#[test]
+fn a_commit_by_a_removed_leader_is_reported_as_a_corner() {
+    let out = corner_case("--moves 1 --power-losses 1 --reassignments 1");
+    assert!(out.contains("VIOLATED committed-survives"), "{out}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_log_start_from_before_a_loss_is_reported_as_a_corner() {
+    let out = corner_case("--deletions 1");
+    assert!(out.contains("VIOLATED acknowledged-honestly"), "{out}");
 }
 
 // ---- The real controller against the model ----

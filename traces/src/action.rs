@@ -297,7 +297,6 @@ impl Action {
 
 /// Describes the action in one sentence.
 impl fmt::Display for Action {
-    #[expect(clippy::too_many_lines, reason = "a table: one sentence after another")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let suffix = |c: &Connection| {
             if *c == Connection::Broken { " (on a connection that broke)" } else { "" }

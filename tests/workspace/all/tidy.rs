@@ -1,6 +1,6 @@
 //! The style rules that the compiler does not check: line widths, line ends and module comments.
 //!
-//! Clippy checks the length of functions (`too_many_lines` in clippy.toml).
+//! Clippy checks the length of functions.
 
 use std::fmt;
 

@@ -93,7 +93,6 @@ impl fmt::Display for StepCode {
 
 /// The text that is hashed for an action. It is a stored format and never shown: rewording it
 /// breaks saved links, which is why it is separate from the action's `Display`.
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn link_key(action: Action) -> String {
     let late = |c: Connection| {
         if c == Connection::Broken { " (on a connection that broke)" } else { "" }

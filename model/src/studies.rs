@@ -1,5 +1,8 @@
 //! Studies that use the model: the suites, the recorded traces, public bug reports, mutation
 //! testing, benchmarks, and a port of Kafka's TLA+ modules.
+//!
+//! Plain `check` runs only the suites, but would wait for all of this to be optimised. The entry
+//! points of the others are therefore `#[inline]`, so that the calling crate compiles them.
 
 pub mod bench;
 pub mod cases;

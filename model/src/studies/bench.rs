@@ -175,8 +175,6 @@ impl Case {
     }
 
     /// Runs the search to exhaustion in this process.
-    // Inlined, so that the sample models are compiled in the calling crate, which may be
-    // unoptimised.
     #[inline]
     pub fn run(self) -> Measurement {
         match self {

@@ -80,6 +80,7 @@ pub fn cases() -> impl Iterator<Item = &'static Case> {
 
 impl Case {
     /// Formats the case as one line.
+    #[inline]
     pub fn line(&self) -> String {
         let Self { code, title, report, how } = self;
         format!("{code:<5} {title} ({report}): {}", how.describe(str::to_owned))
@@ -155,6 +156,7 @@ Bugs reported in replicated logs, and a few that this project derived (`check li
 ";
 
 /// A Markdown page: the legend, the totals, and one table per category.
+#[inline]
 pub fn markdown() -> String {
     let count = |is: fn(&Coverage) -> bool| cases().filter(|case| is(&case.how)).count();
     let faults = count(|how| matches!(how, Coverage::Fault(_)));

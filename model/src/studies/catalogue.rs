@@ -108,6 +108,7 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
 const TRACES_PER_WITNESS: usize = 3;
 
 /// Lists every path that is recorded in the repository.
+#[inline]
 pub fn catalogue() -> Vec<Entry> {
     let mut entries = Vec::new();
     for (name, scenario, protocol, goal) in searched() {
@@ -197,6 +198,7 @@ fn shortest_path(system: &Arc<System>, row: &str) -> Option<Vec<Action>> {
 
 impl Entry {
     /// Finds the path and records its traces. Returns `None` if there is no such path.
+    #[inline]
     pub fn record(&self) -> Option<Vec<TraceFile>> {
         let (bounds, path) = match &self.path {
             PathSource::Script(bounds, script) => (bounds.clone(), script.clone()),

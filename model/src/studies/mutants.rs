@@ -40,7 +40,6 @@ pub(crate) const MAX_MUTATIONS: usize = 48;
 
 impl Mutant {
     /// Every mutant of every rule, in the order of the list.
-    // Inlined, so that the mutants are compiled in the calling crate, which may be unoptimised.
     #[inline]
     pub fn all() -> Vec<Self> {
         Rules::mutations().iter().flat_map(Mutations::mutants).collect()

@@ -59,7 +59,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "stateright",
         ],
     ),
-    ("klog-conform", Kind::Dev, &["klog-show"]),
+    ("klog-conform", Kind::Dev, &["klog-proof", "klog-show"]),
 ];
 
 /// The only external crates that `klog-trace` may depend on.

@@ -41,6 +41,7 @@ mod spellings;
 mod support;
 mod sweep;
 mod tidy;
+mod tie;
 mod trace_format;
 mod walks;
 

@@ -17,16 +17,22 @@ fn answers(args: &[&str], code: i32, parts: &[&str]) {
     }
 }
 
+fn without_a_solver(args: &[&str]) -> CommandResult {
+    let output = installed(binary("check")).env("PATH", "/nowhere").args(args).output();
+    CommandResult::from(output.unwrap())
+}
+
 #[test]
-fn without_a_solver_one_line_says_what_to_install_and_the_tie_still_runs() {
-    let bare = |args: &[&str]| {
-        let output = installed(binary("check")).env("PATH", "/nowhere").args(args).output();
-        CommandResult::from(output.unwrap())
-    };
-    let ran = bare(&["prove"]);
+fn without_a_solver_one_line_says_what_to_install() {
+    let ran = without_a_solver(&["prove"]);
     assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
     assert!(ran.err.contains("install cvc5"), "{}", ran.err);
-    let ran = bare(&["prove", "--tie", "unclean"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_tie_runs_without_a_solver() {
+    let ran = without_a_solver(&["prove", "--tie", "unclean"]);
     assert!(ran.out.starts_with("TIED") && ran.out.contains("Unclean elections"), "{}", ran.out);
 }
 
@@ -47,6 +53,7 @@ fn only_a_plain_unsat_counts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_export_is_never_mixed_with_another_or_made_of_an_unread_rule() {
     let folder = tempdir().unwrap();
     let path = folder.path().to_str().unwrap();

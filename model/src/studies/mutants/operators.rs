@@ -329,6 +329,7 @@ macro_rules! fields {
         impl $(<$life>)? Mutate for $kind $(<$life>)? {
             const COUNT: usize = 0 $(+ <$of>::COUNT)*;
 
+            #[inline]
             fn names() -> Vec<String> {
                 let names = std::iter::empty();
                 $(let names = names.chain(names_at::<$of>(concat!(".", stringify!($field))));)*

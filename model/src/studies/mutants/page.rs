@@ -44,6 +44,7 @@ fn describe(verdict: &Verdict) -> (String, &'static str) {
 }
 
 /// The totals, in one sentence.
+#[inline]
 pub fn summary(verdicts: &[Verdict]) -> String {
     let count =
         |selected: fn(&Outcome) -> bool| verdicts.iter().filter(|v| selected(&v.fate)).count();
@@ -97,6 +98,7 @@ fn unexpected(verdicts: &[Verdict]) -> impl Iterator<Item = String> {
 }
 
 /// A plain-text table, with the survivors last.
+#[inline]
 pub fn human(verdicts: &[Verdict]) -> String {
     let mut text = String::new();
     let survives = |v: &&Verdict| matches!(v.fate, Outcome::Survives { .. });
@@ -117,6 +119,7 @@ pub fn human(verdicts: &[Verdict]) -> String {
 }
 
 /// A Markdown page, with one table per outcome.
+#[inline]
 pub fn markdown(verdicts: &[Verdict]) -> String {
     let mut text = format!("{HEAD}\n{}\n\n**{}.**\n", scope(), summary(verdicts));
     let mut section = |title: &str, columns: &[&str], selected: fn(&Outcome) -> bool| {

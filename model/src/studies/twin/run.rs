@@ -103,16 +103,19 @@ impl Job {
 }
 
 /// Runs a module. Fails if the search cannot start.
+#[inline]
 pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     run_with_seed(job, limits, files, 0)
 }
 
 /// Runs a module twice with different fingerprint seeds, and reports whether the results agree.
+#[inline]
 pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     let first = run(job, limits, files)?;
     Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
 }
 
+#[inline]
 fn run_with_seed(
     job: &Job,
     limits: &Limits,

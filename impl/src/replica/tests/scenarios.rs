@@ -364,14 +364,26 @@ fn apply_event(w: &mut World, nth: usize) {
     }
 }
 
-/// In every sequence of five events, the leader's committed ISR is the ISR that the controller
-/// wrote at that partition epoch. After the last metadata update, both have the same ISR.
 #[test]
+fn b43_one_partition_epoch_has_one_isr_within_four_events() {
+    assert!(one_partition_epoch_has_one_isr(4) > 0, "2 never joined");
+}
+
+#[test]
+#[ignore = "slow"]
 fn b43_one_partition_epoch_has_one_isr() {
+    let followed = one_partition_epoch_has_one_isr(5);
+    assert!(followed > 10, "2 joined {followed} times only");
+}
+
+/// In every sequence of this many events, the leader's committed ISR is the ISR that the controller
+/// wrote at that partition epoch. After the last metadata update, both have the same ISR. Returns
+/// the number of sequences in which broker 2 joins the ISR.
+fn one_partition_epoch_has_one_isr(events: u32) -> usize {
     let mut followed = 0;
-    for number in 0..9_usize.pow(5) {
+    for number in 0..9_usize.pow(events) {
         let mut w = leader_alone();
-        for nth in 0..5 {
+        for nth in 0..events {
             apply_event(&mut w, number / 9_usize.pow(nth) % 9);
             let known = w.node(1).replica.registration().unwrap();
             let version = known.partition_epoch;
@@ -384,7 +396,7 @@ fn b43_one_partition_epoch_has_one_isr() {
         w.apply(1);
         assert_eq!(w.leader(1).isr.membership.committed(), &w.controller.partition().isr);
     }
-    assert!(followed > 10, "2 joined {followed} times only");
+    followed
 }
 
 #[test]

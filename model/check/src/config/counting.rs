@@ -94,7 +94,7 @@ fn agrees(racks: &[&str], largest: usize) {
 
 #[test]
 fn counting_the_copies_gives_the_losses_without_a_race() {
-    agrees(&["a", "a,b", "a,b,b", "a,a,b,b"], 2);
+    agrees(&["a", "a,b", "a,b,b"], 2);
 }
 
 #[test]

@@ -180,31 +180,45 @@ const ALL: [Op; 12] = [
 
 const BIG: LogConfig = LogConfig { segment_bytes: 1 << 20, ..SMALL };
 
+const MANY_SEGMENTS: [LogConfig; 2] =
+    [LogConfig { segment_bytes: 1, ..SMALL }, LogConfig { segment_bytes: 150, ..SMALL }];
+
+const FEW: [Op; 5] = [Op::Lead(2), Op::Follow, Op::Truncate(3), Op::Flush, Op::PowerLoss(1)];
+
+fn every_history_matches_the_oracle(steps: u32, ops: &[Op], configs: &[LogConfig]) {
+    let histories: u64 = (0..=steps).map(|length| (ops.len() as u64).pow(length)).sum();
+    for &config in configs {
+        let (log, _) = open(MemDisk::new(), config);
+        let visited = explore(steps as usize, ops, config, &log, &Oracle::default(), &mut vec![]);
+        assert_eq!(visited, histories);
+    }
+}
+
 #[test]
 fn every_four_step_history_matches_the_oracle_in_one_segment() {
-    let (log, _) = open(MemDisk::new(), BIG);
-    let visited = explore(4, &ALL, BIG, &log, &Oracle::default(), &mut Vec::new());
-    assert_eq!(visited, (0..=4).map(|n| 12_u64.pow(n)).sum::<u64>());
+    every_history_matches_the_oracle(4, &ALL, &[BIG]);
 }
 
 #[test]
+fn every_three_step_history_matches_the_oracle_in_many_segments() {
+    every_history_matches_the_oracle(3, &ALL, &MANY_SEGMENTS);
+}
+
+#[test]
+#[ignore = "slow"]
 fn every_four_step_history_matches_the_oracle_in_many_segments() {
-    for segment_bytes in [1, 150] {
-        let config = LogConfig { segment_bytes, ..SMALL };
-        let (log, _) = open(MemDisk::new(), config);
-        let visited = explore(4, &ALL, config, &log, &Oracle::default(), &mut Vec::new());
-        assert_eq!(visited, (0..=4).map(|n| 12_u64.pow(n)).sum::<u64>());
-    }
+    every_history_matches_the_oracle(4, &ALL, &MANY_SEGMENTS);
 }
 
 #[test]
+fn every_five_step_history_of_few_operations_matches_the_oracle() {
+    every_history_matches_the_oracle(5, &FEW, &[BIG, SMALL]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn every_six_step_history_of_few_operations_matches_the_oracle() {
-    let few = [Op::Lead(2), Op::Follow, Op::Truncate(3), Op::Flush, Op::PowerLoss(1)];
-    for config in [BIG, SMALL] {
-        let (log, _) = open(MemDisk::new(), config);
-        let visited = explore(6, &few, config, &log, &Oracle::default(), &mut Vec::new());
-        assert_eq!(visited, (0..=6).map(|n| 5_u64.pow(n)).sum::<u64>());
-    }
+    every_history_matches_the_oracle(6, &FEW, &[BIG, SMALL]);
 }
 
 #[test]

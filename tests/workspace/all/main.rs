@@ -8,6 +8,7 @@ mod cases;
 mod chaos;
 mod check_cli;
 mod checkpoints;
+mod commands;
 mod compare;
 mod conform_cli;
 mod corrupt;

@@ -1,0 +1,97 @@
+//! One quick test of each command whose other tests run only in `.ci/run --all`.
+
+use std::fs;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use klog_check::question::TRACE_WITH_EPOCHS;
+use serde_json::Value;
+use tempfile::tempdir;
+
+use crate::process::Process;
+use crate::support::{CommandResult, binary, run};
+
+/// Runs a command line with this standard input.
+fn with_input(line: &str, input: &str) -> CommandResult {
+    let (program, arguments) = line.split_once(' ').expect("a command");
+    let mut command = Command::new(binary(program));
+    command.args(arguments.split(' '));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the program starts");
+    let mut stdin = child.stdin.take().expect("a pipe");
+    stdin.write_all(input.as_bytes()).expect("the program reads");
+    drop(stdin);
+    child.wait_with_output().expect("the program ends").into()
+}
+
+/// Runs a command line, and checks its exit code and a part of its output.
+#[track_caller]
+fn assert_prints(line: &str, input: &str, code: i32, part: &str) {
+    let ran = with_input(line, input);
+    assert_eq!(ran.code, Some(code), "{line}: {}{}", ran.out, ran.err);
+    assert!(ran.out.contains(part), "{line}: no {part:?} in {}", ran.out);
+}
+
+/// `klog cluster` starts its broker with `klog serve`.
+#[test]
+fn a_cluster_serves_each_command_of_an_operator() {
+    let folder = tempdir().expect("a folder");
+    let mut command = Command::new(binary("klog"));
+    command.args(["cluster", "--nodes", "1", "--port", "0"]).current_dir(&folder);
+    let mut cluster = Process::spawn(&mut command);
+    let servers = cluster
+        .lines()
+        .find_map(|line| line.strip_prefix("bootstrap.servers=").map(str::to_owned))
+        .expect("the cluster starts");
+    for (command, input, code, part) in [
+        ("topic create orders", "", 0, "Created topic orders."),
+        ("produce orders", "first\nsecond\n", 0, ""),
+        ("consume orders", "", 0, "first\nsecond\n"),
+        ("describe partitions orders", "", 0, "orders-0"),
+        ("elect", "", 0, "No partition waits for a leader."),
+        ("may-stop 1", "", 1, "orders-0 has no leader"),
+        ("quorum describe", "", 0, "Broker 1 leads"),
+    ] {
+        assert_prints(&format!("klog {command} --bootstrap-server {servers}"), input, code, part);
+    }
+}
+
+#[test]
+fn scram_user_prints_a_line_of_the_users_file() {
+    assert_prints("klog scram-user alice", "secret\n", 0, "alice=SCRAM-SHA-256$");
+}
+
+#[test]
+fn twin_exhausts_a_small_module() {
+    assert_prints("check twin --module kip320 --replicas 2", "", 0, "exhausted: 5,973 states");
+}
+
+#[test]
+fn mutants_kills_those_of_one_rule() {
+    assert_prints("check mutants --rule raised", "", 0, "11 killed");
+}
+
+#[test]
+fn bench_measures_a_search() {
+    let ran = run("check", &["bench", "--case", "partition/1"]);
+    let measured: Value = serde_json::from_str(&ran.out).expect(&ran.err);
+    assert!(measured["unique"].as_u64() > Some(1_000), "{measured}");
+    assert!(measured["seconds"].as_f64() > Some(0.0), "{measured}");
+}
+
+#[test]
+fn crash_points_recovers_along_a_trace() {
+    assert_prints(&format!("conform crash-points {TRACE_WITH_EPOCHS}"), "", 0, ", 0 failed");
+}
+
+/// Even the smallest scenario takes ten seconds, so edges.rs generates a core set in a slow test.
+#[test]
+fn core_deletes_no_trace_if_it_refuses_a_scenario() {
+    let folder = tempdir().expect("a folder");
+    let trace = folder.path().join("kept.jsonl");
+    fs::write(&trace, "").expect("a file");
+    let to = folder.path().to_str().expect("UTF-8");
+    let ran = run("conform", &["core", "--scenario", "nowhere", "--to", to]);
+    assert_eq!(ran.code, Some(2), "{}", ran.err);
+    assert!(ran.err.contains("nowhere") && trace.exists(), "{}", ran.err);
+}

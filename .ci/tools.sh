@@ -3,8 +3,6 @@
 
 # Tools that no system package has are installed here.
 TOOLS=$PWD/target/tools
-# The builds that only check code share this folder, so they never wait for a build of the tests.
-CHECKED=$PWD/target/clippy
 case ${CI:-} in
   '' | 0 | false) may_sudo='' ;;
   *) may_sudo=yes ;;
@@ -25,11 +23,6 @@ has() {
     python3-venv) python3 -c 'import ensurepip' ;;
     *) command -v "$1" ;;
   esac >/dev/null 2>&1
-}
-
-# Runs a cargo command whose output is never executed, so C libraries need no optimisation.
-cargo_check() {
-  CARGO_TARGET_DIR=$CHECKED CFLAGS=-O0 cargo "$@"
 }
 
 # Takes a cargo command and the rustup component that has it.

@@ -33,6 +33,7 @@ fn read(files: &Files, accept_loss: bool) -> Result<Started, (String, Files)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_damage_loses_an_acknowledged_record_in_silence() {
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[26; 32]);
     let mut outcomes = BTreeMap::<&str, u32>::new();

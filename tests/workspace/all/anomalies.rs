@@ -106,6 +106,7 @@ fn nobody_is_owed_what_a_client_had_deleted() {
 /// On every committed trace, clients see the same history from the real code as from the correct
 /// model, and that history has no anomaly.
 #[test]
+#[ignore = "slow"]
 fn clients_of_model_and_code_see_the_same() {
     let mut broken = 0;
     for named in committed() {

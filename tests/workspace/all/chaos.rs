@@ -72,6 +72,7 @@ fn a_wrong_schedule_is_one_line_with_its_place() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_with_bad_disks_and_a_power_loss_passes() {
     let out = folder();
     let args = "--episode bad-disk --episode last-replica --seed 1 --runs 1 --format json";
@@ -87,6 +88,7 @@ fn a_run_with_bad_disks_and_a_power_loss_passes() {
 /// A power loss on all brokers exceeds what the protocol promises to survive, so even correct
 /// brokers lose records.
 #[test]
+#[ignore = "slow"]
 fn a_power_loss_of_all_brokers_is_noticed() {
     let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 1000 }];
     steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 1000 }));

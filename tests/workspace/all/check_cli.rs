@@ -148,6 +148,7 @@ fn a_loss_ends_with_12_and_shows_its_counterexample() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_progress_violation_ends_with_13_unless_something_worse_is_found() {
     let lost = ["run", "--scenario", "fast-failover", "--fault", "t5-uses-leader-end"];
     let (code, out, _) = check(&[&lost[..], &["--progress", "--verbose"]].concat());
@@ -307,6 +308,7 @@ fn where_nothing_can_be_written_nothing_is_lost() {
 /// Records every committed trace again, which runs every search of the catalogue. The check must
 /// also notice one changed trace and one obsolete trace.
 #[test]
+#[ignore = "slow"]
 fn the_committed_traces_are_what_the_model_records() {
     const OLD: &str = "conform/old.jsonl";
     const CHANGED: &str = "diverge/kip101-scenario-1.jsonl";
@@ -481,6 +483,7 @@ fn the_document_has_exactly_its_documented_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_runs_print_the_same_but_for_what_they_measure() {
     assert_eq!(document(&LOSS).to_string(), document(&LOSS).to_string());
 }

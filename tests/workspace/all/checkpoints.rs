@@ -127,6 +127,7 @@ fn same_from(levels: u64, arguments: &[&str], how: &[&str], whole: &Summary) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_search_that_is_resumed_says_the_same() {
     let whole = summary(&SMALL);
     assert_eq!(whole.code, Some(12));
@@ -191,6 +192,7 @@ fn started(arguments: &[&str], kept: &str) -> Child {
 
 #[cfg(unix)]
 #[test]
+#[ignore = "slow"]
 fn a_killed_or_interrupted_search_resumes() {
     let clean = ["run", "--scenario", "both-lose-power", "--no-symmetry"];
     let whole = summary(&clean);
@@ -260,6 +262,7 @@ fn stateright_is_asked_for_nothing_that_it_cannot_do() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_audit_may_spill() {
     let (_folder, path) = folder();
     let more = ["--memory-limit", "16M", "--audit", "--spill", &path("spill")];
@@ -391,6 +394,7 @@ fn on_a_small_disk(arguments: &[&str]) -> Summary {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_is_full_bounds_a_search_and_keeps_its_checkpoint() {
     let (_folder, path) = folder();
     let (spill, kept) = (path("spill"), path("kept"));

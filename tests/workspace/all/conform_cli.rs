@@ -121,6 +121,7 @@ fn many_failures_fit_a_screen_and_verbose_reports_them_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_document_says_the_same() {
     let args = ["replay", "--disk", "memory", "--format", "json"];
     let ran = run("conform", &args);
@@ -228,6 +229,7 @@ fn no_trace_is_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_embedded_traces_replay_in_an_empty_folder_unless_a_file_has_their_path() {
     let folder = TempDir::new().expect("a folder");
     let replay = |here: &Path, traces: &[&str]| {

@@ -119,6 +119,7 @@ fn anything_else_in_a_discarded_message_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
     over_all_traces(|step| {
         let mut changed = Vec::new();
@@ -146,6 +147,7 @@ fn a_broker_message_answer_or_promise_too_few_or_too_many_is_refused() {
 
 /// The parser must reject out-of-range broker ids and values, which later checks use as indexes.
 #[test]
+#[ignore = "slow"]
 fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
     for NamedTrace { name, trace } in conforming().step_by(7) {
@@ -198,6 +200,7 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
 /// `conform corrupt` covers all of `traces/core`. This test covers five of the shortest traces
 /// there.
 #[test]
+#[ignore = "slow"]
 fn whatever_is_accepted_has_a_reason() {
     let mut core: Vec<NamedTrace> = committed();
     core.retain(|t| t.trace.header.scenario == core_set::NAME);

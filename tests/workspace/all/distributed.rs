@@ -59,6 +59,7 @@ fn document(out: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_processes_print_the_document_of_one() {
     let folder = TempDir::new().expect("a folder");
     let twin = ["twin", "--module", "kip320", "--replicas", "2", "--format", "json"];
@@ -103,6 +104,7 @@ fn has_worked(process: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_process_that_is_killed_is_reported_and_nothing_holds() {
     let folder = TempDir::new().expect("a folder");
     // This search is too large to finish before the kill.

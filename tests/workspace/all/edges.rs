@@ -127,6 +127,7 @@ fn every_edge_is_covered_in_the_least_number_of_steps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_recorded_replays() {
     let folder = TempDir::new().expect("a folder");
     let to = folder.path().to_str().expect("a name");

@@ -89,6 +89,7 @@ fn take(explorer: &Explorer, at: &str, action: Action) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn responses_stay_small_on_a_long_path() {
     let explorer = Explorer::start("check");
     let mut at = START.to_owned();
@@ -276,6 +277,7 @@ fn a_newly_chosen_story_brings_its_protocol_and_keeps_its_captions_to_its_own_st
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
     let explorer = Explorer::start("check");
     let loss = |of: &str| explorer.get(&format!("/view?{of}&go=loss")).1;
@@ -295,6 +297,7 @@ fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_configuration_gets_the_answer_of_the_command_and_a_link_for_each_loss() {
     each_loss_has_a_link("replication.factor=2&acks=1");
     each_loss_has_a_link("racks=a,a,b&min.insync.replicas=2&out-of-sync=2,3&failures=1");
@@ -377,6 +380,7 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_rule_without_a_scenario_is_tried_until_it_loses_a_record() {
     let explorer = Explorer::start("check");
     assert!(explorer.get("/").1.contains("<select name=\"of\"><option value=\"\">"));

@@ -165,6 +165,7 @@ fn a_flush_reaches_a_broker_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_known_fault_is_named_with_its_loss() {
     let lost = [
         (Fault::TruncateToHw, "fast-failover", Some(("candidates-complete", 7))),
@@ -257,6 +258,7 @@ fn a_broker_that_supports_nothing_does_not_agree() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_naive_broker_loses_a_record_and_the_repaired_one_agrees_on_every_edge() {
     let ran = run("naive", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));

@@ -115,6 +115,7 @@ fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_help_fits_a_screen_and_names_every_flag() {
     let top = run("check", &["--help"]).out;
     let (users, maintainers) =

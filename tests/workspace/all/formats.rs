@@ -157,6 +157,7 @@ fn is_of(value: &Value, kind: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_printed_fits_the_schema() {
     let schema = schema();
     for command in [LOSS, CUT, TWIN, ENDLESS] {
@@ -270,6 +271,7 @@ fn against_junit(node: Node<'_, '_>) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
     for (command, code, marks) in [
         (LOSS, 12, &["failure"][..]),

@@ -162,6 +162,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
 /// Each fault that the model attributes to Kafka must affect a trace that is replayed on real
 /// Kafka. The replay then confirms that Kafka has the fault.
 #[test]
+#[ignore = "slow"]
 fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
     let of_gaps = scripted().into_iter().map(|(_, trace)| trace);
     let asked: Vec<Trace> = of_gaps.chain((0..170).map(walk)).collect();

@@ -185,6 +185,7 @@ fn what_is_no_log_is_refused_with_2() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_demo_prints_the_same_bytes_five_times() {
     let arguments =
         ["replica-demo", "--rounds", "4", "--min-isr", "2", "--now-ms", "1700000000000"];

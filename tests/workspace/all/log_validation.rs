@@ -45,6 +45,7 @@ fn refused(logs: &Logs, expected: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_model_allows_what_the_real_cluster_does() {
     let bounds = bounds::all();
     let seeds = 1..1 + 4 * bounds.len() as u64;
@@ -57,6 +58,7 @@ fn the_model_allows_what_the_real_cluster_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_writes_the_same_bytes() {
     let all = bounds::all();
     for seed in 1..=2 * all.len() as u64 {
@@ -67,6 +69,7 @@ fn the_same_seed_writes_the_same_bytes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_with_one_thing_changed_is_refused() {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds::usual() };
     let system = System::new(Protocol::klog(), bounds.clone());

@@ -133,6 +133,7 @@ fn a_release_is_not_blamed_for_an_unclean_election() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_loss_that_no_fault_causes_is_named_by_its_setting() {
     for (flags, code, cause) in [
         ("last-replica --elr off", 12, "power loss without eligible leader replicas"),

@@ -170,6 +170,7 @@ fn the_probe_tells_an_endless_search_from_a_finite_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_endless_search_is_refused_and_keeps_what_it_found() {
     let rule = "member_is_active: false";
     assert!(refused(&["run", "--crashes=1", "--records=0", "--rule", rule]).contains("endless"));

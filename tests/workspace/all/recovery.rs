@@ -26,6 +26,7 @@ fn trace(name: &str) -> Trace {
 /// This test trusts the committed traces. Other tests replay them, and check that they are the
 /// shortest counterexamples.
 #[test]
+#[ignore = "slow"]
 fn each_fault_loses_a_record_in_as_many_steps_as_it_says_and_is_blamed() {
     for info in RecoveryFault::ALL.iter().map(|it| it.info()) {
         let Some(steps) = info.steps else {
@@ -54,18 +55,26 @@ fn kafka_is_held_to_the_claim_only_on_request() {
     );
 }
 
-#[test]
-fn traces_of_the_former_rules_replay_and_are_explained() {
+fn on_each_trace_of_the_former_rules(program: &str, command: &str) {
     let names: Vec<_> =
         files(".jsonl").into_iter().filter(|it| it.contains("former-traces")).collect();
     assert_eq!(names.len(), 5);
     for name in &names {
         assert!(trace(name).has_former_rules(), "{name}");
-        for (program, command) in [("conform", "replay"), ("check", "explain")] {
-            let result = run(program, &[command, name]);
-            assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
-        }
+        let result = run(program, &[command, name]);
+        assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
     }
+}
+
+#[test]
+fn traces_of_the_former_rules_replay() {
+    on_each_trace_of_the_former_rules("conform", "replay");
+}
+
+#[test]
+#[ignore = "slow"]
+fn traces_of_the_former_rules_are_explained() {
+    on_each_trace_of_the_former_rules("check", "explain");
 }
 
 #[test]
@@ -93,6 +102,7 @@ fn corner_case(flags: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stale_truncation_is_reported_as_a_corner() {
     let out = corner_case("--crashes 2 --power-losses 1");
     assert!(out.contains("is truncated to []"), "{out}");
@@ -156,6 +166,7 @@ fn logs() -> BTreeSet<Vec<Option<i32>>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_controller_elects_as_the_model_does_for_all_logs_of_three_replicas() {
     let (logs, mut outcomes) = (logs(), BTreeSet::new());
     let pairs = logs.iter().flat_map(|one| logs.iter().map(move |other| (one, other)));

@@ -38,6 +38,7 @@ fn some_seeds_pass_each_with_its_own_bytes_and_leave_no_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_repeats_after_another_and_from_its_file_and_the_model_accepts_its_logs() {
     let out = tempfile::tempdir().expect("a folder");
     let first = &report(out.path(), "--seed 1 --runs 2 --jobs 1 --keep", 0)["runs"][1];
@@ -136,6 +137,7 @@ fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_with_new_disks_is_counted_by_the_copies_that_it_leaves() {
     let (kill, replace) = (json!({"die": {"how": "kill"}}), json!("replace-disk"));
     for (new_disks, expected) in [(1, [0, 0]), (2, [1, 0]), (3, [0, 1])] {
@@ -151,6 +153,7 @@ fn an_outage_with_new_disks_is_counted_by_the_copies_that_it_leaves() {
 
 /// Broker 1 keeps records that were never committed, and broker 2 keeps those that replaced them.
 #[test]
+#[ignore = "slow"]
 fn the_operator_elects_where_only_diverging_logs_are_left() {
     let (kill, replace) = (json!({"die": {"how": "kill"}}), json!("replace-disk"));
     let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});

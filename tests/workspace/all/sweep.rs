@@ -28,6 +28,7 @@ fn tried(flags: &[&str]) -> (Option<i32>, Vec<String>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_textbook_bug_loses_a_record_as_a_fault_and_as_a_rule() {
     for (flag, change, cause) in [
         ("--fault", "KIP-101", "Cause: the fault truncate-to-hw (KIP-101"),
@@ -73,6 +74,7 @@ fn one_property_ends_the_sweep_where_it_is_violated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
     let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--max-states", "100"]);
     assert_eq!(ran.code, Some(3), "{}", ran.out);
@@ -86,6 +88,7 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
 /// The custom rule in this test keeps the ELR empty, which forces an unclean election. The
 /// resulting data loss must be reported, although an unclean election normally permits a loss.
 #[test]
+#[ignore = "slow"]
 fn a_rule_cannot_pass_by_leaving_the_claim() {
     // Electing a leader by comparing logs would hide this rule's effect, so `--fault` disables that
     // election.
@@ -102,6 +105,7 @@ fn a_rule_cannot_pass_by_leaving_the_claim() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
     let (code, scenarios) = tried(&["--fault=KIP-101", "--property=data-loss"]);
     assert_eq!((code, scenarios.last().map(String::as_str)), (Some(14), Some("elr")));

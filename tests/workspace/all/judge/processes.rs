@@ -63,6 +63,7 @@ fn delete_below(address: &str, offset: i64) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_of_real_processes_with_a_killed_leader_and_a_deletion_is_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let (cluster, brokers) = start(folder.path(), &[]);
@@ -103,6 +104,7 @@ fn read_logs(folder: &Path) -> Vec<ProcessLog> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_of_real_processes_that_compact_and_reassign_is_accepted_only_if_their_logs_say_so() {
     let folder = tempfile::tempdir().unwrap();
     let settings =

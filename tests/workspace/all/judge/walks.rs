@@ -174,6 +174,7 @@ impl Walk {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_walks_are_allowed() {
     for seed in 1..=6 {
         let (mut shell, rng, is_restless) = (Shell::new(), SplitMix64::new(seed), seed > 3);
@@ -188,6 +189,7 @@ fn random_walks_are_allowed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn more_epochs_and_delayed_produces_than_the_model_can_count_are_allowed() {
     let (mut shell, [one, other, away]) = (Shell::new(), BROKERS);
     shell.produce(one, 1, 1);

@@ -1,0 +1,38 @@
+# Every stage of .ci/run that is not in the gate. Stages that share a build share a job.
+name: Nightly
+
+on:
+  push:
+    tags: ['v*']
+  schedule:
+    - cron: '17 3 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  stages:
+    name: ${{ matrix.stages }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        stages:
+          - workflow rustdoc api packages
+          - brokers clients upgrade browser tutorial
+          - engine slow audit simulator results kafka
+          - mutants
+          - former-faults
+          - counts million
+          - census
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The stages `api` and `upgrade` build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      # cargo-semver-checks reads only some versions of rustdoc's JSON.
+      - run: rustup default 1.95.0
+      - run: .ci/run ${{ matrix.stages }}

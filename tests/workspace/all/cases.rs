@@ -26,7 +26,9 @@ const ORIGINS: [&str; 10] = [
 
 /// Returns whether a source file has a test of this name, under `#[test]` or in `on_both_disks!`.
 fn has_test(source: &str, name: &str) -> bool {
-    let lines: Vec<&str> = source.lines().map(str::trim).collect();
+    let mut lines: Vec<&str> = source.lines().map(str::trim).collect();
+    // A slow test counts, because `.ci/run slow` runs it.
+    lines.retain(|line| *line != r#"#[ignore = "slow"]"#);
     let begins = |line: &str| {
         let rest = line.strip_prefix("fn ").and_then(|rest| rest.strip_prefix(name));
         rest.is_some_and(|rest| rest.starts_with(['(', '<']))

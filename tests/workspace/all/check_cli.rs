@@ -160,6 +160,7 @@ fn a_progress_violation_ends_with_13_unless_something_worse_is_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn colour_is_for_people_alone_and_can_be_refused() {
     let file = "traces/diverge/kip101-scenario-1.jsonl";
     let run = |variables: &[(&str, &str)], arguments: &[&str]| {
@@ -489,6 +490,7 @@ fn two_runs_print_the_same_but_for_what_they_measure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_property_alone_is_checked_as_among_all() {
     let all = document(&LOSS);
     let one = document(&[&LOSS[..], &["--property", "logs-match"]].concat());

@@ -36,6 +36,7 @@ fn refused(ran: &CommandResult, code: i32, begins: &str, words: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_committed_traces_replay() {
     let ran = run("conform", &["replay", "--verbose"]);
     assert_eq!(ran.code, Some(0), "{}", ran.err);

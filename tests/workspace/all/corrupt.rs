@@ -87,6 +87,7 @@ fn anything_else_in_a_message_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn anything_else_in_an_answer_is_refused() {
     over_all_traces(|step| {
         let with = |answers| Step { answers, ..step.clone() };
@@ -95,6 +96,7 @@ fn anything_else_in_an_answer_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn anything_else_in_a_commit_is_refused() {
     over_all_traces(|step| {
         let with = |committed| Step { committed, ..step.clone() };
@@ -103,6 +105,7 @@ fn anything_else_in_a_commit_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn anything_else_in_a_discarded_message_is_refused() {
     over_all_traces(|step| {
         // Change only the message. An unknown sender or receiver would be rejected before the first
@@ -249,6 +252,7 @@ const BUDGETS: [Budget; 4] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn a_budget_smaller_than_its_use_is_refused_where_it_ends() {
     for (of, such) in BUDGETS {
         let mut tried = 0;

@@ -162,6 +162,7 @@ fn the_core_set_is_small_and_what_the_model_records() {
 
 /// `conform core --check` runs the same check on the whole suite, which takes minutes.
 #[test]
+#[ignore = "slow"]
 fn the_core_set_shows_every_class_of_the_small_scenarios() {
     let shown: BTreeSet<Class> = core_set().0.iter().flat_map(classes_of).collect();
     let mut reached = BTreeSet::new();

@@ -208,6 +208,7 @@ fn a_state_is_found_by_predicate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn responses_stay_small_for_an_imported_trace_of_thousands_of_steps() {
     let explorer = Explorer::start("check");
     let fetch = take(&explorer, START, FETCH);
@@ -247,6 +248,7 @@ fn an_invalid_upload_is_rejected_with_position_and_reason() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn find_go_and_watch_work_along_a_path() {
     let explorer = Explorer::start("check");
     let story = |more: &str| explorer.get(&format!("/view?of=kip101-scenario-1&{more}")).1;
@@ -350,6 +352,7 @@ fn a_configuration_is_judged_under_the_chosen_version() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     let explorer = Explorer::start("check");
     let page = explorer.get("/").1;

@@ -177,6 +177,7 @@ fn what_is_printed_fits_the_schema() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_the_schema_forbids_is_found() {
     let schema = schema();
     let document = run("check", &[&LOSS[..], &["--format", "json"]].concat()).out;

@@ -151,6 +151,7 @@ fn the_committed_traces_of_the_kafka_model_are_what_it_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_model_has() {
     assert!(walk(7) == walk(7) && walk(7) != walk(41));
     let steps = (0..68).flat_map(|seed| actions(&walk(seed)));

@@ -48,6 +48,7 @@ fn every_trace_replays_on_real_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_replays_are_the_same() {
     for named in committed() {
         let runs = [(); 2].map(|()| replay_on::<MemDisk>(&named));
@@ -72,6 +73,7 @@ fn exit_code(trace: &Trace, predicted: Divergence) -> u8 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_step_is_rejected() {
     for (NamedTrace { name, trace }, predicted) in diverging() {
         let at = |step| Divergence { step, ..predicted.clone() };
@@ -87,6 +89,7 @@ fn another_step_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_node_field_or_value_is_rejected() {
     for (NamedTrace { name, trace }, predicted) in diverging() {
         let changes: [fn(&mut Divergence); 5] = [

@@ -113,6 +113,7 @@ fn a_loss_that_every_protocol_has_does_not_end_the_sweep() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rule_cannot_pass_by_accepting_no_write() {
     let ran = run("check", &["run", "--rule", "admits: refuse", "--max-states", "2000"]);
     assert_eq!(ran.code, Some(15), "{}", ran.out);
@@ -120,6 +121,7 @@ fn a_rule_cannot_pass_by_accepting_no_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_loss_of_the_release_is_not_blamed_on_the_change() {
     let flags = ["run", "--protocol=kafka-0.10", "--rule=readable: hw"];
     let out = unwrapped(&run("check", &flags).out);

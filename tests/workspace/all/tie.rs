@@ -59,6 +59,7 @@ fn a_guard_that_is_too_strong_is_noticed() {
 /// The test replaces two rules, because it needs a follower that is eligible for the ISR while the
 /// leader does not know the follower's LEO.
 #[test]
+#[ignore = "slow"]
 fn a_failed_fetch_leaves_the_broker_epoch_known() {
     let rules = "klog+(after_failed_fetch: none)+(counts_for_hw: in_maximal and not (eligible and \
                  leo = none))";

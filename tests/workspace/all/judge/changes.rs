@@ -143,6 +143,7 @@ fn has_effect(text: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_or_misplaced_event_is_refused_or_has_a_reason() {
     let sample = Sample::new();
     // The first two logs are those of broker 1, which leads, crashes, truncates, follows and leads

@@ -1,5 +1,5 @@
 //! `conform kafka` without Java. A model stands in for Kafka, to test how differences are reported.
-//! `.ci/run` runs the command against real Kafka.
+//! `.ci/run kafka` runs the command against real Kafka.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -67,8 +67,8 @@ fn a_missing_or_malformed_mark_is_refused() {
     }
 }
 
-/// CI cannot repeat the slow measurements in docs/results.md. This test fails when a new scenario
-/// makes them out of date.
+/// Only `.ci/run counts` repeats the slow measurements in docs/results.md. This test fails when a
+/// new scenario makes them out of date.
 #[test]
 fn the_long_figures_cover_every_standard_scenario() {
     let (page, count) = (read("docs/results.md").replace('\n', " "), standard().len());

@@ -172,6 +172,23 @@ fn every_stage_runs_in_the_gate_or_every_night() {
 }
 
 #[test]
+fn the_thorough_run_has_every_list_but_the_long_one() {
+    let script = read(".ci/run");
+    let body = |function: &str| {
+        let (_, rest) = script.split_once(&format!("\n{function}() {{")).expect(function);
+        rest.split_once("\n}").expect(function).0
+    };
+    assert!(body("gate").contains(r#"in "${GATE[@]}"; do "stage_$name""#));
+
+    let lines: Vec<_> = body("everything").lines().map(str::trim).collect();
+    assert!(lines.contains(&"gate"));
+    for list in ["THOROUGH", "BESIDE", "LAST"] {
+        let runs_list = |line: &&str| line.starts_with("note_failures") && line.contains(list);
+        assert!(lines.iter().any(runs_list), "--all leaves out {list}");
+    }
+}
+
+#[test]
 fn a_stage_runs_each_test_target_that_cargo_test_leaves_out() {
     let script = read(".ci/run");
     let metadata = metadata();

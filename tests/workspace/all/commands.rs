@@ -1,33 +1,19 @@
 //! One quick test of each command whose other tests run only in `.ci/run --all`.
 
 use std::fs;
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use klog_check::question::TRACE_WITH_EPOCHS;
 use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::process::Process;
-use crate::support::{CommandResult, binary, run};
-
-/// Runs a command line with this standard input.
-fn with_input(line: &str, input: &str) -> CommandResult {
-    let (program, arguments) = line.split_once(' ').expect("a command");
-    let mut command = Command::new(binary(program));
-    command.args(arguments.split(' '));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program starts");
-    let mut stdin = child.stdin.take().expect("a pipe");
-    stdin.write_all(input.as_bytes()).expect("the program reads");
-    drop(stdin);
-    child.wait_with_output().expect("the program ends").into()
-}
+use crate::support::{binary, run, run_with_input};
 
 /// Runs a command line, and checks its exit code and a part of its output.
 #[track_caller]
 fn assert_prints(line: &str, input: &str, code: i32, part: &str) {
-    let ran = with_input(line, input);
+    let ran = run_with_input(line, input);
     assert_eq!(ran.code, Some(code), "{line}: {}{}", ran.out, ran.err);
     assert!(ran.out.contains(part), "{line}: no {part:?} in {}", ran.out);
 }

@@ -1,9 +1,10 @@
 //! Shared by the tests: the workspace's binaries, traces, files and golden files.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 use std::{env, fs};
 
@@ -60,6 +61,19 @@ pub fn run(name: &str, args: &[&str]) -> CommandResult {
 pub fn run_in(folder: &Path, name: &str, args: &[&str]) -> CommandResult {
     let output = installed(binary(name)).current_dir(folder).args(args).output();
     CommandResult::from(output.expect("the binary starts"))
+}
+
+/// Runs a command line, whose first word is a binary, with `input` on its standard input.
+pub fn run_with_input(line: &str, input: &str) -> CommandResult {
+    let (name, arguments) = line.split_once(' ').expect("a command");
+    let mut command = installed(binary(name));
+    command.args(arguments.split(' '));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the binary starts");
+    let mut stdin = child.stdin.take().expect("a pipe");
+    stdin.write_all(input.as_bytes()).expect("the binary reads");
+    drop(stdin);
+    child.wait_with_output().expect("the binary ends").into()
 }
 
 /// Returns a command that starts `program` as if the workspace's binaries were installed on `PATH`.

@@ -19,9 +19,9 @@ fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatc
 #[test]
 #[ignore = "slow"]
 fn the_models_edges_are_proved_steps_and_take_every_one() {
-    let ties = EVERY_STEP.iter().map(|it| tied(&KLOG, &Protocol::klog(), it).expect(it));
+    let ties = EVERY_STEP.iter().map(|name| tied(&KLOG, &Protocol::klog(), name).expect(name));
     let total = ties.fold(Tie::default(), Tie::and);
-    assert_eq!(total.taken, KLOG.steps.iter().map(|it| it.name).collect());
+    assert_eq!(total.taken, KLOG.steps.iter().map(|step| step.name).collect());
     assert_eq!(total.left_out.into_keys().collect::<Vec<_>>(), ["a-copy-survives"]);
 }
 
@@ -66,5 +66,8 @@ fn a_failed_fetch_leaves_the_broker_epoch_known() {
     let protocol = names::protocol(rules).unwrap();
     let mismatch =
         tied(&spec_of(&changes(&protocol)).unwrap(), &protocol, "power-loss").unwrap_err();
-    assert!(KLOG.clauses.iter().any(|it| mismatch.why.starts_with(it.name)), "{mismatch:?}");
+    assert!(
+        KLOG.clauses.iter().any(|clause| mismatch.why.starts_with(clause.name)),
+        "{mismatch:?}"
+    );
 }

@@ -3,7 +3,7 @@
 #![doc = include_str!("../README.md")]
 
 mod cluster;
-mod deprecated;
+mod compat;
 mod hosts;
 mod message;
 mod portable;
@@ -13,7 +13,7 @@ mod totals;
 mod transport;
 
 pub use cluster::{Cluster, ClusterConfig, ConnectError};
-pub use deprecated::*;
+pub use compat::*;
 pub use hosts::{Hosts, HostsError};
 pub use portable::{Portable, UnpackError};
 pub use search::{Hit, Outcome, Panic, SearchOptions, search};

@@ -32,7 +32,7 @@ use crate::search::{Progress, run};
 use crate::space::{Goal, GoalKind, Sink, Space};
 use record::Recorder;
 
-pub use crate::deprecated::graph::*;
+pub use crate::compat::graph::*;
 pub use check::{Answer, Fairness, Lasso, Run, StuckStates, Unexplored};
 
 /// The target of an action that leads out of the model's bounds.

@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 
 use crate::fingerprint::{mix, of_value};
 
-pub use crate::deprecated::intern::*;
+pub use crate::compat::intern::*;
 
 const SHARDS: usize = 32;
 

@@ -4,7 +4,7 @@
 
 mod checker;
 mod checkpoint;
-mod deprecated;
+mod compat;
 mod disk;
 pub mod fingerprint;
 mod frontier;
@@ -27,7 +27,7 @@ mod visited;
 
 pub use checker::{CheckResult, check};
 pub use checkpoint::{Checkpoint, ResumeError};
-pub use deprecated::root::*;
+pub use compat::root::*;
 pub use disk::DiskError;
 pub use graph::{Answer, Graph, explore_graph};
 pub use model_space::{Codec, InternedSpace, ModelSpace, PackedSpace, ReducedSpace, Symmetric};

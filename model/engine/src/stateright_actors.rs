@@ -22,7 +22,7 @@ use crate::system::{
 };
 use mirror::StateMirror;
 
-pub use crate::deprecated::stateright_actors::*;
+pub use crate::compat::stateright_actors::*;
 
 /// An actor model as a [`System`]. [`Actors`] turns it into a space.
 ///

@@ -23,7 +23,7 @@ use memo::{SharedMemo, StepMemo};
 use step::MemoTables;
 use transitions::{Expander, Visit};
 
-pub use crate::deprecated::system::*;
+pub use crate::compat::system::*;
 pub use footprints::{CanonicalForm, Component, Footprint, Summary};
 pub use state::{MessageRef, RowView, State, Store};
 pub use step::{Effect, Reaction, Step, Stimulus};

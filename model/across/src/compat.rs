@@ -1,4 +1,4 @@
-//! Former names, kept so that existing programs compile.
+//! The released names that this crate no longer uses, kept so that existing programs compile.
 
 use crate::{Cluster, ClusterConfig, ConnectError, SearchOptions};
 

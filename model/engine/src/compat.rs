@@ -1,4 +1,5 @@
-//! The former names of renamed public items, grouped by the module that re-exports them.
+//! The released names that the engine no longer uses, grouped by the module that re-exports them.
+//! Nothing else in this crate may use them.
 
 #![expect(missing_docs, reason = "each item points to its new name")]
 

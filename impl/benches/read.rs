@@ -8,8 +8,8 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use klog::dump::Printer;
-use klog::log::batch::{NewRecord, build, stamp};
+use klog::cli::dump::Printer;
+use klog::storage::log::batch::{NewRecord, build, stamp};
 use klog::types::{Epoch, Offset};
 
 const SEGMENT_BYTES: u64 = 1 << 30;

@@ -4,66 +4,66 @@ use crate::replica::log_state::EpochCache;
 use crate::types::{Epoch, Offset};
 
 pub mod demo {
-    /// Former name of [`EpochLookup`](crate::demo::EpochLookup).
+    /// Former name of [`EpochLookup`](crate::cli::demo::EpochLookup).
     #[deprecated(note = "renamed to `EpochLookup`")]
-    pub type EpochAnswer = crate::demo::EpochLookup;
+    pub type EpochAnswer = crate::cli::demo::EpochLookup;
 
-    /// Former name of [`FetchStep`](crate::demo::FetchStep).
+    /// Former name of [`FetchStep`](crate::cli::demo::FetchStep).
     #[deprecated(note = "renamed to `FetchStep`")]
-    pub type Fetched = crate::demo::FetchStep;
+    pub type Fetched = crate::cli::demo::FetchStep;
 }
 
 pub mod disk {
-    pub use crate::disk::AfterFault as Then;
+    pub use crate::storage::disk::AfterFault as Then;
 
-    /// Former name of [`FaultyDisk`](crate::disk::FaultyDisk).
+    /// Former name of [`FaultyDisk`](crate::storage::disk::FaultyDisk).
     #[deprecated(note = "renamed to `FaultyDisk`")]
-    pub type Faulty<D> = crate::disk::FaultyDisk<D>;
+    pub type Faulty<D> = crate::storage::disk::FaultyDisk<D>;
 
-    /// Former name of [`Survival`](crate::disk::Survival).
+    /// Former name of [`Survival`](crate::storage::disk::Survival).
     #[deprecated(note = "renamed to `Survival`")]
-    pub type Survives = crate::disk::Survival;
+    pub type Survives = crate::storage::disk::Survival;
 
-    /// Former name of [`UnflushedFile`](crate::disk::UnflushedFile).
+    /// Former name of [`UnflushedFile`](crate::storage::disk::UnflushedFile).
     #[deprecated(note = "renamed to `UnflushedFile`")]
-    pub type Unflushed<'a> = crate::disk::UnflushedFile<'a>;
+    pub type Unflushed<'a> = crate::storage::disk::UnflushedFile<'a>;
 }
 
 pub mod dump {
-    /// Former name of [`TornTail`](crate::dump::TornTail).
+    /// Former name of [`TornTail`](crate::cli::dump::TornTail).
     #[deprecated(note = "renamed to `TornTail`")]
-    pub type Torn = crate::dump::TornTail;
+    pub type Torn = crate::cli::dump::TornTail;
 }
 
 pub mod log {
-    /// Former name of [`TornTail`](crate::log::TornTail).
+    /// Former name of [`TornTail`](crate::storage::log::TornTail).
     #[deprecated(note = "renamed to `TornTail`")]
-    pub type Cut = crate::log::TornTail;
+    pub type Cut = crate::storage::log::TornTail;
 
-    /// Former name of [`BatchLocation`](crate::log::BatchLocation).
+    /// Former name of [`BatchLocation`](crate::storage::log::BatchLocation).
     #[deprecated(note = "renamed to `BatchLocation`")]
-    pub type Placed = crate::log::BatchLocation;
+    pub type Placed = crate::storage::log::BatchLocation;
 
-    /// Former path of items in [`crate::log::checkpoint`].
+    /// Former path of items in [`crate::storage::log::checkpoint`].
     #[deprecated(note = "merged into `log::checkpoint`")]
     pub mod epochs_file {
-        pub use crate::log::checkpoint::{
+        pub use crate::storage::log::checkpoint::{
             EPOCHS_FILE, EpochStart, read_epochs as read, write_epochs as write,
         };
     }
 
-    /// Former path of items in [`crate::log::checkpoint`].
+    /// Former path of items in [`crate::storage::log::checkpoint`].
     #[deprecated(note = "merged into `log::checkpoint`")]
     pub mod hw_file {
-        pub use crate::log::checkpoint::{
+        pub use crate::storage::log::checkpoint::{
             HW_FILE, Offsets, RECOVERY_POINT_FILE, read_offsets as read, write_offsets as write,
         };
     }
 
-    /// Former path of items in [`crate::log::checkpoint`].
+    /// Former path of items in [`crate::storage::log::checkpoint`].
     #[deprecated(note = "merged into `log::checkpoint`")]
     pub mod shutdown_file {
-        pub use crate::log::checkpoint::{
+        pub use crate::storage::log::checkpoint::{
             SHUTDOWN_FILE, take_clean_shutdown as take, write_clean_shutdown as write,
         };
     }
@@ -150,9 +150,9 @@ pub mod wire {
 }
 
 pub mod node {
-    use crate::disk::Disk;
     use crate::node::{ControllerNode, Leadership, Node, Outgoing, Peer};
     use crate::replica::io::RequestId;
+    use crate::storage::disk::Disk;
     use crate::wire::CorrelationId;
 
     pub use crate::node::{Direction as Way, InFlightRequest as Sent, Leadership as Standing};

@@ -15,15 +15,17 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand, ValueEnum};
-use klog::compare::{self, CompareError, Export};
-use klog::data::{DataError, LogDirs, Options, Started, layout};
-use klog::demo::{self, DemoError, Settings};
-use klog::disk::{Disk as _, FsDisk, raise_file_limit};
-use klog::dump::Printer;
-use klog::log::{LogError, checkpoint, holds_records};
-use klog::operator::{OperatorError, consume, describe, elect, may_stop, produce, quorum, topic};
+use klog::cli::compare::{self, CompareError, Export};
+use klog::cli::demo::{self, DemoError, Settings};
+use klog::cli::dump::Printer;
+use klog::cli::operator::{
+    OperatorError, consume, describe, elect, may_stop, produce, quorum, topic,
+};
 use klog::security::scram;
 use klog::server::{ServerError, command};
+use klog::storage::data::{DataError, LogDirs, Options, Started, layout};
+use klog::storage::disk::{Disk as _, FsDisk, raise_file_limit};
+use klog::storage::log::{LogError, checkpoint, holds_records};
 
 /// The error that clap returns when `klog` is run without arguments. `klog` then prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;

@@ -11,7 +11,7 @@
 //! To simulate a process crash, drop the node and reopen it on the same disk. A clean shutdown is
 //! [`Node::shut_down`], which the next incarnation detects with [`take_clean_shutdown`]. A
 //! standalone node keeps the checkpoints in the partition's own directory. In a broker,
-//! [`crate::data::LogDirs`] keeps them for all partitions; see [`Node::with_log`].
+//! [`crate::storage::data::LogDirs`] keeps them for all partitions; see [`Node::with_log`].
 
 mod controller;
 mod error;
@@ -30,14 +30,16 @@ use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use crate::disk::{Disk, DiskError};
-use crate::log::{Flush, Log, LogConfig, LogError, Recovery, StoredBatch, Survey, checkpoint};
 use crate::partition::Partition;
 use crate::replica::io::{Input, MetadataImage};
 use crate::replica::{self, Replica};
 use crate::server::steps::exchange::Exchange;
 use crate::server::steps::hosted::Hosted;
 use crate::server::steps::shard::{self, Shard};
+use crate::storage::disk::{Disk, DiskError};
+use crate::storage::log::{
+    Flush, Log, LogConfig, LogError, Recovery, StoredBatch, Survey, checkpoint,
+};
 use crate::types::{BrokerEpoch, BrokerId, Offset};
 use crate::wire::TopicId;
 use crate::witness::PartitionId;
@@ -274,8 +276,8 @@ impl<D: Disk> Node<D> {
         });
     }
 
-    /// Returns the log and its high watermark for [`crate::data::LogDirs`] to checkpoint. The
-    /// caller must not change the log's records.
+    /// Returns the log and its high watermark for [`crate::storage::data::LogDirs`] to checkpoint.
+    /// The caller must not change the log's records.
     pub fn for_checkpoint(&mut self) -> (&mut Log<D>, Offset) {
         self.hosted_mut().for_checkpoint()
     }

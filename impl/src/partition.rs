@@ -5,11 +5,11 @@
 mod producers;
 pub mod records;
 
-use crate::disk::Disk;
-use crate::log::batch::BatchHeader;
-use crate::log::{EpochStart, Log, LogError};
 use crate::replica::io::{BatchShape, Effect, Input, LogShape, RequestId};
 use crate::replica::{self, Replica};
+use crate::storage::disk::Disk;
+use crate::storage::log::batch::BatchHeader;
+use crate::storage::log::{EpochStart, Log, LogError};
 use crate::types::{BrokerId, Epoch, Offset};
 use crate::witness::Watch;
 pub use producers::Producers;

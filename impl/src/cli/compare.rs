@@ -16,14 +16,14 @@ use serde::Serialize;
 
 use klog_host::os::OsFiles;
 
-use crate::data::layout::{Directory, Purpose, parse_directory};
-use crate::disk::{FsDisk, named_twice};
-use crate::dump::transactions::Transactions;
-use crate::dump::{self, DumpError};
-use crate::log::batch::{self, BatchHeader};
-use crate::log::{Batches, LogError, Survey};
+use crate::cli::dump::transactions::Transactions;
+use crate::cli::dump::{self, DumpError};
 use crate::replica::follower::truncation_offset;
 use crate::replica::log_state::EpochCache;
+use crate::storage::data::layout::{Directory, Purpose, parse_directory};
+use crate::storage::disk::{FsDisk, named_twice};
+use crate::storage::log::batch::{self, BatchHeader};
+use crate::storage::log::{Batches, LogError, Survey};
 use crate::types::{Epoch, Offset};
 
 /// Why replicas cannot be compared.

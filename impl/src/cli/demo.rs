@@ -19,8 +19,8 @@ pub use report::{
     Position, Report, Round, Settings, Shrink, ShrinkCheck, human, json,
 };
 
-use crate::disk::DiskError;
 use crate::node::NodeError;
+use crate::storage::disk::DiskError;
 use crate::types::BrokerId;
 use cluster::Cluster;
 
@@ -185,7 +185,7 @@ mod tests {
             let mut rest = &bytes[..];
             let mut found = 0;
             while !rest.is_empty() {
-                let header = crate::log::batch::verify(rest).unwrap();
+                let header = crate::storage::log::batch::verify(rest).unwrap();
                 assert_eq!(header.base_offset.0, found);
                 found += 1;
                 rest = &rest[header.bytes as usize..];

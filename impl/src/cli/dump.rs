@@ -17,9 +17,9 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::data::layout::{Directory, QUORUM_DIRECTORY};
-use crate::disk::{DiskError, files_in};
-use crate::log::{LogConfig, LogError, Survey, Visitor, holds_records};
+use crate::storage::data::layout::{Directory, QUORUM_DIRECTORY};
+use crate::storage::disk::{DiskError, files_in};
+use crate::storage::log::{LogConfig, LogError, Survey, Visitor, holds_records};
 use crate::types::Offset;
 
 /// Why a directory cannot be shown.

@@ -1,8 +1,8 @@
 //! The errors of a node: invalid frames and storage failures.
 
 use super::Peer;
-use crate::log::LogError;
-use crate::log::batch::BatchError;
+use crate::storage::log::LogError;
+use crate::storage::log::batch::BatchError;
 use crate::wire::{Api, CorrelationId, DecodeError};
 
 /// The most partitions that a request may name, so that its response fits in a frame.

@@ -8,9 +8,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Direction, Node, NodeError, Outgoing, Peer};
-use crate::disk::Disk;
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, FetchRequest, Input};
 use crate::server::steps::fetcher::{self, Answer, Wanted};
+use crate::storage::disk::Disk;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, CorrelationId, IsolationLevel};
 

@@ -4,7 +4,6 @@
 
 use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeConfig, NodeError, Outgoing, Peer};
-use crate::disk::Disk;
 use crate::replica::io::{Input, RequestId};
 use crate::server::settings::{Intake, TopicConfig};
 use crate::server::steps::exchange::{Asked, Exchange};
@@ -13,6 +12,7 @@ use crate::server::steps::hosted::Producer;
 use crate::server::steps::parts::{Output, Piece, Round, Ticket};
 use crate::server::steps::requests::{Catalog, Door, Named, Route};
 use crate::server::steps::shard::Shard;
+use crate::storage::disk::Disk;
 use crate::types::ErrorCode;
 use crate::wire::{self, Api, CorrelationId, Request};
 
@@ -85,7 +85,7 @@ impl<D: Disk> Node<D> {
             wall_ms: Some(now_ms).filter(|now_ms| *now_ms >= WALL_CLOCK_MS),
             max_timeout_ms: i32::MAX,
             max_wait_ms: 0,
-            room: crate::log::batch::MAX_UNPACKED_BYTES,
+            room: crate::storage::log::batch::MAX_UNPACKED_BYTES,
             // A Kafka follower appends the whole response at once, so the response must fit in a
             // segment.
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,

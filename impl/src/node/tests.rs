@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::*;
-use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, MemDisk, Survival};
-use crate::log::EpochStart;
-use crate::log::batch::{self, NewRecord};
-use crate::log::checkpoint::SHUTDOWN_FILE;
 use crate::replica::Role;
 use crate::replica::io::{BrokerImage, BrokerState, PartitionImage};
+use crate::storage::disk::{AfterFault, Fault, FaultOn, FaultyDisk, MemDisk, Survival};
+use crate::storage::log::EpochStart;
+use crate::storage::log::batch::{self, NewRecord};
+use crate::storage::log::checkpoint::SHUTDOWN_FILE;
 use crate::types::{BrokerEpoch, Epoch, ErrorCode, PartitionEpoch};
 use crate::wire::{self, CorrelationId, FetchRequest, ProduceRequest};
 

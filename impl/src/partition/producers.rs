@@ -10,9 +10,9 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::records::Rejection;
-use crate::disk::Disk;
-use crate::log::batch::BatchHeader;
-use crate::log::{Log, LogError, snapshot};
+use crate::storage::disk::Disk;
+use crate::storage::log::batch::BatchHeader;
+use crate::storage::log::{Log, LogError, snapshot};
 use crate::types::{ErrorCode, Offset};
 
 /// The maximum number of requests that an idempotent producer has in flight.
@@ -186,7 +186,7 @@ impl Producers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::batch::{self, NewRecord};
+    use crate::storage::log::batch::{self, NewRecord};
 
     /// The header of a batch with two records.
     fn header(producer_id: i64, producer_epoch: i16, base_sequence: i32, at: u64) -> BatchHeader {

@@ -1,8 +1,8 @@
 //! Validation of incoming record batches, before the replica state machine sees them (rule G1,
 //! bug B111).
 
-use crate::log::batch::{self, BatchError, BatchHeader};
 use crate::replica::io::BatchShape;
+use crate::storage::log::batch::{self, BatchError, BatchHeader};
 use crate::types::{Epoch, ErrorCode};
 
 /// Kafka's default of `message.max.bytes`.

@@ -20,7 +20,7 @@ use super::requester::Requester;
 use super::shared::Shared;
 use super::steps::exchange::Asked;
 use super::steps::parts::OFFSETS_TOPIC;
-use crate::data::layout::is_topic;
+use crate::storage::data::layout::is_topic;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, Api, CorrelationId, DecodeError, Reason, Request, TopicId, later};
 use cluster::{describe_cluster, describe_log_dirs, describe_partitions, metadata};

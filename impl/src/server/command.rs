@@ -19,8 +19,8 @@ use super::broker::Broker;
 use super::error::ServerError;
 use super::settings::{Settings, SettingsError, Sources};
 use super::threads::pause;
-use crate::disk::{Disk as _, FsDisk, raise_file_limit};
 use crate::properties;
+use crate::storage::disk::{Disk as _, FsDisk, raise_file_limit};
 use crate::witness::{self, End};
 
 /// The polling interval for signals and failures.

@@ -22,8 +22,8 @@ use super::steps::exchange::Asked;
 use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Door, Named, Route, Split};
 use super::{admin, groups, login};
-use crate::log::batch::MAX_UNPACKED_BYTES;
 use crate::security::{ClientAuth, fingerprint};
+use crate::storage::log::batch::MAX_UNPACKED_BYTES;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{self, Api, Request};
 

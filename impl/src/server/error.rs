@@ -1,8 +1,8 @@
 //! A broker's fatal errors.
 
-use crate::data::DataError;
-use crate::disk::DiskOp;
-use crate::log::LogError;
+use crate::storage::data::DataError;
+use crate::storage::disk::DiskOp;
+use crate::storage::log::LogError;
 
 /// The reason why a broker cannot start or continue, in one line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,8 +11,8 @@ use super::metadata::Topic;
 use super::shared::Shared;
 use super::steps::parts::Event;
 use crate::controller::Controller;
-use crate::data::layout::TopicPartition;
-use crate::data::stray::Stray;
+use crate::storage::data::layout::TopicPartition;
+use crate::storage::data::stray::Stray;
 use crate::types::BrokerId;
 
 impl Shared {

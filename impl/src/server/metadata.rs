@@ -21,8 +21,8 @@ use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
     Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError,
 };
-use crate::data::layout::is_topic;
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState};
+use crate::storage::data::layout::is_topic;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode};
 use crate::wire::TopicId;
 use crate::witness::line::Unmodelled;

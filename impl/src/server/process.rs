@@ -17,12 +17,12 @@ use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
 use super::worker::{Common, Damage, Storage, Worker, drop_logs};
 use super::{adoption, profile, recovery, session};
-use crate::data::acknowledged::Acknowledged;
-use crate::data::intact::Intact;
-use crate::data::layout::{Identity, TopicPartition};
-use crate::data::{LogDirs, Opened, Options, Started, Starter};
-use crate::disk::FsDisk;
-use crate::log::LogConfig;
+use crate::storage::data::acknowledged::Acknowledged;
+use crate::storage::data::intact::Intact;
+use crate::storage::data::layout::{Identity, TopicPartition};
+use crate::storage::data::{LogDirs, Opened, Options, Started, Starter};
+use crate::storage::disk::FsDisk;
+use crate::storage::log::LogConfig;
 use crate::types::BrokerEpoch;
 use crate::witness::{PartitionId, Witness};
 

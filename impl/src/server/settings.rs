@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::data::layout::QUORUM_DIRECTORY;
 use crate::security::scram::Mechanism;
 use crate::security::{ClientAuth, Credentials};
+use crate::storage::data::layout::QUORUM_DIRECTORY;
 use crate::types::BrokerId;
 use crate::{groups, properties};
 use listeners::Written;

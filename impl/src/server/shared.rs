@@ -27,10 +27,10 @@ use super::steps::coordinator::Question;
 use super::steps::fetcher::Answer;
 use super::steps::hosted::Hosted;
 use super::steps::parts::{Proposal, Report, Ticket, Work};
-use crate::disk::FsDisk;
 use crate::groups;
 use crate::replica::io::AlterPartitionResponse;
 use crate::security::ClientAuth;
+use crate::storage::disk::FsDisk;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::{PartitionId, Witness};
 

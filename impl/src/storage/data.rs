@@ -19,9 +19,11 @@ use klog_host::Files;
 use klog_host::os::OsFiles;
 use rustix::io::Errno;
 
-use crate::disk::{Disk as _, DiskError, FsDisk, Lock, named_twice};
-use crate::log::checkpoint::{self, Offsets};
-use crate::log::{Checkpoints, Log, LogConfig, LogError, SUMMARY_FILE, StoredBatch, Survey};
+use crate::storage::disk::{Disk as _, DiskError, FsDisk, Lock, named_twice};
+use crate::storage::log::checkpoint::{self, Offsets};
+use crate::storage::log::{
+    Checkpoints, Log, LogConfig, LogError, SUMMARY_FILE, StoredBatch, Survey,
+};
 use crate::types::{BrokerEpoch, Offset};
 use crate::wire::TopicId;
 use acknowledged::Former;

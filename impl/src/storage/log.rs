@@ -34,7 +34,7 @@ pub use survey::{Survey, Visitor};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use crate::disk::{Disk, DiskError, EntryChange, MemDisk, Survival};
+use crate::storage::disk::{Disk, DiskError, EntryChange, MemDisk, Survival};
 use crate::types::{Epoch, Offset};
 use batch::{BatchError, BatchHeader, Record};
 use segment::{ENTRY_BYTES, Segment, SegmentReader};

@@ -12,10 +12,10 @@ use twox_hash::XxHash32;
 
 use super::PartitionId;
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
-use crate::log::batch::BatchHeader;
 use crate::replica::io::{BrokerImage, Effect, Input, MetadataImage, RequestId};
 use crate::replica::isr::{Membership, Outcome, Progress};
 use crate::replica::{self, Replica};
+use crate::storage::log::batch::BatchHeader;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 
 /// The `format` of every header.

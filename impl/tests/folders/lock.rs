@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use klog::data::DataError;
+use klog::storage::data::DataError;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tempfile::tempdir;
 

@@ -14,11 +14,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use klog::data::layout::TopicPartition;
-use klog::data::{DataError, LogDirs, Options, Started};
-use klog::disk::FsDisk;
-use klog::log::batch::{self, NewRecord};
-use klog::log::{Log, LogConfig};
+use klog::storage::data::layout::TopicPartition;
+use klog::storage::data::{DataError, LogDirs, Options, Started};
+use klog::storage::disk::FsDisk;
+use klog::storage::log::batch::{self, NewRecord};
+use klog::storage::log::{Log, LogConfig};
 use klog::types::{BrokerEpoch, Epoch, Offset};
 use klog::wire::TopicId;
 

@@ -1,6 +1,6 @@
 //! Startup on a data folder: Kafka's layout, migration, unclean shutdowns and refusals to start.
 
-use klog::data::layout::Identity;
+use klog::storage::data::layout::Identity;
 use tempfile::tempdir;
 
 use super::*;

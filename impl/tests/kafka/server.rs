@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog::disk::FsDisk;
 use klog::node::{ClientId, Direction, Node, Outgoing, Peer};
+use klog::storage::disk::FsDisk;
 
 use crate::support::read_frame;
 use crate::wait::pause;

@@ -9,12 +9,12 @@ use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 
-use klog::disk::FsDisk;
-use klog::log::LogConfig;
-use klog::log::batch::{self, NewRecord};
 use klog::node::{Node, NodeConfig, Peer};
 use klog::replica::Config;
 use klog::replica::io::{BrokerImage, BrokerState, MetadataImage, PartitionImage};
+use klog::storage::disk::FsDisk;
+use klog::storage::log::LogConfig;
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use klog::wire::{self, Api, CorrelationId, TopicId};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
 use klog::client::Connection;
-use klog::log::batch::{self, NewRecord};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::wire;
 use klog_host::os::ReservedPort;
 use serde_json::Value;

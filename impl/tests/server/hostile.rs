@@ -33,7 +33,7 @@ fn head(length: usize, key: u8) -> Vec<u8> {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux tells the peak memory of a process")]
 fn a_thousand_idle_connections_garbage_half_frames_and_huge_lengths() {
-    klog::disk::raise_file_limit();
+    klog::storage::disk::raise_file_limit();
     let dir = tempdir().unwrap();
     let (broker, address) = serve(dir.path(), "");
     assert_eq!(klog(dir.path(), &["topic", "create", TOPIC, "--bootstrap-server", &address]).0, 0);

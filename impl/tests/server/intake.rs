@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use klog::log::batch::{self, BatchHeader, NewRecord};
 use klog::server::sync_file;
+use klog::storage::log::batch::{self, BatchHeader, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 use tempfile::tempdir;

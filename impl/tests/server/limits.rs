@@ -5,8 +5,8 @@ use std::process::Stdio;
 use std::sync::Barrier;
 use std::{fs, thread};
 
-use klog::log::batch::{self, NewRecord};
 use klog::server::sync_file;
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 use tempfile::tempdir;

@@ -2,9 +2,9 @@
 //! restart.
 
 use klog::client::Connection;
-use klog::log::batch::{self, NewRecord};
 use klog::server::metadata::{Command, Placement};
 use klog::server::sync_file;
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 use rustix::process::Signal;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use klog::client::Connection;
-use klog::log::batch::{self, NewRecord};
 use klog::server::sync_file;
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 use rustix::process::Signal;

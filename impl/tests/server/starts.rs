@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use klog::log::batch::{self, NewRecord};
+use klog::storage::log::batch::{self, NewRecord};
 use tempfile::tempdir;
 
 use crate::strays::{await_line, serve};

@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 
 use klog::client::Connection;
-use klog::log::batch::{self, NewRecord};
 use klog::server::Broker;
 use klog::server::metadata::{self, Placement};
 use klog::server::settings::Settings;
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, TopicId};
 use klog_host::os::ReservedPort;

@@ -8,9 +8,9 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::Fate;
-use crate::dump::rows::RecordRow;
-use crate::log::batch::{self, BatchHeader, Record};
-use crate::log::checkpoint::EPOCHS_FILE;
+use crate::cli::dump::rows::RecordRow;
+use crate::storage::log::batch::{self, BatchHeader, Record};
+use crate::storage::log::checkpoint::EPOCHS_FILE;
 use crate::types::Offset;
 
 /// Why nothing was exported.

@@ -18,7 +18,7 @@ impl fmt::Display for Comparison {
                 "   log start {}, LEO {}, high watermark {hw}",
                 replica.start, replica.leo
             )?;
-            writeln!(f, "   leader epochs: {}", crate::dump::join_or_none(&epochs))?;
+            writeln!(f, "   leader epochs: {}", crate::cli::dump::join_or_none(&epochs))?;
         }
         writeln!(f)?;
         for cut in &self.cuts {

@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 
 use super::DemoError;
 use crate::controller::{Controller, ControllerInput, Elr};
-use crate::data::layout::Identity;
-use crate::data::{DataError, LogDirs, Options, Started};
-use crate::disk::FsDisk;
-use crate::log::LogConfig;
-use crate::log::batch::{self, NewRecord};
 use crate::node::{
     ClientId, ControllerNode, ControllerOutput, Direction, Node, NodeConfig, NodeError, Outgoing,
     Peer,
 };
 use crate::replica;
 use crate::replica::io::MetadataImage;
+use crate::storage::data::layout::Identity;
+use crate::storage::data::{DataError, LogDirs, Options, Started};
+use crate::storage::disk::FsDisk;
+use crate::storage::log::LogConfig;
+use crate::storage::log::batch::{self, NewRecord};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use crate::wire::{self, CorrelationId, TopicId};
 

@@ -9,11 +9,11 @@ use super::report::{
 };
 use super::{Claims, DemoError};
 use crate::controller::ControllerInput;
-use crate::disk::Disk;
 use crate::node::NodeError;
 use crate::replica::follower::truncation_offset;
 use crate::replica::leader::{IsrGate, Verdict};
 use crate::replica::log_state::EpochCache;
+use crate::storage::disk::Disk;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 
 /// `replica.lag.time.max.ms`.

@@ -1,7 +1,7 @@
 //! The entries of the files that Kafka keeps beside a segment: its three indexes, and the snapshot
 //! of its producers.
 
-use crate::log::{aborted, snapshot, split_name};
+use crate::storage::log::{aborted, snapshot, split_name};
 
 /// The names of a file's fields, and their values in each entry.
 pub struct Table {

@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 
 use super::Batch;
-use crate::log::StoredBatch;
-use crate::log::batch::{self, BatchHeader, CODECS, Record};
+use crate::storage::log::StoredBatch;
+use crate::storage::log::batch::{self, BatchHeader, CODECS, Record};
 use crate::types::Offset;
 
 /// Kafka's names for the types of control records, by number.

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::rows::{BatchRow, RecordRow};
 use super::transactions::Transactions;
 use super::{Dump, DumpError, entries, notes, survey};
-use crate::data::layout::{Directory, Identity, gone, parse_directory, read_checkpoints};
-use crate::disk::{Disk as _, FsDisk, files_in};
-use crate::log::{Batches, LogError, StoredBatch, batch, holds_records};
+use crate::storage::data::layout::{Directory, Identity, gone, parse_directory, read_checkpoints};
+use crate::storage::disk::{Disk as _, FsDisk, files_in};
+use crate::storage::log::{Batches, LogError, StoredBatch, batch, holds_records};
 
 /// The largest index or snapshot that is read. By default Kafka limits an index to 10 MiB.
 const MAX_TABLE_BYTES: u64 = 64 << 20;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::disk::FsDisk;
-use crate::log::batch::{self, BatchHeader};
-use crate::log::{Batches, LogError};
+use crate::storage::disk::FsDisk;
+use crate::storage::log::batch::{self, BatchHeader};
+use crate::storage::log::{Batches, LogError};
 use crate::types::Offset;
 
 /// Looks up transaction outcomes. A marker follows its batches, so the first lookup scans the whole

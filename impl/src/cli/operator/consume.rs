@@ -9,8 +9,8 @@ use super::leaders::{Leaders, check, pause};
 use super::produce::separator;
 use super::topic::Name;
 use super::{Access, Format, OperatorError, incomplete, shown};
-use crate::dump::rows::RecordRow;
-use crate::log::batch::{self, BatchError, BatchHeader, Record};
+use crate::cli::dump::rows::RecordRow;
+use crate::storage::log::batch::{self, BatchError, BatchHeader, Record};
 use crate::types::{ErrorCode, Offset};
 use crate::wire::{self, IsolationLevel::ReadUncommitted};
 

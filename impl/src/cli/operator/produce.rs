@@ -11,7 +11,7 @@ use serde_json::json;
 use super::leaders::{Leaders, check};
 use super::topic::Name;
 use super::{Access, OperatorError, TIMEOUT_MS, incomplete};
-use crate::log::batch::{self, NewRecord};
+use crate::storage::log::batch::{self, NewRecord};
 use crate::types::ErrorCode;
 use crate::wire;
 

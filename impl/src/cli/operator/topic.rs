@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{Access, Admin, OperatorError, TIMEOUT_MS, cell, incomplete, shown, table};
-use crate::data::layout::is_topic;
+use crate::storage::data::layout::is_topic;
 use crate::types::{BrokerId, Epoch, ErrorCode};
 use crate::wire::{self, TopicId};
 

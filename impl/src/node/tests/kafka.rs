@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use super::*;
-use crate::log::batch::HEADER_BYTES;
+use crate::storage::log::batch::HEADER_BYTES;
 
 /// Applies `change` to a batch, and fixes its length and checksum.
 fn changed(mut bytes: Vec<u8>, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {

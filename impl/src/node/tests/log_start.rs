@@ -2,8 +2,8 @@
 //! their logs diverge. Batches may have several records.
 
 use super::*;
-use crate::log::Log;
 use crate::server::settings::{Cleanup, TopicConfig};
+use crate::storage::log::Log;
 
 const PRODUCER: i64 = 7;
 

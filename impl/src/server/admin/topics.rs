@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::configs::{Setting, copied, edit, tell_of_ignored, topic_settings};
 use super::{Changes, NO_ID, Outcome, broker_ids, named, status};
-use crate::data::layout::is_topic;
 use crate::server::metadata::{
     Command, CommandV2, Edit, Edits, Placement, Refusal, Reply, Topic, refuse,
 };
@@ -13,6 +12,7 @@ use crate::server::requester::Requester;
 use crate::server::settings::{Settings, Values};
 use crate::server::shared::Shared;
 use crate::server::steps::parts::OFFSETS_TOPIC;
+use crate::storage::data::layout::is_topic;
 use crate::types::ErrorCode;
 use crate::wire::{self, TopicId};
 

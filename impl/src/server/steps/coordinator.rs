@@ -10,12 +10,12 @@ use std::ops::Range;
 
 use super::hosted::{Hosted, Producer};
 use super::parts::{Output, Round, Terms};
-use crate::disk::Disk;
 use crate::groups::{Call, Config, Groups, Outcome, Step};
-use crate::log::Extent;
-use crate::log::batch::{self, NewRecord};
 use crate::replica::io::RequestId;
 use crate::server::metadata::Metadata;
+use crate::storage::disk::Disk;
+use crate::storage::log::Extent;
+use crate::storage::log::batch::{self, NewRecord};
 use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire::offsets_log::Entry;
 

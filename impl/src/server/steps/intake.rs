@@ -3,9 +3,9 @@
 use ErrorCode::{CorruptMessage, InvalidRecord, InvalidTimestamp, MessageTooLarge};
 
 use super::parts::{Batch, NO_ROOM};
-use crate::log::batch::{self, BatchError, BatchHeader, CODECS, Record};
 use crate::partition::records::Rejection;
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
+use crate::storage::log::batch::{self, BatchError, BatchHeader, CODECS, Record};
 use crate::types::ErrorCode;
 
 /// The hard limit on a batch. It must fit in a fetch response along with the other partitions'

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::hosted::Hosted;
 use super::parts::{Fetched, Round, Share, Ticket, Wait};
-use crate::disk::Disk;
 use crate::replica::io::{FetchRequest, RequestId};
+use crate::storage::disk::Disk;
 use crate::types::{Epoch, ErrorCode, Offset};
 use crate::witness::PartitionId;
 

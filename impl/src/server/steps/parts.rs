@@ -8,11 +8,11 @@ use std::sync::Arc;
 use klog_host::File;
 
 use crate::controller::LogReport;
-use crate::data::layout::TopicPartition;
-use crate::data::stray::Stray;
 use crate::groups;
 use crate::partition::records::Rejection;
 use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
+use crate::storage::data::layout::TopicPartition;
+use crate::storage::data::stray::Stray;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use crate::witness::{PartitionId, Witness};
 

@@ -1,17 +1,18 @@
 //! Decides when segments are deleted by age or size, and when a log is compacted.
 //!
 //! The work happens elsewhere. The leader deletes by advancing the log start in the core, and its
-//! followers adopt that offset. Each replica compacts its own log ([`crate::log::cleaner`]).
+//! followers adopt that offset. Each replica compacts its own log
+//! ([`crate::storage::log::cleaner`]).
 
 use serde::{Deserialize, Serialize};
 
 use super::times::Times;
-use crate::disk::Disk;
-use crate::log::batch::BatchHeader;
-use crate::log::cleaner::{Cleaned, Cleaning, Policy};
-use crate::log::{Log, LogError};
 use crate::partition::{Payload, records};
 use crate::server::settings::{Cleanup, PER_MILLION, TopicConfig};
+use crate::storage::disk::Disk;
+use crate::storage::log::batch::BatchHeader;
+use crate::storage::log::cleaner::{Cleaned, Cleaning, Policy};
+use crate::storage::log::{Log, LogError};
 use crate::types::Offset;
 use crate::witness::Watch;
 

@@ -15,11 +15,11 @@ use super::hosted::{Hosted, Producer};
 use super::parked::Fetches;
 use super::parts::{Batch, OFFSETS_TOPIC, Output, Round, Share, Slot, Ticket, Work};
 use super::retention::Order;
-use crate::disk::Disk;
 use crate::groups;
-use crate::log::Flush;
-use crate::log::batch::set_append_time;
 use crate::server::metadata::Metadata;
+use crate::storage::disk::Disk;
+use crate::storage::log::Flush;
+use crate::storage::log::batch::set_append_time;
 use crate::types::{BrokerId, ErrorCode, Offset};
 use crate::witness::PartitionId;
 

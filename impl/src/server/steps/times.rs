@@ -8,9 +8,9 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::disk::Disk;
-use crate::log::batch::BatchHeader;
-use crate::log::{Log, LogError};
+use crate::storage::disk::Disk;
+use crate::storage::log::batch::BatchHeader;
+use crate::storage::log::{Log, LogError};
 use crate::types::{Epoch, Offset};
 
 /// The size at which an entry of the time index is full. Each entry covers consecutive batches, and

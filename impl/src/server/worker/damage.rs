@@ -14,13 +14,13 @@ use serde_json::json;
 
 use super::Worker;
 use crate::controller::Controller;
-use crate::data::layout::TopicPartition;
-use crate::data::{Damaged, LogDirs};
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
 use crate::server::metadata::Topic;
 use crate::server::shared::Shared;
 use crate::server::steps::parts::Round;
+use crate::storage::data::layout::TopicPartition;
+use crate::storage::data::{Damaged, LogDirs};
 use crate::witness::PartitionId;
 
 /// The damage found at startup or by the shards.

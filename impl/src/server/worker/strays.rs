@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
-use crate::data::LogDirs;
-use crate::data::layout::TopicPartition;
 use crate::server::error::ServerError;
 use crate::server::shared::Shared;
+use crate::storage::data::LogDirs;
+use crate::storage::data::layout::TopicPartition;
 use crate::types::Offset;
 use crate::wire::TopicId;
 

@@ -24,8 +24,8 @@ use std::time::Duration;
 use klog_host::{File, Open};
 
 use super::layout::{ACKNOWLEDGED_FILE, TopicPartition};
-use crate::disk::{Disk as _, DiskError, DiskOp, FsDisk};
-use crate::log::{Log, LogError};
+use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::storage::log::{Log, LogError};
 use crate::types::BrokerEpoch;
 use format::{BLOCK, Header, Place, Words};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::acknowledged::{Acknowledged, Entry, Former};
 use super::layout::TopicPartition;
 use super::{LogDirs, Started, Surveyed};
-use crate::disk::DiskError;
+use crate::storage::disk::DiskError;
 use crate::types::BrokerEpoch;
 
 const SHORTER: &str = "records are gone";

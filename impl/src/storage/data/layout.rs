@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Disk as _, FsDisk};
-use crate::log::checkpoint::{self, Offsets};
-use crate::log::{Checkpoints, LogError};
+use crate::storage::disk::{Disk as _, FsDisk};
+use crate::storage::log::checkpoint::{self, Offsets};
+use crate::storage::log::{Checkpoints, LogError};
 use crate::types::Offset;
 use crate::wire::TopicId;
 

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use super::LogDirs;
 use super::layout::{PARTITION_FILE, TopicPartition};
-use crate::disk::{Disk as _, DiskError, DiskOp, FsDisk};
-use crate::log::checkpoint::{self, Offsets};
-use crate::log::{Log, LogError};
+use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::storage::log::checkpoint::{self, Offsets};
+use crate::storage::log::{Log, LogError};
 use crate::types::Offset;
 
 /// Topic names are shortened to this length, so that the directory name fits the file system's

@@ -1,8 +1,8 @@
 //! Decides whether a starting broker may skip validating a log below its recovery point.
 
 use super::layout::Directory;
-use crate::disk::{Disk as _, FsDisk};
-use crate::log::{SUMMARY_FILE, checkpoint, is_segment, split_name};
+use crate::storage::disk::{Disk as _, FsDisk};
+use crate::storage::log::{SUMMARY_FILE, checkpoint, is_segment, split_name};
 
 /// Whether startup may skip validating the log below its recovery point. `root` is the data folder.
 ///

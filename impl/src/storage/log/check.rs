@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::batch::{self, BatchHeader};
 use super::segment::SegmentReader;
 use super::{Log, LogError, first_byte};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::{Epoch, Offset};
 
 impl<D: Disk> Log<D> {

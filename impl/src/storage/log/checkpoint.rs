@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::LogError;
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::{BrokerEpoch, Epoch, Offset};
 
 // ---- Leader epochs ----

@@ -19,7 +19,7 @@ use super::batch::{self, BatchError, BatchHeader, Record};
 use super::files::{CLEANED, SNAPSHOT, SWAP};
 use super::segment::{Segment, SegmentReader};
 use super::{Log, LogConfig, LogError, checkpoint, split_name};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::Offset;
 
 /// The memory that a map entry needs in addition to the key's bytes.

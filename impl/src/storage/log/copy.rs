@@ -2,7 +2,7 @@
 
 use super::segment::Segment;
 use super::{Log, LogError, checkpoint};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::Offset;
 
 /// The number of bytes copied at a time.

@@ -8,7 +8,7 @@
 use super::LogError;
 use super::checkpoint::Intent;
 use super::segment::{Batches, Segment, base_of_index, base_of_log, split_name};
-use crate::disk::{Disk, TMP_SUFFIX};
+use crate::storage::disk::{Disk, TMP_SUFFIX};
 use crate::types::Offset;
 
 pub(super) const SWAP: &str = ".swap";

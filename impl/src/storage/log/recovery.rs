@@ -10,7 +10,7 @@ use super::files::SWAP;
 use super::segment::{Segment, StoredBatch};
 use super::survey::Survey;
 use super::{Health, Log, LogConfig, LogError};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::Offset;
 
 /// The suffix of files that preserve the bytes which recovery truncated from a damaged log.
@@ -57,7 +57,8 @@ impl<D: Disk> Log<D> {
     /// is [`LogError::Corrupt`] and changes no file. Recovery does not mark data as flushed merely
     /// because it could read it (KAFKA-10101).
     ///
-    /// This function does not read the checkpoints of a data folder; [`crate::data::LogDirs`] does.
+    /// This function does not read the checkpoints of a data folder;
+    /// [`crate::storage::data::LogDirs`] does.
     pub fn open(disk: D, config: LogConfig) -> Result<(Self, Recovery), LogError> {
         let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
         let mut survey = Survey::of(&disk, &config, Checkpoints::default(), unseen)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::LogError;
 use super::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
-use crate::disk::{Disk, DiskError};
+use crate::storage::disk::{Disk, DiskError};
 use crate::types::Offset;
 
 /// Bytes of one entry of the index file.

@@ -6,7 +6,7 @@
 
 use super::files::SNAPSHOT;
 use super::{Log, LogError, split_name};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::Offset;
 
 const VERSION: [u8; 2] = [0, 1];

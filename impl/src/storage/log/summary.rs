@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Log, LogError, checkpoint};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::{Epoch, Offset};
 
 /// The file holds a CRC-32C, followed by the JSON that the checksum covers.

@@ -10,7 +10,7 @@ use super::checkpoint::{self, Checkpoints, EpochStart, Intent};
 use super::files::Files;
 use super::segment::{Batches, IndexEntry, Segment, SegmentReader, StoredBatch};
 use super::{LogConfig, LogError, TornTail, assign};
-use crate::disk::Disk;
+use crate::storage::disk::Disk;
 use crate::types::{Epoch, Offset};
 
 const CORRUPT: &str = "nothing was changed; previously valid data is corrupt: `klog recover \

@@ -17,8 +17,8 @@ mod suite;
 
 use super::batch::{NewRecord, build};
 use super::{BatchShape, EpochStart, Log, LogConfig, LogError, Recovery, is_segment};
-use crate::disk::tests::contents;
-use crate::disk::{Disk, FsDisk, MemDisk};
+use crate::storage::disk::tests::contents;
+use crate::storage::disk::{Disk, FsDisk, MemDisk};
 use crate::types::{Epoch, Offset};
 
 /// A disk that a test can be run on.

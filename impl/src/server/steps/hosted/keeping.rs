@@ -3,11 +3,11 @@
 //! The high watermark can understate what is committed: it lags on a follower, and falls back to
 //! the last checkpoint after a crash. The decision therefore also considers unclean elections.
 
-use crate::data::layout::TopicPartition;
-use crate::data::stray::{self, Stray};
-use crate::disk::Disk;
-use crate::log::{Log, LogError};
 use crate::replica::Replica;
+use crate::storage::data::layout::TopicPartition;
+use crate::storage::data::stray::{self, Stray};
+use crate::storage::disk::Disk;
+use crate::storage::log::{Log, LogError};
 use crate::types::{Epoch, Offset};
 
 /// The metadata that tells a replica whether it may have the last copy of a committed record.

@@ -1,11 +1,11 @@
 //! A leader's reads: fetches, and lookups of offsets.
 
 use super::Hosted;
-use crate::disk::Disk;
-use crate::log::{Extent, LogError};
 use crate::partition::records::headers;
 use crate::replica::io::{Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId};
 use crate::server::steps::parts::{Fetched, Handle, Lookup, Outcome, Output, Piece, Round, Slot};
+use crate::storage::disk::Disk;
+use crate::storage::log::{Extent, LogError};
 use crate::types::{Epoch, ErrorCode, Offset};
 use crate::wire;
 

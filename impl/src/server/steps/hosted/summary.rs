@@ -2,9 +2,9 @@
 //! broker stores them periodically, so that at startup it reads only the later batches.
 
 use super::Hosted;
-use crate::disk::Disk;
-use crate::log::LogError;
 use crate::partition::Partition;
+use crate::storage::disk::Disk;
+use crate::storage::log::LogError;
 
 /// A new summary is written only once the log has grown by this factor times the size of the
 /// previous summary.

@@ -3,11 +3,11 @@
 
 use super::*;
 use crate::controller::{Controller, Elr};
-use crate::disk::{FsDisk, MemDisk};
-use crate::log::LogConfig;
-use crate::log::batch::{self, NewRecord};
 use crate::replica::Config;
 use crate::replica::io::FetchResponse;
+use crate::storage::disk::{FsDisk, MemDisk};
+use crate::storage::log::LogConfig;
+use crate::storage::log::batch::{self, NewRecord};
 use crate::types::BrokerEpoch;
 use crate::wire::TopicId;
 

@@ -1,15 +1,15 @@
 //! A replica's log maintenance: flushes, retention and compaction.
 
 use super::Hosted;
-use crate::disk::Disk;
-use crate::log::Flush;
-use crate::log::cleaner::Policy;
 use crate::partition::Partition;
 use crate::partition::records::headers;
 use crate::replica::io::Input;
 use crate::server::settings::TopicConfig;
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::server::steps::retention::{Order, Successors};
+use crate::storage::disk::Disk;
+use crate::storage::log::Flush;
+use crate::storage::log::cleaner::Policy;
 use crate::types::Offset;
 
 /// How long a replica flushes every write after it learns that another replica is about to be

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use crate::data::layout::{PARTITION_FILE, TopicPartition};
-use crate::disk::{Disk as _, DiskError, DiskOp, FsDisk};
-use crate::log::Log;
+use crate::storage::data::layout::{PARTITION_FILE, TopicPartition};
+use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::storage::log::Log;
 use crate::types::{BrokerEpoch, Offset};
 
 pub const BLOCK: usize = 128;

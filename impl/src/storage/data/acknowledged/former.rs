@@ -11,9 +11,9 @@ use klog_host::Stamp;
 
 use super::WRITE_TIME;
 use super::format::{self, Entry, Header, Place};
-use crate::data::layout::{ACKNOWLEDGED_FILE, TopicPartition};
-use crate::disk::{Disk as _, FsDisk};
-use crate::log::is_segment;
+use crate::storage::data::layout::{ACKNOWLEDGED_FILE, TopicPartition};
+use crate::storage::disk::{Disk as _, FsDisk};
+use crate::storage::log::is_segment;
 use crate::types::{BrokerEpoch, Offset};
 
 /// How far file timestamps may lag behind the clock, since they advance in coarse ticks.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{Disk, Epoch, Log, LogConfig, LogError, MemDisk, Offset, SMALL, open};
-use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
-use crate::log::batch::{self, NewHeader, NewRecord, build};
-use crate::log::cleaner::Policy;
-use crate::log::segment::{Segment, base_of_log};
+use crate::storage::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
+use crate::storage::log::batch::{self, NewHeader, NewRecord, build};
+use crate::storage::log::cleaner::Policy;
+use crate::storage::log::segment::{Segment, base_of_log};
 
 /// A record's offset, epoch, timestamp and key, and whether the record has a value.
 type Seen = (u64, i32, i64, u8, bool);

@@ -4,8 +4,8 @@ use super::{
     Disk, Epoch, FIRST_LOG, FsDisk, Log, LogConfig, LogError, MemDisk, Offset, SMALL, TestDisk,
     contents, open, produced, put, replicated, values,
 };
-use crate::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
-use crate::log::checkpoint::{EPOCHS_FILE, INTENT_FILE, START_FILE};
+use crate::storage::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
+use crate::storage::log::checkpoint::{EPOCHS_FILE, INTENT_FILE, START_FILE};
 
 /// Six batches of one record in three segments, in epochs 0 and 1, all flushed.
 fn six() -> Log<FaultyDisk<MemDisk>> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{LogError, Offset, epochs};
-use crate::disk::{AfterFault, Disk, Fault, FaultOn, FaultyDisk, MemDisk, Survival};
-use crate::log::checkpoint;
+use crate::storage::disk::{AfterFault, Disk, Fault, FaultOn, FaultyDisk, MemDisk, Survival};
+use crate::storage::log::checkpoint;
 use crate::types::BrokerEpoch;
 
 fn with(name: &str, text: &[u8]) -> MemDisk {

@@ -5,8 +5,8 @@ use std::io::Write as _;
 use super::{
     FIRST_LOG, Log, LogConfig, LogError, Offset, SMALL, contents, epochs, open, put, replicated,
 };
-use crate::disk::{AfterFault, Disk, Fault, FaultOn, FaultyDisk, MemDisk};
-use crate::log::batch;
+use crate::storage::disk::{AfterFault, Disk, Fault, FaultOn, FaultyDisk, MemDisk};
+use crate::storage::log::batch;
 
 fn name(base: u64, suffix: &str) -> String {
     format!("{base:020}{suffix}")

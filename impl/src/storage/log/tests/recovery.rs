@@ -4,7 +4,7 @@ use super::{
     FIRST_INDEX, FIRST_LOG, Log, LogConfig, LogError, Offset, Recovery, TestDisk, contents, epochs,
     is_segment, open, put, values,
 };
-use crate::disk::{Disk, FsDisk, MemDisk, Survival};
+use crate::storage::disk::{Disk, FsDisk, MemDisk, Survival};
 
 /// Keeps the log in one segment, and indexes every batch except the first.
 const ONE_SEGMENT: LogConfig =

@@ -5,9 +5,9 @@ use super::{
     Recovery, SMALL, TestDisk, contents, epochs, filled, is_segment, open, produced, put,
     replicated, shape, values,
 };
-use crate::disk::Disk;
-use crate::log::batch::{self, BatchError};
-use crate::log::checkpoint::{self, START_FILE};
+use crate::storage::disk::Disk;
+use crate::storage::log::batch::{self, BatchError};
+use crate::storage::log::checkpoint::{self, START_FILE};
 
 macro_rules! on_both_disks {
     ($($name:ident)*) => {

@@ -12,8 +12,8 @@
 
 pub mod cli;
 pub mod client;
+mod compat;
 pub mod controller;
-mod deprecated;
 mod groups;
 pub mod node;
 mod partition;
@@ -26,5 +26,4 @@ pub mod types;
 pub mod wire;
 pub mod witness;
 
-pub use cli::{compare, demo, dump, operator};
-pub use storage::{data, disk, log};
+pub use compat::root::*;

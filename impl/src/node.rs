@@ -20,7 +20,7 @@ mod shell;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::node::*;
+pub use crate::compat::node::*;
 pub use controller::{ControllerNode, ControllerOutput, Leadership};
 pub use error::NodeError;
 pub use sent::InFlightRequest;

@@ -20,7 +20,7 @@ pub mod leader;
 pub mod log_state;
 mod metadata;
 
-pub use crate::deprecated::replica::*;
+pub use crate::compat::replica::*;
 pub use leader::Leader;
 pub use metadata::Registration;
 

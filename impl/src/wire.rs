@@ -23,7 +23,7 @@ mod schema;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::wire::*;
+pub use crate::compat::wire::*;
 pub use codec::{EpochEnd, IsolationLevel, LeaderRecoveryState, TopicId};
 pub use error::{DecodeError, Reason};
 pub use messages::*;

@@ -13,7 +13,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use crate::deprecated::demo::*;
+pub use crate::compat::demo::*;
 pub use report::{
     AcksAll, AcksOne, EpochLookup, EpochTruncation, Epochs, FetchStep, HwTruncation, Kip101,
     Position, Report, Round, Settings, Shrink, ShrinkCheck, human, json,

@@ -8,7 +8,7 @@ pub(crate) mod rows;
 mod stream;
 pub(crate) mod transactions;
 
-pub use crate::deprecated::dump::*;
+pub use crate::compat::dump::*;
 pub use stream::Printer;
 
 use std::fmt::Write as _;

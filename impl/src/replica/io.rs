@@ -6,7 +6,7 @@
 //! remaining effects and feeds [`Input::AppendFailed`]. A record that was not written is therefore
 //! never acknowledged.
 
-pub use crate::deprecated::replica_io::*;
+pub use crate::compat::replica_io::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -22,7 +22,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-pub use crate::deprecated::log::*;
+pub use crate::compat::log::*;
 pub use checkpoint::{Checkpoints, EpochStart, Intent};
 pub(crate) use files::aborted;
 pub use recovery::{Recovery, TornTail};

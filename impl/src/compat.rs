@@ -1,7 +1,15 @@
-//! Former names of the public API. Each module here is re-exported by the module it is named after.
+//! What exists only so that released programs keep working: former names and closed types.
+//!
+//! Each module here is re-exported by the module it is named after. This module uses the rest of
+//! the crate, and never the other way around.
 
 use crate::replica::log_state::EpochCache;
 use crate::types::{Epoch, Offset};
+
+pub mod root {
+    pub use crate::cli::{compare, demo, dump, operator};
+    pub use crate::storage::{data, disk, log};
+}
 
 pub mod demo {
     /// Former name of [`EpochLookup`](crate::cli::demo::EpochLookup).

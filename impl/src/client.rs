@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use crate::security::scram::Login;
 use crate::security::{Dialer, Stream};
 use crate::types::ErrorCode;
-use crate::wire::{self, CorrelationId, DecodeError, RequestMessage, ResponseMessage};
+use crate::wire::{self, CorrelationId, DecodeError, RequestCodec, ResponseCodec};
 
 /// The reason why a call failed. The connection is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
@@ -117,33 +117,18 @@ impl Connection {
     ///
     /// # Panics
     /// If the two messages are not of one API, or the request cannot be encoded (see [`wire`]).
-    pub fn call<'q, 'r, Q: RequestMessage<'q>, R: ResponseMessage<'r>>(
+    pub fn call<'q, 'r, Q: RequestCodec<'q>, R: ResponseCodec<'r>>(
         &'r mut self,
         version: i16,
         request: &Q,
     ) -> Result<R, ClientError> {
-        assert_eq!(Q::API, R::API, "the response belongs to another API");
+        assert_eq!(Q::API_ID, R::API_ID, "the response belongs to another API");
         self.last_id.0 = self.last_id.0.wrapping_add(1);
         self.frame.clear();
         let client_id = Some("klog");
         wire::encode_versioned_request(&mut self.frame, version, self.last_id, client_id, request);
         self.exchange()?;
         match wire::decode_versioned_response(&self.frame, version)? {
-            (id, response) if id == self.last_id => Ok(response),
-            (id, _) => Err(ClientError::Unasked(id)),
-        }
-    }
-
-    /// Like [`call`](Self::call), for a request about the quorum.
-    pub(crate) fn call_quorum<'q, Q: wire::later::Call<'q>>(
-        &mut self,
-        version: i16,
-        request: &Q,
-    ) -> Result<Q::Response<'_>, ClientError> {
-        self.last_id.0 = self.last_id.0.wrapping_add(1);
-        self.frame = wire::later::encode_request(version, self.last_id, request);
-        self.exchange()?;
-        match wire::later::decode_response::<Q>(&self.frame, version)? {
             (id, response) if id == self.last_id => Ok(response),
             (id, _) => Err(ClientError::Unasked(id)),
         }

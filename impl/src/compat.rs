@@ -3,6 +3,8 @@
 //! Each module here is re-exported by the module it is named after. This module uses the rest of
 //! the crate, and never the other way around.
 
+pub mod wire;
+
 use crate::replica::log_state::EpochCache;
 use crate::types::{Epoch, Offset};
 
@@ -137,24 +139,6 @@ impl EpochCache {
     pub fn answer_end_offset(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
         self.end_offset_for_peer(epoch, leo)
     }
-}
-
-pub mod wire {
-    /// Former name of [`crate::wire::OffsetForLeaderTopic`].
-    #[deprecated(note = "renamed to `OffsetForLeaderTopic`")]
-    pub type AskedTopic<'a> = crate::wire::OffsetForLeaderTopic<'a>;
-
-    /// Former name of [`crate::wire::OffsetForLeaderPartition`].
-    #[deprecated(note = "renamed to `OffsetForLeaderPartition`")]
-    pub type AskedEpoch = crate::wire::OffsetForLeaderPartition;
-
-    /// Former name of [`crate::wire::EpochEndOffset`].
-    #[deprecated(note = "renamed to `EpochEndOffset`")]
-    pub type EpochEndAnswer = crate::wire::EpochEndOffset;
-
-    /// Former name of [`crate::wire::FrameSplit`].
-    #[deprecated(note = "renamed to `FrameSplit`")]
-    pub type Cut<'a> = crate::wire::FrameSplit<'a>;
 }
 
 pub mod node {

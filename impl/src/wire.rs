@@ -1,4 +1,4 @@
-//! Kafka's wire protocol: frames, headers, and the messages that this crate supports ([`Api`]).
+//! Kafka's wire protocol: frames, headers, and the messages that this crate supports ([`ApiId`]).
 //!
 //! A frame is a 4-byte big-endian length, a header and a message. Each message is described once,
 //! in `wire/messages.rs`; `wire/schema.rs` derives its structs and codec from that description, and
@@ -15,7 +15,6 @@
 
 mod codec;
 mod error;
-pub(crate) mod later;
 mod messages;
 pub(crate) mod metadata_log;
 pub(crate) mod offsets_log;
@@ -24,6 +23,7 @@ mod schema;
 mod tests;
 
 pub use crate::compat::wire::*;
+pub(crate) use codec::Codec;
 pub use codec::{EpochEnd, IsolationLevel, LeaderRecoveryState, TopicId};
 pub use error::{DecodeError, Reason};
 pub use messages::*;
@@ -31,7 +31,7 @@ pub use messages::*;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use codec::{Codec, Decoded, Reader, Version, write_varint};
+use codec::{Decoded, Reader, Version, write_varint};
 
 /// The longest frame accepted or sent, in bytes after the length prefix: Kafka's default of
 /// `socket.request.max.bytes`.
@@ -48,7 +48,7 @@ const HEADER_FIELDS: Version = Version { number: 0, flexible: false };
 
 const API_VERSIONS_KEY: i16 = 18;
 
-impl Api {
+impl ApiId {
     /// Kafka's API key.
     pub fn key(self) -> i16 {
         self.spec().key
@@ -78,17 +78,22 @@ impl Api {
 }
 
 /// A message that can be sent as a request.
-pub trait RequestMessage<'a>: Codec<'a> {
+pub trait RequestCodec<'a>: Codec<'a> {
     /// The API that the request belongs to.
-    const API: Api;
+    const API_ID: ApiId;
+
+    /// How many partitions the request names, over all its topics.
+    fn partition_count(&self) -> usize {
+        0
+    }
 }
 
 /// A message that can be sent as a response.
-pub trait ResponseMessage<'a>: Codec<'a> {
+pub trait ResponseCodec<'a>: Codec<'a> {
     /// The API that the response belongs to.
-    const API: Api;
+    const API_ID: ApiId;
     /// The name that decode errors report.
-    const NAME: &'static str;
+    const LABEL: &'static str;
 }
 
 /// Number by which a response is matched to its request. Chosen by the requester; any value is
@@ -105,52 +110,35 @@ impl fmt::Display for CorrelationId {
 /// A request header. It has version 2 if the message uses the flexible encoding, and version 1
 /// otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestHeader<'a> {
-    /// The API of the message that follows.
-    pub api: Api,
-    /// The id that the response header repeats.
+pub(crate) struct Header<'a> {
+    pub api: ApiId,
+    /// The version of the message that follows, which the response must use too.
+    pub version: i16,
     pub correlation_id: CorrelationId,
-    /// Name that the requester gives itself.
     pub client_id: Option<&'a str>,
 }
 
-/// Appends one request frame to `out`, in the version of [`Api::version`].
-pub fn encode_request<'a, M: RequestMessage<'a>>(
+/// Appends one request frame to `out`, in the version of [`ApiId::version`].
+pub fn encode_request<'a, M: RequestCodec<'a>>(
     out: &mut Vec<u8>,
     correlation_id: CorrelationId,
     client_id: Option<&str>,
     message: &M,
 ) {
-    encode_versioned_request(out, M::API.version(), correlation_id, client_id, message);
+    encode_versioned_request(out, M::API_ID.version(), correlation_id, client_id, message);
 }
 
 /// Appends one request frame to `out`, omitting the fields that `version` lacks.
-pub fn encode_versioned_request<'a, M: RequestMessage<'a>>(
+pub fn encode_versioned_request<'a, M: RequestCodec<'a>>(
     out: &mut Vec<u8>,
     version: i16,
     correlation_id: CorrelationId,
     client_id: Option<&str>,
     message: &M,
 ) {
-    write_request(
-        out,
-        (M::API.key(), M::API.encoding(version)),
-        correlation_id,
-        client_id,
-        message,
-    );
-}
-
-#[inline]
-fn write_request<'a, M: Codec<'a>>(
-    out: &mut Vec<u8>,
-    (key, version): (i16, Version),
-    correlation_id: CorrelationId,
-    client_id: Option<&str>,
-    message: &M,
-) {
+    let version = M::API_ID.encoding(version);
     write_frame(out, |out| {
-        i16::write(&key, out, HEADER_FIELDS);
+        i16::write(&M::API_ID.key(), out, HEADER_FIELDS);
         i16::write(&version.number, out, HEADER_FIELDS);
         i32::write(&correlation_id.0, out, HEADER_FIELDS);
         Option::<&str>::write(&client_id, out, HEADER_FIELDS);
@@ -161,73 +149,62 @@ fn write_request<'a, M: Codec<'a>>(
     });
 }
 
-/// Reads one request frame, length prefix included.
-pub fn decode_request(frame: &[u8]) -> Result<(RequestHeader<'_>, Request<'_>), DecodeError> {
-    decode_versioned_request(frame).map(|(header, _, request)| (header, request))
+impl<'a> RequestBody<'a> {
+    /// Reads one request frame, length prefix included.
+    #[inline]
+    pub fn decode(frame: &'a [u8]) -> Decoded<(Header<'a>, Self)> {
+        Self::decode_among(frame, |_| true)
+    }
+
+    /// Like [`Self::decode`], but an API is unsupported unless `is_supported` accepts it.
+    #[inline]
+    pub fn decode_among(
+        frame: &'a [u8],
+        is_supported: impl Fn(ApiId) -> bool,
+    ) -> Decoded<(Header<'a>, Self)> {
+        let mut reader = open_frame(frame, "RequestHeader")?;
+        let header = read_request_header(&mut reader, is_supported)?;
+        let body = Self::read(&mut reader, header.api, header.version)?;
+        Ok((header, body))
+    }
 }
 
-/// Like [`decode_request`], and also returns the request's version, which the response must use.
-#[inline]
-pub fn decode_versioned_request(
-    frame: &[u8],
-) -> Result<(RequestHeader<'_>, i16, Request<'_>), DecodeError> {
-    let mut reader = open_frame(frame, "RequestHeader")?;
-    let (header, version) = read_request_header(&mut reader)?;
-    Ok((header, version, Request::read(&mut reader, header.api, version)?))
-}
-
-fn read_request_header<'a>(reader: &mut Reader<'a>) -> Decoded<(RequestHeader<'a>, i16)> {
+fn read_request_header<'a>(
+    reader: &mut Reader<'a>,
+    is_supported: impl Fn(ApiId) -> bool,
+) -> Decoded<Header<'a>> {
     let key = i16::read(reader, "api key", HEADER_FIELDS)?;
     let version = i16::read(reader, "api version", HEADER_FIELDS)?;
-    let Some(api) = Api::find(key, version) else {
+    let Some(api) = ApiId::find(key, version).filter(|api| is_supported(*api)) else {
         return Err(reader.error("api version", Reason::UnsupportedApi { key, version }));
     };
-    let (correlation_id, client_id) = read_requester(reader, api.spec().version(version))?;
-    // librdkafka's request for all topics has three trailing bytes, which Kafka ignores.
-    reader.is_padded = api == Api::Metadata;
-    Ok((RequestHeader { api, correlation_id, client_id }, version))
-}
-
-/// Reads the rest of a request's header, after its key and version.
-#[inline]
-fn read_requester<'a>(
-    reader: &mut Reader<'a>,
-    version: Version,
-) -> Decoded<(CorrelationId, Option<&'a str>)> {
     let correlation_id = CorrelationId(i32::read(reader, "correlation id", HEADER_FIELDS)?);
     let client_id = Option::<&str>::read(reader, "client id", HEADER_FIELDS)?;
-    reader.skip_tagged_fields(version)?;
+    reader.skip_tagged_fields(api.spec().version(version))?;
     reader.memory_limit = REQUEST_MEMORY_BYTES;
-    Ok((correlation_id, client_id))
+    // librdkafka's request for all topics has three trailing bytes, which Kafka ignores.
+    reader.is_padded = api == ApiId::Metadata;
+    Ok(Header { api, version, correlation_id, client_id })
 }
 
-/// Appends one response frame to `out`, in the version of [`Api::version`].
-pub fn encode_response<'a, M: ResponseMessage<'a>>(
+/// Appends one response frame to `out`, in the version of [`ApiId::version`].
+pub fn encode_response<'a, M: ResponseCodec<'a>>(
     out: &mut Vec<u8>,
     correlation_id: CorrelationId,
     message: &M,
 ) {
-    encode_versioned_response(out, M::API.version(), correlation_id, message);
+    encode_versioned_response(out, M::API_ID.version(), correlation_id, message);
 }
 
 /// Appends one response frame to `out`, omitting the fields that `version` lacks.
-pub fn encode_versioned_response<'a, M: ResponseMessage<'a>>(
+pub fn encode_versioned_response<'a, M: ResponseCodec<'a>>(
     out: &mut Vec<u8>,
     version: i16,
     correlation_id: CorrelationId,
     message: &M,
 ) {
-    let version = M::API.encoding(version);
-    write_response(out, [M::API.response_header(version), version], correlation_id, message);
-}
-
-#[inline]
-fn write_response<'a, M: Codec<'a>>(
-    out: &mut Vec<u8>,
-    [header, version]: [Version; 2],
-    correlation_id: CorrelationId,
-    message: &M,
-) {
+    let version = M::API_ID.encoding(version);
+    let header = M::API_ID.response_header(version);
     write_frame(out, |out| {
         i32::write(&correlation_id.0, out, HEADER_FIELDS);
         if header.flexible {
@@ -242,13 +219,13 @@ fn write_response<'a, M: Codec<'a>>(
 /// null) record sets. `lengths` has the size in bytes of each partition's records.
 pub(crate) fn frame_around_records(frame: &[u8], version: i16, lengths: &[usize]) -> Vec<Vec<u8>> {
     const OURS: &str = "we have encoded it";
-    let (api, partitions): (_, Vec<_>) = if Api::Fetch.versions().contains(&version) {
+    let (api, partitions): (_, Vec<_>) = if ApiId::Fetch.versions().contains(&version) {
         let (_, it) = decode_versioned_response::<FetchResponse<'_>>(frame, version).expect(OURS);
-        (Api::Fetch, it.topics.into_iter().flat_map(|it| it.partitions).collect())
+        (ApiId::Fetch, it.topics.into_iter().flat_map(|it| it.partitions).collect())
     } else {
         let (_, it) =
             decode_versioned_response::<FetchByNameResponse<'_>>(frame, version).expect(OURS);
-        (Api::FetchByName, it.topics.into_iter().flat_map(|it| it.partitions).collect())
+        (ApiId::FetchByName, it.topics.into_iter().flat_map(|it| it.partitions).collect())
     };
     let (version, mut from, mut pieces) = (api.encoding(version), 0, Vec::new());
     for (partition, &length) in partitions.iter().zip(lengths).filter(|it| *it.1 > 0) {
@@ -272,13 +249,13 @@ pub fn decode_response(frame: &[u8]) -> Result<Response<'_>, DecodeError> {
 
 /// Reads a whole response frame of a known API and version, whether its header is flexible or not.
 /// Panics if `version` is not supported.
-pub fn decode_versioned_response<'a, M: ResponseMessage<'a>>(
+pub fn decode_versioned_response<'a, M: ResponseCodec<'a>>(
     frame: &'a [u8],
     version: i16,
 ) -> Result<(CorrelationId, M), DecodeError> {
-    let version = M::API.encoding(version);
-    let mut response = read_response_header(frame, M::API.response_header(version))?;
-    Ok((response.correlation_id, response.body.message(M::NAME, version)?))
+    let version = M::API_ID.encoding(version);
+    let mut response = read_response_header(frame, M::API_ID.response_header(version))?;
+    Ok((response.correlation_id, response.body.message(M::LABEL, version)?))
 }
 
 fn read_response_header(frame: &[u8], header: Version) -> Decoded<Response<'_>> {
@@ -296,9 +273,9 @@ pub struct Response<'a> {
 }
 
 impl<'a> Response<'a> {
-    /// Reads the body as the message `M`, in the version of [`Api::version`].
-    pub fn body<M: ResponseMessage<'a>>(mut self) -> Result<M, DecodeError> {
-        self.body.message(M::NAME, M::API.encoding(M::API.version()))
+    /// Reads the body as the message `M`, in the version of [`ApiId::version`].
+    pub fn body<M: ResponseCodec<'a>>(mut self) -> Result<M, DecodeError> {
+        self.body.message(M::LABEL, M::API_ID.encoding(M::API_ID.version()))
     }
 }
 

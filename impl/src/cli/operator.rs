@@ -18,7 +18,7 @@ use crate::client::{ClientError, Connection};
 use crate::security::Dialer;
 use crate::server::settings::Endpoint;
 use crate::types::BrokerId;
-use crate::wire::{self, RequestMessage, ResponseMessage};
+use crate::wire::{self, RequestCodec, ResponseCodec};
 
 /// How long to wait for a connection and its ApiVersions response before trying the next broker.
 const GREETING: Duration = Duration::from_secs(5);
@@ -135,11 +135,11 @@ impl Admin {
     }
 
     /// Sends a request in the highest version that both sides support, and returns the response.
-    fn call<'q, 'r, Q: RequestMessage<'q>, R: ResponseMessage<'r>>(
+    fn call<'q, 'r, Q: RequestCodec<'q>, R: ResponseCodec<'r>>(
         &'r mut self,
         request: &Q,
     ) -> Result<R, OperatorError> {
-        let (api, address) = (Q::API, &self.address);
+        let (api, address) = (Q::API_ID, &self.address);
         let theirs = self.apis.iter().find(|it| it.key == api.key());
         let common = theirs.and_then(|it| api.versions().rfind(|n| (it.min..=it.max).contains(n)));
         let Some(version) = common else {

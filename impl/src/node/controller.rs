@@ -107,9 +107,9 @@ impl ControllerNode {
         out: &mut Vec<ControllerOutput>,
     ) -> Result<(), NodeError> {
         let peer = Peer::Broker(from);
-        let (asked, api, request) = read_request(peer, frame)?;
-        let wire::Request::AlterPartition(request) = request else {
-            return Err(NodeError::Misplaced { peer, api });
+        let (asked, request) = read_request(peer, frame)?;
+        let wire::RequestBody::AlterPartition(request) = request else {
+            return Err(NodeError::unserved(peer, frame));
         };
         let response =
             self.handle_alter_partition(from, request, out).unwrap_or_else(alter_partition_error);

@@ -3,7 +3,7 @@
 use super::Peer;
 use crate::storage::log::LogError;
 use crate::storage::log::batch::BatchError;
-use crate::wire::{Api, CorrelationId, DecodeError};
+use crate::wire::{self, Api, CorrelationId, DecodeError};
 
 /// The most partitions that a request may name, so that its response fits in a frame.
 pub(super) const MAX_PARTITIONS: usize = 1000;
@@ -35,4 +35,15 @@ pub enum NodeError {
     /// The disk failed, or its contents are corrupt.
     #[error(transparent)]
     Storage(#[from] LogError),
+}
+
+impl NodeError {
+    /// The error for a request frame that a node cannot serve. This released type can name only an
+    /// [`Api`], so the released decoder words the error, and reports a newer API as unsupported.
+    pub(super) fn unserved(peer: Peer, frame: &[u8]) -> Self {
+        match wire::decode_request(frame) {
+            Ok((header, _)) => Self::Misplaced { peer, api: header.api },
+            Err(error) => Self::Undecodable { peer, error },
+        }
+    }
 }

@@ -232,7 +232,7 @@ impl<D: Disk> Node<D> {
     }
 }
 
-fn frame<'a>(to: Peer, id: CorrelationId, request: &impl wire::RequestMessage<'a>) -> Outgoing {
+fn frame<'a>(to: Peer, id: CorrelationId, request: &impl wire::RequestCodec<'a>) -> Outgoing {
     let mut bytes = Vec::with_capacity(128);
     wire::encode_request(&mut bytes, id, None, request);
     Outgoing::Frame { to, way: Direction::Request, bytes }

@@ -14,7 +14,7 @@ use crate::server::steps::requests::{Catalog, Door, Named, Route};
 use crate::server::steps::shard::Shard;
 use crate::storage::disk::Disk;
 use crate::types::ErrorCode;
-use crate::wire::{self, Api, CorrelationId, Request};
+use crate::wire::{self, CorrelationId, RequestBody};
 
 /// A `now_ms` below this value (September 2001) is not treated as wall-clock time, so record
 /// timestamps are not checked against it.
@@ -45,12 +45,12 @@ pub(super) fn round_at(now_ms: i64) -> Round<'static> {
 pub(super) fn read_request(
     peer: Peer,
     frame: &[u8],
-) -> Result<(Asked, Api, Request<'_>), NodeError> {
-    let (header, version, request) = wire::decode_versioned_request(frame)
-        .map_err(|error| NodeError::Undecodable { peer, error })?;
+) -> Result<(Asked, RequestBody<'_>), NodeError> {
+    let (header, request) =
+        RequestBody::decode(frame).map_err(|_| NodeError::unserved(peer, frame))?;
     match request.partitions() {
         0..=MAX_PARTITIONS => {
-            Ok((Asked { version, id: header.correlation_id }, header.api, request))
+            Ok((Asked { version: header.version, id: header.correlation_id }, request))
         }
         count => Err(NodeError::TooMany { peer, count }),
     }
@@ -73,8 +73,8 @@ impl<D: Disk> Node<D> {
         now_ms: i64,
         out: &mut Vec<Outgoing>,
     ) -> Result<(), NodeError> {
-        let (asked, api, request) = read_request(peer, frame)?;
-        if api == Api::AlterPartition {
+        let (asked, request) = read_request(peer, frame)?;
+        if matches!(request, RequestBody::AlterPartition(_)) {
             let refusal = alter_partition_error(ErrorCode::NotController);
             out.push(response(peer, asked.response(&refusal)));
             return Ok(());
@@ -91,7 +91,7 @@ impl<D: Disk> Node<D> {
             max_bytes: segment_bytes.min(MAX_RESPONSE_BYTES as u32) as usize,
         };
         let split = door.split(asked, &request, frame);
-        let (exchange, mut work) = split.ok_or(NodeError::Misplaced { peer, api })?;
+        let (exchange, mut work) = split.ok_or_else(|| NodeError::unserved(peer, frame))?;
         if exchange.shape.len() > MAX_PARTITIONS {
             return Err(NodeError::TooMany { peer, count: exchange.shape.len() });
         }

@@ -170,7 +170,7 @@ fn each_round_of_frames_ships_one_record_and_commits_the_one_before() {
 fn correlation_ids_count_up_and_match_one_request() {
     let (mut pair, first) = pair();
     let second = exchange(&mut pair, &first);
-    let id = |frame: &[u8]| wire::decode_request(frame).unwrap().0.correlation_id;
+    let id = |frame: &[u8]| wire::RequestBody::decode(frame).unwrap().0.correlation_id;
     assert_eq!([id(&first), id(&second)], [CorrelationId(0), CorrelationId(1)]);
     let sent: Vec<_> = pair[1].sent().map(|(id, sent)| (id, sent.to())).collect();
     assert_eq!(sent, [(CorrelationId(1), Peer::Broker(BrokerId(1)))]);
@@ -211,8 +211,8 @@ fn malformed_frames_are_reported_and_change_nothing() {
 fn a_response_without_the_requested_partition_is_an_error() {
     let (mut pair, fetch) = pair();
     let request = |topic_id| {
-        let (header, request) = wire::decode_request(&fetch).unwrap();
-        let wire::Request::Fetch(mut request) = request else { panic!("{request:?}") };
+        let (header, request) = wire::RequestBody::decode(&fetch).unwrap();
+        let wire::RequestBody::Fetch(mut request) = request else { panic!("{request:?}") };
         request.topics[0].topic_id = topic_id;
         let mut frame = Vec::new();
         wire::encode_request(&mut frame, header.correlation_id, None, &request);
@@ -479,7 +479,7 @@ fn requests_on_a_broken_connection_are_resent() {
     let mut out = Vec::new();
     pair[1].disconnected(Peer::Broker(BrokerId(1)), NOW, &mut out);
     let second = single_frame(out, Peer::Broker(BrokerId(1)), Direction::Request);
-    let body = |frame: &[u8]| format!("{:?}", wire::decode_request(frame).unwrap().1);
+    let body = |frame: &[u8]| format!("{:?}", wire::RequestBody::decode(frame).unwrap().1);
     assert_eq!(body(&first), body(&second));
     assert_eq!(pair[1].sent().count(), 1);
     // The delayed produce of a disconnected client gets no response.
@@ -503,7 +503,7 @@ fn a_lost_proposal_is_resent_byte_for_byte() {
     let mut out = Vec::new();
     pair[0].tick(late, &mut out);
     let first = single_frame(out, Peer::Controller, Direction::Request);
-    let header = |frame: &[u8]| wire::decode_request(frame).unwrap().0.correlation_id;
+    let header = |frame: &[u8]| wire::RequestBody::decode(frame).unwrap().0.correlation_id;
     let mut out = Vec::new();
     pair[0].tick(late, &mut out);
     assert_eq!(out, [], "in flight");
@@ -531,8 +531,8 @@ fn a_broker_rejects_alter_partition_and_fetch_sessions() {
     let response: wire::AlterPartitionResponse = response.body().unwrap();
     assert_eq!(response.error, ErrorCode::NotController);
 
-    let (_, request) = wire::decode_request(&fetch).unwrap();
-    let wire::Request::Fetch(request) = request else { panic!("{request:?}") };
+    let (_, request) = wire::RequestBody::decode(&fetch).unwrap();
+    let wire::RequestBody::Fetch(request) = request else { panic!("{request:?}") };
     let mut frame = Vec::new();
     let request = FetchRequest { session_id: 9, session_epoch: 1, ..request };
     wire::encode_request(&mut frame, CorrelationId(5), None, &request);

@@ -12,7 +12,7 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::groups::{delete_offsets, partition_of};
+use super::groups::partition_of;
 use super::metadata::{
     Command, MAX_PARTITIONS, Metadata, Refusal, Reply, Topic, Versioned, refuse,
 };
@@ -22,7 +22,7 @@ use super::steps::exchange::Asked;
 use super::steps::parts::OFFSETS_TOPIC;
 use crate::storage::data::layout::is_topic;
 use crate::types::{BrokerId, ErrorCode};
-use crate::wire::{self, Api, CorrelationId, DecodeError, Reason, Request, TopicId, later};
+use crate::wire::{self, ApiId, CorrelationId, DecodeError, Reason, RequestBody, TopicId};
 use cluster::{describe_cluster, describe_log_dirs, describe_partitions, metadata};
 use configs::{alter_configs, describe_configs, list_resources, replace_configs};
 use leaders::{alter_reassignments, elect_leaders, list_reassignments};
@@ -37,91 +37,95 @@ type Outcome<T> = Result<T, Refusal>;
 
 /// Returns the response frame. Returns `None` if the request is unsupported, or lists more items
 /// than a cluster can have.
-pub(super) async fn respond(to: Requester<'_>, request: &Request<'_>) -> Option<Vec<u8>> {
+pub(super) async fn respond(to: Requester<'_>, request: &RequestBody<'_>) -> Option<Vec<u8>> {
     let shared = to.shared;
     (results(request) <= MAX_PARTITIONS).then_some(())?;
     Some(match request {
-        Request::ApiVersions(_) => to.response(&api_versions(ErrorCode::None)),
-        Request::Metadata(it) => metadata(shared, it, to).await,
-        Request::DescribeTopicPartitions(it) => describe_partitions(&shared.metadata(), it, to),
-        Request::DescribeCluster(it) => describe_cluster(&shared.metadata(), *it, to),
-        Request::CreateTopics(it) => create_topics(shared, it, to).await,
-        Request::DeleteTopics(it) => delete_topics(shared, it, to).await,
-        Request::CreatePartitions(it) => create_partitions(shared, it, to).await,
-        Request::DescribeConfigs(it) => describe_configs(shared, it, to),
-        Request::AlterConfigs(it) => replace_configs(shared, it, to).await,
-        Request::IncrementalAlterConfigs(it) => alter_configs(shared, it, to).await,
-        Request::ElectLeaders(it) => elect_leaders(shared, it, to).await,
-        Request::AlterPartitionReassignments(it) => alter_reassignments(shared, it, to).await,
-        Request::ListPartitionReassignments(it) => list_reassignments(&shared.metadata(), it, to),
-        Request::ListConfigResources(it) => list_resources(&shared.metadata(), it, to),
-        Request::DescribeLogDirs(it) => describe_log_dirs(shared, it, to).await,
+        RequestBody::ApiVersions(_) => to.response(&api_versions(ErrorCode::None)),
+        RequestBody::Metadata(it) => metadata(shared, it, to).await,
+        RequestBody::DescribeTopicPartitions(it) => describe_partitions(&shared.metadata(), it, to),
+        RequestBody::DescribeCluster(it) => describe_cluster(&shared.metadata(), *it, to),
+        RequestBody::CreateTopics(it) => create_topics(shared, it, to).await,
+        RequestBody::DeleteTopics(it) => delete_topics(shared, it, to).await,
+        RequestBody::CreatePartitions(it) => create_partitions(shared, it, to).await,
+        RequestBody::DescribeConfigs(it) => describe_configs(shared, it, to),
+        RequestBody::AlterConfigs(it) => replace_configs(shared, it, to).await,
+        RequestBody::IncrementalAlterConfigs(it) => alter_configs(shared, it, to).await,
+        RequestBody::ElectLeaders(it) => elect_leaders(shared, it, to).await,
+        RequestBody::AlterPartitionReassignments(it) => alter_reassignments(shared, it, to).await,
+        RequestBody::ListPartitionReassignments(it) => {
+            list_reassignments(&shared.metadata(), it, to)
+        }
+        RequestBody::ListConfigResources(it) => list_resources(&shared.metadata(), it, to),
+        RequestBody::DescribeLogDirs(it) => describe_log_dirs(shared, it, to).await,
         // The client is already logged in, or this listener does not use SASL.
-        Request::SaslHandshake(_) => {
+        RequestBody::SaslHandshake(_) => {
             let error = ErrorCode::IllegalSaslState;
             to.response(&wire::SaslHandshakeResponse { error, mechanisms: Vec::new() })
         }
-        Request::FindCoordinator(it) => find_coordinator(shared, it, to).await,
-        Request::InitProducerId(it) => init_producer_id(shared, it, to).await,
+        RequestBody::FindCoordinator(it) => find_coordinator(shared, it, to).await,
+        RequestBody::InitProducerId(it) => init_producer_id(shared, it, to).await,
+        // Respond as Kafka does when it has no authorizer, because tools already handle that error.
+        RequestBody::DescribeAcls(_) => to.response(&wire::DescribeAclsResponse {
+            throttle_time_ms: 0,
+            error: ErrorCode::SecurityDisabled,
+            error_message: Some("klog has no ACLs"),
+        }),
+        RequestBody::DescribeQuorum(it) => quorum::describe(shared, it, to).await,
+        RequestBody::AddRaftVoter(it) => {
+            let outcome = quorum::add_voter(shared, it).await;
+            let (error, error_message) = status(&outcome);
+            to.response(&wire::AddRaftVoterResponse { throttle_time_ms: 0, error, error_message })
+        }
+        RequestBody::RemoveRaftVoter(it) => {
+            let outcome = quorum::remove_voter(shared, it).await;
+            let (error, error_message) = status(&outcome);
+            to.response(&wire::RemoveRaftVoterResponse {
+                throttle_time_ms: 0,
+                error,
+                error_message,
+            })
+        }
+        RequestBody::UnregisterBroker(it) => {
+            let outcome = quorum::unregister(shared, it.broker).await;
+            let (error, error_message) = status(&outcome);
+            to.response(&wire::UnregisterBrokerResponse {
+                throttle_time_ms: 0,
+                error,
+                error_message,
+            })
+        }
         _ => return None,
     })
 }
 
-/// Like [`respond`], for the APIs that are not variants of [`Request`].
-pub(super) async fn respond_later(
-    shared: &Shared,
-    header: later::Header,
-    request: &later::Request<'_>,
-) -> Vec<u8> {
-    let outcome = match request {
-        // Respond as Kafka does when it has no authorizer, because tools already handle that error.
-        later::Request::DescribeAcls(_) => {
-            let (error, error_message) = (ErrorCode::SecurityDisabled, Some("klog has no ACLs"));
-            return header.response(&later::DescribeAclsResponse {
-                throttle_time_ms: 0,
-                error,
-                error_message,
-            });
-        }
-        later::Request::OffsetDelete(it) => {
-            return header.response(&delete_offsets(shared, it).await);
-        }
-        later::Request::DescribeQuorum(it) => return quorum::describe(shared, header, it).await,
-        later::Request::AddRaftVoter(it) => quorum::add_voter(shared, it).await,
-        later::Request::RemoveRaftVoter(it) => quorum::remove_voter(shared, it).await,
-        later::Request::UnregisterBroker(it) => quorum::unregister(shared, it.broker).await,
-    };
-    let (error, error_message) = status(&outcome);
-    header.response(&later::ChangeResponse { throttle_time_ms: 0, error, error_message })
-}
-
-/// Returns the response to an ApiVersions request whose version is too new. The response uses
-/// version 0, which every client can read, and lists the supported versions (KIP-511).
-pub(super) fn unsupported(frame: &[u8]) -> Option<Vec<u8>> {
-    let DecodeError { reason, .. } = wire::decode_request(frame).err()?;
-    let Reason::UnsupportedApi { key, version: 0.. } = reason else { return None };
+/// Returns the response to an ApiVersions request whose version is too new, given the error of
+/// decoding it. The response uses version 0, which every client can read, and lists the supported
+/// versions (KIP-511).
+pub(super) fn unsupported(frame: &[u8], error: DecodeError) -> Option<Vec<u8>> {
+    let Reason::UnsupportedApi { key, version: 0.. } = error.reason else { return None };
     let id = CorrelationId(i32::from_be_bytes(*frame.get(8..)?.first_chunk()?));
-    (key == Api::ApiVersions.key())
+    (key == ApiId::ApiVersions.key())
         .then(|| Asked { version: 0, id }.response(&api_versions(ErrorCode::UnsupportedVersion)))
 }
 
 /// Counts the results that the response will have. Limiting this count and the request's size (in
 /// `connection.rs`) bounds the work, and keeps the response within a frame.
-fn results(request: &Request<'_>) -> usize {
+fn results(request: &RequestBody<'_>) -> usize {
     match request {
-        Request::Metadata(it) => it.topics.as_ref().map_or(0, Vec::len),
-        Request::DescribeTopicPartitions(it) => it.topics.len(),
-        Request::CreateTopics(it) => it.topics.len(),
-        Request::DeleteTopics(it) => deletable(it).count(),
-        Request::CreatePartitions(it) => it.topics.len(),
-        Request::DescribeConfigs(it) => it.resources.len(),
-        Request::AlterConfigs(it) => it.resources.len(),
-        Request::IncrementalAlterConfigs(it) => it.resources.len(),
-        Request::ElectLeaders(it) => {
+        RequestBody::Metadata(it) => it.topics.as_ref().map_or(0, Vec::len),
+        RequestBody::DescribeTopicPartitions(it) => it.topics.len(),
+        RequestBody::CreateTopics(it) => it.topics.len(),
+        RequestBody::DeleteTopics(it) => deletable(it).count(),
+        RequestBody::CreatePartitions(it) => it.topics.len(),
+        RequestBody::DescribeConfigs(it) => it.resources.len(),
+        RequestBody::AlterConfigs(it) => it.resources.len(),
+        RequestBody::IncrementalAlterConfigs(it) => it.resources.len(),
+        RequestBody::ElectLeaders(it) => {
             it.topics.iter().flatten().map(|it| it.partitions.len().max(1)).sum()
         }
-        Request::FindCoordinator(it) => it.keys.len(),
-        Request::AlterPartitionReassignments(it) => it.topics.len(),
+        RequestBody::FindCoordinator(it) => it.keys.len(),
+        RequestBody::AlterPartitionReassignments(it) => it.topics.len(),
         _ => 0,
     }
 }
@@ -144,12 +148,12 @@ fn named<'a>(metadata: &'a Metadata, name: &str) -> Outcome<&'a Arc<Topic>> {
 // ---- API versions, coordinators and producer ids ----
 
 pub(super) fn api_versions(error: ErrorCode) -> wire::ApiVersionsResponse {
-    let mut apis: BTreeMap<_, _> = later::RANGES.iter().map(|it| (it.key, *it)).collect();
+    let mut apis = BTreeMap::new();
     // AlterPartition is not advertised, because klog sends ISR changes through the quorum instead.
-    for &api in Api::ALL.iter().filter(|api| **api != Api::AlterPartition) {
+    for &api in ApiId::ALL.iter().filter(|api| **api != ApiId::AlterPartition) {
         let (key, (min, max)) = (api.key(), api.versions().into_inner());
         // librdkafka uses gzip, snappy and lz4 only if version 0 is listed (KAFKA-18659).
-        let min = if api == Api::Produce { 0 } else { min };
+        let min = if api == ApiId::Produce { 0 } else { min };
         let range = apis.entry(key).or_insert(wire::ApiRange { key, min, max });
         (range.min, range.max) = (range.min.min(min), range.max.max(max));
     }

@@ -25,7 +25,7 @@ use super::{admin, groups, login};
 use crate::security::{ClientAuth, fingerprint};
 use crate::storage::log::batch::MAX_UNPACKED_BYTES;
 use crate::types::{BrokerId, ErrorCode};
-use crate::wire::{self, Api, Request};
+use crate::wire::{ApiId, Header, RequestBody};
 
 /// The largest request other than a produce.
 const MAX_PLAIN_BYTES: usize = 1 << 20;
@@ -166,32 +166,27 @@ impl Connection<'_> {
             self.responses.push(Arrival { name, ..arrival }, Pending::Ready(response));
             Ok(())
         };
-        let decoded = wire::decode_versioned_request(&frame.bytes);
+        let decoded = RequestBody::decode(&frame.bytes);
         if self.is_on_trial.load(Ordering::Relaxed) {
-            let sender = decoded.as_ref().ok().and_then(|it| sender(&it.2));
+            let sender = decoded.as_ref().ok().and_then(|(_, request)| sender(request));
             sender.filter(|it| self.may_be(*it)).ok_or(ErrorKind::ConnectionRefused)?;
             self.is_on_trial.store(false, Ordering::Relaxed);
         }
-        let (header, version, request) = match decoded {
+        let (header, request) = match decoded {
             Ok(decoded) => decoded,
             Err(error) => {
-                if let Some(decoded) = wire::later::Request::decode(&frame.bytes) {
-                    let (header, request) = decoded.map_err(invalid)?;
-                    let response = admin::respond_later(self.shared, header, &request);
-                    return ready(header.name, Box::pin(response).await);
-                }
-                let response = admin::unsupported(&frame.bytes).ok_or(invalid(error))?;
-                return ready(Api::ApiVersions.name(), response);
+                let response = admin::unsupported(&frame.bytes, error).ok_or(invalid(error))?;
+                return ready(ApiId::ApiVersions.name(), response);
             }
         };
         if size(&request) > MAX_PARTITIONS {
             return Err(invalid(format!("a request about more than {MAX_PARTITIONS} partitions")));
         }
-        let (shared, listener, id) = (self.shared, &*self.listener.name, header.correlation_id);
+        let Header { version, correlation_id: id, .. } = header;
         if let Some(split) = self.split(Asked { version, id }, &request, frame).await? {
             return self.hand_on(split, frame, Arrival { name: header.api.name(), ..arrival });
         }
-        let from = Requester { shared, version, id, listener };
+        let from = Requester { shared: self.shared, version, id, listener: &self.listener.name };
         let client = [header.client_id.unwrap_or_default(), self.host];
         let mut response = Box::pin(groups::respond(from, &request, client)).await;
         if response.is_none() {
@@ -220,7 +215,7 @@ impl Connection<'_> {
     async fn split(
         &self,
         asked: Asked,
-        request: &Request<'_>,
+        request: &RequestBody<'_>,
         frame: &Frame,
     ) -> io::Result<Option<Split>> {
         let limit = self.shared.settings.max_queued_bytes;
@@ -241,7 +236,7 @@ impl Connection<'_> {
         &self,
         room: usize,
         asked: Asked,
-        request: &Request<'_>,
+        request: &RequestBody<'_>,
         frame: &[u8],
     ) -> Option<Split> {
         // No request waits longer than `connections.max.idle.ms`.
@@ -249,7 +244,7 @@ impl Connection<'_> {
         let cluster = Cluster(shared, shared.metadata());
         // Do not treat ListOffsets as a broker's request, because some clients leave its replica id
         // at 0.
-        let is_fetch = !matches!(request, Request::ListOffsets(_));
+        let is_fetch = !matches!(request, RequestBody::ListOffsets(_));
         let broker = sender(request).filter(|it| is_fetch && it.0 >= 0);
         let door = Door {
             catalog: if broker.is_none_or(|it| self.may_be(it)) { &cluster } else { &Forbidden },
@@ -286,20 +281,20 @@ impl Connection<'_> {
 }
 
 /// Returns the replica id in a request. The id is not authenticated.
-fn sender(request: &Request<'_>) -> Option<BrokerId> {
+fn sender(request: &RequestBody<'_>) -> Option<BrokerId> {
     match request {
-        Request::Fetch(it) => it.replica_state.replica_id,
-        Request::FetchByName(it) => it.replica_id,
-        Request::ListOffsets(it) => it.replica_id,
+        RequestBody::Fetch(it) => it.replica_state.replica_id,
+        RequestBody::FetchByName(it) => it.replica_id,
+        RequestBody::ListOffsets(it) => it.replica_id,
         _ => None,
     }
 }
 
 /// Counts the partitions or topics in a request.
-fn size(request: &Request<'_>) -> usize {
+fn size(request: &RequestBody<'_>) -> usize {
     match request {
-        Request::Produce(it) => it.topics.len().max(request.partitions()),
-        Request::OffsetFetch(it) => {
+        RequestBody::Produce(it) => it.topics.len().max(request.partitions()),
+        RequestBody::OffsetFetch(it) => {
             let topics = it.groups.iter().map(|group| &group.topics).chain([&it.topics]);
             topics.flatten().flatten().map(|topic| topic.partitions.len()).sum()
         }
@@ -308,5 +303,5 @@ fn size(request: &Request<'_>) -> usize {
 }
 
 fn is_produce(frame: &[u8]) -> bool {
-    frame.get(4..6) == Some(&Api::Produce.key().to_be_bytes())
+    frame.get(4..6) == Some(&ApiId::Produce.key().to_be_bytes())
 }

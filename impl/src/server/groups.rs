@@ -13,7 +13,7 @@ use super::steps::parts::OFFSETS_TOPIC;
 use crate::groups::membership::{Assigned, Caller, Group, Join, Joined, Member, State, Sync};
 use crate::groups::{Call, Committed, Outcome, Place, Reply};
 use crate::types::ErrorCode;
-use crate::wire::{self, Request, later};
+use crate::wire::{self, RequestBody};
 
 /// The maximum number of assignors per member.
 const MAX_PROTOCOLS: usize = 32;
@@ -25,19 +25,20 @@ const GROUP_OPERATIONS: i32 = 0b1_0100_1000;
 /// sender's client id and host.
 pub async fn respond(
     from: Requester<'_>,
-    request: &Request<'_>,
+    request: &RequestBody<'_>,
     client: [&str; 2],
 ) -> Option<Vec<u8>> {
     Some(match request {
-        Request::JoinGroup(it) => join(from, it, client).await,
-        Request::SyncGroup(it) => sync(from, it).await,
-        Request::Heartbeat(it) => heartbeat(from, it).await,
-        Request::LeaveGroup(it) => leave(from, it).await,
-        Request::OffsetCommit(it) => commit(from, it).await,
-        Request::OffsetFetch(it) => fetch(from, it).await,
-        Request::ListGroups(it) => list(from, it).await,
-        Request::DescribeGroups(it) => describe(from, it).await,
-        Request::DeleteGroups(it) => delete(from, it).await,
+        RequestBody::JoinGroup(it) => join(from, it, client).await,
+        RequestBody::SyncGroup(it) => sync(from, it).await,
+        RequestBody::Heartbeat(it) => heartbeat(from, it).await,
+        RequestBody::LeaveGroup(it) => leave(from, it).await,
+        RequestBody::OffsetCommit(it) => commit(from, it).await,
+        RequestBody::OffsetFetch(it) => fetch(from, it).await,
+        RequestBody::ListGroups(it) => list(from, it).await,
+        RequestBody::DescribeGroups(it) => describe(from, it).await,
+        RequestBody::DeleteGroups(it) => delete(from, it).await,
+        RequestBody::OffsetDelete(it) => from.response(&delete_offsets(from.shared, it).await),
         _ => return None,
     })
 }
@@ -235,10 +236,10 @@ async fn commit(from: Requester<'_>, request: &wire::OffsetCommitRequest<'_>) ->
     from.response(&response)
 }
 
-pub async fn delete_offsets<'a>(
+async fn delete_offsets<'a>(
     shared: &Shared,
-    request: &later::OffsetDeleteRequest<'a>,
-) -> later::OffsetDeleteResponse<'a> {
+    request: &wire::OffsetDeleteRequest<'a>,
+) -> wire::OffsetDeleteResponse<'a> {
     let metadata = shared.metadata();
     let place = |name: &str, index| {
         metadata.topic_named(name)?.partition(index).map(|_| (name.to_owned(), index))
@@ -252,7 +253,7 @@ pub async fn delete_offsets<'a>(
     let (error, reply) = Asked::of(shared, request.group_id, call).wait().await;
     let topics = request.topics.iter().filter_map(|topic| {
         let Reply::Spared(read) = &reply else { return None };
-        let part = |&later::AskedPartition { partition }| wire::CommittedPartition {
+        let part = |&wire::PartitionIndex { partition }| wire::CommittedPartition {
             partition,
             error: match place(topic.name, partition) {
                 None => ErrorCode::UnknownTopicOrPartition,
@@ -265,7 +266,7 @@ pub async fn delete_offsets<'a>(
             partitions: topic.partitions.iter().map(part).collect(),
         })
     });
-    later::OffsetDeleteResponse { error, throttle_time_ms: 0, topics: topics.collect() }
+    wire::OffsetDeleteResponse { error, throttle_time_ms: 0, topics: topics.collect() }
 }
 
 async fn fetch(from: Requester<'_>, request: &wire::OffsetFetchRequest<'_>) -> Vec<u8> {

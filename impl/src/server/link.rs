@@ -14,7 +14,7 @@ use super::shared::{Mail, Shared};
 use super::steps::fetcher::{self, Answer, Wanted};
 use crate::replica::io::FetchRequest;
 use crate::types::BrokerId;
-use crate::wire::{self, Api, CorrelationId, MAX_FRAME_BYTES};
+use crate::wire::{self, ApiId, CorrelationId, MAX_FRAME_BYTES};
 use crate::witness::PartitionId;
 
 /// The shard's handle to the fetcher task. Dropping it stops the task.
@@ -177,7 +177,7 @@ impl Task {
             reader.frame(MAX_FRAME_BYTES, deadline).await?;
         }
         let (answered, response) =
-            wire::decode_versioned_response(&frame, Api::Fetch.version()).map_err(invalid)?;
+            wire::decode_versioned_response(&frame, ApiId::Fetch.version()).map_err(invalid)?;
         let answers = fetcher::answers(fetches, &response, &frame).filter(|_| answered == id);
         let answers = answers.ok_or_else(|| invalid("a response to another request"))?;
         Ok((frame, answers))

@@ -11,7 +11,7 @@ use super::requester::Requester;
 use super::shared::Shared;
 use crate::security::scram::{Challenge, Mechanism, Users};
 use crate::types::ErrorCode;
-use crate::wire::{self, Request};
+use crate::wire::{self, RequestBody};
 
 /// The limits on the size and the number of frames before authentication.
 const MAX_BYTES: u32 = 16 << 10;
@@ -66,20 +66,23 @@ impl Login<'_> {
                 outcome,
             );
         }
-        let Ok((header, version, request)) = wire::decode_versioned_request(frame) else {
-            return admin::unsupported(frame)
-                .map_or((Vec::new(), Err(NOT_YET)), |it| (it, Ok(None)));
+        let (header, request) = match RequestBody::decode(frame) {
+            Ok(decoded) => decoded,
+            Err(error) => {
+                return admin::unsupported(frame, error)
+                    .map_or((Vec::new(), Err(NOT_YET)), |response| (response, Ok(None)));
+            }
         };
-        let from =
-            Requester { shared: self.shared, version, id: header.correlation_id, listener: "" };
+        let wire::Header { version, correlation_id: id, .. } = header;
+        let from = Requester { shared: self.shared, version, id, listener: "" };
         match request {
-            Request::ApiVersions(_) => {
+            RequestBody::ApiVersions(_) => {
                 (from.response(&admin::api_versions(ErrorCode::None)), Ok(None))
             }
-            Request::SaslHandshake(it) if self.challenge.is_none() => {
+            RequestBody::SaslHandshake(it) if self.challenge.is_none() => {
                 self.begin(from, it.mechanism)
             }
-            Request::SaslAuthenticate(it) if self.challenge.is_some() => {
+            RequestBody::SaslAuthenticate(it) if self.challenge.is_some() => {
                 let (token, outcome) = self.step(it.token);
                 let error = outcome
                     .as_ref()

@@ -10,7 +10,7 @@ use crate::server::link;
 use crate::server::metadata::Metadata;
 use crate::server::shared::Shared;
 use crate::types::{BrokerId, Epoch, Offset};
-use crate::wire::{self, Api, CorrelationId, MAX_FRAME_BYTES};
+use crate::wire::{self, ApiId, CorrelationId, MAX_FRAME_BYTES};
 use crate::witness::PartitionId;
 
 /// Whether `broker` confirms within `time` that the partition's log is open and flushed.
@@ -65,7 +65,7 @@ pub async fn list_offsets(
     let deadline = shared.host.now() + shared.settings.fetch_timeout;
     let frame = reader.frame(MAX_FRAME_BYTES, deadline).await?;
     let (_, response): (_, wire::ListOffsetsResponse<'_>) =
-        wire::decode_versioned_response(&frame, Api::ListOffsets.version()).map_err(invalid)?;
+        wire::decode_versioned_response(&frame, ApiId::ListOffsets.version()).map_err(invalid)?;
     let mut told = BTreeMap::new();
     for topic in &response.topics {
         let Some(known) = metadata.topic_named(topic.name) else { continue };

@@ -14,7 +14,7 @@ pub struct Requester<'a> {
 }
 
 impl Requester<'_> {
-    pub fn response<'m>(self, message: &impl wire::ResponseMessage<'m>) -> Vec<u8> {
+    pub fn response<'m>(self, message: &impl wire::ResponseCodec<'m>) -> Vec<u8> {
         Asked { version: self.version, id: self.id }.response(message)
     }
 }

@@ -1,13 +1,15 @@
 //! The description of every Kafka message that this crate supports.
 //!
-//! A new message here would add a variant to the public [`Api`], so describe it in `later.rs`
-//! instead. The notation follows Kafka's JSON specs (`clients/src/main/resources/common/message`):
+//! To add a message, describe it here as `pub(crate) api`. The structs of a `pub api` are released
+//! and exhaustive, so they can never get another field.
+//!
+//! The notation follows Kafka's JSON specs (`clients/src/main/resources/common/message`):
 //!
 //! | here | in Kafka's spec |
 //! |---|---|
 //! | `key 1` | `"apiKey": 1` |
 //! | `versions 15..=18` | the subset of `"validVersions"` that is supported |
-//! | `default 15` | none: [`Api::version`], if it is not the oldest |
+//! | `default 15` | none: [`ApiId::version`], if it is not the oldest |
 //! | `flexible 12..` | `"flexibleVersions": "12+"` |
 //! | `[3..] max_bytes: i32` | `"versions": "3+", "name": "MaxBytes", "type": "int32"` |
 //! | `= i32::MAX` | `"default"`; required if a supported version lacks the field |
@@ -18,7 +20,7 @@
 //!
 //! Fields are in wire order; those that no supported version has are left out. A field is encoded
 //! by the `Codec` of its type (see `codec.rs`), or by the one named after `as`. `partitions in`
-//! names the arrays that [`Request::partitions`] counts, if the request has any.
+//! names the arrays that [`RequestCodec::partition_count`] counts, if the request has any.
 
 use super::codec::{
     Codec, Decoded, DivergingEpoch, EpochEnd, FetchOffset, FetcherId, IsolationLevel,
@@ -26,7 +28,7 @@ use super::codec::{
     write_varint,
 };
 use super::schema::{ApiSpec, ascending, codec, field_default, messages, structs};
-use super::{RequestMessage, ResponseMessage};
+use super::{RequestCodec, ResponseCodec};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 
 /// The ListOffsets timestamp that requests the end of the readable log (rule N2).
@@ -53,9 +55,12 @@ pub const BROKER_RESOURCE: i8 = 4;
 /// The `config_source` of a setting whose value is the built-in default.
 pub const DEFAULT_SOURCE: i8 = 5;
 
+/// Kafka's name for the quorum's log, which has one partition.
+pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
+
 messages! {
     /// Appends records.
-    api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
+    pub api Produce(key 0, versions 3..=12, default 9, flexible 9..) {
         request ProduceRequest<'a>, partitions in topics.partitions;
         response ProduceResponse<'a>;
 
@@ -113,7 +118,7 @@ messages! {
     }
 
     /// Reads records (KIP-320, KIP-516, KIP-595, KIP-903).
-    api Fetch(key 1, versions 15..=18, flexible 12..) {
+    pub api Fetch(key 1, versions 15..=18, flexible 12..) {
         request FetchRequest<'a>, partitions in topics.partitions;
         response FetchResponse<'a>;
 
@@ -217,7 +222,7 @@ messages! {
     }
 
     /// Looks up offsets (KIP-79, KIP-207, KIP-320).
-    api ListOffsets(key 2, versions 1..=11, default 7, flexible 6..) {
+    pub api ListOffsets(key 2, versions 1..=11, default 7, flexible 6..) {
         request ListOffsetsRequest<'a>, partitions in topics.partitions;
         response ListOffsetsResponse<'a>;
 
@@ -269,7 +274,7 @@ messages! {
     }
 
     /// Looks up where a leader epoch ends (KIP-101, KIP-279, KIP-320).
-    api OffsetForLeaderEpoch(key 23, versions 2..=4, default 4, flexible 4..) {
+    pub api OffsetForLeaderEpoch(key 23, versions 2..=4, default 4, flexible 4..) {
         request OffsetForLeaderEpochRequest<'a>, partitions in topics.partitions;
         response OffsetForLeaderEpochResponse<'a>;
 
@@ -315,7 +320,7 @@ messages! {
     }
 
     /// Changes the ISR (KIP-497, KIP-704, KIP-903).
-    api AlterPartition(key 56, versions 3..=3, flexible 0..) {
+    pub api AlterPartition(key 56, versions 3..=3, flexible 0..) {
         request AlterPartitionRequest, partitions in topics.partitions;
         response AlterPartitionResponse;
 
@@ -372,9 +377,9 @@ messages! {
         }
     }
 
-    /// Reads records, as [`Api::Fetch`] does from version 15 on. These versions have the replica id
-    /// in the body, and before 13 they identify topics by name.
-    api FetchByName(key 1, versions 4..=14, flexible 12..) {
+    /// Reads records, as [`ApiId::Fetch`] does from version 15 on. These versions have the replica
+    /// id in the body, and before 13 they identify topics by name.
+    pub api FetchByName(key 1, versions 4..=14, flexible 12..) {
         request FetchByNameRequest<'a>, partitions in topics.partitions;
         response FetchByNameResponse<'a>;
 
@@ -421,7 +426,7 @@ messages! {
     }
 
     /// Lists the supported versions (KIP-35, KIP-511).
-    api ApiVersions(key 18, versions 0..=4, flexible 3..) {
+    pub api ApiVersions(key 18, versions 0..=4, flexible 3..) {
         request ApiVersionsRequest<'a>;
         response ApiVersionsResponse;
 
@@ -448,7 +453,7 @@ messages! {
     }
 
     /// Lists brokers, topics and their leaders (KIP-112, KIP-320, KIP-516).
-    api Metadata(key 3, versions 0..=13, flexible 9..) {
+    pub api Metadata(key 3, versions 0..=13, flexible 9..) {
         request MetadataRequest<'a>;
         response MetadataResponse<'a>;
 
@@ -509,7 +514,7 @@ messages! {
     }
 
     /// Lists partitions in pages, with their ELR (KIP-966).
-    api DescribeTopicPartitions(key 75, versions 0..=0, flexible 0..) {
+    pub api DescribeTopicPartitions(key 75, versions 0..=0, flexible 0..) {
         request DescribeTopicPartitionsRequest<'a>;
         response DescribeTopicPartitionsResponse<'a>;
 
@@ -563,7 +568,7 @@ messages! {
     }
 
     /// Lists the brokers (KIP-700, KIP-919, KIP-1073).
-    api DescribeCluster(key 60, versions 0..=2, flexible 0..) {
+    pub api DescribeCluster(key 60, versions 0..=2, flexible 0..) {
         request DescribeClusterRequest;
         response DescribeClusterResponse<'a>;
 
@@ -598,7 +603,7 @@ messages! {
     }
 
     /// Creates topics (KIP-4, KIP-464, KIP-525).
-    api CreateTopics(key 19, versions 2..=7, flexible 5..) {
+    pub api CreateTopics(key 19, versions 2..=7, flexible 5..) {
         request CreateTopicsRequest<'a>;
         response CreateTopicsResponse<'a>;
 
@@ -658,7 +663,7 @@ messages! {
     }
 
     /// Deletes topics (KIP-4, KIP-516).
-    api DeleteTopics(key 20, versions 1..=6, flexible 4..) {
+    pub api DeleteTopics(key 20, versions 1..=6, flexible 4..) {
         request DeleteTopicsRequest<'a>;
         response DeleteTopicsResponse<'a>;
 
@@ -691,7 +696,7 @@ messages! {
     }
 
     /// Adds partitions to topics (KIP-195).
-    api CreatePartitions(key 37, versions 0..=3, flexible 2..) {
+    pub api CreatePartitions(key 37, versions 0..=3, flexible 2..) {
         request CreatePartitionsRequest<'a>;
         response CreatePartitionsResponse<'a>;
 
@@ -729,7 +734,7 @@ messages! {
     }
 
     /// Lists settings (KIP-133, KIP-226, KIP-569).
-    api DescribeConfigs(key 32, versions 1..=4, flexible 4..) {
+    pub api DescribeConfigs(key 32, versions 1..=4, flexible 4..) {
         request DescribeConfigsRequest<'a>;
         response DescribeConfigsResponse<'a>;
 
@@ -784,7 +789,7 @@ messages! {
     }
 
     /// Replaces settings (KIP-133). aiokafka and kafkajs have no other way to change them.
-    api AlterConfigs(key 33, versions 0..=2, flexible 2..) {
+    pub api AlterConfigs(key 33, versions 0..=2, flexible 2..) {
         request AlterConfigsRequest<'a>;
         response AlterConfigsResponse<'a>;
 
@@ -814,7 +819,7 @@ messages! {
     }
 
     /// Changes settings (KIP-339).
-    api IncrementalAlterConfigs(key 44, versions 0..=1, flexible 1..) {
+    pub api IncrementalAlterConfigs(key 44, versions 0..=1, flexible 1..) {
         request IncrementalAlterConfigsRequest<'a>;
         response IncrementalAlterConfigsResponse<'a>;
 
@@ -854,7 +859,7 @@ messages! {
     }
 
     /// Moves leaders (KIP-183, KIP-460).
-    api ElectLeaders(key 43, versions 0..=2, flexible 2..) {
+    pub api ElectLeaders(key 43, versions 0..=2, flexible 2..) {
         request ElectLeadersRequest<'a>;
         response ElectLeadersResponse<'a>;
 
@@ -893,7 +898,7 @@ messages! {
     }
 
     /// Lists the reassignments in progress (KIP-455).
-    api ListPartitionReassignments(key 46, versions 0..=0, flexible 0..) {
+    pub api ListPartitionReassignments(key 46, versions 0..=0, flexible 0..) {
         request ListPartitionReassignmentsRequest<'a>;
         response ListPartitionReassignmentsResponse<'a>;
 
@@ -931,7 +936,7 @@ messages! {
     }
 
     /// Finds the broker for a consumer group or a transactional id (KIP-699).
-    api FindCoordinator(key 10, versions 0..=6, flexible 3..) {
+    pub api FindCoordinator(key 10, versions 0..=6, flexible 3..) {
         request FindCoordinatorRequest<'a>;
         response FindCoordinatorResponse<'a>;
 
@@ -966,7 +971,7 @@ messages! {
     }
 
     /// Gives a producer its id (KIP-98, KIP-360).
-    api InitProducerId(key 22, versions 0..=5, flexible 2..) {
+    pub api InitProducerId(key 22, versions 0..=5, flexible 2..) {
         request InitProducerIdRequest<'a>;
         response InitProducerIdResponse;
 
@@ -990,7 +995,7 @@ messages! {
     }
 
     /// Advances the log start offset (KIP-107).
-    api DeleteRecords(key 21, versions 0..=2, flexible 2..) {
+    pub api DeleteRecords(key 21, versions 0..=2, flexible 2..) {
         request DeleteRecordsRequest<'a>, partitions in topics.partitions;
         response DeleteRecordsResponse<'a>;
 
@@ -1034,7 +1039,7 @@ messages! {
     }
 
     /// Joins a group, and waits until its rebalance has gathered all members (KIP-345, KIP-394).
-    api JoinGroup(key 11, versions 0..=9, flexible 6..) {
+    pub api JoinGroup(key 11, versions 0..=9, flexible 6..) {
         request JoinGroupRequest<'a>;
         response JoinGroupResponse<'a>;
 
@@ -1084,7 +1089,7 @@ messages! {
     }
 
     /// Hands the leader's assignment to the members.
-    api SyncGroup(key 14, versions 0..=5, flexible 4..) {
+    pub api SyncGroup(key 14, versions 0..=5, flexible 4..) {
         request SyncGroupRequest<'a>;
         response SyncGroupResponse<'a>;
 
@@ -1118,7 +1123,7 @@ messages! {
     }
 
     /// Renews a member's session, and notifies it of a rebalance.
-    api Heartbeat(key 12, versions 0..=4, flexible 4..) {
+    pub api Heartbeat(key 12, versions 0..=4, flexible 4..) {
         request HeartbeatRequest<'a>;
         response HeartbeatResponse;
 
@@ -1140,7 +1145,7 @@ messages! {
     }
 
     /// Removes members from a group.
-    api LeaveGroup(key 13, versions 0..=5, flexible 4..) {
+    pub api LeaveGroup(key 13, versions 0..=5, flexible 4..) {
         request LeaveGroupRequest<'a>;
         response LeaveGroupResponse<'a>;
 
@@ -1174,7 +1179,7 @@ messages! {
     }
 
     /// Commits a group's offsets.
-    api OffsetCommit(key 8, versions 2..=9, flexible 8..) {
+    pub api OffsetCommit(key 8, versions 2..=9, flexible 8..) {
         request OffsetCommitRequest<'a>, partitions in topics.partitions;
         response OffsetCommitResponse<'a>;
 
@@ -1221,7 +1226,7 @@ messages! {
     }
 
     /// Returns the committed offsets of groups (KIP-709).
-    api OffsetFetch(key 9, versions 1..=9, flexible 6..) {
+    pub api OffsetFetch(key 9, versions 1..=9, flexible 6..) {
         request OffsetFetchRequest<'a>;
         response OffsetFetchResponse<'a>;
 
@@ -1278,7 +1283,7 @@ messages! {
     }
 
     /// Lists the groups that a broker coordinates (KIP-518).
-    api ListGroups(key 16, versions 0..=5, flexible 3..) {
+    pub api ListGroups(key 16, versions 0..=5, flexible 3..) {
         request ListGroupsRequest<'a>;
         response ListGroupsResponse<'a>;
 
@@ -1305,7 +1310,7 @@ messages! {
     }
 
     /// Returns the state and the members of groups.
-    api DescribeGroups(key 15, versions 0..=6, flexible 5..) {
+    pub api DescribeGroups(key 15, versions 0..=6, flexible 5..) {
         request DescribeGroupsRequest<'a>;
         response DescribeGroupsResponse<'a>;
 
@@ -1344,7 +1349,7 @@ messages! {
     }
 
     /// Deletes groups without members, and their offsets (KIP-229).
-    api DeleteGroups(key 42, versions 0..=2, flexible 2..) {
+    pub api DeleteGroups(key 42, versions 0..=2, flexible 2..) {
         request DeleteGroupsRequest<'a>;
         response DeleteGroupsResponse<'a>;
 
@@ -1367,7 +1372,7 @@ messages! {
     }
 
     /// Starts or cancels reassignments (KIP-455).
-    api AlterPartitionReassignments(key 45, versions 0..=1, flexible 0..) {
+    pub api AlterPartitionReassignments(key 45, versions 0..=1, flexible 0..) {
         request AlterPartitionReassignmentsRequest<'a>, partitions in topics.partitions;
         response AlterPartitionReassignmentsResponse<'a>;
 
@@ -1412,7 +1417,7 @@ messages! {
     }
 
     /// Returns the sizes of a broker's logs (KIP-113, KIP-827).
-    api DescribeLogDirs(key 35, versions 1..=4, flexible 2..) {
+    pub api DescribeLogDirs(key 35, versions 1..=4, flexible 2..) {
         request DescribeLogDirsRequest<'a>;
         response DescribeLogDirsResponse<'a>;
 
@@ -1454,7 +1459,7 @@ messages! {
     }
 
     /// Lists the resources that have settings (KIP-1142).
-    api ListConfigResources(key 74, versions 0..=1, flexible 0..) {
+    pub api ListConfigResources(key 74, versions 0..=1, flexible 0..) {
         request ListConfigResourcesRequest;
         response ListConfigResourcesResponse<'a>;
 
@@ -1480,7 +1485,7 @@ messages! {
 
     /// Chooses a SASL mechanism (KIP-43). After a version 0 handshake, the SASL tokens are sent as
     /// frames without a header.
-    api SaslHandshake(key 17, versions 0..=1, flexible 2..) {
+    pub api SaslHandshake(key 17, versions 0..=1, flexible 2..) {
         request SaslHandshakeRequest<'a>;
         response SaslHandshakeResponse<'a>;
 
@@ -1498,7 +1503,7 @@ messages! {
     }
 
     /// Carries one token of a SASL mechanism each way (KIP-152).
-    api SaslAuthenticate(key 36, versions 0..=2, flexible 2..) {
+    pub api SaslAuthenticate(key 36, versions 0..=2, flexible 2..) {
         request SaslAuthenticateRequest<'a>;
         response SaslAuthenticateResponse<'a>;
 
@@ -1516,6 +1521,157 @@ messages! {
             [0..] token "auth_bytes": &'a [u8],
             /// The time until the client must authenticate again, or 0 for never.
             [1..] session_lifetime_ms: i64 = 0,
+        }
+    }
+
+    /// Lists access control lists (KIP-140).
+    pub(crate) api DescribeAcls(key 29, versions 1..=3, flexible 2..) {
+        request DescribeAclsRequest<'a>;
+        response DescribeAclsResponse<'a>;
+
+        struct DescribeAclsRequest<'a> {
+            [0..] resource_type_filter: i8,
+            [0..] resource_name_filter: Option<&'a str>,
+            [0..] pattern_type_filter: i8,
+            [0..] principal_filter: Option<&'a str>,
+            [0..] host_filter: Option<&'a str>,
+            [0..] operation: i8,
+            [0..] permission_type: i8,
+        }
+        struct DescribeAclsResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+        } unused {
+            [0..] resources: Vec<i32> = Vec::new(),
+        }
+    }
+
+    /// Deletes a group's committed offsets (KIP-496).
+    pub(crate) api OffsetDelete(key 47, versions 0..=0, flexible 1..) {
+        request OffsetDeleteRequest<'a>;
+        response OffsetDeleteResponse<'a>;
+
+        struct OffsetDeleteRequest<'a> {
+            [0..] group_id: &'a str,
+            [0..] topics: Vec<OffsetDeleteTopic<'a>>,
+        }
+        struct OffsetDeleteTopic<'a> {
+            [0..] name: &'a str,
+            [0..] partitions: Vec<PartitionIndex>,
+        }
+        struct OffsetDeleteResponse<'a> {
+            [0..] error "error_code": ErrorCode,
+            [0..] throttle_time_ms: i32,
+            [0..] topics: Vec<CommittedTopic<'a>>,
+        }
+    }
+
+    /// Describes the members of the controller quorum (KIP-595).
+    pub(crate) api DescribeQuorum(key 55, versions 0..=2, flexible 0..) {
+        request DescribeQuorumRequest<'a>;
+        response DescribeQuorumResponse<'a>;
+
+        struct DescribeQuorumRequest<'a> {
+            [0..] topics: Vec<DescribeQuorumTopic<'a>>,
+        }
+        struct DescribeQuorumTopic<'a> {
+            [0..] name "topic_name": &'a str,
+            [0..] partitions: Vec<PartitionIndex>,
+        }
+        struct PartitionIndex {
+            [0..] partition "partition_index": i32,
+        }
+
+        struct DescribeQuorumResponse<'a> {
+            [0..] error "error_code": ErrorCode,
+            [2..] error_message: Option<&'a str> = None,
+            [0..] topics: Vec<QuorumTopic<'a>>,
+            [2..] nodes: Vec<QuorumNode<'a>> = Vec::new(),
+        }
+        struct QuorumTopic<'a> {
+            [0..] name "topic_name": &'a str,
+            [0..] partitions: Vec<QuorumPartition<'a>>,
+        }
+        struct QuorumPartition<'a> {
+            [0..] partition "partition_index": i32,
+            [0..] error "error_code": ErrorCode,
+            [2..] error_message: Option<&'a str> = None,
+            [0..] leader "leader_id": i32,
+            [0..] leader_epoch: i32,
+            [0..] high_watermark: i64,
+            [0..] voters "current_voters": Vec<QuorumReplica>,
+            [0..] observers: Vec<QuorumReplica>,
+        }
+        struct QuorumReplica {
+            [0..] id "replica_id": BrokerId,
+            [2..] folder "replica_directory_id": TopicId = TopicId([0; 16]),
+            [0..] log_end_offset: i64,
+            [1..] last_fetch_timestamp: i64 = -1,
+            [1..] last_caught_up_timestamp: i64 = -1,
+        }
+        struct QuorumNode<'a> {
+            [0..] id "node_id": BrokerId,
+            [0..] listeners: Vec<QuorumListener<'a>>,
+        }
+        struct QuorumListener<'a> {
+            [0..] name: &'a str,
+            [0..] host: &'a str,
+            [0..] port: u16,
+        }
+    }
+
+    /// Removes a broker's registration (KIP-631).
+    pub(crate) api UnregisterBroker(key 64, versions 0..=0, flexible 0..) {
+        request UnregisterBrokerRequest;
+        response UnregisterBrokerResponse<'a>;
+
+        struct UnregisterBrokerRequest {
+            [0..] broker "broker_id": BrokerId,
+        }
+
+        struct UnregisterBrokerResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+        }
+    }
+
+    /// Adds a voter to the controller quorum (KIP-853).
+    pub(crate) api AddRaftVoter(key 80, versions 0..=0, flexible 0..) {
+        request AddRaftVoterRequest<'a>;
+        response AddRaftVoterResponse<'a>;
+
+        struct AddRaftVoterRequest<'a> {
+            [0..] cluster_id: Option<&'a str>,
+            [0..] timeout_ms: i32,
+            [0..] voter "voter_id": BrokerId,
+            [0..] folder "voter_directory_id": TopicId,
+            [0..] listeners: Vec<QuorumListener<'a>>,
+        }
+
+        struct AddRaftVoterResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
+        }
+    }
+
+    /// Removes a voter from the controller quorum (KIP-853).
+    pub(crate) api RemoveRaftVoter(key 81, versions 0..=0, flexible 0..) {
+        request RemoveRaftVoterRequest<'a>;
+        response RemoveRaftVoterResponse<'a>;
+
+        struct RemoveRaftVoterRequest<'a> {
+            [0..] cluster_id: Option<&'a str>,
+            [0..] voter "voter_id": BrokerId,
+            [0..] folder "voter_directory_id": TopicId,
+        }
+
+        struct RemoveRaftVoterResponse<'a> {
+            [0..] throttle_time_ms: i32,
+            [0..] error "error_code": ErrorCode,
+            [0..] error_message: Option<&'a str>,
         }
     }
 }

@@ -26,7 +26,7 @@ impl ApiSpec {
 macro_rules! messages {
     ($(
         $(#[$doc:meta])*
-        api $api:ident(key $key:literal, versions $min:literal..=$max:literal,
+        $vis:vis api $api:ident(key $key:literal, versions $min:literal..=$max:literal,
             $(default $default:literal,)? flexible $flexible:literal..)
         {
             request $request:ident $(<$request_lifetime:lifetime>)?
@@ -37,7 +37,8 @@ macro_rules! messages {
     )*) => {
         /// The Kafka APIs that this crate supports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Api {
+        #[non_exhaustive]
+        pub enum ApiId {
             $(
                 $(#[$doc])*
                 #[doc = concat!("Key ", $key, ", versions ", $min, " to ", $max, ".")]
@@ -45,11 +46,11 @@ macro_rules! messages {
             )*
         }
 
-        impl Api {
+        impl ApiId {
             /// Every supported API.
             pub const ALL: &[Self] = &[$(Self::$api),*];
 
-            /// The API's name. It matches Kafka's specs, except for [`Api::FetchByName`].
+            /// The API's name. It matches Kafka's specs, except for [`ApiId::FetchByName`].
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$api => stringify!($api),)*
@@ -78,19 +79,16 @@ macro_rules! messages {
             }
         }
 
-        /// A request, borrowed from its frame.
+        /// A request of any supported API, borrowed from its frame.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Request<'a> {
-            $(
-                #[doc = concat!("See [`", stringify!($request), "`].")]
-                $api($request $(<$request_lifetime>)?),
-            )*
+        pub(crate) enum RequestBody<'a> {
+            $($api($request $(<$request_lifetime>)?),)*
         }
 
-        impl<'a> Request<'a> {
-            pub(super) fn read(reader: &mut Reader<'a>, api: Api, version: i16) -> Decoded<Self> {
+        impl<'a> RequestBody<'a> {
+            pub(super) fn read(reader: &mut Reader<'a>, api: ApiId, version: i16) -> Decoded<Self> {
                 match api {
-                    $(Api::$api => {
+                    $(ApiId::$api => {
                         let version = api.spec().version(version);
                         reader.message(stringify!($request), version).map(Self::$api)
                     })*
@@ -99,31 +97,35 @@ macro_rules! messages {
 
             /// How many partitions the request names, over all its topics.
             pub fn partitions(&self) -> usize {
-                $($(if let Self::$api(request) = self {
-                    return request.$topics.iter().map(|topic| topic.$partitions.len()).sum();
-                })?)*
-                0
+                match self {
+                    $(Self::$api(request) => request.partition_count(),)*
+                }
             }
         }
 
         $(
-            impl<'a> RequestMessage<'a> for $request $(<$request_lifetime>)? {
-                const API: Api = Api::$api;
+            impl<'a> RequestCodec<'a> for $request $(<$request_lifetime>)? {
+                const API_ID: ApiId = ApiId::$api;
+
+                $(fn partition_count(&self) -> usize {
+                    self.$topics.iter().map(|topic| topic.$partitions.len()).sum()
+                })?
             }
 
-            impl<'a> ResponseMessage<'a> for $response $(<$response_lifetime>)? {
-                const API: Api = Api::$api;
-                const NAME: &'static str = stringify!($response);
+            impl<'a> ResponseCodec<'a> for $response $(<$response_lifetime>)? {
+                const API_ID: ApiId = ApiId::$api;
+                const LABEL: &'static str = stringify!($response);
             }
 
-            structs! { Api::$api.spec(); $($structs)* }
+            structs! { visibility($vis) ApiId::$api.spec(); $($structs)* }
         )*
     };
 }
 
-/// Generates each struct of one API, and its `Codec`.
+/// Generates each struct of one API, and its `Codec`. The structs are `pub` unless a visibility is
+/// given.
 macro_rules! structs {
-    ($spec:expr; $(
+    (visibility($vis:vis) $spec:expr; $(
         $(#[$meta:meta])*
         struct $name:ident $(<$lifetime:lifetime>)? {$(
             $(#[$doc:meta])*
@@ -139,7 +141,7 @@ macro_rules! structs {
     )*) => {$(
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub struct $name $(<$lifetime>)? {
+        $vis struct $name $(<$lifetime>)? {
             $(
                 $(#[$doc])*
                 #[doc = concat!("Versions `", stringify!($versions), "`.")]
@@ -235,6 +237,9 @@ macro_rules! structs {
             }
         }
     )*};
+    ($spec:expr; $($structs:tt)*) => {
+        structs! { visibility(pub) $spec; $($structs)* }
+    };
 }
 
 /// The type whose `Codec` encodes a field: the one after `as`, or else the field's own.

@@ -3,6 +3,7 @@
 pub mod every;
 mod hostile;
 mod oracle;
+mod released;
 mod samples;
 mod versions;
 
@@ -15,13 +16,13 @@ const ID: CorrelationId = CorrelationId(-7);
 const LATEST: Version = Version { number: 15, flexible: true };
 const CLIENT: Option<&str> = Some("broker-2");
 
-fn request_frame<'a, M: RequestMessage<'a>>(message: &M) -> Vec<u8> {
+fn request_frame<'a, M: RequestCodec<'a>>(message: &M) -> Vec<u8> {
     let mut frame = Vec::new();
     encode_request(&mut frame, ID, CLIENT, message);
     frame
 }
 
-fn response_frame<'a, M: ResponseMessage<'a>>(message: &M) -> Vec<u8> {
+fn response_frame<'a, M: ResponseCodec<'a>>(message: &M) -> Vec<u8> {
     let mut frame = Vec::new();
     encode_response(&mut frame, ID, message);
     frame
@@ -49,9 +50,9 @@ macro_rules! agree {
 
 macro_rules! read_request {
     ($api:ident) => {
-        |frame| match decode_request(frame)? {
-            (RequestHeader { api: Api::$api, correlation_id: ID, client_id: CLIENT }, request) => {
-                let Request::$api(request) = request else { panic!("{request:?}") };
+        |frame| match RequestBody::decode(frame)? {
+            (Header { api: ApiId::$api, correlation_id: ID, client_id: CLIENT, .. }, request) => {
+                let RequestBody::$api(request) = request else { panic!("{request:?}") };
                 Ok::<_, DecodeError>(request)
             }
             (header, _) => panic!("{header:?}"),

@@ -16,7 +16,7 @@ use klog::storage::disk::FsDisk;
 use klog::storage::log::LogConfig;
 use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use klog::wire::{self, Api, CorrelationId, TopicId};
+use klog::wire::{self, ApiId, CorrelationId, TopicId};
 use serde_json::{Value, json};
 
 use crate::binary::{from_hex, list, number};
@@ -44,13 +44,15 @@ fn klog_follows_a_kafka_leader_and_kafka_follows_a_klog_leader() {
         println!("{topic}: from offset {start}, klog copied {copied} batches, Kafka {copied_back}");
 
         let state = story.server.state();
-        let asks_offsets = |apis: &BTreeSet<_>| apis.iter().any(is(Api::ListOffsets));
+        let asks_offsets = |apis: &BTreeSet<_>| apis.iter().any(is(ApiId::ListOffsets));
         assert_eq!(asks_offsets(&state.sent), start > 0, "{topic}: klog sent {:?}", state.sent);
         assert_eq!(asks_offsets(&state.received), start > 0, "{topic}: got {:?}", state.received);
         received.extend(&state.received);
         sent.extend(&state.sent);
     }
-    for api in [Api::Fetch, Api::ListOffsets, Api::OffsetForLeaderEpoch, Api::AlterPartition] {
+    for api in
+        [ApiId::Fetch, ApiId::ListOffsets, ApiId::OffsetForLeaderEpoch, ApiId::AlterPartition]
+    {
         let versions = |apis: &BTreeSet<_>| {
             apis.iter().filter(|it| is(api)(it)).map(|(_, version)| *version).collect::<Vec<_>>()
         };
@@ -80,7 +82,7 @@ fn check_shape(cluster: &Value, topic: &str) -> u64 {
     start
 }
 
-fn is(api: Api) -> impl Fn(&(i16, i16)) -> bool {
+fn is(api: ApiId) -> impl Fn(&(i16, i16)) -> bool {
     move |(key, _)| *key == api.key()
 }
 

@@ -233,7 +233,7 @@ impl Client {
         self.pipe(command, "")
     }
 
-    pub fn send<'a>(&mut self, version: i16, request: &impl wire::RequestMessage<'a>) {
+    pub fn send<'a>(&mut self, version: i16, request: &impl wire::RequestCodec<'a>) {
         let mut bytes = Vec::new();
         self.sent += 1;
         self.awaited.push_back(self.sent);

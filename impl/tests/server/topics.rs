@@ -181,9 +181,9 @@ fn a_client_is_told_what_is_served_and_what_is_not() {
     let hello = ApiVersionsRequest { client_software_name: "a", client_software_version: "1" };
     let served: ApiVersionsResponse = at.call(4, &hello).unwrap();
     let range =
-        |api: Api| served.apis.iter().find(|it| it.key == api.key()).map(|it| it.min..=it.max);
-    assert_eq!((range(Api::Produce), range(Api::Fetch)), (Some(0..=12), Some(4..=18)));
-    assert_eq!((range(Api::AlterPartition), served.apis.len()), (None, Api::ALL.len() - 2 + 6));
+        |api: ApiId| served.apis.iter().find(|it| it.key == api.key()).map(|it| it.min..=it.max);
+    assert_eq!((range(ApiId::Produce), range(ApiId::Fetch)), (Some(0..=12), Some(4..=18)));
+    assert_eq!((range(ApiId::AlterPartition), served.apis.len()), (None, ApiId::ALL.len() - 2));
 
     let mut frame = Vec::new();
     encode_versioned_request(&mut frame, 4, CorrelationId(77), None, &hello);

@@ -414,7 +414,7 @@ pub(super) struct FetchResult {
 }
 
 /// Decodes a response that one of our own nodes has just encoded.
-fn body<'a, M: wire::ResponseMessage<'a>>(frame: &'a [u8]) -> M {
+fn body<'a, M: wire::ResponseCodec<'a>>(frame: &'a [u8]) -> M {
     let response = wire::decode_response(frame).and_then(wire::Response::body);
     response.expect("a node's own response can be read")
 }

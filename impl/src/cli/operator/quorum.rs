@@ -6,8 +6,7 @@ use serde_json::json;
 use super::{Access, Admin, OperatorError, TIMEOUT_MS, cell, shown, table};
 use crate::server::settings::Endpoint;
 use crate::types::{BrokerId, ErrorCode};
-use crate::wire::TopicId;
-use crate::wire::later::{self as wire, Call, METADATA_TOPIC};
+use crate::wire::{self, METADATA_TOPIC, RequestCodec, ResponseCodec, TopicId};
 
 const REMEDY: &str = "check the outcome with `klog quorum describe` once a majority is running";
 
@@ -67,7 +66,7 @@ impl Arguments {
     /// Runs the command and returns its output.
     pub fn run(&self) -> Result<String, OperatorError> {
         let (mut admin, cluster_id, folder) = (self.access.connect()?, None, TopicId::default());
-        let (response, id, role) = match self.action {
+        let (id, role) = match self.action {
             Action::Describe => {
                 let quorum = admin.quorum()?;
                 return Ok(self.access.printed(quorum.text(), &json!(quorum)));
@@ -76,20 +75,24 @@ impl Arguments {
                 let (voter, timeout_ms, listeners) = (BrokerId(broker), TIMEOUT_MS, Vec::new());
                 let request =
                     wire::AddRaftVoterRequest { cluster_id, timeout_ms, voter, folder, listeners };
-                (admin.ask(&request)?, broker, "a voter")
+                let response: wire::AddRaftVoterResponse<'_> = admin.ask(&request)?;
+                check(response.error, response.error_message)?;
+                (broker, "a voter")
             }
             Action::RemoveVoter(Target { broker }) => {
                 let request =
                     wire::RemoveRaftVoterRequest { cluster_id, voter: BrokerId(broker), folder };
-                (admin.ask(&request)?, broker, "an observer")
+                let response: wire::RemoveRaftVoterResponse<'_> = admin.ask(&request)?;
+                check(response.error, response.error_message)?;
+                (broker, "an observer")
             }
-            Action::Unregister(Target { broker }) => (
-                admin.ask(&wire::UnregisterBrokerRequest { broker: BrokerId(broker) })?,
-                broker,
-                "unregistered",
-            ),
+            Action::Unregister(Target { broker }) => {
+                let request = wire::UnregisterBrokerRequest { broker: BrokerId(broker) };
+                let response: wire::UnregisterBrokerResponse<'_> = admin.ask(&request)?;
+                check(response.error, response.error_message)?;
+                (broker, "unregistered")
+            }
         };
-        check(response.error, response.error_message)?;
         let quorum = admin.quorum()?;
         let advice = match self.action {
             Action::Unregister(_) => String::new(),
@@ -109,25 +112,31 @@ fn check(error: ErrorCode, message: Option<&str>) -> Result<(), OperatorError> {
 }
 
 impl Admin {
-    fn ask<'q, Q: Call<'q>>(&mut self, request: &Q) -> Result<Q::Response<'_>, OperatorError> {
-        let Some(theirs) = self.apis.iter().find(|it| it.key == Q::RANGE.key) else {
-            let why = format!("{} does not serve {}; upgrade it", self.address, Q::NAME);
+    fn ask<'q, 'r, Q: RequestCodec<'q>, R: ResponseCodec<'r>>(
+        &'r mut self,
+        request: &Q,
+    ) -> Result<R, OperatorError> {
+        let api = Q::API_ID;
+        let Some(theirs) = self.apis.iter().find(|it| it.key == api.key()) else {
+            let why = format!("{} does not serve {}; upgrade it", self.address, api.name());
             return Err(OperatorError::Refused(why));
         };
-        let response = self.connection.call_quorum(theirs.max.clamp(0, Q::RANGE.max), request);
+        let version = theirs.max.clamp(*api.versions().start(), *api.versions().end());
+        let response = self.connection.call(version, request);
         response.map_err(|error| super::unanswered(&self.address, &self.dialer, &error, REMEDY))
     }
 
     fn quorum(&mut self) -> Result<Quorum, OperatorError> {
-        let partitions = vec![wire::AskedPartition { partition: 0 }];
-        let topics = vec![wire::AskedTopic { name: METADATA_TOPIC, partitions }];
-        let response = self.ask(&wire::DescribeQuorumRequest { topics })?;
+        let partitions = vec![wire::PartitionIndex { partition: 0 }];
+        let topics = vec![wire::DescribeQuorumTopic { name: METADATA_TOPIC, partitions }];
+        let response: wire::DescribeQuorumResponse<'_> =
+            self.ask(&wire::DescribeQuorumRequest { topics })?;
         check(response.error, response.error_message)?;
         let log = response.topics.first().and_then(|it| it.partitions.first());
         let log = log.ok_or_else(super::incomplete)?;
         check(log.error, log.error_message)?;
         let now = log.voters.iter().map(|it| it.last_fetch_timestamp).max().unwrap_or(0);
-        let member = |it: &wire::ReplicaState| {
+        let member = |it: &wire::QuorumReplica| {
             let node = response.nodes.iter().find(|node| node.id == it.id);
             let at = node.and_then(|node| node.listeners.first());
             Member {

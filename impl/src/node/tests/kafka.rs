@@ -100,7 +100,7 @@ fn fetched(fetch: &[u8], error: ErrorCode, start: u64, records: &[u8]) -> Vec<u8
     let mut frame = Vec::new();
     wire::encode_response(
         &mut frame,
-        wire::decode_request(fetch).unwrap().0.correlation_id,
+        wire::RequestBody::decode(fetch).unwrap().0.correlation_id,
         &response,
     );
     frame
@@ -111,7 +111,9 @@ fn respond(follower: &mut TestNode, frame: &[u8]) -> Vec<u8> {
 }
 
 fn fetch_in(frame: &[u8]) -> FetchRequest<'_> {
-    let (_, wire::Request::Fetch(fetch)) = wire::decode_request(frame).unwrap() else { panic!() };
+    let (_, wire::RequestBody::Fetch(fetch)) = wire::RequestBody::decode(frame).unwrap() else {
+        panic!()
+    };
     fetch
 }
 
@@ -138,7 +140,7 @@ fn a_follower_copies_a_compacted_log_and_opens_it_again() {
 fn a_follower_below_the_log_start_asks_where_that_is() {
     let ([mut leader, mut follower], fetch) = pair();
     let question = respond(&mut follower, &fetched(&fetch, ErrorCode::OffsetOutOfRange, 0, &[]));
-    assert_eq!(wire::decode_request(&question).unwrap().0.api, wire::Api::ListOffsets);
+    assert_eq!(wire::RequestBody::decode(&question).unwrap().0.api, wire::ApiId::ListOffsets);
     let mut lost = follower.clone();
     let mut out = Vec::new();
     lost.disconnected(LEADER, NOW, &mut out);

@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::{NO_ID, Outcome, status};
 use crate::server::metadata::{CommandV2, Refusal, refuse};
+use crate::server::requester::Requester;
 use crate::server::settings::Endpoint;
 use crate::server::shared::Shared;
 use crate::types::{BrokerId, ErrorCode};
-use crate::wire::TopicId;
-use crate::wire::later::{self as wire, Header, METADATA_TOPIC};
+use crate::wire::{self, METADATA_TOPIC, TopicId};
 
 /// The timeout of each request to the leader.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -28,22 +28,23 @@ async fn description(shared: &Shared) -> Outcome<Description> {
 
 pub async fn describe(
     shared: &Shared,
-    header: Header,
     request: &wire::DescribeQuorumRequest<'_>,
+    to: Requester<'_>,
 ) -> Vec<u8> {
-    let partitions = vec![wire::AskedPartition { partition: 0 }];
-    let outcome = if request.topics == [wire::AskedTopic { name: METADATA_TOPIC, partitions }] {
-        description(shared).await
-    } else {
-        refuse(ErrorCode::UnknownTopicOrPartition, format!("ask for {METADATA_TOPIC}-0"))
-    };
+    let partitions = vec![wire::PartitionIndex { partition: 0 }];
+    let outcome =
+        if request.topics == [wire::DescribeQuorumTopic { name: METADATA_TOPIC, partitions }] {
+            description(shared).await
+        } else {
+            refuse(ErrorCode::UnknownTopicOrPartition, format!("ask for {METADATA_TOPIC}-0"))
+        };
     let members = outcome.iter().flat_map(|it| &it.members);
     let endpoints: Vec<_> =
         members.filter_map(|(id, it)| Some((*id, Endpoint::parse(&it.address)?))).collect();
     let name = &shared.settings.controller_listener.name;
-    let nodes = endpoints.iter().map(|(id, at)| wire::Node {
+    let nodes = endpoints.iter().map(|(id, at)| wire::QuorumNode {
         id: BrokerId(*id as i32),
-        listeners: vec![wire::Listener { name, host: &at.host, port: at.port }],
+        listeners: vec![wire::QuorumListener { name, host: &at.host, port: at.port }],
     });
     let topic = |it| wire::QuorumTopic {
         name: METADATA_TOPIC,
@@ -51,13 +52,13 @@ pub async fn describe(
     };
     let (error, error_message) = status(&outcome);
     let (topics, nodes) = (outcome.iter().map(topic).collect(), nodes.collect());
-    header.response(&wire::DescribeQuorumResponse { error, error_message, topics, nodes })
+    to.response(&wire::DescribeQuorumResponse { error, error_message, topics, nodes })
 }
 
 fn partition(quorum: &Description, now_ms: i64) -> wire::QuorumPartition<'static> {
     let state = |(id, it): (&u64, &Member)| {
         let heard = it.silence.map_or(-1, |time| now_ms - time.as_millis() as i64);
-        wire::ReplicaState {
+        wire::QuorumReplica {
             id: BrokerId(*id as i32),
             folder: TopicId(it.folder.to_be_bytes()),
             log_end_offset: it.entries as i64,

@@ -2,7 +2,7 @@
 
 use super::parts::{Fetched, NO_ROOM, Outcome, Piece, Share, Wait};
 use crate::types::ErrorCode;
-use crate::wire::{self, Api, CorrelationId, EpochEnd, TopicId};
+use crate::wire::{self, ApiId, CorrelationId, EpochEnd, TopicId};
 
 /// Records up to this total size are copied into the response frame.
 pub const SMALL_BYTES: usize = 64 << 10;
@@ -15,7 +15,7 @@ pub struct Asked {
 }
 
 impl Asked {
-    pub fn response<'a>(self, message: &impl wire::ResponseMessage<'a>) -> Vec<u8> {
+    pub fn response<'a>(self, message: &impl wire::ResponseCodec<'a>) -> Vec<u8> {
         let mut frame = Vec::with_capacity(128);
         wire::encode_versioned_response(&mut frame, self.version, self.id, message);
         frame
@@ -228,7 +228,7 @@ impl Records {
     fn encode(&self, asked: Asked, shape: &Shape, has_records: bool) -> Vec<u8> {
         let topics = deal(shape, self.parts.iter(), |index, it| fetched(index, it, has_records));
         let (throttle_time_ms, error, session_id) = (0, self.error, 0);
-        if Api::Fetch.versions().contains(&asked.version) {
+        if ApiId::Fetch.versions().contains(&asked.version) {
             let topics =
                 topics.map(|(_, topic_id, partitions)| wire::FetchedTopic { topic_id, partitions });
             let topics = topics.collect();

@@ -10,7 +10,7 @@ use crate::partition::records::Rejection;
 use crate::replica::io::{FetchRequest, OffsetSpec};
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
 use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
-use crate::wire::{self, ReplicaState, Request, TopicId};
+use crate::wire::{self, ReplicaState, RequestBody, TopicId};
 use crate::witness::PartitionId;
 
 /// The ListOffsets timestamp that asks for the log start without tiered storage (KIP-405).
@@ -74,14 +74,14 @@ struct Wanted<'a> {
 
 impl Door<'_> {
     /// Splits `request`, which was decoded from `frame`. Returns `None` if it is not about records.
-    pub fn split(&self, asked: Asked, request: &Request<'_>, frame: &[u8]) -> Option<Split> {
+    pub fn split(&self, asked: Asked, request: &RequestBody<'_>, frame: &[u8]) -> Option<Split> {
         Some(match request {
-            Request::Produce(request) => self.produce(asked, request, frame),
-            Request::Fetch(request) => self.fetch(asked, Wanted::by_id(request)),
-            Request::FetchByName(request) => self.fetch(asked, Wanted::by_name(asked, request)),
-            Request::ListOffsets(request) => self.list_offsets(asked, request),
-            Request::OffsetForLeaderEpoch(request) => self.end_offsets(asked, request),
-            Request::DeleteRecords(request) => self.delete_records(asked, request),
+            RequestBody::Produce(request) => self.produce(asked, request, frame),
+            RequestBody::Fetch(request) => self.fetch(asked, Wanted::by_id(request)),
+            RequestBody::FetchByName(request) => self.fetch(asked, Wanted::by_name(asked, request)),
+            RequestBody::ListOffsets(request) => self.list_offsets(asked, request),
+            RequestBody::OffsetForLeaderEpoch(request) => self.end_offsets(asked, request),
+            RequestBody::DeleteRecords(request) => self.delete_records(asked, request),
             _ => return None,
         })
     }

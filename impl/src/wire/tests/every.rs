@@ -134,7 +134,7 @@ where
 
 /// One sample in one version.
 pub struct Case {
-    pub api: Api,
+    pub api: ApiId,
     pub version: i16,
     pub frame: Vec<u8>,
     pub decode: Decode,
@@ -152,11 +152,12 @@ macro_rules! cases {
         /// The request and the response of each API in each version.
         pub fn cases(count: u16, is_sparse: bool) -> Vec<Case> {
             let mut cases = Vec::new();
-            $(for version in Api::$api.versions() {
-                let (api, source) = (Api::$api, &mut Source { count, is_sparse });
+            $(for version in ApiId::$api.versions() {
+                let (api, source) = (ApiId::$api, &mut Source { count, is_sparse });
                 let (sent, mut frame, mut again) = ($request::sample(source), vec![], vec![]);
                 encode_versioned_request(&mut frame, version, ID, CLIENT, &sent);
-                let Request::$api(read) = decode_request(&frame).unwrap().1 else { panic!() };
+                let (_, decoded) = RequestBody::decode(&frame).unwrap();
+                let RequestBody::$api(read) = decoded else { panic!() };
                 encode_versioned_request(&mut again, version, ID, CLIENT, &read);
                 let read = common_leaves(&sent, &read);
                 let decode = Decode(hostile::read_request, version);
@@ -222,6 +223,12 @@ cases! {
     ListConfigResources: ListConfigResourcesRequest, ListConfigResourcesResponse;
     SaslHandshake: SaslHandshakeRequest, SaslHandshakeResponse;
     SaslAuthenticate: SaslAuthenticateRequest, SaslAuthenticateResponse;
+    DescribeAcls: DescribeAclsRequest, DescribeAclsResponse;
+    OffsetDelete: OffsetDeleteRequest, OffsetDeleteResponse;
+    DescribeQuorum: DescribeQuorumRequest, DescribeQuorumResponse;
+    UnregisterBroker: UnregisterBrokerRequest, UnregisterBrokerResponse;
+    AddRaftVoter: AddRaftVoterRequest, AddRaftVoterResponse;
+    RemoveRaftVoter: RemoveRaftVoterRequest, RemoveRaftVoterResponse;
 }
 
 #[test]
@@ -232,6 +239,8 @@ fn every_message_agrees_with_the_oracle_in_every_version() {
     for case in [cases(100, false), cases(101, false), cases(100, true)].into_iter().flatten() {
         let Case { api, version, .. } = case;
         apis.insert(api);
+        let name = if api == ApiId::FetchByName { "Fetch" } else { api.name() };
+        assert_eq!(format!("{:?}", kp::ApiKey::try_from(api.key()).unwrap()), name);
         assert_eq!(case.frame, case.again, "{api:?} {version}");
         let Some(theirs) = (case.oracle)(&case.frame, version) else {
             unknown_to_oracle.insert((api, version));
@@ -240,45 +249,14 @@ fn every_message_agrees_with_the_oracle_in_every_version() {
         assert_eq!(&case.read - &theirs, Leaves::new(), "{api:?} {version}: {theirs:?}");
         compared += case.read.len();
     }
-    assert!(apis.iter().eq(Api::ALL), "add the missing one to `cases!`");
+    assert!(apis.iter().eq(ApiId::ALL), "add the missing one to `cases!`");
     // Kafka 4.2 added ListOffsets version 11, with the fields of version 10.
-    assert_eq!(unknown_to_oracle, BTreeSet::from([(Api::ListOffsets, 11)]));
+    assert_eq!(unknown_to_oracle, BTreeSet::from([(ApiId::ListOffsets, 11)]));
     assert!(compared > 5000, "{compared}");
 }
 
 #[test]
 fn the_default_versions_are_those_of_earlier_releases() {
-    let defaults = Api::ALL[..5].iter().map(|api| api.version());
+    let defaults = ApiId::ALL[..5].iter().map(|api| api.version());
     assert_eq!(defaults.collect::<Vec<_>>(), [9, 15, 7, 4, 3]);
-}
-
-#[test]
-fn the_later_messages_agree_with_the_oracle() {
-    use crate::wire::later::{self, Call};
-    macro_rules! compare {
-        ($api:ident, $request:ident, $response:ident) => {
-            for version in later::$request::RANGE.min..=later::$request::RANGE.max {
-                let source = &mut Source { count: 100, is_sparse: false };
-                let sent = later::$request::sample(source);
-                let frame = later::encode_request(version, ID, &sent);
-                let (header, read) = later::Request::decode(&frame).unwrap().unwrap();
-                assert!(matches!(read, later::Request::$api(read) if read == sent));
-                assert_eq!(later::$request::RANGE.key, kp::ApiKey::$api as i16);
-                let theirs = by_oracle::<kp::RequestHeader, kp::$request>(&frame, version);
-                assert_eq!(&common_leaves(&sent, &sent) - &theirs.unwrap(), Leaves::new());
-
-                let sent = <later::$request as Call>::Response::sample(source);
-                let frame = header.response(&sent);
-                let read = later::decode_response::<later::$request>(&frame, version).unwrap().1;
-                let theirs = by_oracle::<kp::ResponseHeader, kp::$response>(&frame, version);
-                assert_eq!(&common_leaves(&sent, &read) - &theirs.unwrap(), Leaves::new());
-            }
-        };
-    }
-    compare!(DescribeAcls, DescribeAclsRequest, DescribeAclsResponse);
-    compare!(OffsetDelete, OffsetDeleteRequest, OffsetDeleteResponse);
-    compare!(DescribeQuorum, DescribeQuorumRequest, DescribeQuorumResponse);
-    compare!(UnregisterBroker, UnregisterBrokerRequest, UnregisterBrokerResponse);
-    compare!(AddRaftVoter, AddRaftVoterRequest, AddRaftVoterResponse);
-    compare!(RemoveRaftVoter, RemoveRaftVoterRequest, RemoveRaftVoterResponse);
 }

@@ -26,20 +26,20 @@ pub fn read_request(frame: &[u8], _version: i16) -> Read {
         Ok(reader) => reader,
         Err(error) => return (Err(error), 0),
     };
-    let result = read_request_header(&mut reader)
-        .and_then(|(header, version)| Request::read(&mut reader, header.api, version).map(drop));
-    let whole = decode_request(frame).map(drop);
+    let result = read_request_header(&mut reader, |_| true)
+        .and_then(|header| RequestBody::read(&mut reader, header.api, header.version).map(drop));
+    let whole = RequestBody::decode(frame).map(drop);
     assert_eq!(whole, result);
     (result, reader.reserved)
 }
 
-pub fn read_response<'a, M: ResponseMessage<'a>>(frame: &'a [u8], version: i16) -> Read {
-    let version = M::API.encoding(version);
-    let mut reader = match read_response_header(frame, M::API.response_header(version)) {
+pub fn read_response<'a, M: ResponseCodec<'a>>(frame: &'a [u8], version: i16) -> Read {
+    let version = M::API_ID.encoding(version);
+    let mut reader = match read_response_header(frame, M::API_ID.response_header(version)) {
         Ok(response) => response.body,
         Err(error) => return (Err(error), 0),
     };
-    let result = reader.message::<M>(M::NAME, version).map(drop);
+    let result = reader.message::<M>(M::LABEL, version).map(drop);
     (result, reader.reserved)
 }
 
@@ -93,7 +93,7 @@ fn every_truncation_is_an_error() {
 #[test]
 fn every_trailing_byte_is_an_error_except_in_a_request_for_metadata() {
     for (mut frame, decode) in frames() {
-        let is_padded = matches!(decode_request(&frame), Ok((_, Request::Metadata(_))));
+        let is_padded = matches!(RequestBody::decode(&frame), Ok((_, RequestBody::Metadata(_))));
         frame.push(0);
         assert!(in_bounds(&frame, decode).is_err());
         reframe(&mut frame);
@@ -109,7 +109,7 @@ fn the_arrays_of_a_request_take_no_more_memory_than_its_limit() {
         let (request, mut frame) =
             (FindCoordinatorRequest { key: "", key_type: 0, keys: vec![""; count] }, vec![]);
         encode_versioned_request(&mut frame, 4, ID, None, &request);
-        let reason = decode_request(&frame).err().map(|error| error.reason);
+        let reason = RequestBody::decode(&frame).err().map(|error| error.reason);
         assert_eq!(reason, (!is_legal).then_some(Reason::OutOfRange { value: count as i64 }));
     }
 }
@@ -138,7 +138,7 @@ fn corrupt(frames: Vec<(Vec<u8>, Decode)>, values: fn(u8) -> Vec<u8>) {
 #[test]
 #[ignore = "slow"]
 fn every_corruption_of_one_byte_between_brokers_stays_in_bounds() {
-    let is_sent = |it: &Case| it.api <= Api::AlterPartition && it.version == it.api.version();
+    let is_sent = |it: &Case| it.api <= ApiId::AlterPartition && it.version == it.api.version();
     let samples = (100..108).flat_map(|count| cases(count, count % 2 == 1));
     let frames = samples.filter(is_sent).map(|it| (it.frame, it.decode));
     corrupt(frames.collect(), |_| (0..=u8::MAX).collect());
@@ -245,11 +245,15 @@ fn an_error_names_the_message_the_field_and_the_byte() {
     let at = good.iter().zip(&other).position(|(a, b)| a != b).unwrap();
     let mut frame = good;
     frame[at..at + 8].copy_from_slice(&(-2i64).to_be_bytes());
-    assert_eq!(decode_request(&frame), decode_request(&other), "a negative offset is in no log");
+    assert_eq!(
+        RequestBody::decode(&frame),
+        RequestBody::decode(&other),
+        "a negative offset is in no log"
+    );
     let at = at + 8;
     frame[at..at + 4].copy_from_slice(&(-2i32).to_be_bytes());
     assert_eq!(
-        decode_request(&frame).unwrap_err().to_string(),
+        RequestBody::decode(&frame).unwrap_err().to_string(),
         format!("FetchRequest: field last_fetched_epoch at byte {at}: -2 is out of range")
     );
 }
@@ -260,7 +264,7 @@ fn a_future_version_and_an_unknown_request_are_rejected_by_name() {
     for (at, more, key, version) in [(5, 1, 2, 15), (7, 4, 1, 19)] {
         let mut frame = good.clone();
         frame[at] += more;
-        let error = decode_request(&frame).unwrap_err();
+        let error = RequestBody::decode(&frame).unwrap_err();
         assert_eq!(error.reason, Reason::UnsupportedApi { key, version });
     }
 }
@@ -300,8 +304,8 @@ fn a_debugging_consumer_is_not_a_replica() {
     let at = frame.len() - 6;
     for (id, legal) in [(-1i32, true), (-2, true), (-3, false), (i32::MIN, false)] {
         frame[at..at + 4].copy_from_slice(&id.to_be_bytes());
-        match decode_request(&frame) {
-            Ok((_, Request::OffsetForLeaderEpoch(request))) => {
+        match RequestBody::decode(&frame) {
+            Ok((_, RequestBody::OffsetForLeaderEpoch(request))) => {
                 assert!(legal);
                 assert_eq!(request.replica_id, None);
             }
@@ -324,13 +328,13 @@ fn every_timestamp_is_legal_and_an_isolation_level_must_be_known() {
     };
     for timestamp in [i64::MIN, -5, -3, LATEST_TIMESTAMP, 0, i64::MAX] {
         let frame = request(timestamp);
-        let Ok((_, Request::ListOffsets(read))) = decode_request(&frame) else { panic!() };
+        let Ok((_, RequestBody::ListOffsets(read))) = RequestBody::decode(&frame) else { panic!() };
         assert_eq!(read.topics[0].partitions[0].timestamp, timestamp);
     }
     let mut frame = request(EARLIEST_TIMESTAMP);
     let at = frame.windows(5).position(|bytes| bytes == [0xff, 0xff, 0xff, 0xff, 0]).unwrap() + 4;
     frame[at] = 2;
-    let error = decode_request(&frame).unwrap_err();
+    let error = RequestBody::decode(&frame).unwrap_err();
     assert_eq!((error.position, error.reason), (at, Reason::OutOfRange { value: 2 }));
 }
 
@@ -348,8 +352,8 @@ fn tagged_fields_keep_their_order_and_their_bounds() {
         frame.push(tags.len() as u8);
         frame.extend(tags.concat());
         reframe(&mut frame);
-        match decode_request(&frame) {
-            Ok((_, Request::Fetch(request))) => Ok(request.replica_state.replica_id),
+        match RequestBody::decode(&frame) {
+            Ok((_, RequestBody::Fetch(request))) => Ok(request.replica_state.replica_id),
             Ok(other) => panic!("{other:?}"),
             Err(error) => Err(error.reason),
         }

@@ -3,6 +3,7 @@
 //! Each module here is re-exported by the module it is named after. This module uses the rest of
 //! the crate, and never the other way around.
 
+pub mod replica_io;
 pub mod wire;
 
 use crate::replica::log_state::EpochCache;
@@ -123,14 +124,6 @@ pub mod replica {
     pub mod watermark {
         pub use crate::replica::leader::advance_hw;
     }
-}
-
-pub mod replica_io {
-    pub use crate::replica::io::AlterPartitionResponse as AlterPartitionAnswer;
-
-    /// Former name of [`FetchResponse`](crate::replica::io::FetchResponse).
-    #[deprecated(note = "renamed to `FetchResponse`")]
-    pub type FetchAnswer = crate::replica::io::FetchResponse;
 }
 
 impl EpochCache {

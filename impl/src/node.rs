@@ -31,7 +31,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::partition::Partition;
-use crate::replica::io::{Input, MetadataImage};
+use crate::replica::io::{MetadataImage, ReplicaInput};
 use crate::replica::{self, Replica};
 use crate::server::steps::exchange::Exchange;
 use crate::server::steps::hosted::Hosted;
@@ -191,7 +191,7 @@ impl<D: Disk> Node<D> {
 
     /// Applies a metadata update (rule M6).
     pub fn metadata(&mut self, image: MetadataImage, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::Metadata { now_ms, image }, now_ms, out);
+        self.step(ReplicaInput::Metadata { now_ms, image }, now_ms, out);
     }
 
     /// Completes the delayed produces whose outcome is known (rules V1 to V3).
@@ -214,23 +214,23 @@ impl<D: Disk> Node<D> {
 
     /// Resends a lost AlterPartition request, byte for byte (rule R4).
     pub fn resend_proposal(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::ResendProposal { now_ms }, now_ms, out);
+        self.step(ReplicaInput::ResendProposal { now_ms }, now_ms, out);
     }
 
     /// Checks for lagging followers, and tries to advance the high watermark (rule S1, gaps X4,
     /// X5).
     pub fn check_lag(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::CheckLag { now_ms }, now_ms, out);
+        self.step(ReplicaInput::CheckLag { now_ms }, now_ms, out);
     }
 
     /// Fails the delayed produces that have timed out (rule V4).
     pub fn expire_produces(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(Input::ExpireProduces { now_ms }, now_ms, out);
+        self.step(ReplicaInput::ExpireProduces { now_ms }, now_ms, out);
     }
 
     /// Deletes the records below `to`, unless `to` is above the high watermark (rule G5).
     pub fn delete_records(&mut self, to: Offset, out: &mut Vec<Outgoing>) {
-        self.step(Input::AdvanceLogStart { to }, NO_TIME, out);
+        self.step(ReplicaInput::AdvanceLogStart { to }, NO_TIME, out);
     }
 
     /// Flushes the log and notifies the replica state machine. A failed flush counts as a failed

@@ -5,7 +5,7 @@
 mod producers;
 pub mod records;
 
-use crate::replica::io::{BatchShape, Effect, Input, LogShape, RequestId};
+use crate::replica::io::{BatchShape, LogShape, ReplicaEffect, ReplicaInput, RequestId};
 use crate::replica::{self, Replica};
 use crate::storage::disk::Disk;
 use crate::storage::log::batch::BatchHeader;
@@ -70,13 +70,15 @@ impl<D: Disk> Partition<D> {
         header: &BatchHeader,
         (request, acks, timeout_ms): (RequestId, i16, i32),
         now_ms: i64,
-    ) -> Result<Input, Rejection> {
+    ) -> Result<ReplicaInput, Rejection> {
         let is_checked = header.producer_id >= 0 && self.replica.refusal(acks).is_none();
         let (first, records) =
             (if is_checked { self.producers.check(header)? } else { None }, header.records);
         Ok(match first {
-            Some(first) => Input::Retry { now_ms, request, base: first.start, records, timeout_ms },
-            None => Input::Produce { now_ms, request, acks, records, timeout_ms },
+            Some(first) => {
+                ReplicaInput::Retry { now_ms, request, base: first.start, records, timeout_ms }
+            }
+            None => ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms },
         })
     }
 
@@ -85,16 +87,16 @@ impl<D: Disk> Partition<D> {
     /// replica state machine is notified (rule D6).
     pub fn step(
         &mut self,
-        input: Input,
+        input: ReplicaInput,
         payload: Payload<'_>,
         watch: Option<Watch<'_>>,
         keep: &mut Keep<'_, D>,
-        messages: &mut Vec<Effect>,
+        messages: &mut Vec<ReplicaEffect>,
     ) {
         let (mut at, seen) = (messages.len(), watch.map(|watch| (watch, input.clone())));
-        self.replica.step(input, messages);
+        self.replica.handle(input, messages);
         if let Some((watch, input)) = seen {
-            watch.step(&input, payload.bytes(), &messages[at..], &self.replica);
+            watch.handled(&input, payload.bytes(), &messages[at..], &self.replica);
         }
         while let Some(effect) = messages.get(at) {
             match self.write(effect, payload, keep) {
@@ -104,7 +106,13 @@ impl<D: Disk> Partition<D> {
                     messages.truncate(at);
                     self.failure.get_or_insert(why);
                     // The recursion ends here, because a failed replica writes nothing.
-                    return self.step(Input::AppendFailed, Payload::None, watch, keep, messages);
+                    return self.step(
+                        ReplicaInput::AppendFailed,
+                        Payload::None,
+                        watch,
+                        keep,
+                        messages,
+                    );
                 }
             }
         }
@@ -114,33 +122,37 @@ impl<D: Disk> Partition<D> {
     /// Executes the effect if it is a write. Returns false for any other effect.
     fn write(
         &mut self,
-        effect: &Effect,
+        effect: &ReplicaEffect,
         payload: Payload<'_>,
         keep: &mut Keep<'_, D>,
     ) -> Result<bool, WriteFailure> {
         match *effect {
-            Effect::Append { request: _, base, epoch } => self.append(base, epoch, payload)?,
-            Effect::AppendReplicated { ref batches } => self.append_replicated(batches, payload)?,
-            Effect::Truncate { to } => {
+            ReplicaEffect::Append { request: _, base, epoch } => {
+                self.append(base, epoch, payload)?;
+            }
+            ReplicaEffect::AppendReplicated { ref batches } => {
+                self.append_replicated(batches, payload)?;
+            }
+            ReplicaEffect::Truncate { to } => {
                 keep(&self.replica, &self.log, to)?;
                 self.truncate(to)?;
             }
-            Effect::TruncateFully { start_at } => {
+            ReplicaEffect::TruncateFully { start_at } => {
                 keep(&self.replica, &self.log, self.log.start())?;
                 self.log.truncate_fully(start_at)?;
                 self.producers.read(&self.log, start_at)?;
             }
-            Effect::AdvanceLogStart { to } => self.advance_start(to)?,
-            Effect::StoreEpochs { ref entries, when: _ } => {
+            ReplicaEffect::AdvanceLogStart { to } => self.advance_start(to)?,
+            ReplicaEffect::StoreEpochs { ref entries, when: _ } => {
                 let start = |&(epoch, start)| EpochStart { epoch, start };
                 self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
             }
-            Effect::SendFetch { .. }
-            | Effect::SendAlterPartition(_)
-            | Effect::AnswerFetch { .. }
-            | Effect::AnswerProduce { .. }
-            | Effect::AnswerEndOffset { .. }
-            | Effect::AnswerListOffset { .. } => return Ok(false),
+            ReplicaEffect::SendFetch { .. }
+            | ReplicaEffect::SendAlterPartition { .. }
+            | ReplicaEffect::AnswerFetch { .. }
+            | ReplicaEffect::AnswerProduce { .. }
+            | ReplicaEffect::AnswerEndOffset { .. }
+            | ReplicaEffect::AnswerListOffset { .. } => return Ok(false),
         }
         Ok(true)
     }

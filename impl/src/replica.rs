@@ -1,8 +1,9 @@
 //! One replica of one partition: the pure protocol core.
 //!
-//! [`Replica::step`] takes one [`Input`] and returns the work to do as a list of [`Effect`]s. It
-//! reads no clock or file, holds no record bytes, and never fails: every input gets a response or
-//! is ignored. This file has the state, the dispatch and the invariants. Read on in this order:
+//! [`Replica::handle`] takes one [`ReplicaInput`] and returns the work to do as a list of
+//! [`ReplicaEffect`]s. It reads no clock or file, holds no record bytes, and never fails: every
+//! input gets a response or is ignored. This file has the state, the dispatch and the invariants.
+//! Read on in this order:
 //!
 //! | file | job |
 //! |---|---|
@@ -25,7 +26,7 @@ pub use leader::Leader;
 pub use metadata::Registration;
 
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
-use io::{BrokerImage, Effect, Input, LogShape, RequestId};
+use io::{BrokerImage, LogShape, ReplicaEffect, ReplicaInput, RequestId};
 use isr::Membership;
 use leader::{FetchPass, Produce};
 use log_state::{LogState, MAX_OFFSET};
@@ -117,10 +118,12 @@ impl Replica {
     }
 
     /// Handles one input and appends the resulting effects, which must be executed in order.
-    pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
+    pub fn handle(&mut self, input: ReplicaInput, effects: &mut Vec<ReplicaEffect>) {
         let (leo, epoch) = (self.log.leo, self.log.epochs.latest());
         let added = match input {
-            Input::Produce { request, .. } | Input::Retry { request, .. } => Some(request),
+            ReplicaInput::Produce { request, .. } | ReplicaInput::Retry { request, .. } => {
+                Some(request)
+            }
             _ => None,
         };
         self.dispatch(input, effects);
@@ -134,49 +137,51 @@ impl Replica {
         }
     }
 
-    fn dispatch(&mut self, input: Input, effects: &mut Vec<Effect>) {
+    fn dispatch(&mut self, input: ReplicaInput, effects: &mut Vec<ReplicaEffect>) {
         match input {
-            Input::Metadata { now_ms, image } => self.on_metadata(now_ms, image, effects),
-            Input::Produce { now_ms, request, acks, records, timeout_ms } => {
+            ReplicaInput::Metadata { now_ms, image } => self.on_metadata(now_ms, image, effects),
+            ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms } => {
                 let produce = Produce { request, acks, records, timeout_ms };
                 self.on_produce(now_ms, produce, effects);
             }
-            Input::Retry { now_ms, request, base, records, timeout_ms } => {
+            ReplicaInput::Retry { now_ms, request, base, records, timeout_ms } => {
                 let retry = Produce { request, acks: -1, records, timeout_ms };
                 self.on_retry(now_ms, retry, base, effects);
             }
-            Input::Fetch { now_ms, request, fetch } => {
+            ReplicaInput::Fetch { now_ms, request, fetch } => {
                 self.on_fetch(request, fetch, FetchPass::Arrival(now_ms), effects);
             }
-            Input::Reread { request, fetch } => {
+            ReplicaInput::Reread { request, fetch } => {
                 self.on_fetch(request, fetch, FetchPass::Retry, effects);
             }
-            Input::FetchAnswer { now_ms: _, from, request, answer } => {
+            ReplicaInput::FetchAnswer { now_ms: _, from, request, answer } => {
                 self.on_fetch_response(from, &request, answer, effects);
             }
-            Input::FetchLost { from, request } => self.on_fetch_lost(from, &request, effects),
-            Input::EndOffset { request, current_epoch, epoch } => {
+            ReplicaInput::FetchLost { from, request } => {
+                self.on_fetch_lost(from, &request, effects);
+            }
+            ReplicaInput::EndOffset { request, current_epoch, epoch } => {
                 self.on_end_offset(request, current_epoch, epoch, effects);
             }
-            Input::ListOffset { request, current_epoch, wanted } => {
+            ReplicaInput::ListOffset { request, current_epoch, wanted } => {
                 self.on_list_offset(request, current_epoch, wanted, effects);
             }
-            Input::AlterPartitionAnswer { now_ms, proposal, answer } => {
+            ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer } => {
                 self.on_alter_partition_response(now_ms, &proposal, answer);
             }
-            Input::CompleteProduces { now_ms: _ } => self.complete_produces(effects),
-            Input::CheckLag { now_ms } => self.on_check_lag(now_ms, effects),
-            Input::ResendProposal { now_ms: _ } => self.resend_proposal(effects),
-            Input::ExpireProduces { now_ms } => self.expire_produces(now_ms, effects),
-            Input::AdvanceLogStart { to } => self.log.advance_start(to, effects),
-            Input::Flushed { upto } => self.log.flushed(upto),
-            Input::AppendFailed => self.on_append_failed(effects),
+            ReplicaInput::CompleteProduces { now_ms: _ } => self.complete_produces(effects),
+            ReplicaInput::CheckLag { now_ms } => self.on_check_lag(now_ms, effects),
+            ReplicaInput::ResendProposal { now_ms: _ } => self.resend_proposal(effects),
+            ReplicaInput::ExpireProduces { now_ms } => self.expire_produces(now_ms, effects),
+            ReplicaInput::AdvanceLogStart { to } => self.log.advance_start(to, effects),
+            ReplicaInput::Flushed { upto } => self.log.flushed(upto),
+            ReplicaInput::AppendFailed => self.on_append_failed(effects),
         }
     }
 
     /// Takes the replica offline, because the log on disk does not match the state in memory
     /// (rule D6).
-    fn on_append_failed(&mut self, effects: &mut Vec<Effect>) {
+    fn on_append_failed(&mut self, effects: &mut Vec<ReplicaEffect>) {
         self.fail_produces(ErrorCode::KafkaStorageError, effects);
         self.role = Role::Failed;
     }

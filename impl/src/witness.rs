@@ -16,11 +16,11 @@ use std::{fmt, io};
 
 use crate::controller::{Controller, ControllerEffect, ControllerInput, RecoveryInput};
 use crate::replica::Replica;
-use crate::replica::io::{Effect, Input, RequestId};
+use crate::replica::io::{ReplicaEffect, ReplicaInput, RequestId};
 use crate::types::{BrokerId, Offset};
 use crate::wire::TopicId;
 pub use event::Event;
-use event::{Compactable, Compacted, Reassigned, Recovering};
+use event::{Compactable, Compacted, Reassigned, Recovering, ReplicaStep};
 use file::LogFile;
 pub use file::{End, end_log, file_name, replace_disk};
 use line::{
@@ -150,26 +150,39 @@ impl Watch<'_> {
     }
 
     /// Records a replica's step. `records` are the batches that came with the input.
-    pub fn step(self, input: &Input, records: &[u8], effects: &[Effect], after: &Replica) {
-        let is_logged = |effect: &&Effect| !matches!(effect, Effect::StoreEpochs { .. });
+    pub fn handled(
+        self,
+        input: &ReplicaInput,
+        records: &[u8],
+        effects: &[ReplicaEffect],
+        after: &Replica,
+    ) {
+        let of = self.partition;
+        let crcs = Batch::all_in(records).map(|batch| batch.crc).collect();
+        let log = Offsets::of(after);
         let followers = after.leader().into_iter().flat_map(|leader| &leader.isr.followers);
-        let mut step = Step {
-            of: self.partition,
-            took: input.clone(),
-            crcs: Batch::all_in(records).map(|batch| batch.crc).collect(),
-            did: effects.iter().filter(is_logged).cloned().collect(),
-            log: Offsets::of(after),
-            followers: followers.map(Follower::of).collect(),
-            waiting: after.leader().map_or(0, |leader| leader.waiting.len()),
-            standing: None,
-        };
-        let standing = Standing::of(after);
+        let followers = followers.map(Follower::of).collect();
+        let waiting = after.leader().map_or(0, |leader| leader.waiting.len());
+        let logged =
+            effects.iter().filter(|effect| !matches!(effect, ReplicaEffect::StoreEpochs { .. }));
+        let in_version_2 = Step::express(input, logged.clone());
+        let current = Standing::of(after);
+
         let mut writer = self.witness.writer();
-        if writer.standings.get(&self.partition) != Some(&standing) {
-            step.standing = Some(Box::new(standing.clone()));
-            writer.standings.insert(self.partition, standing);
+        let mut standing = None;
+        if writer.standings.get(&of) != Some(&current) {
+            standing = Some(Box::new(current.clone()));
+            writer.standings.insert(of, current);
         }
-        writer.record(Event::Line(Line::Step(step)));
+        let event = if let Some((took, did)) = in_version_2 {
+            Event::Line(Line::Step(Step { of, took, crcs, did, log, followers, waiting, standing }))
+        } else {
+            let took = input.clone();
+            let did = logged.cloned().collect();
+            let step = ReplicaStep { of, took, crcs, did, log, followers, waiting, standing };
+            Event::ReplicaStep(step)
+        };
+        writer.record(event);
     }
 
     /// Records the batches that were read for the fetch response of the previous step.

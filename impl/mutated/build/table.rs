@@ -117,7 +117,7 @@ rows! {
         "_ => {}
         }
         self.send_fetch(effects);" =>
-        "$was if let (true, Some(Effect::SendFetch { fetch, .. })) =
+        "$was if let (true, Some(ReplicaEffect::SendFetch { fetch, .. })) =
             ($on && is_empty, effects.last_mut())
         {
             fetch.last_fetched_epoch = None;
@@ -530,7 +530,7 @@ rows! {
         "Ok(Some(first.offsets.clone()))" => "Ok(None)";
     "retry-acknowledged-at-once" "replica/leader.rs"
         "leader.waiting.insert(retry.request, first);" =>
-        "effects.push(Effect::AnswerProduce {
+        "effects.push(ReplicaEffect::AnswerProduce {
             request: retry.request,
             error: ErrorCode::None,
             base_offset: Some(base),

@@ -8,7 +8,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Direction, Node, NodeError, Outgoing, Peer};
-use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, FetchRequest, Input};
+use crate::replica::io::{
+    AlterPartitionRequest, AlterPartitionResponse, FetchRequest, ReplicaInput,
+};
 use crate::server::steps::fetcher::{self, Answer, Wanted};
 use crate::storage::disk::Disk;
 use crate::types::{BrokerId, ErrorCode};
@@ -82,7 +84,11 @@ impl<D: Disk> Node<D> {
             }
             Some(InFlightRequest::AlterPartition(proposal)) => {
                 let answer = AlterPartitionResponse::Lost;
-                self.step(Input::AlterPartitionAnswer { now_ms, proposal, answer }, now_ms, out);
+                self.step(
+                    ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer },
+                    now_ms,
+                    out,
+                );
             }
         }
     }
@@ -134,7 +140,11 @@ impl<D: Disk> Node<D> {
                 let response = response.body().map_err(undecodable)?;
                 let answer = self.alter_partition_result(response).map_err(incomplete)?;
                 self.in_flight.remove(correlation_id);
-                self.step(Input::AlterPartitionAnswer { now_ms, proposal, answer }, now_ms, out);
+                self.step(
+                    ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer },
+                    now_ms,
+                    out,
+                );
                 Ok(())
             }
         }

@@ -4,7 +4,7 @@
 
 use super::error::MAX_PARTITIONS;
 use super::{Direction, Node, NodeConfig, NodeError, Outgoing, Peer};
-use crate::replica::io::{Input, RequestId};
+use crate::replica::io::{ReplicaInput, RequestId};
 use crate::server::settings::{Intake, TopicConfig};
 use crate::server::steps::exchange::{Asked, Exchange};
 use crate::server::steps::fetcher::MAX_RESPONSE_BYTES;
@@ -107,7 +107,7 @@ impl<D: Disk> Node<D> {
     }
 
     /// Runs one round of the shard, in which the protocol core handles `input`.
-    pub(super) fn step(&mut self, input: Input, now_ms: i64, out: &mut Vec<Outgoing>) {
+    pub(super) fn step(&mut self, input: ReplicaInput, now_ms: i64, out: &mut Vec<Outgoing>) {
         let id = self.id();
         self.round(now_ms, out, |shard, round| {
             shard.touch(id).expect("it is hosted").step(input, round);

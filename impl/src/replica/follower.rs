@@ -2,7 +2,7 @@
 //!
 //! The leader's side of a fetch is `on_fetch` in [`leader`](super::leader).
 
-use super::io::{BatchShape, Effect, FetchRequest, FetchResponse};
+use super::io::{BatchShape, FetchRequest, FetchResponse, ReplicaEffect};
 use super::log_state::{EpochCache, MAX_OFFSET};
 use super::{Replica, Role};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
@@ -10,7 +10,7 @@ use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 impl Replica {
     /// Fetches from the LEO, if there is a leader (rule Q1). The last epoch in the log lets the
     /// leader detect divergence.
-    pub(super) fn send_fetch(&self, effects: &mut Vec<Effect>) {
+    pub(super) fn send_fetch(&self, effects: &mut Vec<ReplicaEffect>) {
         let Some(partition) = &self.registration else {
             return;
         };
@@ -24,7 +24,7 @@ impl Replica {
             log_start: self.log.start,
             max_bytes: self.config.fetch_max_bytes,
         };
-        effects.push(Effect::SendFetch { to, fetch });
+        effects.push(ReplicaEffect::SendFetch { to, fetch });
     }
 
     /// Applies a fetch response and sends the next fetch (rules Q2 to Q6).
@@ -33,7 +33,7 @@ impl Replica {
         from: BrokerId,
         request: &FetchRequest,
         response: FetchResponse,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let Some(epoch) = self.epoch_if_current(from, request) else {
             return;
@@ -55,7 +55,7 @@ impl Replica {
         &self,
         from: BrokerId,
         request: &FetchRequest,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         if self.epoch_if_current(from, request).is_some() {
             self.send_fetch(effects);
@@ -84,7 +84,7 @@ impl Replica {
 
     /// Truncates to where the logs diverge (rule Q3). The response's high watermark is ignored,
     /// because it covers records that this log does not have (KAFKA-14704).
-    fn reconcile(&mut self, diverging: (Epoch, Offset), effects: &mut Vec<Effect>) {
+    fn reconcile(&mut self, diverging: (Epoch, Offset), effects: &mut Vec<ReplicaEffect>) {
         let to = truncation_offset(diverging, &self.log.epochs, self.log.leo);
         // Do not move an empty log below its log start, because everything below that offset is
         // committed (rule T10). Only the cached epoch can diverge, so just clear the cache.
@@ -97,7 +97,7 @@ impl Replica {
     /// Handles OFFSET_OUT_OF_RANGE. If the follower's log is empty or ends before the leader's log
     /// start, the follower starts over at that offset (rule T10). Otherwise the fetch is retried,
     /// and the leader's epoch check finds the divergence (bug B28).
-    fn on_out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<Effect>) {
+    fn on_out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<ReplicaEffect>) {
         let moves = |s: Offset| s > self.log.leo || self.log.is_empty() && s < self.log.leo;
         if let Some(start) = leader_start.filter(|s| moves(*s) && s.0 <= MAX_OFFSET) {
             self.log.truncate_fully(start, effects);
@@ -106,7 +106,12 @@ impl Replica {
 
     /// Appends the batches, then updates the high watermark, and then the log start (rule Q4). The
     /// leader's high watermark is ignored if it is below the follower's.
-    fn replicate(&mut self, epoch: Epoch, response: FetchResponse, effects: &mut Vec<Effect>) {
+    fn replicate(
+        &mut self,
+        epoch: Epoch,
+        response: FetchResponse,
+        effects: &mut Vec<ReplicaEffect>,
+    ) {
         let FetchResponse { hw, log_start, batches, .. } = response;
         let Some(batches) = self.validate_batches(epoch, log_start, batches) else {
             return;

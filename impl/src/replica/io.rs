@@ -1,10 +1,13 @@
 //! The inputs and effects of the protocol core.
 //!
-//! The shell is the code around the core that does the I/O. It feeds [`Input`]s to a
-//! [`Replica`](super::Replica) one at a time, and executes each step's [`Effect`]s in order before
-//! the next step. An append always precedes its response. If a write fails, the shell drops the
-//! remaining effects and feeds [`Input::AppendFailed`]. A record that was not written is therefore
-//! never acknowledged.
+//! The shell is the code around the core that does the I/O. It feeds [`ReplicaInput`]s to a
+//! [`Replica`](super::Replica) one at a time, and executes each step's [`ReplicaEffect`]s in order
+//! before the next step. An append always precedes its response. If a write fails, the shell drops
+//! the remaining effects and feeds [`ReplicaInput::AppendFailed`]. A record that was not written is
+//! therefore never acknowledged.
+//!
+//! Both enums and their variants are open to additions. The records that they embed are released
+//! and exhaustive, so a new fact becomes a field of the variant.
 
 pub use crate::compat::replica_io::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -14,10 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An input to a replica. All `now_ms` values come from one clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum Input {
+#[non_exhaustive]
+pub enum ReplicaInput {
     /// A metadata update. Images arrive in order, but the caller may skip some.
+    #[non_exhaustive]
     Metadata { now_ms: i64, image: MetadataImage },
     /// A producer's batch (rules A1 to A5).
+    #[non_exhaustive]
     Produce {
         now_ms: i64,
         request: RequestId,
@@ -29,11 +35,14 @@ pub enum Input {
         timeout_ms: i32,
     },
     /// A fetch arrived (rules F1 to F8).
+    #[non_exhaustive]
     Fetch { now_ms: i64, request: RequestId, fetch: FetchRequest },
     /// A fetch that the caller delayed is evaluated again. All checks run, but it does not count as
     /// follower progress (rules F8, F10).
+    #[non_exhaustive]
     Reread { request: RequestId, fetch: FetchRequest },
     /// The response to this replica's fetch.
+    #[non_exhaustive]
     FetchAnswer {
         now_ms: i64,
         from: BrokerId,
@@ -42,14 +51,16 @@ pub enum Input {
         answer: FetchResponse,
     },
     /// This replica's fetch will get no response: the connection broke or it timed out. Each
-    /// [`Effect::SendFetch`] ends in one `Input::FetchAnswer` or one `Input::FetchLost`, unless the
-    /// leader epoch has changed meanwhile.
+    /// [`ReplicaEffect::SendFetch`] ends in one `ReplicaInput::FetchAnswer` or one
+    /// `ReplicaInput::FetchLost`, unless the leader epoch has changed meanwhile.
+    #[non_exhaustive]
     FetchLost {
         /// The broker that the fetch was sent to.
         from: BrokerId,
         request: FetchRequest,
     },
     /// OffsetForLeaderEpoch: the end offset of `epoch`.
+    #[non_exhaustive]
     EndOffset {
         request: RequestId,
         /// The sender's current leader epoch, if given.
@@ -57,13 +68,15 @@ pub enum Input {
         epoch: Epoch,
     },
     /// ListOffsets from a consumer (rule N2).
+    #[non_exhaustive]
     ListOffset {
         request: RequestId,
         /// The sender's current leader epoch, if given.
         current_epoch: Option<Epoch>,
         wanted: OffsetSpec,
     },
-    /// The response to an [`Effect::SendAlterPartition`]. Each request gets exactly one.
+    /// The response to an [`ReplicaEffect::SendAlterPartition`]. Each request gets exactly one.
+    #[non_exhaustive]
     AlterPartitionAnswer {
         now_ms: i64,
         /// The original request.
@@ -72,51 +85,68 @@ pub enum Input {
     },
     /// Complete delayed produces (rules V1 to V3). The caller sends this input after each of the
     /// other inputs.
+    #[non_exhaustive]
     CompleteProduces { now_ms: i64 },
     /// Timer: shrink the ISR if followers lag (rule S1), and recompute the high watermark (gaps X4,
     /// X5).
+    #[non_exhaustive]
     CheckLag { now_ms: i64 },
     /// Timer: resend an AlterPartition request that was lost or failed with a retriable error
     /// (rule R4).
+    #[non_exhaustive]
     ResendProposal { now_ms: i64 },
     /// Timer: time out delayed produces (rule V4).
+    #[non_exhaustive]
     ExpireProduces { now_ms: i64 },
     /// Delete the records below `to` (retention, DeleteRecords; rule G5). Ignored unless
     /// `log start < to <= HW`.
+    #[non_exhaustive]
     AdvanceLogStart { to: Offset },
     /// The log is durable below `upto`. The caller never reports a flush of records that have been
     /// truncated since.
+    #[non_exhaustive]
     Flushed { upto: Offset },
     /// A write failed (rule D6): this replica appends nothing and leads nothing until it is
     /// restored.
+    #[non_exhaustive]
     AppendFailed,
     /// An idempotent producer has retried a batch that is already in the log at `base` (rule A8).
+    #[non_exhaustive]
     Retry { now_ms: i64, request: RequestId, base: Offset, records: u32, timeout_ms: i32 },
 }
 
 /// An action for the caller to execute. The effects of a step must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum Effect {
+#[non_exhaustive]
+pub enum ReplicaEffect {
     /// Append the records of this produce at `base`, stamped with `epoch`.
+    #[non_exhaustive]
     Append { request: RequestId, base: Offset, epoch: Epoch },
     /// Append these batches of the current fetch response byte for byte, and drop the rest of the
     /// response (rule Q4b).
+    #[non_exhaustive]
     AppendReplicated { batches: Vec<BatchShape> },
     /// Drop every record at or above this offset (rule T6).
+    #[non_exhaustive]
     Truncate { to: Offset },
     /// Drop every record; the log is empty and begins here (rule T7).
+    #[non_exhaustive]
     TruncateFully {
         /// The new log start and LEO.
         start_at: Offset,
     },
     /// Records below this offset may be dropped; reads below it are out of range.
+    #[non_exhaustive]
     AdvanceLogStart { to: Offset },
     /// Replace the stored epoch cache.
+    #[non_exhaustive]
     StoreEpochs { entries: Vec<(Epoch, Offset)>, when: StoreWhen },
     /// Send a fetch to the leader. The caller may back off first after an error response.
+    #[non_exhaustive]
     SendFetch { to: BrokerId, fetch: FetchRequest },
     /// Send a Fetch response. The caller may delay an empty one instead (rule F9).
+    #[non_exhaustive]
     AnswerFetch {
         request: RequestId,
         error: ErrorCode,
@@ -131,6 +161,7 @@ pub enum Effect {
     },
     /// Send a Produce response. With acks=0 this occurs only for an error, and the caller closes
     /// the connection instead, since the client expects no response.
+    #[non_exhaustive]
     AnswerProduce {
         request: RequestId,
         error: ErrorCode,
@@ -138,6 +169,7 @@ pub enum Effect {
         base_offset: Option<Offset>,
     },
     /// Send an OffsetForLeaderEpoch response.
+    #[non_exhaustive]
     AnswerEndOffset {
         request: RequestId,
         error: ErrorCode,
@@ -146,6 +178,7 @@ pub enum Effect {
         end: Option<(Epoch, Offset)>,
     },
     /// Send a ListOffsets response.
+    #[non_exhaustive]
     AnswerListOffset {
         request: RequestId,
         error: ErrorCode,
@@ -156,7 +189,8 @@ pub enum Effect {
         epoch: Option<Epoch>,
     },
     /// Request an ISR change from the controller.
-    SendAlterPartition(AlterPartitionRequest),
+    #[non_exhaustive]
+    SendAlterPartition { proposal: AlterPartitionRequest },
 }
 
 /// Pairs a request with its response. The caller assigns it and does not reuse it while the request

@@ -9,8 +9,8 @@
 //! OffsetForLeaderEpoch and ListOffsets come last.
 
 use super::io::{
-    AlterPartitionRequest, AlterPartitionResponse, Effect, FetchRequest, OffsetSpec, ReadRange,
-    RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, FetchRequest, OffsetSpec, ReadRange,
+    ReplicaEffect, RequestId,
 };
 use super::isr::{
     IsrState, JoinFloor, LeoChange, Membership, Observation, Outcome, effective_min_isr,
@@ -42,7 +42,12 @@ impl Replica {
 
     /// Validates and appends a producer's batch (rules A1 to A5). `acks` determines when the
     /// response is sent, never what is written.
-    pub(super) fn on_produce(&mut self, now_ms: i64, produce: Produce, effects: &mut Vec<Effect>) {
+    pub(super) fn on_produce(
+        &mut self,
+        now_ms: i64,
+        produce: Produce,
+        effects: &mut Vec<ReplicaEffect>,
+    ) {
         let Produce { request, acks, records, timeout_ms } = produce;
         if let Some(error) = self.check_produce(&produce) {
             return effects.push(produce_error(request, error));
@@ -54,7 +59,7 @@ impl Replica {
         let base = self.log.append(request, records, epoch, effects);
         match acks {
             0 => {}
-            1 => effects.push(Effect::AnswerProduce {
+            1 => effects.push(ReplicaEffect::AnswerProduce {
                 request,
                 error: ErrorCode::None,
                 base_offset: Some(base),
@@ -77,7 +82,7 @@ impl Replica {
         now_ms: i64,
         retry: Produce,
         base: Offset,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let required = Offset(base.0.saturating_add(retry.records.into()));
         let beyond = (required > self.log.leo).then_some(ErrorCode::InvalidRequest);
@@ -134,7 +139,7 @@ impl Replica {
         request: RequestId,
         fetch: FetchRequest,
         pass: FetchPass,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let (error, diverging) = match self.check_fetch(&fetch) {
             FetchCheck::Rejected(error) => return effects.push(fetch_error(request, error)),
@@ -158,7 +163,7 @@ impl Replica {
         let read =
             (readable && fetch.offset < upto).then_some(ReadRange { from: fetch.offset, upto });
         let (hw, log_start) = (Some(self.log.hw), Some(self.log.start));
-        effects.push(Effect::AnswerFetch { request, error, hw, log_start, diverging, read });
+        effects.push(ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read });
     }
 
     /// Validates a fetch. The order of the checks matters (KAFKA-13837, KAFKA-14078).
@@ -217,7 +222,7 @@ impl Replica {
         now_ms: i64,
         follower: BrokerId,
         fetch: &FetchRequest,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -249,7 +254,7 @@ impl Replica {
     /// Proposes to remove lagging followers from the ISR (rule S1), and recomputes the high
     /// watermark. The high watermark may have been waiting for a follower that was about to join
     /// the ISR and now lags (gaps X4, X5).
-    pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
+    pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<ReplicaEffect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
@@ -263,7 +268,7 @@ impl Replica {
 
     /// Sends AlterPartition with `new_isr` and its members' broker epochs (rules E2, S2, P1). Does
     /// nothing while an earlier request is in flight, even an obsolete one (rule S3).
-    fn propose(&mut self, new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<Effect>) {
+    fn propose(&mut self, new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<ReplicaEffect>) {
         let (Role::Leader(leader), Some(partition)) = (&mut self.role, &self.registration) else {
             return;
         };
@@ -283,9 +288,9 @@ impl Replica {
         self.send_proposal(proposal, effects);
     }
 
-    fn send_proposal(&mut self, proposal: AlterPartitionRequest, effects: &mut Vec<Effect>) {
+    fn send_proposal(&mut self, proposal: AlterPartitionRequest, effects: &mut Vec<ReplicaEffect>) {
         self.in_flight = Some(proposal.clone());
-        effects.push(Effect::SendAlterPartition(proposal));
+        effects.push(ReplicaEffect::SendAlterPartition { proposal });
     }
 
     /// Commits the pending change, reverts it, or leaves it pending (rules R0 to R4).
@@ -336,7 +341,7 @@ impl Replica {
     /// Resends a proposal that was lost or failed with a retriable error (rule R4). This runs on a
     /// timer to avoid a busy loop. The request is resent unchanged, because the controller may
     /// still apply the first attempt.
-    pub(super) fn resend_proposal(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn resend_proposal(&mut self, effects: &mut Vec<ReplicaEffect>) {
         let Role::Leader(leader) = &self.role else {
             return;
         };
@@ -374,7 +379,7 @@ impl Replica {
     // ---- 5. Delayed produces ----
 
     /// Responds to each delayed produce that the high watermark has reached (rules V2, V3).
-    pub(super) fn complete_produces(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn complete_produces(&mut self, effects: &mut Vec<ReplicaEffect>) {
         let Some(gate) = self.gate() else { return };
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -387,14 +392,14 @@ impl Replica {
                     (ErrorCode::NotEnoughReplicasAfterAppend, None)
                 }
             };
-            effects.push(Effect::AnswerProduce { request, error, base_offset });
+            effects.push(ReplicaEffect::AnswerProduce { request, error, base_offset });
             false
         });
     }
 
     /// Times out the delayed produces that are past their deadline and cannot complete yet
     /// (rule V4).
-    pub(super) fn expire_produces(&mut self, now_ms: i64, effects: &mut Vec<Effect>) {
+    pub(super) fn expire_produces(&mut self, now_ms: i64, effects: &mut Vec<ReplicaEffect>) {
         let Some(gate) = self.gate() else { return };
         let Role::Leader(leader) = &mut self.role else {
             return;
@@ -411,7 +416,7 @@ impl Replica {
 
     /// Fails all delayed produces when the leader epoch ends (rule V1, bug B70). They must not be
     /// acknowledged later, even if the high watermark reaches their offsets.
-    pub(super) fn fail_produces(&mut self, error: ErrorCode, effects: &mut Vec<Effect>) {
+    pub(super) fn fail_produces(&mut self, error: ErrorCode, effects: &mut Vec<ReplicaEffect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
@@ -440,13 +445,13 @@ impl Replica {
         request: RequestId,
         current_epoch: Option<Epoch>,
         epoch: Epoch,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let error = self.check_leading(current_epoch).unwrap_or(ErrorCode::None);
         let end = (error == ErrorCode::None)
             .then(|| self.log.epochs.end_offset_for_peer(epoch, self.log.leo))
             .flatten();
-        effects.push(Effect::AnswerEndOffset { request, error, end });
+        effects.push(ReplicaEffect::AnswerEndOffset { request, error, end });
     }
 
     /// Serves ListOffsets, which is fenced like a fetch. A new leader does not know its
@@ -457,7 +462,7 @@ impl Replica {
         request: RequestId,
         current_epoch: Option<Epoch>,
         spec: OffsetSpec,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let (log, partition) = (&self.log, self.registration.as_ref());
         let lags = self.leader().is_some_and(|leader| log.hw < leader.epoch_start);
@@ -470,9 +475,11 @@ impl Replica {
         effects.push(match found {
             Ok((offset, epoch)) => {
                 let (error, offset) = (ErrorCode::None, Some(offset));
-                Effect::AnswerListOffset { request, error, offset, epoch }
+                ReplicaEffect::AnswerListOffset { request, error, offset, epoch }
             }
-            Err(error) => Effect::AnswerListOffset { request, error, offset: None, epoch: None },
+            Err(error) => {
+                ReplicaEffect::AnswerListOffset { request, error, offset: None, epoch: None }
+            }
         });
     }
 }
@@ -487,8 +494,8 @@ pub(super) struct Produce {
     pub timeout_ms: i32,
 }
 
-fn produce_error(request: RequestId, error: ErrorCode) -> Effect {
-    Effect::AnswerProduce { request, error, base_offset: None }
+fn produce_error(request: RequestId, error: ErrorCode) -> ReplicaEffect {
+    ReplicaEffect::AnswerProduce { request, error, base_offset: None }
 }
 
 /// Whether a fetch is being evaluated for the first time. Only then does it count as follower
@@ -542,9 +549,9 @@ fn follower_in(fetch: &FetchRequest) -> Option<BrokerId> {
     fetch.replica_id.filter(|id| *id != BrokerId::DEBUGGER)
 }
 
-fn fetch_error(request: RequestId, error: ErrorCode) -> Effect {
+fn fetch_error(request: RequestId, error: ErrorCode) -> ReplicaEffect {
     let (hw, log_start, diverging, read) = (None, None, None, None);
-    Effect::AnswerFetch { request, error, hw, log_start, diverging, read }
+    ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read }
 }
 
 /// Whether an earlier attempt of the AlterPartition request may have been applied despite this

@@ -1,7 +1,7 @@
 //! The replica state machine's view of the log: offsets and the leader epoch cache, but no record
 //! bytes.
 
-use super::io::{BatchShape, Effect, LogShape, RequestId, StoreWhen};
+use super::io::{BatchShape, LogShape, ReplicaEffect, RequestId, StoreWhen};
 use crate::types::{Epoch, Offset};
 
 /// The largest offset the wire can carry.
@@ -48,16 +48,16 @@ impl LogState {
         request: RequestId,
         records: u32,
         epoch: Epoch,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) -> Offset {
         let base = self.leo;
         self.leo = Offset(base.0 + u64::from(records));
-        effects.push(Effect::Append { request, base, epoch });
+        effects.push(ReplicaEffect::Append { request, base, epoch });
         base
     }
 
     /// Starts an epoch at the LEO, before it has any record (rule L3, KAFKA-7415).
-    pub(super) fn begin_epoch(&mut self, epoch: Epoch, effects: &mut Vec<Effect>) {
+    pub(super) fn begin_epoch(&mut self, epoch: Epoch, effects: &mut Vec<ReplicaEffect>) {
         if self.epochs.assign(epoch, self.leo) == CacheChange::Changed {
             self.store_epochs(StoreWhen::BeforeNext, effects);
         }
@@ -67,7 +67,7 @@ impl LogState {
     pub(super) fn append_replicated(
         &mut self,
         batches: Vec<BatchShape>,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let mut change = CacheChange::Unchanged;
         for batch in &batches {
@@ -83,14 +83,14 @@ impl LogState {
             self.store_epochs(StoreWhen::BeforeNext, effects);
         }
         if !batches.is_empty() {
-            effects.push(Effect::AppendReplicated { batches });
+            effects.push(ReplicaEffect::AppendReplicated { batches });
         }
     }
 
     /// Truncates the log to `to` (rules T6, T7). If `to` is below the log start, the log is
     /// emptied. A last epoch without records is removed even if no record is truncated
     /// (KAFKA-10706).
-    pub(super) fn truncate(&mut self, to: Offset, effects: &mut Vec<Effect>) {
+    pub(super) fn truncate(&mut self, to: Offset, effects: &mut Vec<ReplicaEffect>) {
         if to < self.start {
             return self.truncate_fully(to, effects);
         }
@@ -98,7 +98,7 @@ impl LogState {
             self.leo = to;
             self.hw = self.hw.min(to);
             self.flushed = self.flushed.min(to);
-            effects.push(Effect::Truncate { to });
+            effects.push(ReplicaEffect::Truncate { to });
         }
         if self.epochs.truncate_from_end(self.leo) == CacheChange::Changed {
             self.store_epochs(StoreWhen::Lazily, effects);
@@ -107,19 +107,19 @@ impl LogState {
 
     /// Empties the log, and moves the log start, LEO and high watermark to `start_at` (rule T7,
     /// KAFKA-9491).
-    pub(super) fn truncate_fully(&mut self, start_at: Offset, effects: &mut Vec<Effect>) {
+    pub(super) fn truncate_fully(&mut self, start_at: Offset, effects: &mut Vec<ReplicaEffect>) {
         self.start = start_at;
         self.leo = start_at;
         self.hw = start_at;
         self.flushed = start_at;
         self.epochs.clear();
-        effects.push(Effect::TruncateFully { start_at });
+        effects.push(ReplicaEffect::TruncateFully { start_at });
         self.store_epochs(StoreWhen::BeforeNext, effects);
     }
 
     /// Deletes every record, along with the producer state derived from them (rule T9). The last
     /// epoch stays in the cache, as it does after any deletion.
-    pub(super) fn discard(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn discard(&mut self, effects: &mut Vec<ReplicaEffect>) {
         let last = self.epochs.latest();
         self.truncate_fully(self.leo, effects);
         if let Some(epoch) = last {
@@ -128,12 +128,12 @@ impl LogState {
     }
 
     /// Deletes the records below `to`, provided that all of them are committed (rule G5).
-    pub(super) fn advance_start(&mut self, to: Offset, effects: &mut Vec<Effect>) {
+    pub(super) fn advance_start(&mut self, to: Offset, effects: &mut Vec<ReplicaEffect>) {
         if to <= self.start || to > self.hw {
             return;
         }
         self.start = to;
-        effects.push(Effect::AdvanceLogStart { to });
+        effects.push(ReplicaEffect::AdvanceLogStart { to });
         if self.epochs.truncate_from_start(to) == CacheChange::Changed {
             self.store_epochs(StoreWhen::Lazily, effects);
         }
@@ -144,8 +144,8 @@ impl LogState {
         self.flushed = self.flushed.max(upto.min(self.leo));
     }
 
-    fn store_epochs(&self, when: StoreWhen, effects: &mut Vec<Effect>) {
-        effects.push(Effect::StoreEpochs { entries: self.epochs.entries().to_vec(), when });
+    fn store_epochs(&self, when: StoreWhen, effects: &mut Vec<ReplicaEffect>) {
+        effects.push(ReplicaEffect::StoreEpochs { entries: self.epochs.entries().to_vec(), when });
     }
 }
 

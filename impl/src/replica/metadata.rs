@@ -1,6 +1,6 @@
 //! Metadata updates, and the role changes that follow from them.
 
-use super::io::{Effect, MetadataImage, PartitionImage};
+use super::io::{MetadataImage, PartitionImage, ReplicaEffect};
 use super::isr::IsrState;
 use super::leader::Leader;
 use super::{Replica, Role};
@@ -40,7 +40,7 @@ impl Replica {
         &mut self,
         now_ms: i64,
         image: MetadataImage,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let MetadataImage { partition, brokers } = image;
         let own = brokers.get(&self.id).map(|b| b.epoch);
@@ -83,7 +83,7 @@ impl Replica {
 
     /// Applies an update within the same leader epoch (rules L2, L4, M2). Follower progress is
     /// kept, and no new fetch is sent unless this broker has just been added to the assignment.
-    fn update_within_epoch(&mut self, image: PartitionImage, effects: &mut Vec<Effect>) {
+    fn update_within_epoch(&mut self, image: PartitionImage, effects: &mut Vec<ReplicaEffect>) {
         let (known, isr) = split(image);
         let assigned = known.replicas.contains(&self.id);
         if let Role::Leader(leader) = &mut self.role {
@@ -104,7 +104,7 @@ impl Replica {
         &mut self,
         now_ms: i64,
         image: PartitionImage,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ReplicaEffect>,
     ) {
         let (known, isr) = split(image);
         let (epoch, leads) = (known.leader_epoch, known.leader == Some(self.id));
@@ -127,14 +127,14 @@ impl Replica {
 
     /// Deletes the log of a replica that was removed from the assignment, even if the removal
     /// happened while this broker was down (rule J9).
-    fn leave_assignment(&mut self, effects: &mut Vec<Effect>) {
+    fn leave_assignment(&mut self, effects: &mut Vec<ReplicaEffect>) {
         self.role = Role::Idle;
         if self.log.leo > Offset(0) || self.log.epochs.latest().is_some() {
             self.log.truncate_fully(Offset(0), effects);
         }
     }
 
-    fn become_follower(&mut self, effects: &mut Vec<Effect>) {
+    fn become_follower(&mut self, effects: &mut Vec<ReplicaEffect>) {
         self.role = Role::Follower;
         self.send_fetch(effects);
     }

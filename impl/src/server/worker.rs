@@ -39,7 +39,7 @@ use super::steps::hosted::Hosted;
 use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
 use super::steps::shard::{self, Config, Shard};
 use crate::groups;
-use crate::replica::io::{AlterPartitionResponse, BrokerState, Input};
+use crate::replica::io::{AlterPartitionResponse, BrokerState, ReplicaInput};
 use crate::storage::data::acknowledged::{Acknowledged, Slot};
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::{Damaged, LogDirs, Opened};
@@ -250,7 +250,8 @@ impl Worker {
                 let is_accepted = matches!(answer, AlterPartitionResponse::Accepted { .. });
                 if expands { &metrics.isr_expands } else { &metrics.isr_shrinks }
                     .inc_by(is_accepted.into());
-                let input = Input::AlterPartitionAnswer { now_ms: round.now_ms, proposal, answer };
+                let input =
+                    ReplicaInput::AlterPartitionAnswer { now_ms: round.now_ms, proposal, answer };
                 if let Some(hosted) = self.shard.touch(partition) {
                     hosted.step(input, round);
                 }

@@ -10,8 +10,9 @@ use serde::de::{DeserializeSeed, EnumAccess, VariantAccess as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PartitionId;
-use super::line::{ControllerState, Decision, Header, Line};
+use super::line::{ControllerState, Decision, Follower, Header, Line, Offsets, Standing};
 use crate::controller::{ControllerEffect, Reassignment, RecoveryInput};
+use crate::replica::io::{ReplicaEffect, ReplicaInput};
 use crate::types::{BrokerId, Offset};
 
 /// The `version` that a broker writes.
@@ -44,6 +45,9 @@ pub enum Event {
     /// The broker's disk was replaced with an empty one after this process exited. This is always
     /// the last event.
     DiskReplaced,
+    /// A replica's step that [`Line::Step`] cannot express, because its input or one of its effects
+    /// is newer than version 2.
+    ReplicaStep(ReplicaStep),
     /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
@@ -98,6 +102,22 @@ pub struct Compacted {
     pub upto: Offset,
 }
 
+/// See [`Event::ReplicaStep`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "`line::Step` documents the same fields")]
+pub struct ReplicaStep {
+    pub of: PartitionId,
+    pub took: ReplicaInput,
+    pub crcs: Vec<u32>,
+    pub did: Vec<ReplicaEffect>,
+    pub log: Offsets,
+    pub followers: Vec<Follower>,
+    pub waiting: usize,
+    pub standing: Option<Box<Standing>>,
+}
+
 impl Event {
     /// The event's partition, or `None` if the event concerns the whole broker.
     pub fn partition(&self) -> Option<PartitionId> {
@@ -107,6 +127,7 @@ impl Event {
             | Self::Recovering(Recovering { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
+            | Self::ReplicaStep(ReplicaStep { of, .. })
             | Self::Damaged(of)
             | Self::Removed(of) => Some(*of),
             Self::DiskReplaced => None,
@@ -158,6 +179,7 @@ impl<'de> Visitor<'de> for ByKind {
             "compacted" => content.newtype_variant().map(Event::Compacted),
             "removed" => content.newtype_variant().map(Event::Removed),
             "damaged" => content.newtype_variant().map(Event::Damaged),
+            "replica-step" => content.newtype_variant().map(Event::ReplicaStep),
             "disk-replaced" => content.unit_variant().map(|()| Event::DiskReplaced),
             _ => Line::deserialize(EnumAccessDeserializer::new(Begun::<A> { kind, content }))
                 .map(Event::Line),
@@ -180,5 +202,29 @@ impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Begun<'de, A> {
         seed: S,
     ) -> Result<(S::Value, A::Variant), A::Error> {
         Ok((seed.deserialize(StrDeserializer::<A::Error>::new(&self.kind))?, self.content))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::TopicId;
+
+    #[test]
+    fn a_step_with_open_inputs_and_effects_is_read_back() {
+        let of = (TopicId([1; 16]), 2);
+        let event = Event::ReplicaStep(ReplicaStep {
+            of,
+            took: ReplicaInput::AdvanceLogStart { to: Offset(3) },
+            crcs: vec![4],
+            did: vec![ReplicaEffect::AdvanceLogStart { to: Offset(3) }],
+            log: Offsets::default(),
+            followers: vec![Follower::default()],
+            waiting: 5,
+            standing: Some(Box::default()),
+        });
+        let line = serde_json::to_string(&event).unwrap();
+        assert_eq!(serde_json::from_str::<Event>(&line).unwrap(), event);
+        assert_eq!(event.partition(), Some(of));
     }
 }

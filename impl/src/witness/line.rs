@@ -12,7 +12,9 @@ use twox_hash::XxHash32;
 
 use super::PartitionId;
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
-use crate::replica::io::{BrokerImage, Effect, Input, MetadataImage, RequestId};
+use crate::replica::io::{
+    BrokerImage, Effect, Input, MetadataImage, ReplicaEffect, ReplicaInput, RequestId,
+};
 use crate::replica::isr::{Membership, Outcome, Progress};
 use crate::replica::{self, Replica};
 use crate::storage::log::batch::BatchHeader;
@@ -263,6 +265,18 @@ impl Line {
             | Self::Unmodelled { of, .. } => Some(*of),
             Self::End { .. } => None,
         }
+    }
+}
+
+impl Step {
+    /// The fields `took` and `did`, or `None` if this version of the format cannot express them.
+    pub(super) fn express<'a>(
+        input: &ReplicaInput,
+        effects: impl Iterator<Item = &'a ReplicaEffect>,
+    ) -> Option<(Input, Vec<Effect>)> {
+        let took = Input::try_from(input.clone()).ok()?;
+        let did: Result<_, _> = effects.cloned().map(Effect::try_from).collect();
+        Some((took, did.ok()?))
     }
 }
 

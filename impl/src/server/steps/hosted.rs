@@ -22,7 +22,7 @@ use super::retention::Retention;
 use crate::controller::LogReport;
 use crate::partition::{Partition, Payload};
 use crate::replica::Replica;
-use crate::replica::io::{Effect, FetchRequest, Input, RequestId};
+use crate::replica::io::{FetchRequest, ReplicaEffect, ReplicaInput, RequestId};
 use crate::replica::isr::{Membership, Outcome as Proposed};
 use crate::server::settings::TopicConfig;
 use crate::storage::data::layout::TopicPartition;
@@ -70,7 +70,7 @@ pub struct Hosted<D> {
     config: TopicConfig,
     retention: Retention,
     summarized: summary::Summarized,
-    held: Vec<Effect>,
+    held: Vec<ReplicaEffect>,
     requests: u64,
     /// The pending produces, each with its append time if the topic uses LogAppendTime.
     produces: BTreeMap<RequestId, (Producer, Option<i64>)>,
@@ -160,13 +160,13 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Steps the replica state machine with an input that has no records.
-    pub fn step(&mut self, input: Input, round: &Round<'_>) {
+    pub fn step(&mut self, input: ReplicaInput, round: &Round<'_>) {
         self.step_with(input, Payload::None, round);
     }
 
     /// Steps the replica state machine. Returns whether the step issued a fetch, which resets the
     /// backoff.
-    fn step_with(&mut self, input: Input, payload: Payload<'_>, round: &Round<'_>) -> bool {
+    fn step_with(&mut self, input: ReplicaInput, payload: Payload<'_>, round: &Round<'_>) -> bool {
         self.prepare_append(payload.bytes());
         let (watch, before) = (round.witness.map(|it| it.of(self.id)), self.held.len());
         let (start, leo) = (self.log().start(), self.log().leo());
@@ -182,7 +182,8 @@ impl<D: Disk> Hosted<D> {
         if self.partition.failure.is_none() {
             self.retention.follow(log, (start, leo), payload, round.wall_ms);
         }
-        let fetches = self.held[before..].iter().any(|it| matches!(it, Effect::SendFetch { .. }));
+        let fetches =
+            self.held[before..].iter().any(|it| matches!(it, ReplicaEffect::SendFetch { .. }));
         if fetches {
             self.backoff_ms = 0;
         }
@@ -310,7 +311,10 @@ impl<D: Disk> Hosted<D> {
             return round.out.push(Output::Outcome(slot, ErrorCode::OffsetOutOfRange.into()));
         }
         if epoch.is_some() {
-            self.step(Input::AdvanceLogStart { to: u64::try_from(to).map_or(hw, Offset) }, round);
+            self.step(
+                ReplicaInput::AdvanceLogStart { to: u64::try_from(to).map_or(hw, Offset) },
+                round,
+            );
         }
         let deadline_ms = round.now_ms.saturating_add(timeout_ms.into());
         self.deletions.push(Deletion { to: self.log().start(), epoch, deadline_ms, slot });
@@ -352,8 +356,10 @@ impl<D: Disk> Hosted<D> {
             it.error == ErrorCode::None && it.diverging.is_none() && it.batches.is_empty()
         });
         let input = match response {
-            Some(answer) => Input::FetchAnswer { now_ms: round.now_ms, from, request, answer },
-            None => Input::FetchLost { from, request },
+            Some(answer) => {
+                ReplicaInput::FetchAnswer { now_ms: round.now_ms, from, request, answer }
+            }
+            None => ReplicaInput::FetchLost { from, request },
         };
         let (backoff_ms, committed) = (self.backoff_ms, self.replica().hw());
         let payload = Payload::Fetched { bytes: &frame[records], spans: &spans };
@@ -387,9 +393,9 @@ impl<D: Disk> Hosted<D> {
             expires = leader.waiting.values().any(|it| it.deadline_ms <= now_ms);
         }
         let due = [
-            (resends, Input::ResendProposal { now_ms }),
-            (checks_lag && replica.leader().is_some(), Input::CheckLag { now_ms }),
-            (expires, Input::ExpireProduces { now_ms }),
+            (resends, ReplicaInput::ResendProposal { now_ms }),
+            (checks_lag && replica.leader().is_some(), ReplicaInput::CheckLag { now_ms }),
+            (expires, ReplicaInput::ExpireProduces { now_ms }),
         ];
         let mut was_due = self.fetches_at().is_some_and(|at| at <= now_ms)
             || self.must_flush(now_ms)
@@ -407,7 +413,7 @@ impl<D: Disk> Hosted<D> {
     pub fn complete_produces(&mut self, round: &Round<'_>) {
         let (leader, hw) = (self.replica().leader(), self.replica().hw());
         if leader.is_some_and(|leader| leader.waiting.values().any(|it| it.required <= hw)) {
-            self.step(Input::CompleteProduces { now_ms: round.now_ms }, round);
+            self.step(ReplicaInput::CompleteProduces { now_ms: round.now_ms }, round);
         }
     }
 
@@ -431,15 +437,15 @@ impl<D: Disk> Hosted<D> {
         let mut held = std::mem::take(&mut self.held);
         for message in held.drain(..) {
             match message {
-                Effect::AnswerProduce { request, error, base_offset: offset } => {
+                ReplicaEffect::AnswerProduce { request, error, base_offset: offset } => {
                     let log_start = offset.and(Some(self.log().start()));
                     self.acknowledge(request, Outcome { offset, log_start, ..error.into() }, round);
                 }
-                Effect::SendAlterPartition(request) => {
+                ReplicaEffect::SendAlterPartition { proposal: request } => {
                     let (partition, expands) = (self.id, request.isr.len() > isr);
                     round.out.push(Output::Proposal(Proposal { partition, request, expands }));
                 }
-                Effect::SendFetch { to, fetch } => {
+                ReplicaEffect::SendFetch { to, fetch } => {
                     let at = round.now_ms.saturating_add(self.backoff_ms);
                     self.backed_off = Some((at, to, fetch));
                 }

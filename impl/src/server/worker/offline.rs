@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Worker;
 use crate::controller::Controller;
-use crate::replica::io::{Input, PartitionImage};
+use crate::replica::io::{PartitionImage, ReplicaInput};
 use crate::server::error::ServerError;
 use crate::server::link;
 use crate::server::peers::list_offsets;
@@ -99,7 +99,7 @@ impl Worker {
                 // step drops are therefore saved in a stray directory.
                 hosted.keeping.iter_mut().for_each(|it| it.has_leader = false);
                 hosted.step(
-                    Input::Metadata { now_ms: round.now_ms, image: controller.image() },
+                    ReplicaInput::Metadata { now_ms: round.now_ms, image: controller.image() },
                     round,
                 );
             }

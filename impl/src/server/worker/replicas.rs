@@ -8,7 +8,7 @@ use super::{Worker, drop_logs};
 use crate::controller::Controller;
 use crate::partition::Partition;
 use crate::replica;
-use crate::replica::io::Input;
+use crate::replica::io::ReplicaInput;
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
 use crate::server::journal::last_copy;
@@ -143,7 +143,7 @@ impl Worker {
             hosted.partition.producers.may_have_forgotten(forgotten);
             hosted.keeping = Some(keeping);
             if is_new || known.is_none_or(|known| known.image() != image) {
-                hosted.step(Input::Metadata { now_ms, image }, round);
+                hosted.step(ReplicaInput::Metadata { now_ms, image }, round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);

@@ -2,7 +2,9 @@
 
 use super::Hosted;
 use crate::partition::records::headers;
-use crate::replica::io::{Effect, FetchRequest, Input, OffsetSpec, ReadRange, RequestId};
+use crate::replica::io::{
+    FetchRequest, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
+};
 use crate::server::steps::parts::{Fetched, Handle, Lookup, Outcome, Output, Piece, Round, Slot};
 use crate::storage::disk::Disk;
 use crate::storage::log::{Extent, LogError};
@@ -31,7 +33,7 @@ impl<D: Disk> Hosted<D> {
         if let Some(follower) = fetch.replica_id.filter(|it| replicas.contains(it)) {
             self.follower_starts.insert(follower, (fetch.current_epoch, fetch.log_start));
         }
-        self.step(Input::Fetch { now_ms: round.now_ms, request, fetch }, round);
+        self.step(ReplicaInput::Fetch { now_ms: round.now_ms, request, fetch }, round);
         (request, self.respond(&fetch, room, round))
     }
 
@@ -42,7 +44,7 @@ impl<D: Disk> Hosted<D> {
         room: Room,
         round: &Round<'_>,
     ) -> Fetched {
-        self.step(Input::Reread { request, fetch }, round);
+        self.step(ReplicaInput::Reread { request, fetch }, round);
         self.respond(&fetch, room, round)
     }
 
@@ -56,7 +58,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Takes the replica state machine's response to a fetch, and reads the records that it names.
     fn respond(&mut self, fetch: &FetchRequest, room: Room, round: &Round<'_>) -> Fetched {
-        let Some(Effect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
+        let Some(ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
             self.held.pop()
         else {
             unreachable!("a fetch ends in its response")
@@ -116,7 +118,8 @@ impl<D: Disk> Hosted<D> {
 
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, round: &mut Round<'_>) {
         let request = self.next_request();
-        let list = |current_epoch, wanted| Input::ListOffset { request, current_epoch, wanted };
+        let list =
+            |current_epoch, wanted| ReplicaInput::ListOffset { request, current_epoch, wanted };
         let log_end = Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() };
         let outcome = match lookup {
             Lookup::Offset(epoch, wanted) => self.ask_core(list(epoch, wanted), round),
@@ -127,7 +130,7 @@ impl<D: Disk> Hosted<D> {
                 }
             }
             Lookup::EpochEnd(current_epoch, epoch) => {
-                self.ask_core(Input::EndOffset { request, current_epoch, epoch }, round)
+                self.ask_core(ReplicaInput::EndOffset { request, current_epoch, epoch }, round)
             }
             // Look up the earliest offset and discard it, so that the replica state machine checks
             // the role and the epoch. That lookup does not depend on the high watermark.
@@ -156,11 +159,13 @@ impl<D: Disk> Hosted<D> {
         round.out.push(Output::Outcome(slot, outcome));
     }
 
-    fn ask_core(&mut self, input: Input, round: &Round<'_>) -> Outcome {
+    fn ask_core(&mut self, input: ReplicaInput, round: &Round<'_>) -> Outcome {
         self.step(input, round);
         let (error, epoch, offset) = match self.held.pop() {
-            Some(Effect::AnswerListOffset { error, offset, epoch, .. }) => (error, epoch, offset),
-            Some(Effect::AnswerEndOffset { error, end, .. }) => {
+            Some(ReplicaEffect::AnswerListOffset { error, offset, epoch, .. }) => {
+                (error, epoch, offset)
+            }
+            Some(ReplicaEffect::AnswerEndOffset { error, end, .. }) => {
                 (error, end.unzip().0, end.unzip().1)
             }
             _ => unreachable!("a lookup ends in its response"),

@@ -45,8 +45,8 @@ fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bo
     let mut image = Controller::new(vec![LEADER, me], 1, Elr::On).image();
     (image.partition.leader_epoch, image.partition.isr) = (Epoch(1), [LEADER].into());
     image.partition.replicas.retain(|it| *it == LEADER || response.is_some());
-    hosted.step(Input::Metadata { now_ms: 0, image }, round);
-    if let Some(Effect::SendFetch { fetch, .. }) = hosted.held.pop() {
+    hosted.step(ReplicaInput::Metadata { now_ms: 0, image }, round);
+    if let Some(ReplicaEffect::SendFetch { fetch, .. }) = hosted.held.pop() {
         hosted.fetched((LEADER, Answer { response, ..Answer::lost((id, fetch)) }, &[]), 0, round);
     }
     [hosted.log(), &open("t-0.1-stray")].map(|it| it.leo().0 - it.start().0)
@@ -74,7 +74,7 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
     let mut hosted = Hosted::new(((TopicId([1; 16]), 0), ("t".to_owned(), 0)), partition, round);
     let mut image = Controller::new(vec![LEADER], 1, Elr::On).image();
     (image.partition.leader, image.partition.leader_epoch) = (None, Epoch(2));
-    hosted.step(Input::Metadata { now_ms: 0, image }, round);
+    hosted.step(ReplicaInput::Metadata { now_ms: 0, image }, round);
     assert_eq!(LogReport::of(hosted.replica()).unwrap().epochs, [(Epoch(1), Offset(74))]);
     assert_eq!(hosted.report().holding.unwrap().1.epochs, [(Epoch(1), Offset(93))]);
 }

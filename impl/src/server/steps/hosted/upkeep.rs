@@ -3,7 +3,7 @@
 use super::Hosted;
 use crate::partition::Partition;
 use crate::partition::records::headers;
-use crate::replica::io::Input;
+use crate::replica::io::ReplicaInput;
 use crate::server::settings::TopicConfig;
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::server::steps::retention::{Order, Successors};
@@ -55,10 +55,10 @@ impl<D: Disk> Hosted<D> {
     /// (rule D6).
     pub fn flushed(&mut self, result: Result<Offset, String>, round: &Round<'_>) {
         let input = match result {
-            Ok(upto) => Input::Flushed { upto },
+            Ok(upto) => ReplicaInput::Flushed { upto },
             Err(why) => {
                 self.partition.failure.get_or_insert(why);
-                Input::AppendFailed
+                ReplicaInput::AppendFailed
             }
         };
         self.step(input, round);
@@ -74,7 +74,7 @@ impl<D: Disk> Hosted<D> {
         let to = self.retention.retained(log, hw, self.config, round.wall_ms);
         if to > log.start() && self.leader_epoch().is_some() {
             let (name, offsets) = (self.name.clone(), log.start()..to);
-            self.step(Input::AdvanceLogStart { to }, round);
+            self.step(ReplicaInput::AdvanceLogStart { to }, round);
             round.out.push(Output::Event(Event::Expired { name, offsets }));
         }
     }

@@ -13,8 +13,8 @@ mod scenarios;
 
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr};
 use crate::replica::io::{
-    AlterPartitionRequest, AlterPartitionResponse, BatchShape, Effect, FetchRequest, FetchResponse,
-    Input, LogShape, MetadataImage, ReadRange, RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
+    LogShape, MetadataImage, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::{Config, Leader, Replica};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
@@ -67,7 +67,7 @@ pub struct World {
     last_request: u64,
 }
 
-/// The fields of an [`Effect::AnswerFetch`].
+/// The fields of an [`ReplicaEffect::AnswerFetch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchResult {
     pub error: ErrorCode,
@@ -169,13 +169,15 @@ impl World {
     }
 
     /// Steps one replica, and executes and returns the effects.
-    pub fn step(&mut self, id: i32, input: Input) -> Vec<Effect> {
+    pub fn step(&mut self, id: i32, input: ReplicaInput) -> Vec<ReplicaEffect> {
         let mut effects = vec![];
         let reply = match &input {
-            Input::FetchAnswer { .. } => self.nodes.get_mut(&id).expect("a broker").reply.take(),
+            ReplicaInput::FetchAnswer { .. } => {
+                self.nodes.get_mut(&id).expect("a broker").reply.take()
+            }
             _ => None,
         };
-        self.nodes.get_mut(&id).expect("a broker").replica.step(input, &mut effects);
+        self.nodes.get_mut(&id).expect("a broker").replica.handle(input, &mut effects);
         for effect in &effects {
             self.execute(id, effect, reply.as_ref());
         }
@@ -191,14 +193,14 @@ impl World {
         effects
     }
 
-    fn execute(&mut self, id: i32, effect: &Effect, reply: Option<&Reply>) {
+    fn execute(&mut self, id: i32, effect: &ReplicaEffect, reply: Option<&Reply>) {
         let node = self.nodes.get_mut(&id).expect("a broker");
         match effect {
-            Effect::Append { request, base, epoch } => {
+            ReplicaEffect::Append { request, base, epoch } => {
                 assert_eq!(base.0, node.start + node.records.len() as u64);
                 node.records.push((*epoch, request.0));
             }
-            Effect::AppendReplicated { batches } => {
+            ReplicaEffect::AppendReplicated { batches } => {
                 let reply = reply.expect("a response is being handled");
                 for batch in batches {
                     assert_eq!(batch.base.0, node.start + node.records.len() as u64);
@@ -207,28 +209,28 @@ impl World {
                     node.records.extend(&reply.records[from..from + count]);
                 }
             }
-            Effect::Truncate { to } => node.records.truncate((to.0 - node.start) as usize),
-            Effect::TruncateFully { start_at } => {
+            ReplicaEffect::Truncate { to } => node.records.truncate((to.0 - node.start) as usize),
+            ReplicaEffect::TruncateFully { start_at } => {
                 node.records.clear();
                 node.start = start_at.0;
             }
-            Effect::AdvanceLogStart { to } => {
+            ReplicaEffect::AdvanceLogStart { to } => {
                 node.records.drain(..(to.0 - node.start) as usize);
                 node.start = to.0;
             }
-            Effect::StoreEpochs { entries, .. } => node.stored_epochs.clone_from(entries),
-            Effect::SendFetch { to, fetch } => {
+            ReplicaEffect::StoreEpochs { entries, .. } => node.stored_epochs.clone_from(entries),
+            ReplicaEffect::SendFetch { to, fetch } => {
                 node.fetch = Some((to.0, *fetch));
                 node.fetches_sent += 1;
             }
-            Effect::AnswerProduce { request, error, base_offset } => {
+            ReplicaEffect::AnswerProduce { request, error, base_offset } => {
                 let twice = self.completed.insert(request.0, (*error, *base_offset));
                 assert_eq!(twice, None, "completed twice");
             }
-            Effect::SendAlterPartition(proposal) => self.proposals.push(proposal.clone()),
-            Effect::AnswerFetch { .. }
-            | Effect::AnswerEndOffset { .. }
-            | Effect::AnswerListOffset { .. } => {}
+            ReplicaEffect::SendAlterPartition { proposal } => self.proposals.push(proposal.clone()),
+            ReplicaEffect::AnswerFetch { .. }
+            | ReplicaEffect::AnswerEndOffset { .. }
+            | ReplicaEffect::AnswerListOffset { .. } => {}
         }
     }
 
@@ -259,28 +261,29 @@ impl World {
     }
 
     /// A broker applies the newest image, skipping any it has not seen (rule M6).
-    pub fn apply(&mut self, id: i32) -> Vec<Effect> {
+    pub fn apply(&mut self, id: i32) -> Vec<ReplicaEffect> {
         let newest = self.images.len() - 1;
         self.apply_image(id, newest)
     }
 
-    pub fn apply_image(&mut self, id: i32, nth: usize) -> Vec<Effect> {
+    pub fn apply_image(&mut self, id: i32, nth: usize) -> Vec<ReplicaEffect> {
         let image = self.images[nth].clone();
-        self.step(id, Input::Metadata { now_ms: self.now, image })
+        self.step(id, ReplicaInput::Metadata { now_ms: self.now, image })
     }
 
     /// Produces one record with a two-minute timeout, and returns the request id.
     pub fn produce(&mut self, id: i32, acks: i16) -> u64 {
         self.last_request += 1;
         let (now_ms, request) = (self.now, RequestId(self.last_request));
-        let produce = Input::Produce { now_ms, request, acks, records: 1, timeout_ms: 120_000 };
+        let produce =
+            ReplicaInput::Produce { now_ms, request, acks, records: 1, timeout_ms: 120_000 };
         self.step(id, produce);
         self.last_request
     }
 
     /// Completes the delayed produces that are ready, and stores their responses in `completed`.
     pub fn complete(&mut self, id: i32) {
-        self.step(id, Input::CompleteProduces { now_ms: self.now });
+        self.step(id, ReplicaInput::CompleteProduces { now_ms: self.now });
     }
 
     pub fn error_of(&mut self, id: i32, request: u64) -> Option<ErrorCode> {
@@ -289,12 +292,12 @@ impl World {
     }
 
     /// Fires all timers, in the same order as a real broker.
-    pub fn tick(&mut self, id: i32) -> Vec<Effect> {
+    pub fn tick(&mut self, id: i32) -> Vec<ReplicaEffect> {
         let now_ms = self.now;
         let inputs = [
-            Input::ResendProposal { now_ms },
-            Input::CheckLag { now_ms },
-            Input::ExpireProduces { now_ms },
+            ReplicaInput::ResendProposal { now_ms },
+            ReplicaInput::CheckLag { now_ms },
+            ReplicaInput::ExpireProduces { now_ms },
         ];
         inputs.into_iter().flat_map(|input| self.step(id, input)).collect()
     }
@@ -303,7 +306,7 @@ impl World {
     pub fn fetch(&mut self, id: i32, fetch: FetchRequest) -> FetchResult {
         self.last_request += 1;
         let request = RequestId(self.last_request);
-        let effects = self.step(id, Input::Fetch { now_ms: self.now, request, fetch });
+        let effects = self.step(id, ReplicaInput::Fetch { now_ms: self.now, request, fetch });
         fetch_result(&effects)
     }
 
@@ -343,11 +346,11 @@ impl World {
     }
 
     /// Delivers the in-flight fetch response to a follower.
-    pub fn deliver_reply(&mut self, follower: i32) -> Vec<Effect> {
+    pub fn deliver_reply(&mut self, follower: i32) -> Vec<ReplicaEffect> {
         let reply = self.nodes[&follower].reply.clone().expect("a response");
         let Reply { from, request, answer, .. } = reply;
         let (now_ms, from) = (self.now, BrokerId(from));
-        self.step(follower, Input::FetchAnswer { now_ms, from, request, answer })
+        self.step(follower, ReplicaInput::FetchAnswer { now_ms, from, request, answer })
     }
 
     /// One fetch round trip.
@@ -375,9 +378,9 @@ impl World {
         leader: i32,
         proposal: AlterPartitionRequest,
         answer: AlterPartitionResponse,
-    ) -> Vec<Effect> {
+    ) -> Vec<ReplicaEffect> {
         let now_ms = self.now;
-        self.step(leader, Input::AlterPartitionAnswer { now_ms, proposal, answer })
+        self.step(leader, ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer })
     }
 
     /// Advances the clock past `replica.lag.time.max.ms`, and completes the resulting ISR shrink.
@@ -390,9 +393,9 @@ impl World {
 }
 
 /// The fetch response among these effects.
-pub fn fetch_result(effects: &[Effect]) -> FetchResult {
-    let answer = |effect: &Effect| match *effect {
-        Effect::AnswerFetch { error, hw, log_start, diverging, read, .. } => {
+pub fn fetch_result(effects: &[ReplicaEffect]) -> FetchResult {
+    let answer = |effect: &ReplicaEffect| match *effect {
+        ReplicaEffect::AnswerFetch { error, hw, log_start, diverging, read, .. } => {
             Some(FetchResult { error, hw, log_start, diverging, read })
         }
         _ => None,

@@ -3,7 +3,7 @@
 
 use super::{World, ids};
 use crate::controller::ControllerInput;
-use crate::replica::io::{AlterPartitionResponse, Input};
+use crate::replica::io::{AlterPartitionResponse, ReplicaInput};
 use crate::replica::isr::Progress;
 use crate::replica::isr::{Membership, Outcome};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
@@ -188,7 +188,7 @@ fn x7_a_follower_joins_only_after_deleting_records_below_the_leaders_start() {
     w.produce(2, 1);
     w.shrink(2);
     assert_eq!((w.at(1), w.at(2)), ((1, 0), (1, 1)), "two records at offset 0, one committed");
-    w.step(2, Input::AdvanceLogStart { to: Offset(1) });
+    w.step(2, ReplicaInput::AdvanceLogStart { to: Offset(1) });
 
     let result = w.deliver_fetch(1);
     assert_eq!(

@@ -5,7 +5,8 @@ use crate::controller::ControllerInput;
 use crate::replica::Role;
 use crate::replica::follower::truncation_offset;
 use crate::replica::io::{
-    BatchShape, BrokerState, Effect, FetchRequest, FetchResponse, Input, MetadataImage, StoreWhen,
+    BatchShape, BrokerState, FetchRequest, FetchResponse, MetadataImage, ReplicaEffect,
+    ReplicaInput, StoreWhen,
 };
 use crate::replica::log_state::EpochCache;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -22,14 +23,14 @@ fn good(hw: u64, batches: &[BatchShape]) -> FetchResponse {
 
 /// Clones broker 2, and gives the clone `answer` as broker 1's response to its latest fetch.
 /// Returns the effects other than the next fetch, and the clone's LEO and high watermark.
-fn respond(w: &World, answer: FetchResponse) -> (Vec<Effect>, (u64, u64)) {
+fn respond(w: &World, answer: FetchResponse) -> (Vec<ReplicaEffect>, (u64, u64)) {
     let mut replica = w.node(2).replica.clone();
     let (_, request) = w.node(2).fetch.unwrap();
     let (now_ms, from) = (w.now, BrokerId(1));
     let mut effects = vec![];
-    replica.step(Input::FetchAnswer { now_ms, from, request, answer }, &mut effects);
+    replica.handle(ReplicaInput::FetchAnswer { now_ms, from, request, answer }, &mut effects);
     match effects.pop() {
-        Some(Effect::SendFetch { fetch, .. }) => assert_eq!(fetch.offset, replica.leo()),
+        Some(ReplicaEffect::SendFetch { fetch, .. }) => assert_eq!(fetch.offset, replica.leo()),
         other => panic!("each response is followed by a fetch, not by {other:?}"),
     }
     (effects, (replica.leo().0, replica.hw().0))
@@ -46,10 +47,10 @@ fn following() -> World {
     w
 }
 
-fn image_with(w: &World, change: impl Fn(&mut MetadataImage)) -> Input {
+fn image_with(w: &World, change: impl Fn(&mut MetadataImage)) -> ReplicaInput {
     let mut image = w.controller.image();
     change(&mut image);
-    Input::Metadata { now_ms: w.now, image }
+    ReplicaInput::Metadata { now_ms: w.now, image }
 }
 
 #[test]
@@ -58,7 +59,7 @@ fn a_follower_fetches_from_a_new_leader_at_once_without_truncating() {
     w.move_leader(2);
     w.move_leader(1);
     let effects = w.apply(2);
-    let [Effect::SendFetch { to, fetch }] = effects[..] else { panic!("{effects:?}") };
+    let [ReplicaEffect::SendFetch { to, fetch }] = effects[..] else { panic!("{effects:?}") };
     assert_eq!((to, fetch.current_epoch), (BrokerId(1), Some(Epoch(2))), "M2: the epoch grew");
     assert_eq!((fetch.offset, fetch.last_fetched_epoch), (Offset(2), Some(Epoch(0))));
     assert_eq!(fetch.broker_epoch, Some(BrokerEpoch(2)));
@@ -81,14 +82,14 @@ fn no_fetch_is_sent_without_a_leader() {
     assert_eq!(w.node(2).replica.role(), &Role::Follower);
     let (_, request) = w.node(2).fetch.unwrap();
     let (now_ms, from) = (w.now, BrokerId(1));
-    let late = Input::FetchAnswer { now_ms, from, request, answer: good(2, &[]) };
+    let late = ReplicaInput::FetchAnswer { now_ms, from, request, answer: good(2, &[]) };
     assert_eq!(w.step(2, late), []);
 }
 
 /// Delivers a response to `request` from broker `from` to broker `id`.
-fn deliver(w: &mut World, id: i32, from: i32, request: FetchRequest) -> Vec<Effect> {
+fn deliver(w: &mut World, id: i32, from: i32, request: FetchRequest) -> Vec<ReplicaEffect> {
     let (now_ms, answer) = (w.now, good(2, &[batch(2, 3, 0)]));
-    w.step(id, Input::FetchAnswer { now_ms, from: BrokerId(from), request, answer })
+    w.step(id, ReplicaInput::FetchAnswer { now_ms, from: BrokerId(from), request, answer })
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn a_response_counts_only_for_the_current_epoch_leader_and_leo() {
         let request = FetchRequest { current_epoch, ..request };
         assert_eq!(deliver(&mut w, 2, 1, request), []);
         let from = BrokerId(1);
-        assert_eq!(w.step(2, Input::FetchLost { from, request }), []);
+        assert_eq!(w.step(2, ReplicaInput::FetchLost { from, request }), []);
     }
     for offset in [0, 1, 3].map(Offset) {
         assert_eq!(deliver(&mut w, 2, 1, FetchRequest { offset, ..request }), []);
@@ -111,8 +112,8 @@ fn a_response_counts_only_for_the_current_epoch_leader_and_leo() {
     assert_eq!(w.node(2).replica, before);
     assert_eq!(deliver(&mut w, 1, 1, request), [], "a leader does not fetch");
     let from = BrokerId(1);
-    let effects = w.step(2, Input::FetchLost { from, request });
-    assert_eq!(effects, [Effect::SendFetch { to: from, fetch: request }]);
+    let effects = w.step(2, ReplicaInput::FetchLost { from, request });
+    assert_eq!(effects, [ReplicaEffect::SendFetch { to: from, fetch: request }]);
 }
 
 #[test]
@@ -156,14 +157,14 @@ fn the_hw_of_a_diverging_response_is_ignored() {
     let mut divergent = good(2, &[]);
     divergent.diverging = Some((Epoch(0), Offset(1)));
     let (effects, at) = respond(&w, divergent);
-    assert_eq!(effects, [Effect::Truncate { to: Offset(1) }]);
+    assert_eq!(effects, [ReplicaEffect::Truncate { to: Offset(1) }]);
     assert_eq!(at, (1, 1));
     let mut deeper = good(2, &[]);
     deeper.diverging = Some((Epoch(0), Offset(0)));
     let (effects, at) = respond(&w, deeper);
     assert_eq!(at, (0, 0), "only a truncation lowers it");
     let (entries, when) = (vec![], StoreWhen::Lazily);
-    assert_eq!(effects[1], Effect::StoreEpochs { entries, when });
+    assert_eq!(effects[1], ReplicaEffect::StoreEpochs { entries, when });
 }
 
 #[test]
@@ -171,7 +172,7 @@ fn batches_from_a_future_epoch_are_dropped() {
     let w = following();
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 5, 1)];
     let (effects, at) = respond(&w, good(9, &sent));
-    assert_eq!(effects, [Effect::AppendReplicated { batches: sent[..1].to_vec() }]);
+    assert_eq!(effects, [ReplicaEffect::AppendReplicated { batches: sent[..1].to_vec() }]);
     assert_eq!(at, (3, 3));
     assert_eq!(respond(&w, good(2, &sent[1..])).0, [], "even the first");
 }
@@ -185,8 +186,8 @@ fn new_epochs_are_stored_before_their_records() {
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 6, 2)];
     let (effects, at) = respond(&w, good(0, &sent));
     let entries = vec![(Epoch(0), Offset(0)), (Epoch(1), Offset(3)), (Epoch(2), Offset(4))];
-    let stored = Effect::StoreEpochs { entries, when: StoreWhen::BeforeNext };
-    assert_eq!(effects, [stored, Effect::AppendReplicated { batches: sent.to_vec() }]);
+    let stored = ReplicaEffect::StoreEpochs { entries, when: StoreWhen::BeforeNext };
+    assert_eq!(effects, [stored, ReplicaEffect::AppendReplicated { batches: sent.to_vec() }]);
     assert_eq!(at, (6, 1));
 }
 
@@ -194,7 +195,10 @@ fn new_epochs_are_stored_before_their_records() {
 fn the_gaps_of_a_compacted_leader_are_kept() {
     let sent = [batch(3, 4, 0), batch(6, 8, 0)];
     let (effects, at) = respond(&following(), good(9, &sent));
-    assert_eq!((effects, at), (vec![Effect::AppendReplicated { batches: sent.to_vec() }], (8, 8)));
+    assert_eq!(
+        (effects, at),
+        (vec![ReplicaEffect::AppendReplicated { batches: sent.to_vec() }], (8, 8))
+    );
 }
 
 #[test]
@@ -235,13 +239,13 @@ fn a_log_that_ends_before_the_leaders_begins_starts_over_there() {
 fn the_log_start_follows_the_leaders() {
     let mut w = following();
     w.round(2);
-    w.step(1, Input::AdvanceLogStart { to: Offset(1) });
+    w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(1) });
     w.round(2);
     let log = w.node(2).replica.log();
     assert_eq!((log.start, log.epochs.entries()), (Offset(1), &[(Epoch(0), Offset(1))][..]));
     // The log start never passes the high watermark, and never moves back.
     for to in [0, 1, 3] {
-        assert_eq!(w.step(1, Input::AdvanceLogStart { to: Offset(to) }), []);
+        assert_eq!(w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(to) }), []);
     }
 }
 
@@ -252,9 +256,9 @@ fn truncating_below_the_log_start_empties_the_log() {
     let mut divergent = good(2, &[]);
     divergent.diverging = Some((Epoch(0), Offset(0)));
     for (start, start_at) in [(1, 0), (2, 2)] {
-        w.step(2, Input::AdvanceLogStart { to: Offset(start) });
+        w.step(2, ReplicaInput::AdvanceLogStart { to: Offset(start) });
         let (effects, at) = respond(&w, divergent.clone());
-        assert_eq!(effects[0], Effect::TruncateFully { start_at: Offset(start_at) });
+        assert_eq!(effects[0], ReplicaEffect::TruncateFully { start_at: Offset(start_at) });
         assert_eq!(at, (start_at, start_at), "T10: one that is empty already keeps its end");
     }
 }
@@ -270,7 +274,7 @@ fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
         let answer =
             FetchResponse { log_start: Some(Offset(start)), diverging, ..good(2, batches) };
         match respond(w, answer).0.first() {
-            Some(Effect::TruncateFully { start_at }) => Some(start_at.0),
+            Some(ReplicaEffect::TruncateFully { start_at }) => Some(start_at.0),
             _ => None,
         }
     };
@@ -281,7 +285,7 @@ fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
     assert_eq!(restart(&w, 1, false, &[]), None, "the leader has its last record");
     assert_eq!(restart(&w, 1, true, &[]), None, "all that stays is committed");
     let (now_ms, from, (_, request)) = (w.now, BrokerId(1), w.node(2).fetch.unwrap());
-    w.step(2, Input::FetchAnswer { now_ms, from, request, answer: good(2, &[]) });
+    w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: good(2, &[]) });
     assert_eq!(restart(&w, 2, false, &[]), None, "all is committed");
     assert_eq!(restart(&w, 1, true, &[]), Some(1), "committed records have diverged");
 }
@@ -294,14 +298,14 @@ fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
     rejected.error = ErrorCode::OffsetOutOfRange;
     rejected.log_start = Some(Offset(5));
     let (now_ms, from) = (w.now, BrokerId(1));
-    w.step(2, Input::FetchAnswer { now_ms, from, request, answer: rejected });
+    w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: rejected });
     assert_eq!(w.at(2), (5, 5));
     let mut whole = good(8, &[batch(3, 8, 0)]);
     whole.log_start = Some(Offset(5));
     let (effects, at) = respond(&w, whole);
-    assert_eq!(effects[0], Effect::TruncateFully { start_at: Offset(3) });
-    assert!(matches!(effects[3], Effect::AppendReplicated { .. }), "{effects:?}");
-    assert_eq!(effects[4], Effect::AdvanceLogStart { to: Offset(5) });
+    assert_eq!(effects[0], ReplicaEffect::TruncateFully { start_at: Offset(3) });
+    assert!(matches!(effects[3], ReplicaEffect::AppendReplicated { .. }), "{effects:?}");
+    assert_eq!(effects[4], ReplicaEffect::AdvanceLogStart { to: Offset(5) });
     assert_eq!(at, (8, 8));
 }
 
@@ -369,7 +373,7 @@ fn an_invalid_image_is_ignored() {
         });
         let before = replica.registration().cloned();
         let mut effects = vec![];
-        replica.step(input, &mut effects);
+        replica.handle(input, &mut effects);
         assert_eq!((effects, replica.registration().cloned()), (vec![], before), "{why}");
     }
 }
@@ -390,7 +394,7 @@ fn joining_and_leaving_the_assignment_in_one_epoch() {
     let again = image_with(&w, |image| {
         image.partition.partition_epoch = PartitionEpoch(2);
     });
-    assert!(matches!(w.step(3, again.clone())[..], [Effect::SendFetch { .. }]));
+    assert!(matches!(w.step(3, again.clone())[..], [ReplicaEffect::SendFetch { .. }]));
     w.step(1, again);
     assert_eq!(w.fetch(1, request).error, ErrorCode::None);
 }

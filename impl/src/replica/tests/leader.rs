@@ -3,26 +3,26 @@
 use super::{FetchResult, T0, World, fetch_result};
 use crate::replica::Role;
 use crate::replica::io::{
-    AlterPartitionRequest, AlterPartitionResponse, Effect, FetchRequest, Input, OffsetSpec,
-    ReadRange, RequestId,
+    AlterPartitionRequest, AlterPartitionResponse, FetchRequest, OffsetSpec, ReadRange,
+    ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::isr::Membership;
 use crate::replica::leader::{Isolation, IsrGate, Verdict, advance_hw, check_epoch, isolation_of};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 
-fn produce(acks: i16, records: u32) -> Input {
+fn produce(acks: i16, records: u32) -> ReplicaInput {
     let (now_ms, request) = (T0, RequestId(900));
-    Input::Produce { now_ms, request, acks, records, timeout_ms: 1_000 }
+    ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms: 1_000 }
 }
 
 /// The error code of the produce response, if any, and the number of appends.
-fn outcome(effects: &[Effect]) -> (Option<ErrorCode>, usize) {
-    let of = |e: &Effect| match e {
-        Effect::AnswerProduce { error, .. } => Some(*error),
+fn outcome(effects: &[ReplicaEffect]) -> (Option<ErrorCode>, usize) {
+    let of = |e: &ReplicaEffect| match e {
+        ReplicaEffect::AnswerProduce { error, .. } => Some(*error),
         _ => None,
     };
-    let appends = effects.iter().filter(|e| matches!(e, Effect::Append { .. })).count();
+    let appends = effects.iter().filter(|e| matches!(e, ReplicaEffect::Append { .. })).count();
     (effects.iter().find_map(of), appends)
 }
 
@@ -32,7 +32,10 @@ fn acks_determines_when_the_response_is_sent_but_not_what_is_written() {
         let mut w = World::new(2, 1);
         let effects = w.step(1, produce(acks, 1));
         assert_eq!(outcome(&effects), (at_once, 1), "acks {acks}");
-        assert!(matches!(effects[0], Effect::Append { base: Offset(0), .. }), "append first");
+        assert!(
+            matches!(effects[0], ReplicaEffect::Append { base: Offset(0), .. }),
+            "append first"
+        );
         assert_eq!(w.leader(1).waiting.len(), usize::from(acks == -1));
     }
 }
@@ -124,7 +127,7 @@ fn the_isr_shrinks_one_millisecond_after_the_limit() {
         partition_epoch: PartitionEpoch(0),
         isr: vec![(BrokerId(1), Some(BrokerEpoch(1)))],
     };
-    assert_eq!(effects, [Effect::SendAlterPartition(expected)]);
+    assert_eq!(effects, [ReplicaEffect::SendAlterPartition { proposal: expected }]);
     w.deliver_proposal();
     w.deliver_decision(1);
     assert!(w.leader(1).isr.under_min_isr(2));
@@ -200,7 +203,7 @@ fn below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
         w.round(2);
     }
     w.round(2);
-    w.step(1, Input::AdvanceLogStart { to: Offset(2) });
+    w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(2) });
     w.move_leader(2);
     w.move_leader(1);
     w.apply(1);
@@ -282,12 +285,15 @@ fn a_delayed_fetch_does_not_count_as_progress() {
     w.now += 30_001;
     let before = w.leader(1).clone();
     let request = RequestId(900);
-    let effects = w.step(1, Input::Reread { request, fetch });
-    assert!(matches!(effects[..], [Effect::AnswerFetch { read: Some(_), .. }]), "{effects:?}");
+    let effects = w.step(1, ReplicaInput::Reread { request, fetch });
+    assert!(
+        matches!(effects[..], [ReplicaEffect::AnswerFetch { read: Some(_), .. }]),
+        "{effects:?}"
+    );
     assert_eq!(w.leader(1), &before);
     w.move_leader(2);
     w.apply(1);
-    let effects = w.step(1, Input::Reread { request, fetch });
+    let effects = w.step(1, ReplicaInput::Reread { request, fetch });
     assert_eq!(fetch_result(&effects).error, ErrorCode::FencedLeaderEpoch);
 }
 
@@ -299,9 +305,9 @@ fn only_the_leader_serves_offset_for_leader_epoch() {
     w.apply(2);
     let end = |w: &mut World, id, current: Option<i32>, epoch| {
         let (request, current_epoch) = (RequestId(900), current.map(Epoch));
-        let input = Input::EndOffset { request, current_epoch, epoch: Epoch(epoch) };
+        let input = ReplicaInput::EndOffset { request, current_epoch, epoch: Epoch(epoch) };
         match w.step(id, input)[..] {
-            [Effect::AnswerEndOffset { error, end, .. }] => (error, end),
+            [ReplicaEffect::AnswerEndOffset { error, end, .. }] => (error, end),
             ref other => panic!("{other:?}"),
         }
     };
@@ -320,8 +326,8 @@ type ListOffsetsResult = (ErrorCode, Option<u64>, Option<i32>);
 
 fn list(w: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) -> ListOffsetsResult {
     let (request, current_epoch) = (RequestId(900), current.map(Epoch));
-    match w.step(id, Input::ListOffset { request, current_epoch, wanted })[..] {
-        [Effect::AnswerListOffset { request: RequestId(900), error, offset, epoch }] => {
+    match w.step(id, ReplicaInput::ListOffset { request, current_epoch, wanted })[..] {
+        [ReplicaEffect::AnswerListOffset { request: RequestId(900), error, offset, epoch }] => {
             (error, offset.map(|offset| offset.0), epoch.map(|epoch| epoch.0))
         }
         ref other => panic!("{other:?}"),
@@ -338,7 +344,7 @@ fn list_offsets_is_fenced_like_a_fetch() {
         w.produce(2, 1);
         w.round(1);
     }
-    w.step(2, Input::AdvanceLogStart { to: Offset(1) });
+    w.step(2, ReplicaInput::AdvanceLogStart { to: Offset(1) });
     let rejected = |error| (error, None, None);
     for (wanted, offset) in [(OffsetSpec::Latest, 2), (OffsetSpec::Earliest, 1)] {
         for (current, response) in [
@@ -356,7 +362,7 @@ fn list_offsets_is_fenced_like_a_fetch() {
     let before = w.leader(2).clone();
     list(&mut w, 2, None, OffsetSpec::Latest);
     assert_eq!(w.leader(2), &before, "it records no progress");
-    w.step(2, Input::AppendFailed);
+    w.step(2, ReplicaInput::AppendFailed);
     for wanted in [OffsetSpec::Latest, OffsetSpec::Earliest] {
         assert_eq!(list(&mut w, 2, None, wanted), rejected(ErrorCode::KafkaStorageError), "D6");
     }
@@ -415,7 +421,7 @@ fn a_lost_proposal_is_resent_unchanged() {
         w.apply(2);
         w.deliver_fetch(2);
         assert_eq!(w.proposals, []);
-        let sends = |e: &Effect| matches!(e, Effect::SendAlterPartition(_));
+        let sends = |e: &ReplicaEffect| matches!(e, ReplicaEffect::SendAlterPartition { .. });
         assert_eq!(w.tick(1).iter().filter(|e| sends(e)).count(), 1);
         assert_eq!(w.proposals.pop().as_ref(), Some(&sent));
         w.tick(1);
@@ -431,16 +437,16 @@ fn each_timer_does_only_its_own_work() {
     w.now = T0 + 30_001;
     let now_ms = w.now;
     let (lag, resend, expire) = (
-        Input::CheckLag { now_ms },
-        Input::ResendProposal { now_ms },
-        Input::ExpireProduces { now_ms },
+        ReplicaInput::CheckLag { now_ms },
+        ReplicaInput::ResendProposal { now_ms },
+        ReplicaInput::ExpireProduces { now_ms },
     );
     assert_eq!(w.step(1, resend.clone()), [], "nothing is proposed");
     assert_eq!(outcome(&w.step(1, expire.clone())), (Some(ErrorCode::RequestTimedOut), 0));
     assert_eq!(w.proposals, [], "a timeout proposes nothing");
     w.completed.clear();
     w.step(1, produce(-1, 1));
-    assert!(matches!(w.step(1, lag.clone())[..], [Effect::SendAlterPartition(_)]));
+    assert!(matches!(w.step(1, lag.clone())[..], [ReplicaEffect::SendAlterPartition { .. }]));
     let sent = w.proposals.remove(0);
     w.now += 1_000;
     for input in [&lag, &resend] {
@@ -451,7 +457,10 @@ fn each_timer_does_only_its_own_work() {
     assert_eq!(w.step(1, lag.clone()), [], "not its work");
     assert_eq!(outcome(&w.step(1, expire.clone())), timed_out);
     assert_eq!(w.proposals, [], "nor that of the timeouts");
-    assert_eq!(w.step(1, resend.clone()), [Effect::SendAlterPartition(sent.clone())]);
+    assert_eq!(
+        w.step(1, resend.clone()),
+        [ReplicaEffect::SendAlterPartition { proposal: sent.clone() }]
+    );
     // A proposal that is obsolete, or whose outcome is unknown, is not resent.
     let rejected = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
     w.respond_to_proposal(1, sent, rejected);
@@ -488,7 +497,7 @@ fn an_inconsistent_alter_partition_response_leaves_the_isr_unchanged() {
 fn a_replica_serves_nothing_after_a_failed_write() {
     let mut w = World::new(2, 1);
     let m = w.produce(1, -1);
-    w.step(1, Input::AppendFailed);
+    w.step(1, ReplicaInput::AppendFailed);
     assert_eq!(w.completed[&m].0, ErrorCode::KafkaStorageError);
     assert_eq!(outcome(&w.step(1, produce(1, 1))), (Some(ErrorCode::KafkaStorageError), 0));
     assert_eq!(w.consume(1, 0).error, ErrorCode::KafkaStorageError);
@@ -496,10 +505,10 @@ fn a_replica_serves_nothing_after_a_failed_write() {
     w.move_leader(1);
     assert_eq!(w.apply(1), []);
     assert_eq!(w.node(1).replica.role(), &Role::Failed);
-    w.step(2, Input::AppendFailed);
+    w.step(2, ReplicaInput::AppendFailed);
     w.apply(2);
     let (_, request) = w.node(2).fetch.unwrap();
-    let lost = Input::FetchLost { from: BrokerId(1), request };
+    let lost = ReplicaInput::FetchLost { from: BrokerId(1), request };
     assert_eq!(w.step(2, lost), [], "it does not even fetch");
 }
 

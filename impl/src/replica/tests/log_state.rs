@@ -1,7 +1,7 @@
 //! Tests how recovery, flushes and truncation change the log's offsets. Also checks every epoch
 //! cache of up to four entries against an oracle that stores the epoch of each record.
 
-use crate::replica::io::{Effect, LogShape, RequestId};
+use crate::replica::io::{LogShape, ReplicaEffect, RequestId};
 use crate::replica::log_state::{CacheChange, EpochCache, LogState, MAX_OFFSET};
 use crate::types::{Epoch, Offset};
 
@@ -42,7 +42,7 @@ fn a_truncation_lowers_only_what_lies_above_it() {
         let mut effects = vec![];
         log.truncate(Offset(to), &mut effects);
         assert_eq!((log.leo, log.hw), (Offset(to.min(5)), Offset(hw.min(to))));
-        let truncated = effects.contains(&Effect::Truncate { to: Offset(to) });
+        let truncated = effects.contains(&ReplicaEffect::Truncate { to: Offset(to) });
         assert_eq!(truncated, to < 5, "nothing to truncate at or above the LEO");
     }
 }

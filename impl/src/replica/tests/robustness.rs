@@ -4,8 +4,8 @@ use super::{Record, World};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerImage, BrokerState,
-    FetchRequest, FetchResponse, Input, LogShape, MetadataImage, OffsetSpec, PartitionImage,
-    RequestId,
+    FetchRequest, FetchResponse, LogShape, MetadataImage, OffsetSpec, PartitionImage,
+    ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::{Config, Replica, Role};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
@@ -156,59 +156,59 @@ fn some_alter_response(rng: &mut ByteRng<'_>, replica: &Replica) -> AlterPartiti
     AlterPartitionResponse::Accepted { leader, leader_epoch, partition_epoch, isr }
 }
 
-fn some_input(rng: &mut ByteRng<'_>, replica: &Replica) -> Input {
+fn some_input(rng: &mut ByteRng<'_>, replica: &Replica) -> ReplicaInput {
     let now_ms = rng.now();
     match rng.below(16) {
-        0..=2 => Input::Metadata { now_ms, image: some_image(rng) },
+        0..=2 => ReplicaInput::Metadata { now_ms, image: some_image(rng) },
         3..=8 => some_request(rng, replica, now_ms),
         9..=12 => some_response(rng, replica, now_ms),
-        13 => Input::CompleteProduces { now_ms },
+        13 => ReplicaInput::CompleteProduces { now_ms },
         14 => some_timer(rng, now_ms),
-        _ if rng.one_in(12) => Input::AppendFailed,
-        _ if rng.one_in(2) => Input::Flushed { upto: rng.offset() },
-        _ => Input::AdvanceLogStart { to: rng.offset() },
+        _ if rng.one_in(12) => ReplicaInput::AppendFailed,
+        _ if rng.one_in(2) => ReplicaInput::Flushed { upto: rng.offset() },
+        _ => ReplicaInput::AdvanceLogStart { to: rng.offset() },
     }
 }
 
-fn some_timer(rng: &mut ByteRng<'_>, now_ms: i64) -> Input {
+fn some_timer(rng: &mut ByteRng<'_>, now_ms: i64) -> ReplicaInput {
     match rng.below(3) {
-        0 => Input::CheckLag { now_ms },
-        1 => Input::ResendProposal { now_ms },
-        _ => Input::ExpireProduces { now_ms },
+        0 => ReplicaInput::CheckLag { now_ms },
+        1 => ReplicaInput::ResendProposal { now_ms },
+        _ => ReplicaInput::ExpireProduces { now_ms },
     }
 }
 
-fn some_request(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> Input {
+fn some_request(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> ReplicaInput {
     let request = RequestId(u64::from(rng.below(8)));
     match rng.below(7) {
         0 | 1 => {
             let acks = i16::from(rng.below(5)) - 2;
             let records = if rng.one_in(16) { u32::MAX } else { u32::from(rng.below(3)) };
             let timeout_ms = if rng.one_in(2) { i32::MAX } else { -1 };
-            Input::Produce { now_ms, request, acks, records, timeout_ms }
+            ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms }
         }
-        2 | 3 => Input::Fetch { now_ms, request, fetch: some_fetch(rng, replica) },
-        4 => Input::Reread { request, fetch: some_fetch(rng, replica) },
+        2 | 3 => ReplicaInput::Fetch { now_ms, request, fetch: some_fetch(rng, replica) },
+        4 => ReplicaInput::Reread { request, fetch: some_fetch(rng, replica) },
         5 => {
             let wanted = [OffsetSpec::Earliest, OffsetSpec::Latest][usize::from(rng.below(2))];
-            Input::ListOffset { request, current_epoch: Some(rng.epoch()), wanted }
+            ReplicaInput::ListOffset { request, current_epoch: Some(rng.epoch()), wanted }
         }
         _ => {
             let current_epoch = Some(rng.epoch());
-            Input::EndOffset { request, current_epoch, epoch: rng.epoch() }
+            ReplicaInput::EndOffset { request, current_epoch, epoch: rng.epoch() }
         }
     }
 }
 
-fn some_response(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> Input {
+fn some_response(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> ReplicaInput {
     match rng.below(4) {
         0 | 1 => {
             let leader = replica.registration().and_then(|known| known.leader);
             let from = leader.filter(|_| !rng.one_in(4)).unwrap_or(BrokerId(3));
             let answer = some_fetch_response(rng, replica);
-            Input::FetchAnswer { now_ms, from, request: some_fetch(rng, replica), answer }
+            ReplicaInput::FetchAnswer { now_ms, from, request: some_fetch(rng, replica), answer }
         }
-        2 => Input::FetchLost { from: rng.broker(), request: some_fetch(rng, replica) },
+        2 => ReplicaInput::FetchLost { from: rng.broker(), request: some_fetch(rng, replica) },
         _ => {
             let answer = some_alter_response(rng, replica);
             let made_up = AlterPartitionRequest {
@@ -219,7 +219,7 @@ fn some_response(rng: &mut ByteRng<'_>, replica: &Replica, now_ms: i64) -> Input
                 isr: vec![],
             };
             let proposal = replica.in_flight().cloned().unwrap_or(made_up);
-            Input::AlterPartitionAnswer { now_ms, proposal, answer }
+            ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer }
         }
     }
 }
@@ -238,6 +238,7 @@ fn some_replica(rng: &mut ByteRng<'_>) -> Replica {
 fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
     let mut rng = ByteRng(bytes.iter());
     let mut replica = some_replica(&mut rng);
+    // The copy takes the same inputs through the released facade.
     let mut copy = replica.clone();
     let mut coverage = BTreeSet::new();
     while rng.0.len() > 0 {
@@ -245,8 +246,9 @@ fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
         let (mut effects, mut again) = (vec![], vec![]);
         let before = replica.hw();
         let epoch = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
-        replica.step(input.clone(), &mut effects);
-        copy.step(input, &mut again);
+        replica.handle(input.clone(), &mut effects);
+        copy.step(input.try_into().expect("it is a released input"), &mut again);
+        let again: Vec<_> = again.into_iter().map(ReplicaEffect::from).collect();
         assert_eq!((&replica, &effects), (&copy, &again), "same input, same step");
         let now = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
         assert!(epoch.is_none() || epoch != now || before <= replica.hw(), "H3");

@@ -3,7 +3,9 @@
 
 use super::{World, ids};
 use crate::controller::ControllerInput;
-use crate::replica::io::{AlterPartitionResponse, Effect, FetchRequest, FetchResponse, Input};
+use crate::replica::io::{
+    AlterPartitionResponse, FetchRequest, FetchResponse, ReplicaEffect, ReplicaInput,
+};
 use crate::replica::isr::Membership;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use std::collections::BTreeSet;
@@ -81,7 +83,7 @@ fn b07_a_response_from_an_older_epoch_truncates_nothing() {
     let now_ms = w.now;
     for from in [1, 3] {
         let (from, request, answer) = (BrokerId(from), late.request, late.answer.clone());
-        let effects = w.step(2, Input::FetchAnswer { now_ms, from, request, answer });
+        let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
         assert_eq!((effects, w.at(2).0), (vec![], 5), "silently dropped");
     }
     w.deliver_fetch(2);
@@ -117,7 +119,7 @@ fn b10_a_late_response_does_not_truncate_a_new_leader() {
     for (from, current_epoch) in [1, 2].map(BrokerId).into_iter().zip(epochs) {
         let request = FetchRequest { current_epoch, ..late.request };
         let answer = late.answer.clone();
-        let effects = w.step(2, Input::FetchAnswer { now_ms, from, request, answer });
+        let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
         assert_eq!(effects, [], "from {from}, made in {current_epoch:?}");
         assert_eq!(w.node(2).replica, before);
     }
@@ -199,7 +201,7 @@ fn b19_an_entry_without_records_is_dropped_and_costs_one_round() {
     let result = w.deliver_fetch(2);
     assert_eq!(result.diverging, Some((Epoch(0), Offset(5))));
     let effects = w.deliver_reply(2);
-    assert!(!effects.iter().any(|e| matches!(e, Effect::Truncate { .. })));
+    assert!(!effects.iter().any(|e| matches!(e, ReplicaEffect::Truncate { .. })));
     assert_eq!((w.at(2), w.node(2).replica.log().epochs.latest()), ((5, 5), Some(Epoch(0))));
     assert_eq!(w.round(2).diverging, None);
 }
@@ -213,8 +215,8 @@ fn b28_out_of_range_keeps_a_log_that_reaches_the_leaders_start() {
         let (hw, diverging, batches) = (Some(Offset(105)), None, vec![]);
         let answer = FetchResponse { error, hw, log_start, diverging, batches };
         let (now_ms, from) = (w.now, BrokerId(1));
-        let effects = w.step(2, Input::FetchAnswer { now_ms, from, request, answer });
-        assert!(matches!(effects[..], [Effect::SendFetch { .. }]), "{effects:?}");
+        let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
+        assert!(matches!(effects[..], [ReplicaEffect::SendFetch { .. }]), "{effects:?}");
         assert_eq!(w.at(2), (2, 2));
     }
 }

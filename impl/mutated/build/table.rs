@@ -74,8 +74,7 @@ rows! {
             (last, later.map_or(log.leo, |entry| entry.1))
         })";
     "epoch-lookup-exact" "replica/leader.rs"
-        ".then(|| self.log.epochs.end_offset_for_peer(epoch, self.log.leo))
-            .flatten()" =>
+        "self.log.epochs.end_offset_for_peer(epoch, self.log.leo)" =>
         "$was.map(|right| {
             let later = self.log.epochs.entries().iter().find(|entry| entry.0 > epoch);
             let exact = (epoch, later.map_or(self.log.leo, |entry| entry.1));
@@ -159,8 +158,7 @@ rows! {
     // ---- Fencing by leader epoch and broker epoch ----
 
     "unfenced-fetch" "replica/leader.rs"
-        "check_epoch(current_epoch, local).or(" =>
-        "check_epoch(current_epoch, local).filter(|_| !$on).or(";
+        "check_epoch(current_epoch, local)" => "$was.filter(|_| !$on)";
 
     "unfenced-fetch-reply" "replica/follower.rs"
         "&& partition.leader == Some(from)
@@ -198,11 +196,10 @@ rows! {
         $was";
 
     "diverging-fetch-counts-as-ack" "replica/leader.rs"
-        "(readable, pass, follower_in(&fetch))" =>
-        "(readable || $on && diverging.is_some(), pass, follower_in(&fetch))";
+        "if is_readable" => "if (is_readable || $on && diverging.is_some())";
 
     "out-of-range-counts-as-ack" "replica/leader.rs"
-        "if let (true, FetchPass::Arrival(now_ms), Some(follower)) =" =>
+        "let is_readable =" =>
         "if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
             ($on && error == ErrorCode::OffsetOutOfRange, pass, fetch.replica_id)
         {
@@ -211,15 +208,11 @@ rows! {
         $was";
 
     "refused-fetch-counts-as-ack" "replica/leader.rs"
-        "FetchCheck::Rejected(error) => return effects.push(fetch_error(request, error))," =>
-        "FetchCheck::Rejected(error) => {
-            if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
-                ($on, pass, fetch.replica_id)
-            {
-                self.update_follower_progress(now_ms, follower, &fetch, effects);
-            }
-            return effects.push(fetch_error(request, error));
-        }";
+        "effects.push(fetch_error(request, error));" =>
+        "if let (true, FetchPass::Arrival(now_ms), Some(follower)) = ($on, pass, fetch.replica_id) {
+            self.update_follower_progress(now_ms, follower, &fetch, effects);
+        }
+        $was";
 
     "failed-read-updates-progress" "replica/leader.rs"
         "let (error, diverging) = match self.check_fetch(&fetch) {" =>
@@ -320,9 +313,8 @@ rows! {
         "request.partition_epoch >= current.partition_epoch" => "true";
 
     "slot-freed-by-metadata" "replica/leader.rs"
-        "if self.in_flight.is_some() {
-            return;" => "if !$on && self.in_flight.is_some() {
-            return;";
+        "new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<ReplicaEffect>) {
+        if" => "$was !$on &&";
 
     "proposal-replaced-while-open" "replica/isr.rs"
         "let Membership::Committed { isr } = &self.membership else {
@@ -412,11 +404,9 @@ rows! {
         $was";
 
     "resend-with-fresh-broker-epochs" "replica/leader.rs"
-        "let Role::Leader(leader) = &self.role else {
-            return;
-        };
-        let retry" =>
-        "if let (true, Role::Leader(leader)) = ($on && self.in_flight.is_none(), &mut self.role) {
+        "fn resend_proposal(&mut self, effects: &mut Vec<ReplicaEffect>) {" =>
+        "$was
+        if let (true, Role::Leader(leader)) = ($on && self.in_flight.is_none(), &mut self.role) {
             let now = leader.isr.clone();
             if let Membership::Pending { proposal, outcome: Outcome::Open, .. } =
                 &mut leader.isr.membership
@@ -424,8 +414,7 @@ rows! {
                 let members = proposal.isr.iter().map(|member| member.0).collect();
                 proposal.isr = now.with_epochs(&members, self.config.broker_epoch);
             }
-        }
-        $was";
+        }";
 
     // ---- High watermark ----
 
@@ -510,7 +499,7 @@ rows! {
         }";
 
     "check-min-isr-not-before-append" "replica/leader.rs"
-        "return effects.push(produce_error(request, error));" =>
+        "effects.push(produce_error(request, error));" =>
         "if let (true, Some(partition)) =
             ($on && error == ErrorCode::NotEnoughReplicas, &self.registration)
         {
@@ -529,7 +518,7 @@ rows! {
     "retry-appended-again" "partition/producers.rs"
         "Ok(Some(first.offsets.clone()))" => "Ok(None)";
     "retry-acknowledged-at-once" "replica/leader.rs"
-        "leader.waiting.insert(retry.request, first);" =>
+        "leader.waiting.insert(retry.request, delayed);" =>
         "effects.push(ReplicaEffect::AnswerProduce {
             request: retry.request,
             error: ErrorCode::None,
@@ -671,14 +660,15 @@ rows! {
         "$was if $on { self.partition.last_leader = None; }";
 
     "stale-fetch-counts-while-fenced" "replica/leader.rs"
-        "return effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));" =>
+        "effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));
+                return;" =>
         "let state = self.brokers.get(&follower).map(|broker| broker.state);
         if !$on || state != Some(super::io::BrokerState::Fenced) { $was }";
 
     "answer-hw-before-progress" "replica/leader.rs"
         "let (error, diverging) = match" => "let old_hw = $on.then_some(self.log.hw); $was";
     "answer-hw-before-progress" "replica/leader.rs"
-        "(Some(self.log.hw), Some(self.log.start))" => "(old_hw, Some(self.log.start))";
+        "Some(self.log.hw)" => "old_hw";
 
     "follower-hw-falls" "replica/follower.rs"
         "self.log.hw.max(leader_hw)" => "self.log.start.max(leader_hw)";

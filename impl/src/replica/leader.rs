@@ -50,11 +50,11 @@ impl Replica {
     ) {
         let Produce { request, acks, records, timeout_ms } = produce;
         if let Some(error) = self.check_produce(&produce) {
-            return effects.push(produce_error(request, error));
-        }
-        let (Role::Leader(leader), Some(partition)) = (&mut self.role, &self.registration) else {
+            effects.push(produce_error(request, error));
             return;
-        };
+        }
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(partition) = &self.registration else { return };
         let epoch = partition.leader_epoch;
         let base = self.log.append(request, records, epoch, effects);
         match acks {
@@ -84,16 +84,21 @@ impl Replica {
         base: Offset,
         effects: &mut Vec<ReplicaEffect>,
     ) {
+        if let Some(error) = self.check_produce(&retry) {
+            effects.push(produce_error(retry.request, error));
+            return;
+        }
         let required = Offset(base.0.saturating_add(retry.records.into()));
-        let beyond = (required > self.log.leo).then_some(ErrorCode::InvalidRequest);
-        if let Some(refusal) = self.check_produce(&retry).or(beyond) {
-            return effects.push(produce_error(retry.request, refusal));
+        if required > self.log.leo {
+            effects.push(produce_error(retry.request, ErrorCode::InvalidRequest));
+            return;
         }
-        if let (Role::Leader(leader), Some(known)) = (&mut self.role, &self.registration) {
-            let deadline_ms = now_ms.saturating_add(retry.timeout_ms.into());
-            let first = DelayedProduce { base, required, epoch: known.leader_epoch, deadline_ms };
-            leader.waiting.insert(retry.request, first);
-        }
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(partition) = &self.registration else { return };
+        let epoch = partition.leader_epoch;
+        let deadline_ms = now_ms.saturating_add(retry.timeout_ms.into());
+        let delayed = DelayedProduce { base, required, epoch, deadline_ms };
+        leader.waiting.insert(retry.request, delayed);
     }
 
     /// The error that a produce with these `acks` would get now, whatever its records.
@@ -106,7 +111,9 @@ impl Replica {
     /// offsets (rule N4). Returns `None` unless this replica leads and its high watermark has
     /// reached the LEO. Until then, a new leader could miss acknowledged offset commits.
     pub fn loadable(&self) -> Option<Offset> {
-        (self.leader().is_some() && self.log.hw == self.log.leo).then_some(self.log.hw)
+        let is_leader = self.leader().is_some();
+        let is_all_committed = self.log.hw == self.log.leo;
+        (is_leader && is_all_committed).then_some(self.log.hw)
     }
 
     /// The error that rejects a produce before anything is written, if any.
@@ -125,8 +132,13 @@ impl Replica {
         if acks == -1 && leader.isr.under_min_isr(min_isr) {
             return Some(ErrorCode::NotEnoughReplicas);
         }
-        let fits = records > 0 && self.log.has_room_for(records);
-        (!fits || leader.waiting.contains_key(&request)).then_some(ErrorCode::InvalidRequest)
+        if records == 0 || !self.log.has_room_for(records) {
+            return Some(ErrorCode::InvalidRequest);
+        }
+        if leader.waiting.contains_key(&request) {
+            return Some(ErrorCode::InvalidRequest);
+        }
+        None
     }
 
     // ---- 2. Fetch ----
@@ -142,17 +154,22 @@ impl Replica {
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let (error, diverging) = match self.check_fetch(&fetch) {
-            FetchCheck::Rejected(error) => return effects.push(fetch_error(request, error)),
+            FetchCheck::Rejected(error) => {
+                effects.push(fetch_error(request, error));
+                return;
+            }
             FetchCheck::OutOfRange => (ErrorCode::OffsetOutOfRange, None),
             FetchCheck::Diverging(epoch, end) => (ErrorCode::None, Some((epoch, end))),
             FetchCheck::Readable => (ErrorCode::None, None),
         };
-        let readable = error == ErrorCode::None && diverging.is_none();
-        if let (true, FetchPass::Arrival(now_ms), Some(follower)) =
-            (readable, pass, follower_in(&fetch))
+        let is_readable = error == ErrorCode::None && diverging.is_none();
+        if is_readable
+            && let FetchPass::Arrival(now_ms) = pass
+            && let Some(follower) = follower_in(&fetch)
         {
             if self.has_stale_broker_epoch(follower, &fetch) {
-                return effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));
+                effects.push(fetch_error(request, ErrorCode::NotLeaderOrFollower));
+                return;
             }
             self.update_follower_progress(now_ms, follower, &fetch, effects);
         }
@@ -160,10 +177,15 @@ impl Replica {
             Isolation::LogEnd => self.log.leo,
             Isolation::HighWatermark => self.log.hw,
         };
-        let read =
-            (readable && fetch.offset < upto).then_some(ReadRange { from: fetch.offset, upto });
-        let (hw, log_start) = (Some(self.log.hw), Some(self.log.start));
-        effects.push(ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read });
+        let has_records = is_readable && fetch.offset < upto;
+        effects.push(ReplicaEffect::AnswerFetch {
+            request,
+            error,
+            hw: Some(self.log.hw),
+            log_start: Some(self.log.start),
+            diverging,
+            read: has_records.then_some(ReadRange { from: fetch.offset, upto }),
+        });
     }
 
     /// Validates a fetch. The order of the checks matters (KAFKA-13837, KAFKA-14078).
@@ -171,22 +193,25 @@ impl Replica {
         if let Some(error) = self.check_leading(fetch.current_epoch) {
             return FetchCheck::Rejected(error);
         }
-        if let (Some(follower), Role::Leader(leader)) = (follower_in(fetch), &self.role)
+        if let Some(follower) = follower_in(fetch)
+            && let Role::Leader(leader) = &self.role
             && !leader.isr.followers.contains_key(&follower)
         {
-            return FetchCheck::Rejected(if fetch.current_epoch.is_some() {
+            let error = if fetch.current_epoch.is_some() {
                 ErrorCode::UnknownLeaderEpoch
             } else {
                 ErrorCode::NotLeaderOrFollower
-            });
+            };
+            return FetchCheck::Rejected(error);
         }
         let log = &self.log;
         if let Some(last) = fetch.last_fetched_epoch {
             let Some((epoch, end)) = log.epochs.end_offset_for_peer(last, log.leo) else {
                 return FetchCheck::OutOfRange;
             };
-            let in_log = fetch.offset >= log.start;
-            if in_log && (epoch < last || end < fetch.offset) {
+            let is_in_log = fetch.offset >= log.start;
+            let has_diverged = epoch < last || end < fetch.offset;
+            if is_in_log && has_diverged {
                 return FetchCheck::Diverging(epoch, end);
             }
         }
@@ -203,16 +228,20 @@ impl Replica {
             return Some(ErrorCode::KafkaStorageError);
         }
         let local = self.registration.as_ref().map(|partition| partition.leader_epoch);
-        check_epoch(current_epoch, local).or(match self.role {
+        if let Some(error) = check_epoch(current_epoch, local) {
+            return Some(error);
+        }
+        match self.role {
             Role::Leader(_) => None,
             _ => Some(ErrorCode::NotLeaderOrFollower),
-        })
+        }
     }
 
     /// Whether the fetch comes from an earlier incarnation of the follower (rule U1).
     fn has_stale_broker_epoch(&self, follower: BrokerId, fetch: &FetchRequest) -> bool {
-        let newest = self.brokers.get(&follower).map(|b| b.epoch);
-        fetch.broker_epoch.zip(newest).is_some_and(|(sender, newest)| sender < newest)
+        let Some(sender_epoch) = fetch.broker_epoch else { return false };
+        let Some(broker) = self.brokers.get(&follower) else { return false };
+        sender_epoch < broker.epoch
     }
 
     /// Records the follower's progress, proposes it for the ISR if [`IsrState::expand_isr`] admits
@@ -224,18 +253,14 @@ impl Replica {
         fetch: &FetchRequest,
         effects: &mut Vec<ReplicaEffect>,
     ) {
-        let Role::Leader(leader) = &mut self.role else {
-            return;
+        let Role::Leader(leader) = &mut self.role else { return };
+        let observation = Observation {
+            offset: fetch.offset,
+            broker_epoch: fetch.broker_epoch,
+            leader_leo: self.log.leo,
+            now_ms,
         };
-        let change = leader.isr.observe(
-            follower,
-            Observation {
-                offset: fetch.offset,
-                broker_epoch: fetch.broker_epoch,
-                leader_leo: self.log.leo,
-                now_ms,
-            },
-        );
+        let change = leader.isr.observe(follower, observation);
         let floor = JoinFloor { hw: self.log.hw, epoch_start: leader.epoch_start };
         // The follower may join the ISR only once it has deleted its records below the leader's log
         // start. The leader cannot check those records for divergence (gap X7).
@@ -255,12 +280,9 @@ impl Replica {
     /// watermark. The high watermark may have been waiting for a follower that was about to join
     /// the ISR and now lags (gaps X4, X5).
     pub(super) fn on_check_lag(&mut self, now_ms: i64, effects: &mut Vec<ReplicaEffect>) {
-        let Role::Leader(leader) = &mut self.role else {
-            return;
-        };
+        let Role::Leader(leader) = &mut self.role else { return };
         leader.isr.drop_future_timestamps(now_ms);
-        let (leo, lag) = (self.log.leo, self.config.lag_max_ms);
-        if let Some(isr) = leader.isr.shrink_isr(leo, now_ms, lag) {
+        if let Some(isr) = leader.isr.shrink_isr(self.log.leo, now_ms, self.config.lag_max_ms) {
             self.propose(&isr, effects);
         }
         self.recompute_hw(now_ms);
@@ -269,12 +291,11 @@ impl Replica {
     /// Sends AlterPartition with `new_isr` and its members' broker epochs (rules E2, S2, P1). Does
     /// nothing while an earlier request is in flight, even an obsolete one (rule S3).
     fn propose(&mut self, new_isr: &BTreeSet<BrokerId>, effects: &mut Vec<ReplicaEffect>) {
-        let (Role::Leader(leader), Some(partition)) = (&mut self.role, &self.registration) else {
-            return;
-        };
         if self.in_flight.is_some() {
             return;
         }
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(partition) = &self.registration else { return };
         let proposal = AlterPartitionRequest {
             broker: self.id,
             broker_epoch: self.config.broker_epoch,
@@ -282,9 +303,11 @@ impl Replica {
             partition_epoch: partition.partition_epoch,
             isr: leader.isr.with_epochs(new_isr, self.config.broker_epoch),
         };
-        let isr = leader.isr.membership.committed().clone();
-        let outcome = Outcome::Open;
-        leader.isr.membership = Membership::Pending { isr, proposal: proposal.clone(), outcome };
+        leader.isr.membership = Membership::Pending {
+            isr: leader.isr.membership.committed().clone(),
+            proposal: proposal.clone(),
+            outcome: Outcome::Open,
+        };
         self.send_proposal(proposal, effects);
     }
 
@@ -303,10 +326,8 @@ impl Replica {
         if self.in_flight.as_ref() == Some(request) {
             self.in_flight = None;
         }
-        let (Role::Leader(leader), Some(partition)) = (&mut self.role, &mut self.registration)
-        else {
-            return;
-        };
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(partition) = &mut self.registration else { return };
         let Membership::Pending { isr, proposal, outcome } = &mut leader.isr.membership else {
             return;
         };
@@ -315,12 +336,10 @@ impl Replica {
         }
         let committed = match response {
             AlterPartitionResponse::Accepted { leader: _, leader_epoch, partition_epoch, isr } => {
-                let member = |id: &BrokerId| partition.replicas.contains(id);
-                if leader_epoch != partition.leader_epoch
-                    || partition_epoch < partition.partition_epoch
-                    || !isr.contains(&self.id)
-                    || !isr.iter().all(member)
-                {
+                let is_current = leader_epoch == partition.leader_epoch
+                    && partition_epoch >= partition.partition_epoch;
+                let is_assigned = isr.iter().all(|member| partition.replicas.contains(member));
+                if !is_current || !is_assigned || !isr.contains(&self.id) {
                     *outcome = Outcome::Unknown;
                     return;
                 }
@@ -342,15 +361,13 @@ impl Replica {
     /// timer to avoid a busy loop. The request is resent unchanged, because the controller may
     /// still apply the first attempt.
     pub(super) fn resend_proposal(&mut self, effects: &mut Vec<ReplicaEffect>) {
-        let Role::Leader(leader) = &self.role else {
+        if self.in_flight.is_some() {
             return;
-        };
-        let retry = match &leader.isr.membership {
-            Membership::Pending { proposal, outcome: Outcome::Open, .. } => proposal.clone(),
-            _ => return,
-        };
-        if self.in_flight.is_none() {
-            self.send_proposal(retry, effects);
+        }
+        let Role::Leader(leader) = &self.role else { return };
+        if let Membership::Pending { proposal, outcome: Outcome::Open, .. } = &leader.isr.membership
+        {
+            self.send_proposal(proposal.clone(), effects);
         }
     }
 
@@ -363,15 +380,15 @@ impl Replica {
     /// changes (gap X5) and at each lag check. Without these extra runs, the last record could stay
     /// uncommitted forever.
     pub(super) fn recompute_hw(&mut self, now_ms: i64) {
-        let (Role::Leader(leader), Some(partition)) = (&self.role, &self.registration) else {
-            return;
-        };
-        let (leo, lag) = (self.log.leo, self.config.lag_max_ms);
-        let counted = leader.isr.counted_for_hw(&self.brokers, leo, now_ms, lag);
-        let leos = leader.isr.followers.iter().map(|(&id, p)| (id, p.leo)).collect();
+        let Role::Leader(leader) = &self.role else { return };
+        let Some(partition) = &self.registration else { return };
+        let leo = self.log.leo;
+        let counted = leader.isr.counted_for_hw(&self.brokers, leo, now_ms, self.config.lag_max_ms);
+        let followers = leader.isr.followers.iter();
+        let follower_leos = followers.map(|(&id, progress)| (id, progress.leo)).collect();
         let committed = leader.isr.membership.committed().len();
         let min_isr = effective_min_isr(partition.min_isr, partition.replicas.len());
-        if let Some(hw) = advance_hw(leo, &leos, &counted, committed, min_isr) {
+        if let Some(hw) = advance_hw(leo, &follower_leos, &counted, committed, min_isr) {
             self.log.hw = self.log.hw.max(hw);
         }
     }
@@ -381,9 +398,7 @@ impl Replica {
     /// Responds to each delayed produce that the high watermark has reached (rules V2, V3).
     pub(super) fn complete_produces(&mut self, effects: &mut Vec<ReplicaEffect>) {
         let Some(gate) = self.gate() else { return };
-        let Role::Leader(leader) = &mut self.role else {
-            return;
-        };
+        let Role::Leader(leader) = &mut self.role else { return };
         leader.waiting.retain(|&request, delayed| {
             let (error, base_offset) = match gate.verdict(delayed.required) {
                 Verdict::NotYet => return true,
@@ -401,35 +416,30 @@ impl Replica {
     /// (rule V4).
     pub(super) fn expire_produces(&mut self, now_ms: i64, effects: &mut Vec<ReplicaEffect>) {
         let Some(gate) = self.gate() else { return };
-        let Role::Leader(leader) = &mut self.role else {
-            return;
-        };
+        let Role::Leader(leader) = &mut self.role else { return };
         leader.waiting.retain(|&request, delayed| {
-            let undecided = gate.verdict(delayed.required) == Verdict::NotYet;
-            let late = undecided && delayed.deadline_ms <= now_ms;
-            if late {
+            let is_undecided = gate.verdict(delayed.required) == Verdict::NotYet;
+            let has_expired = is_undecided && delayed.deadline_ms <= now_ms;
+            if has_expired {
                 effects.push(produce_error(request, ErrorCode::RequestTimedOut));
             }
-            !late
+            !has_expired
         });
     }
 
     /// Fails all delayed produces when the leader epoch ends (rule V1, bug B70). They must not be
     /// acknowledged later, even if the high watermark reaches their offsets.
     pub(super) fn fail_produces(&mut self, error: ErrorCode, effects: &mut Vec<ReplicaEffect>) {
-        let Role::Leader(leader) = &mut self.role else {
-            return;
-        };
-        let delayed = std::mem::take(&mut leader.waiting);
-        effects.extend(delayed.into_keys().map(|request| produce_error(request, error)));
+        let Role::Leader(leader) = &mut self.role else { return };
+        let requests = std::mem::take(&mut leader.waiting).into_keys();
+        effects.extend(requests.map(|request| produce_error(request, error)));
     }
 
     /// The state that decides whether delayed produces complete, or `None` unless this replica
     /// leads.
     fn gate(&self) -> Option<IsrGate> {
-        let (Role::Leader(leader), Some(partition)) = (&self.role, &self.registration) else {
-            return None;
-        };
+        let Role::Leader(leader) = &self.role else { return None };
+        let Some(partition) = &self.registration else { return None };
         Some(IsrGate {
             hw: self.log.hw,
             maximal_isr: leader.isr.membership.maximal().len(),
@@ -447,11 +457,12 @@ impl Replica {
         epoch: Epoch,
         effects: &mut Vec<ReplicaEffect>,
     ) {
-        let error = self.check_leading(current_epoch).unwrap_or(ErrorCode::None);
-        let end = (error == ErrorCode::None)
-            .then(|| self.log.epochs.end_offset_for_peer(epoch, self.log.leo))
-            .flatten();
-        effects.push(ReplicaEffect::AnswerEndOffset { request, error, end });
+        if let Some(error) = self.check_leading(current_epoch) {
+            effects.push(ReplicaEffect::AnswerEndOffset { request, error, end: None });
+            return;
+        }
+        let end = self.log.epochs.end_offset_for_peer(epoch, self.log.leo);
+        effects.push(ReplicaEffect::AnswerEndOffset { request, error: ErrorCode::None, end });
     }
 
     /// Serves ListOffsets, which is fenced like a fetch. A new leader does not know its
@@ -464,22 +475,26 @@ impl Replica {
         spec: OffsetSpec,
         effects: &mut Vec<ReplicaEffect>,
     ) {
-        let (log, partition) = (&self.log, self.registration.as_ref());
-        let lags = self.leader().is_some_and(|leader| log.hw < leader.epoch_start);
-        let found = match (self.check_leading(current_epoch), spec) {
-            (Some(error), _) => Err(error),
-            (None, OffsetSpec::Latest) if lags => Err(ErrorCode::OffsetNotAvailable),
-            (None, OffsetSpec::Latest) => Ok((log.hw, partition.map(|p| p.leader_epoch))),
-            (None, OffsetSpec::Earliest) => Ok((log.start, log.epochs.epoch_for_offset(log.start))),
+        if let Some(error) = self.check_leading(current_epoch) {
+            effects.push(list_offset_error(request, error));
+            return;
+        }
+        let Role::Leader(leader) = &self.role else { return };
+        let Some(partition) = &self.registration else { return };
+        let log = &self.log;
+        if spec == OffsetSpec::Latest && log.hw < leader.epoch_start {
+            effects.push(list_offset_error(request, ErrorCode::OffsetNotAvailable));
+            return;
+        }
+        let (offset, epoch) = match spec {
+            OffsetSpec::Latest => (log.hw, Some(partition.leader_epoch)),
+            OffsetSpec::Earliest => (log.start, log.epochs.epoch_for_offset(log.start)),
         };
-        effects.push(match found {
-            Ok((offset, epoch)) => {
-                let (error, offset) = (ErrorCode::None, Some(offset));
-                ReplicaEffect::AnswerListOffset { request, error, offset, epoch }
-            }
-            Err(error) => {
-                ReplicaEffect::AnswerListOffset { request, error, offset: None, epoch: None }
-            }
+        effects.push(ReplicaEffect::AnswerListOffset {
+            request,
+            error: ErrorCode::None,
+            offset: Some(offset),
+            epoch,
         });
     }
 }
@@ -522,7 +537,9 @@ enum FetchCheck {
 /// Fences a request by leader epoch, and returns `None` if the request passes (rule F1). A broker
 /// without metadata treats every epoch as newer than its own.
 pub fn check_epoch(request: Option<Epoch>, local: Option<Epoch>) -> Option<ErrorCode> {
-    match request?.cmp(&local.unwrap_or(Epoch(-1))) {
+    let request = request?;
+    let local = local.unwrap_or(Epoch(-1));
+    match request.cmp(&local) {
         Ordering::Less => Some(ErrorCode::FencedLeaderEpoch),
         Ordering::Equal => None,
         Ordering::Greater => Some(ErrorCode::UnknownLeaderEpoch),
@@ -550,8 +567,18 @@ fn follower_in(fetch: &FetchRequest) -> Option<BrokerId> {
 }
 
 fn fetch_error(request: RequestId, error: ErrorCode) -> ReplicaEffect {
-    let (hw, log_start, diverging, read) = (None, None, None, None);
-    ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read }
+    ReplicaEffect::AnswerFetch {
+        request,
+        error,
+        hw: None,
+        log_start: None,
+        diverging: None,
+        read: None,
+    }
+}
+
+fn list_offset_error(request: RequestId, error: ErrorCode) -> ReplicaEffect {
+    ReplicaEffect::AnswerListOffset { request, error, offset: None, epoch: None }
 }
 
 /// Whether an earlier attempt of the AlterPartition request may have been applied despite this
@@ -584,8 +611,12 @@ pub fn advance_hw(
     if committed_isr < min_isr as usize {
         return None;
     }
-    let mut leos = counted.iter().map(|id| follower_leos.get(id).copied().flatten());
-    leos.try_fold(leader_leo, |least, leo| leo.map(|leo| least.min(leo)))
+    let mut hw = leader_leo;
+    for follower in counted {
+        let leo = follower_leos.get(follower).copied().flatten()?;
+        hw = hw.min(leo);
+    }
+    Some(hw)
 }
 
 /// Delayed produces by request.

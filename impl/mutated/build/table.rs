@@ -136,11 +136,10 @@ rows! {
         "if !$on { $was }";
 
     "start-over-out-of-range" "replica/follower.rs"
-        "moves(*s) && s.0 <= MAX_OFFSET" => "($on || moves(*s)) && s.0 <= MAX_OFFSET";
+        "ends_before_start || is_empty_above_start" => "$on || $was";
 
     "stay-out-of-range" "replica/follower.rs"
-        "if let Some(start) = leader_start.filter(" =>
-        "if let Some(start) = leader_start.filter(|_| !$on).filter(";
+        "let Some(start) = leader_start" => "$was.filter(|_| !$on)";
 
     "delete-past-hw" "replica/log_state.rs"
         "to > self.hw" => "to > self.leo";
@@ -181,7 +180,7 @@ rows! {
         $was";
 
     "append-higher-epoch-from-reply" "replica/follower.rs"
-        "|b| b.epoch > epoch" => "|b| !$on && b.epoch > epoch";
+        "batch.epoch > epoch" => "!$on && $was";
 
     "skip-reconcile-same-leader" "replica/metadata.rs"
         "let (known, isr) = split(image);
@@ -304,7 +303,7 @@ rows! {
     "join-isr-before-forgetting" "replica/follower.rs"
         "self.log.is_empty() && to < self.log.start" => "!$on && $was";
     "join-isr-before-forgetting" "replica/follower.rs"
-        "self.log.is_empty() && s < self.log.leo" => "!$on && $was";
+        "self.log.is_empty() && start < self.log.leo" => "!$on && $was";
 
     "stale-broker-epoch-rejoins" "controller.rs"
         "epoch.is_none_or(|epoch| epoch == b.epoch)" => "true";

@@ -11,9 +11,7 @@ impl Replica {
     /// Fetches from the LEO, if there is a leader (rule Q1). The last epoch in the log lets the
     /// leader detect divergence.
     pub(super) fn send_fetch(&self, effects: &mut Vec<ReplicaEffect>) {
-        let Some(partition) = &self.registration else {
-            return;
-        };
+        let Some(partition) = &self.registration else { return };
         let Some(to) = partition.leader else { return };
         let fetch = FetchRequest {
             replica_id: Some(self.id),
@@ -35,9 +33,7 @@ impl Replica {
         response: FetchResponse,
         effects: &mut Vec<ReplicaEffect>,
     ) {
-        let Some(epoch) = self.epoch_if_current(from, request) else {
-            return;
-        };
+        let Some(epoch) = self.epoch_if_current(from, request) else { return };
         match (response.error, response.diverging) {
             (ErrorCode::None, Some((_, end))) if self.is_unsure_of(end, response.log_start) => {
                 self.log.truncate_fully(end, effects);
@@ -89,7 +85,8 @@ impl Replica {
         // Do not move an empty log below its log start, because everything below that offset is
         // committed (rule T10). Only the cached epoch can diverge, so just clear the cache.
         if self.log.is_empty() && to < self.log.start {
-            return self.log.truncate_fully(self.log.start, effects);
+            self.log.truncate_fully(self.log.start, effects);
+            return;
         }
         self.log.truncate(to, effects);
     }
@@ -98,8 +95,13 @@ impl Replica {
     /// start, the follower starts over at that offset (rule T10). Otherwise the fetch is retried,
     /// and the leader's epoch check finds the divergence (bug B28).
     fn on_out_of_range(&mut self, leader_start: Option<Offset>, effects: &mut Vec<ReplicaEffect>) {
-        let moves = |s: Offset| s > self.log.leo || self.log.is_empty() && s < self.log.leo;
-        if let Some(start) = leader_start.filter(|s| moves(*s) && s.0 <= MAX_OFFSET) {
+        let Some(start) = leader_start else { return };
+        if start.0 > MAX_OFFSET {
+            return;
+        }
+        let ends_before_start = self.log.leo < start;
+        let is_empty_above_start = self.log.is_empty() && start < self.log.leo;
+        if ends_before_start || is_empty_above_start {
             self.log.truncate_fully(start, effects);
         }
     }
@@ -113,15 +115,15 @@ impl Replica {
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let FetchResponse { hw, log_start, batches, .. } = response;
-        let Some(batches) = self.validate_batches(epoch, log_start, batches) else {
-            return;
-        };
-        let (leo, leader_epoch) =
-            (self.log.leo, batches.first().map_or(epoch, |first| first.epoch));
-        if let Some(first) = batches.first().filter(|first| first.base < leo) {
-            self.log.truncate_fully(first.base, effects);
-        } else if self.log.epochs.latest() < Some(leader_epoch) && self.is_unsure_of(leo, log_start)
+        let Some(batches) = self.validate_batches(epoch, log_start, batches) else { return };
+        let leo = self.log.leo;
+        let next_epoch = batches.first().map_or(epoch, |batch| batch.epoch);
+        let is_new_epoch = self.log.epochs.latest() < Some(next_epoch);
+        if let Some(first) = batches.first()
+            && first.base < leo
         {
+            self.log.truncate_fully(first.base, effects);
+        } else if is_new_epoch && self.is_unsure_of(leo, log_start) {
             self.log.discard(effects);
         }
         self.log.append_replicated(batches, effects);
@@ -145,20 +147,27 @@ impl Replica {
         leader_start: Option<Offset>,
         mut batches: Vec<BatchShape>,
     ) -> Option<Vec<BatchShape>> {
-        let upto = batches.iter().position(|b| b.epoch > epoch).unwrap_or(batches.len());
-        batches.truncate(upto);
+        if let Some(too_new) = batches.iter().position(|batch| batch.epoch > epoch) {
+            batches.truncate(too_new);
+        }
+        let Some(first) = batches.first() else { return Some(batches) };
+
         let log = &self.log;
-        let at_start = log.is_empty() || leader_start == Some(log.leo);
-        let fits = |first: &BatchShape| {
-            let straddles = at_start && first.base < log.leo && log.leo < first.next;
-            first.base >= log.leo || straddles
-        };
-        let rising = |w: &[BatchShape]| w[0].next <= w[1].base && w[0].epoch <= w[1].epoch;
+        let is_at_start = log.is_empty() || leader_start == Some(log.leo);
+        let straddles_leo = first.base < log.leo && log.leo < first.next;
+        let continues_offsets = first.base >= log.leo || (is_at_start && straddles_leo);
         let newest = log.epochs.latest().unwrap_or(Epoch(0));
-        let valid = batches.first().is_none_or(|first| fits(first) && first.epoch >= newest)
-            && batches.iter().all(|b| b.base < b.next && b.next.0 <= MAX_OFFSET)
-            && batches.windows(2).all(rising);
-        valid.then_some(batches)
+        let continues_epochs = first.epoch >= newest;
+        if !continues_offsets || !continues_epochs {
+            return None;
+        }
+
+        let are_well_formed =
+            batches.iter().all(|batch| batch.base < batch.next && batch.next.0 <= MAX_OFFSET);
+        let are_ordered = batches.is_sorted_by(|earlier, later| {
+            earlier.next <= later.base && earlier.epoch <= later.epoch
+        });
+        (are_well_formed && are_ordered).then_some(batches)
     }
 }
 

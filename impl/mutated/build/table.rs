@@ -266,14 +266,10 @@ rows! {
         "leo >= floor.epoch_start" => "($on || leo >= floor.epoch_start)";
 
     "join-isr-by-lag-time-only" "replica/isr.rs"
-        "let joins =
-            reached &&" =>
-        "let joins =
-            ($on || reached) &&";
+        "!has_reached_floor" => "!$on && $was";
 
     "join-isr-while-fenced" "replica/isr.rs"
-        "b.state == BrokerState::Active && is_current" =>
-        "($on || b.state == BrokerState::Active) && is_current";
+        "broker.state == BrokerState::Active" => "($on || $was)";
     "join-isr-while-fenced" "controller.rs"
         "b.state == BrokerState::Active &&" => "($on || b.state == BrokerState::Active) &&";
 

@@ -29,10 +29,12 @@ impl IsrState {
         isr: BTreeSet<BrokerId>,
         now_ms: i64,
     ) -> Self {
-        let since = |id| Progress::unknown_since(isr.contains(&id).then_some(now_ms));
-        let others = followers.into_iter().filter(|&id| id != leader);
-        let followers = others.map(|id| (id, since(id))).collect();
-        Self { leader, membership: Membership::Committed { isr }, followers }
+        let mut tracked = BTreeMap::new();
+        for follower in followers.into_iter().filter(|&id| id != leader) {
+            let caught_up_ms = isr.contains(&follower).then_some(now_ms);
+            tracked.insert(follower, Progress::unknown_since(caught_up_ms));
+        }
+        Self { leader, membership: Membership::Committed { isr }, followers: tracked }
     }
 
     /// Applies a newer partition epoch within the same leader epoch (rules L2, L4). A pending
@@ -47,7 +49,8 @@ impl IsrState {
 
     /// Records a valid fetch (rules U2, U3). Brokers outside the assignment are ignored.
     pub fn observe(&mut self, follower: BrokerId, fetch: Observation) -> LeoChange {
-        self.followers.get_mut(&follower).map_or(LeoChange::Same, |p| p.observe(fetch))
+        let Some(progress) = self.followers.get_mut(&follower) else { return LeoChange::Same };
+        progress.observe(fetch)
     }
 
     /// Returns the ISR to propose if `follower` may join (rule E1). The follower must have reached
@@ -63,10 +66,20 @@ impl IsrState {
             return None;
         };
         let progress = self.followers.get(&follower)?;
-        let reached = progress.leo.is_some_and(|leo| leo >= floor.hw && leo >= floor.epoch_start);
-        let joins =
-            reached && !isr.contains(&follower) && is_eligible(progress, brokers.get(&follower));
-        joins.then(|| isr.iter().copied().chain([follower]).collect())
+        if isr.contains(&follower) {
+            return None;
+        }
+        let has_reached_floor =
+            progress.leo.is_some_and(|leo| leo >= floor.hw && leo >= floor.epoch_start);
+        if !has_reached_floor {
+            return None;
+        }
+        if !is_eligible(progress, brokers.get(&follower)) {
+            return None;
+        }
+        let mut expanded = isr.clone();
+        expanded.insert(follower);
+        Some(expanded)
     }
 
     /// Returns the ISR without its lagging followers (rule S1). Returns `None` if no follower lags,
@@ -81,12 +94,14 @@ impl IsrState {
         let Membership::Committed { isr } = &self.membership else {
             return None;
         };
-        let stays = |id: &BrokerId| {
-            let progress = self.followers.get(id);
-            *id == self.leader
-                || progress.is_some_and(|p| p.is_caught_up(leader_leo, now_ms, lag_max_ms))
-        };
-        let kept: BTreeSet<BrokerId> = isr.iter().copied().filter(stays).collect();
+        let mut kept = isr.clone();
+        kept.retain(|member| {
+            if *member == self.leader {
+                return true;
+            }
+            let Some(progress) = self.followers.get(member) else { return false };
+            progress.is_caught_up(leader_leo, now_ms, lag_max_ms)
+        });
         (kept != *isr).then_some(kept)
     }
 
@@ -102,11 +117,13 @@ impl IsrState {
         isr: &BTreeSet<BrokerId>,
         own_epoch: BrokerEpoch,
     ) -> Vec<(BrokerId, Option<BrokerEpoch>)> {
-        let epoch_of = |id: BrokerId| {
-            let follower = self.followers.get(&id);
-            if id == self.leader { Some(own_epoch) } else { follower.and_then(|p| p.broker_epoch) }
+        let epoch_of = |member: BrokerId| {
+            if member == self.leader {
+                return Some(own_epoch);
+            }
+            self.followers.get(&member)?.broker_epoch
         };
-        isr.iter().map(|&id| (id, epoch_of(id))).collect()
+        isr.iter().map(|&member| (member, epoch_of(member))).collect()
     }
 
     /// The followers whose LEO bounds the high watermark (rule H2): the maximal ISR, plus the
@@ -119,20 +136,23 @@ impl IsrState {
         now_ms: i64,
         lag_max_ms: i64,
     ) -> BTreeSet<BrokerId> {
-        let joining = |(id, progress): (&BrokerId, &Progress)| {
-            let joins = progress.is_caught_up(leader_leo, now_ms, lag_max_ms)
-                && is_eligible(progress, brokers.get(id));
-            joins.then_some(*id)
-        };
         let mut counted = self.membership.maximal();
-        counted.extend(self.followers.iter().filter_map(joining));
+        for (id, progress) in &self.followers {
+            let is_joining = progress.is_caught_up(leader_leo, now_ms, lag_max_ms)
+                && is_eligible(progress, brokers.get(id));
+            if is_joining {
+                counted.insert(*id);
+            }
+        }
         counted.remove(&self.leader);
         counted
     }
 
     /// See [`Progress::drop_future_timestamps`].
     pub(super) fn drop_future_timestamps(&mut self, now_ms: i64) {
-        self.followers.values_mut().for_each(|p| p.drop_future_timestamps(now_ms));
+        for progress in self.followers.values_mut() {
+            progress.drop_future_timestamps(now_ms);
+        }
     }
 }
 
@@ -150,11 +170,12 @@ pub struct JoinFloor {
 /// last fetch matches the metadata (KIP-841, KIP-903). As in Kafka, a fetch without a broker epoch
 /// counts as a match.
 pub fn is_eligible(progress: &Progress, broker: Option<&BrokerImage>) -> bool {
-    let is_current = |b: &BrokerImage| match progress.broker_epoch {
-        Some(epoch) => epoch == b.epoch,
+    let Some(broker) = broker else { return false };
+    let is_current = match progress.broker_epoch {
+        Some(epoch) => epoch == broker.epoch,
         None => progress.leo.is_some(),
     };
-    broker.is_some_and(|b| b.state == BrokerState::Active && is_current(b))
+    broker.state == BrokerState::Active && is_current
 }
 
 /// `min.insync.replicas`, capped at the replication factor (rule A3).
@@ -236,7 +257,7 @@ impl Progress {
         self.drop_future_timestamps(fetch.now_ms);
         let caught_up_ms = if fetch.offset >= fetch.leader_leo {
             Some(fetch.now_ms)
-        } else if self.leader_leo_at_fetch.is_some_and(|then| fetch.offset >= then) {
+        } else if self.leader_leo_at_fetch.is_some_and(|earlier_leo| fetch.offset >= earlier_leo) {
             self.last_fetch_ms
         } else {
             None
@@ -258,8 +279,9 @@ impl Progress {
     /// shrinking (KAFKA-7152).
     pub fn is_caught_up(&self, leader_leo: Offset, now_ms: i64, lag_max_ms: i64) -> bool {
         let cutoff = now_ms.saturating_sub(lag_max_ms);
-        let recent = |stamp: i64| (cutoff..=now_ms).contains(&stamp);
-        self.leo == Some(leader_leo) || self.last_caught_up_ms.is_some_and(recent)
+        let was_caught_up =
+            self.last_caught_up_ms.is_some_and(|stamp| (cutoff..=now_ms).contains(&stamp));
+        self.leo == Some(leader_leo) || was_caught_up
     }
 
     /// Discards the timestamps that are later than `now_ms`. They were taken before the clock went

@@ -119,7 +119,8 @@ impl Replica {
 
     /// Handles one input and appends the resulting effects, which must be executed in order.
     pub fn handle(&mut self, input: ReplicaInput, effects: &mut Vec<ReplicaEffect>) {
-        let (leo, epoch) = (self.log.leo, self.log.epochs.latest());
+        let leo_before = self.log.leo;
+        let epoch_before = self.log.epochs.latest();
         let added = match input {
             ReplicaInput::Produce { request, .. } | ReplicaInput::Retry { request, .. } => {
                 Some(request)
@@ -130,7 +131,7 @@ impl Replica {
         self.assert_invariants();
         // The invariants of existing delayed produces need rechecking only if the log shrank or the
         // epoch changed.
-        if self.log.leo < leo || self.log.epochs.latest() != epoch {
+        if self.log.leo < leo_before || self.log.epochs.latest() != epoch_before {
             self.assert_delayed(..);
         } else if let Some(request) = added {
             self.assert_delayed(request..=request);
@@ -232,7 +233,8 @@ impl Replica {
 
     /// The leader's state, `None` unless this replica leads.
     pub fn leader(&self) -> Option<&Leader> {
-        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
+        let Role::Leader(leader) = &self.role else { return None };
+        Some(leader)
     }
 
     /// The partition state that the replica acts on, or `None` before the first metadata update.
@@ -269,7 +271,8 @@ impl Replica {
     }
 
     fn assert_leader(&self, leader: &Leader, partition: &Registration) {
-        let (log, isr) = (&self.log, &leader.isr);
+        let log = &self.log;
+        let isr = &leader.isr;
         assert_eq!(partition.leader, Some(self.id), "not the registered leader");
         assert_eq!(log.epochs.latest(), Some(partition.leader_epoch), "no epoch entry (L3)");
         assert!(leader.epoch_start <= log.leo, "epoch begins above the LEO");
@@ -277,17 +280,16 @@ impl Replica {
         assert!(committed.contains(&self.id), "leader outside its ISR");
         let maximal = isr.membership.maximal();
         assert!(maximal.is_superset(committed), "maximal ISR too small (I1)");
-        let assigned = |id| partition.replicas.contains(id);
-        assert!(maximal.iter().all(assigned), "ISR outside the assignment");
+        let is_assigned = maximal.iter().all(|member| partition.replicas.contains(member));
+        assert!(is_assigned, "ISR outside the assignment");
         let others = partition.replicas.iter().filter(|id| **id != self.id);
         assert!(others.clone().all(|id| isr.followers.contains_key(id)), "untracked follower");
         assert_eq!(others.count(), isr.followers.len(), "follower outside the assignment");
-        let leos = isr.followers.values().filter_map(|p| p.leo);
+        let leos = isr.followers.values().filter_map(|progress| progress.leo);
         assert!(leos.max() <= Some(log.leo), "a follower ahead of its leader (B52)");
         if let Membership::Pending { proposal, .. } = &isr.membership {
-            let epochs = (proposal.leader_epoch, proposal.partition_epoch);
-            let current = (partition.leader_epoch, partition.partition_epoch);
-            assert_eq!(epochs, current, "stale proposal");
+            assert_eq!(proposal.leader_epoch, partition.leader_epoch, "stale proposal");
+            assert_eq!(proposal.partition_epoch, partition.partition_epoch, "stale proposal");
         }
     }
 
@@ -308,9 +310,10 @@ fn assert_log(log: &LogState) {
     assert!(leo.0 <= MAX_OFFSET, "LEO {leo} does not fit the wire");
     assert!(epochs.is_ordered(), "epoch cache out of order: {epochs:?}");
     let entries = epochs.entries();
-    assert!(entries.last().is_none_or(|last| last.1 <= *leo), "epoch above the LEO: {epochs:?}");
+    let is_in_log = entries.last().is_none_or(|(_, epoch_start)| epoch_start <= leo);
+    assert!(is_in_log, "epoch above the LEO: {epochs:?}");
     // Every record has an epoch, so truncation never falls back to the high watermark (rule T1).
-    let covered = entries.first().is_some_and(|first| first.1 <= *start);
+    let covered = entries.first().is_some_and(|(_, epoch_start)| epoch_start <= start);
     assert!(covered || start == leo, "records without an epoch from {start} on: {epochs:?}");
 }
 

@@ -184,7 +184,7 @@ rows! {
 
     "skip-reconcile-same-leader" "replica/metadata.rs"
         "let (known, isr) = split(image);
-        let (epoch, leads)" =>
+        let epoch" =>
         "if let (true, Role::Follower, Some(known)) = ($on, &self.role, &mut self.registration)
             && known.leader.is_some()
             && known.leader == image.leader

@@ -92,7 +92,8 @@ impl LogState {
     /// (KAFKA-10706).
     pub(super) fn truncate(&mut self, to: Offset, effects: &mut Vec<ReplicaEffect>) {
         if to < self.start {
-            return self.truncate_fully(to, effects);
+            self.truncate_fully(to, effects);
+            return;
         }
         if to < self.leo {
             self.leo = to;
@@ -177,19 +178,27 @@ impl EpochCache {
 
     /// Whether epochs and starts both strictly increase and no epoch is negative.
     pub(super) fn is_ordered(&self) -> bool {
-        let rising = |w: &[(Epoch, Offset)]| w[0].0 < w[1].0 && w[0].1 < w[1].1;
-        self.entries.first().is_none_or(|e| e.0 >= Epoch(0)) && self.entries.windows(2).all(rising)
+        let has_negative_epoch = self.entries.first().is_some_and(|&(epoch, _)| epoch < Epoch(0));
+        let is_rising = self.entries.is_sorted_by(|(epoch, start), (next_epoch, next_start)| {
+            epoch < next_epoch && start < next_start
+        });
+        is_rising && !has_negative_epoch
     }
 
     /// Records that `epoch` starts at `start`, after removing trailing entries that conflict. Does
     /// nothing if `epoch` is already the latest and starts at or below `start`.
     pub fn assign(&mut self, epoch: Epoch, start: Offset) -> CacheChange {
         assert!(epoch >= Epoch(0), "epoch {epoch} assigned");
-        let known = |&(e, s): &(Epoch, Offset)| e == epoch && s <= start;
-        if self.entries.last().is_some_and(known) {
+        if let Some(&(last_epoch, last_start)) = self.entries.last()
+            && last_epoch == epoch
+            && last_start <= start
+        {
             return CacheChange::Unchanged;
         }
-        while self.entries.pop_if(|last| last.0 >= epoch || last.1 >= start).is_some() {}
+        let kept = self
+            .entries
+            .partition_point(|&(old_epoch, old_start)| old_epoch < epoch && old_start < start);
+        self.entries.truncate(kept);
         self.entries.push((epoch, start));
         CacheChange::Changed
     }
@@ -205,7 +214,7 @@ impl EpochCache {
 
     /// Makes the entry that covers `start` begin at `start`, and removes older entries.
     pub fn truncate_from_start(&mut self, start: Offset) -> CacheChange {
-        let covered = self.entries.partition_point(|&(_, s)| s <= start);
+        let covered = self.entries.partition_point(|&(_, entry_start)| entry_start <= start);
         let before = self.entries.clone();
         if covered > 0 {
             self.entries.drain(..covered - 1);
@@ -221,7 +230,8 @@ impl EpochCache {
     /// Epoch of the record at `offset`, `None` below the first entry.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<Epoch> {
         let upto = self.entries.partition_point(|&(_, start)| start <= offset);
-        upto.checked_sub(1).map(|at| self.entries[at].0)
+        let &(epoch, _) = self.entries[..upto].last()?;
+        Some(epoch)
     }
 
     /// Returns the largest known epoch not above `epoch`, and its end offset, which is the next
@@ -230,9 +240,10 @@ impl EpochCache {
     /// Responses use [`Self::end_offset_for_peer`], which differs for epochs outside the cached
     /// range.
     pub fn end_offset_for_epoch(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
-        let upto = self.entries.partition_point(|&(e, _)| e <= epoch);
+        let upto = self.entries.partition_point(|&(entry_epoch, _)| entry_epoch <= epoch);
+        let &(found, _) = self.entries[..upto].last()?;
         let end = self.entries.get(upto).map_or(leo, |&(_, start)| start);
-        upto.checked_sub(1).map(|at| (self.entries[at].0, end))
+        Some((found, end))
     }
 
     /// Returns the end of `epoch` as reported to a peer. It differs from
@@ -240,7 +251,8 @@ impl EpochCache {
     /// is (−1, −1) on the wire. An epoch below the first is returned unchanged, with the first
     /// entry's start offset (KAFKA-7415).
     pub fn end_offset_for_peer(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
-        let (&(_, first_start), newest) = (self.entries.first()?, self.latest()?);
+        let &(_, first_start) = self.entries.first()?;
+        let newest = self.latest()?;
         if epoch < Epoch(0) || epoch > newest {
             return None;
         }

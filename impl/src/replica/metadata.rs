@@ -43,8 +43,11 @@ impl Replica {
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let MetadataImage { partition, brokers } = image;
-        let own = brokers.get(&self.id).map(|b| b.epoch);
-        if own != Some(self.config.broker_epoch) || !is_valid(&partition) {
+        let own_epoch = brokers.get(&self.id).map(|broker| broker.epoch);
+        if own_epoch != Some(self.config.broker_epoch) {
+            return;
+        }
+        if !is_valid(&partition) {
             return;
         }
         let brokers_changed = self.brokers != brokers;
@@ -63,14 +66,17 @@ impl Replica {
     /// greater if this broker is to become the leader.
     fn classify_update(&self, image: &PartitionImage) -> PartitionUpdate {
         if let Some(known) = &self.registration {
-            if image.partition_epoch <= known.partition_epoch
-                || image.leader_epoch < known.leader_epoch
-            {
+            if image.partition_epoch <= known.partition_epoch {
+                return PartitionUpdate::Ignored;
+            }
+            if image.leader_epoch < known.leader_epoch {
                 return PartitionUpdate::Ignored;
             }
             if image.leader_epoch == known.leader_epoch {
-                let same = image.leader == known.leader;
-                return if same { PartitionUpdate::SameEpoch } else { PartitionUpdate::Ignored };
+                if image.leader != known.leader {
+                    return PartitionUpdate::Ignored;
+                }
+                return PartitionUpdate::SameEpoch;
             }
         }
         let leads = image.leader == Some(self.id);
@@ -107,7 +113,8 @@ impl Replica {
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let (known, isr) = split(image);
-        let (epoch, leads) = (known.leader_epoch, known.leader == Some(self.id));
+        let epoch = known.leader_epoch;
+        let leads = known.leader == Some(self.id);
         let replicas = known.replicas.clone();
         self.registration = Some(known);
         if self.role == Role::Failed {
@@ -152,7 +159,7 @@ fn is_valid(image: &PartitionImage) -> bool {
 }
 
 fn split(image: PartitionImage) -> (Registration, BTreeSet<BrokerId>) {
-    let PartitionImage { leader, leader_epoch, partition_epoch, replicas, isr, .. } = image;
-    let min_isr = image.min_isr;
+    let PartitionImage { leader, leader_epoch, partition_epoch, replicas, isr, min_isr, .. } =
+        image;
     (Registration { leader, leader_epoch, partition_epoch, replicas, min_isr }, isr)
 }

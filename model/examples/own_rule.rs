@@ -2,13 +2,13 @@
 //!
 //! Run it with `cargo run --example own_rule`; docs/extending.md explains the output.
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Job, Report, run};
-use klog_model::rules::isr::{Join, joins};
-use klog_model::search::{Checks, Files, Limits};
-use klog_model::text;
-use klog_trace::Acks;
-use klog_trace::trace::Bounds;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::rules::isr::{Join, joins};
+use klog_model::open::search::report::{Job, Report, run};
+use klog_model::open::search::text;
+use klog_model::open::search::{Checks, Files, Limits};
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::Bounds;
 
 /// The rule: a follower that lacks one committed record is close enough to join the ISR.
 fn joins_within_one(join: Join) -> bool {

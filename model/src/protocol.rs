@@ -17,14 +17,12 @@ pub mod rules;
 use std::fmt;
 use std::sync::Arc;
 
-use klog_trace::Trace;
+use klog_trace::open::Trace;
 
-use crate::fault::Fault;
-use crate::proposed::ProposedFix;
-use crate::recovery::{Recovery, RecoveryFault};
-use crate::rules::Rules;
-
-pub use crate::deprecated::protocol::*;
+use crate::open::protocol::fault::Fault;
+use crate::open::protocol::proposed::ProposedFix;
+use crate::open::protocol::recovery::{Recovery, RecoveryFault};
+use crate::open::protocol::rules::Rules;
 
 /// A named set of rules.
 #[derive(Clone, Debug)]

@@ -20,24 +20,23 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use klog_trace::Action;
-use klog_trace::acks::AcksGoal;
-use klog_trace::action::Node;
-use klog_trace::progress::{Progress, Requirement};
+use klog_trace::open::Action;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::action::Node;
+use klog_trace::open::progress::{Progress, Requirement};
 use levelwise::graph::{Answer, Fairness, Graph, Kinds, Walk, explore_graph_with_progress};
 use levelwise::{
     Bound, Checkpoint, Hit, MemoStats, Options, Outcome, RelabeledActions, ResumeError, Space,
     Spill, Until,
 };
 
-use crate::system::{Partition, System};
+use crate::open::system::{Partition, System};
 use across::Peers;
 use reduced::Reduced;
 pub(crate) use reduced::Reductions;
 use undecided::Undecided;
 
-pub use crate::deprecated::search::*;
-pub use crate::protocol::goal::{Checks, Goal};
+pub use crate::open::protocol::goal::{Checks, Goal};
 pub use identity::Identity;
 pub use reduced::confined::{Confinement, search_confined};
 

@@ -15,20 +15,19 @@ pub(crate) mod symmetry;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use klog_trace::acks::AcksGoal;
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::trace::{Bounds, Elr};
-use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::bounds::{Bounds, Elr};
+use klog_trace::open::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;
 
-use crate::network::InFlight;
-use crate::protocol::Protocol;
-use crate::recovery::RecoveryFault;
-use crate::state::{Budgets, State, StateExt as _, StateView};
+use crate::open::protocol::Protocol;
+use crate::open::protocol::recovery::RecoveryFault;
+use crate::open::system::network::InFlight;
+use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 
-pub use crate::deprecated::system::*;
 pub use partition::{LocalEvent, Partition, StepOutput};
 
 /// A protocol together with the bounds within which it is checked.

@@ -13,7 +13,7 @@ use std::time::Instant;
 use klog::disk::MemDisk;
 use klog_conform::files;
 use klog_conform::replay::{StaleCheck, replay};
-use klog_trace::Trace;
+use klog_trace::open::Trace;
 use mimalloc::MiMalloc;
 
 /// The allocator that `conform` uses.

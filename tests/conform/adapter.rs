@@ -37,10 +37,10 @@ use klog::node::{
 use klog::replica::Config;
 use klog::types::{BrokerEpoch, BrokerId};
 use klog::wire::TopicId;
-use klog_trace::action::{CONTROLLER, Node as Id};
-use klog_trace::message::Kind;
-use klog_trace::trace::{self, Bounds, Interleaving};
-use klog_trace::{Action, ClientResponse, Connection, Envelope, Step, Trace};
+use klog_trace::open::action::{CONTROLLER, Node as Id};
+use klog_trace::open::bounds::{self, Bounds, Interleaving};
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Action, ClientResponse, Connection, Envelope, Step, Trace};
 
 pub use crate::deprecated::adapter::*;
 use broker::{Broker, BrokerCache, BrokerInput, Process};
@@ -132,12 +132,12 @@ impl<D: Storage> Cluster<D> {
         let storage_root = D::home()?;
         let ids = (1..=bounds.replicas()).map(|id| BrokerId(id.into())).collect();
         let elr = match elr {
-            trace::Elr::On => Elr::On,
-            trace::Elr::Off => Elr::Off,
+            bounds::Elr::On => Elr::On,
+            bounds::Elr::Off => Elr::Off,
         };
         let unclean = match unclean {
-            trace::Unclean::Forbidden => UncleanElection::Forbidden,
-            trace::Unclean::Allowed => UncleanElection::Allowed,
+            bounds::Unclean::Forbidden => UncleanElection::Forbidden,
+            bounds::Unclean::Allowed => UncleanElection::Allowed,
         };
         let mut controller =
             Controller::new(ids, min_isr.into(), elr).with_unclean_election(unclean);

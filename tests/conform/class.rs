@@ -7,12 +7,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use klog_model::network;
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::Outcome;
-use klog_trace::action::Node;
-use klog_trace::view::Outcome as ProposalOutcome;
-use klog_trace::{Acks, Action, BrokerView, Image, Message, ProcessState, Role};
+use klog_model::open::system::Outcome;
+use klog_model::open::system::network;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::action::Node;
+use klog_trace::open::view::Outcome as ProposalOutcome;
+use klog_trace::open::{Acks, Action, BrokerView, Image, Message, ProcessState, Role};
 
 pub use crate::deprecated::class::*;
 

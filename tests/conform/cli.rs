@@ -30,9 +30,9 @@ use klog::disk::{FsDisk, MemDisk};
 use klog_check::names::arguments::respell;
 use klog_check::names::{fault, scenario};
 use klog_check::refusal;
-use klog_model::fault::Fault;
-use klog_model::scenario::Scenario;
-use klog_trace::usage::{one_line, print_error};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::scenario::Scenario;
+use klog_trace::open::usage::{one_line, print_error};
 use serde::Serialize;
 
 use crate::adapter::Storage as _;

@@ -9,14 +9,14 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use klog_model::catalogue::{Entry, TraceFile, catalogue};
-use klog_model::protocol::Protocol;
-use klog_model::scenario::{Scenario, standard};
-use klog_model::state::StateExt as _;
-use klog_model::system::{Outcome, System};
-use klog_trace::action::Node;
-use klog_trace::trace::{Bounds, Budget};
-use klog_trace::{Acks, Action, Expect, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::scenario::{Scenario, standard};
+use klog_model::open::studies::catalogue::{Entry, TraceFile, catalogue};
+use klog_model::open::system::state::StateExt as _;
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::{Acks, Action, Expect, Trace};
 
 use crate::class::Class;
 pub use crate::deprecated::core_set::*;

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use klog::disk::MemDisk;
-use klog_model::protocol::Protocol;
-use klog_model::record::step_of;
-use klog_model::state::StateExt as _;
-use klog_model::system::System;
-use klog_trace::action::Node;
-use klog_trace::trace::Start;
-use klog_trace::{BrokerView, Header, Step, Trace, check_header};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::step_of;
+use klog_model::open::system::System;
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::action::Node;
+use klog_trace::open::trace::Start;
+use klog_trace::open::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
 
 pub use crate::deprecated::corrupt::*;

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog_model::system::System;
-use klog_trace::Action;
+use klog_model::open::system::System;
+use klog_trace::open::Action;
 
 use crate::adapter::Storage;
 pub use crate::deprecated::cover::*;

@@ -11,12 +11,12 @@ use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use klog::disk::MemDisk;
-use klog_model::protocol::Protocol;
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::System;
-use klog_trace::action::Node as Id;
-use klog_trace::trace::{Bounds, Flush};
-use klog_trace::{Action, BrokerView, EpochStart, ProcessState, Role, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::System;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::action::Node as Id;
+use klog_trace::open::bounds::{Bounds, Flush};
+use klog_trace::open::{Action, BrokerView, EpochStart, ProcessState, Role, Trace};
 
 use crate::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,

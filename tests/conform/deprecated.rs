@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use klog_trace::action::Node;
-use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientResponse, Trace, World};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::{Action, ClientResponse, Trace, World};
 use serde_json::Value;
 
 use crate::adapter::{Cluster, Fault, Storage};
@@ -82,7 +82,7 @@ pub mod root {
 
         /// Moved to [`crate::log_validation::coverage`].
         pub mod explore {
-            use klog_trace::trace::Bounds;
+            use klog_trace::open::bounds::Bounds;
 
             use crate::adapter::Fault;
             pub use crate::log_validation::coverage::Schedule as Guide;
@@ -105,7 +105,7 @@ pub mod root {
 
         /// Moved to [`crate::log_validation::logs`].
         pub mod join {
-            use klog_trace::action::Node;
+            use klog_trace::open::action::Node;
 
             use crate::log_validation::logs::EventKind;
             pub use crate::log_validation::logs::{Event, Log, Run, line_of};
@@ -191,7 +191,7 @@ pub mod anomalies {
 
     /// Moved to [`crate::anomalies::clients`].
     pub mod code {
-        use klog_trace::Trace;
+        use klog_trace::open::Trace;
 
         use crate::adapter::Storage;
         use crate::anomalies::checker::History;
@@ -242,8 +242,8 @@ pub mod anomalies {
     pub mod mistaken {
         use std::collections::BTreeMap;
 
-        use klog_model::fault::Fault;
-        use klog_trace::Trace;
+        use klog_model::open::protocol::fault::Fault;
+        use klog_trace::open::Trace;
 
         use crate::anomalies::checker::Class;
 
@@ -260,8 +260,8 @@ pub mod anomalies {
 
     /// Moved to [`crate::anomalies::clients`].
     pub mod model {
-        use klog_model::system::{Outcome, System};
-        use klog_trace::Action;
+        use klog_model::open::system::{Outcome, System};
+        use klog_trace::open::Action;
 
         use crate::anomalies::checker::History;
         use crate::anomalies::clients::Clients;
@@ -284,8 +284,8 @@ pub mod anomalies {
 
     /// Moved to [`crate::anomalies::clients`].
     pub mod traces {
-        use klog_model::system::System;
-        use klog_trace::Trace;
+        use klog_model::open::system::System;
+        use klog_trace::open::Trace;
 
         pub use crate::anomalies::clients::TraceError as Trouble;
         use crate::anomalies::clients::{TraceAnomalies, TraceError};
@@ -309,7 +309,7 @@ pub mod anomalies {
 pub mod mutants {
     use std::path::Path;
 
-    use klog_model::fault::Fault;
+    use klog_model::open::protocol::fault::Fault;
 
     use crate::mutants::bugs::Bug;
     use crate::mutants::kill::Corpus;
@@ -345,7 +345,7 @@ pub mod mutants {
 
     /// Moved to [`crate::mutants::kill`].
     pub mod judge {
-        use klog_model::fault::Fault;
+        use klog_model::open::protocol::fault::Fault;
 
         use crate::mutants::kill::Corpus;
         pub use crate::mutants::kill::{Check as Way, Verdict};
@@ -589,8 +589,8 @@ impl History {
 
 pub mod adapter {
     use klog::disk::MemDisk;
-    use klog_trace::Action;
-    use klog_trace::action::Node;
+    use klog_trace::open::Action;
+    use klog_trace::open::action::Node;
 
     use crate::adapter::{
         AdapterError, Cluster, CrashKind, FrameId, InFlightMessage, PollResult, Recovery,
@@ -683,7 +683,7 @@ pub mod core_set {
 }
 
 pub mod corrupt {
-    use klog_trace::Trace;
+    use klog_trace::open::Trace;
     use serde_json::Value;
 
     pub use crate::corrupt::Detection as Noticed;
@@ -713,8 +713,8 @@ pub mod corrupt {
 }
 
 pub mod cover {
-    use klog_model::system::System;
-    use klog_trace::Action;
+    use klog_model::open::system::System;
+    use klog_trace::open::Action;
 
     use crate::cover::{CoverSummary, replay_paths};
 
@@ -733,7 +733,7 @@ pub mod cover {
 }
 
 pub mod crash_points {
-    use klog_trace::Trace;
+    use klog_trace::open::Trace;
 
     pub use crate::crash_points::CrashPointError as Ended;
     use crate::crash_points::{BadRecovery, CrashPointCounts, CrashPointError, check};
@@ -800,9 +800,9 @@ pub mod replay {
 }
 
 pub mod script {
-    use klog_model::state::State;
-    use klog_model::system::Outcome;
-    use klog_trace::{Action, Trace};
+    use klog_model::open::system::Outcome;
+    use klog_model::open::system::state::State;
+    use klog_trace::open::{Action, Trace};
 
     use crate::script::{TraceBuilder, with_fingerprint};
 

@@ -10,9 +10,9 @@ use klog::disk::MemDisk;
 use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
 use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};
-use klog_model::system::System;
-use klog_trace::trace::Start;
-use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
+use klog_model::open::system::System;
+use klog_trace::open::trace::Start;
+use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
 use crate::adapter::{AdapterError, Cluster};
 use crate::lockstep::discarded;

@@ -13,12 +13,12 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use klog::disk::MemDisk;
-use klog_model::bfs::Bfs;
-use klog_model::record::{Purpose, record};
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::{Outcome, System};
-use klog_trace::trace::DiscardedMessage;
-use klog_trace::{Action, Expect, Trace};
+use klog_model::open::search::bfs::Bfs;
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::trace::DiscardedMessage;
+use klog_trace::open::{Action, Expect, Trace};
 
 use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
 pub use crate::deprecated::lockstep::*;

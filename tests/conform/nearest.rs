@@ -4,11 +4,11 @@
 use std::fmt;
 
 use klog::disk::MemDisk;
-use klog_model::protocol::Protocol;
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::{Outcome, System};
-use klog_trace::diff::diff;
-use klog_trace::{Action, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::diff::diff;
+use klog_trace::open::{Action, Trace};
 
 use crate::adapter::{Cluster, IdleSource};
 pub use crate::deprecated::nearest::*;

@@ -12,13 +12,15 @@ use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use klog_model::protocol::Protocol;
-use klog_model::search::{Limits, search};
-use klog_model::system::System;
-use klog_model::text::thousands;
-use klog_trace::action::Node;
-use klog_trace::trace::Bounds;
-use klog_trace::{Acks, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::text::thousands;
+use klog_model::open::search::{Limits, search};
+use klog_model::open::system::System;
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::{
+    Acks, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
+};
 use serde::Serialize;
 
 pub use crate::deprecated::own::*;

@@ -6,12 +6,13 @@
 
 mod report;
 
-use klog_trace::acks::{AcksGoal, given_up};
-use klog_trace::action::Node as Id;
-use klog_trace::diff::{Difference, diff};
-use klog_trace::property::violations;
-use klog_trace::trace::{CommittedRecord, Divergence, Elr};
-use klog_trace::{
+use klog_trace::open::acks::{AcksGoal, given_up};
+use klog_trace::open::action::Node as Id;
+use klog_trace::open::bounds::Elr;
+use klog_trace::open::diff::{Difference, diff};
+use klog_trace::open::property::violations;
+use klog_trace::open::trace::{CommittedRecord, Divergence};
+use klog_trace::open::{
     Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, Step, Trace,
     TraceError,
 };

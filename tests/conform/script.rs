@@ -1,10 +1,10 @@
 //! Builds traces of the correct protocol from sequences of actions.
 
-use klog_model::record::{Purpose, record, step_of};
-use klog_model::state::State;
-use klog_model::system::{Outcome, System};
-use klog_trace::property::Property;
-use klog_trace::{Action, Trace};
+use klog_model::open::search::record::{Purpose, record, step_of};
+use klog_model::open::system::state::State;
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::property::Property;
+use klog_trace::open::{Action, Trace};
 
 pub use crate::deprecated::script::*;
 

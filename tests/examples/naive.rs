@@ -4,9 +4,9 @@
 //! one other broker, no crashes and no ISR changes. See docs/extending.md.
 
 use klog_conform::own::{Broker, Input, NotSupported, Output, check, new_view};
-use klog_trace::trace::Bounds;
-use klog_trace::view::{DelayedProduce, Role};
-use klog_trace::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::view::{DelayedProduce, Role};
+use klog_trace::open::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};
 
 /// A broker that stores its state as a [`BrokerView`], which saves a conversion.
 #[derive(Clone, Hash)]

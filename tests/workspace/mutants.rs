@@ -7,7 +7,7 @@ use std::process::Command;
 use klog_conform::mutants::bugs::bugs;
 use klog_conform::mutants::kill::Corpus;
 use klog_conform::mutants::{inconsistencies, mutants, reasons};
-use klog_trace::property::Property;
+use klog_trace::open::property::Property;
 use serde_json::Value;
 
 fn root() -> &'static Path {

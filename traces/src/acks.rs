@@ -1,14 +1,15 @@
 //! The guarantee of each `acks` setting, and the detection of lost records.
 //!
-//! Unlike a [`Property`](crate::property::Property), these goals depend on what was produced. They
-//! are checked even after [more failures than replication tolerates](crate::Ghost::outside_claim).
+//! Unlike a [`Property`](crate::open::property::Property), these goals depend on what was produced. They
+//! are checked even after [more failures than replication tolerates](crate::open::Ghost::outside_claim).
 
 use std::fmt;
 
-use crate::action::{Acks, Action, Node};
-use crate::property::{Kind, first_missing};
-use crate::trace::{Step, Trace, Unclean};
-use crate::view::{ClusterView, World};
+use crate::open::action::{Acks, Action, Node};
+use crate::open::bounds::Unclean;
+use crate::open::property::{Kind, first_missing};
+use crate::open::trace::{Step, Trace};
+use crate::open::view::{ClusterView, World};
 
 /// A goal that either looks for a lost record or checks a guarantee to producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

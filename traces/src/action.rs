@@ -5,8 +5,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::assignment::BrokerSet;
-use crate::is_default;
+use crate::open::assignment::BrokerSet;
+use crate::open::is_default;
 
 /// A node id: brokers are 1, 2, 3, ... and [`CONTROLLER`] is 0.
 pub type Node = u8;

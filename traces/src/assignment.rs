@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::Node;
+use crate::open::action::Node;
 
 /// The replicas of the partition, and the reassignment in progress, if any.
 #[derive(

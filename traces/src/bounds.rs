@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Acks, Action, Node};
-use crate::is_default;
-use crate::view::Policy;
+use crate::open::action::{Acks, Action, Node};
+use crate::open::is_default;
+use crate::open::view::Policy;
 
 /// The limits that make a state space finite. A budget says how often a disruption may happen in
 /// one run; recovery steps are unlimited.

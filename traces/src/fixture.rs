@@ -1,10 +1,10 @@
 //! A small cluster state for the tests of properties and ghost state.
 
-use crate::action::{Action, Node};
-use crate::bounds::{Elr, Unclean};
-use crate::ghost::Ghost;
-use crate::message::{ClientResponse, Image};
-use crate::view::{
+use crate::open::action::{Action, Node};
+use crate::open::bounds::{Elr, Unclean};
+use crate::open::ghost::Ghost;
+use crate::open::message::{ClientResponse, Image};
+use crate::open::view::{
     BrokerState, BrokerView, ClusterView, ControllerView, FollowerState, Policy, ProcessState,
     Proposal, Record, Role, Session,
 };

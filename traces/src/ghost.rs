@@ -7,11 +7,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Acks, Action, Node};
-use crate::bounds::{Elr, Unclean};
-use crate::message::{ClientResponse, Image};
-use crate::trace::CommittedRecord;
-use crate::view::{BrokerView, Policy, ProcessState, Record, World};
+use crate::open::action::{Acks, Action, Node};
+use crate::open::bounds::{Elr, Unclean};
+use crate::open::message::{ClientResponse, Image};
+use crate::open::trace::CommittedRecord;
+use crate::open::view::{BrokerView, Policy, ProcessState, Record, World};
 
 /// The history that properties need, and flags for violations that show in a step, not in a state.
 #[derive(
@@ -52,7 +52,7 @@ pub struct Ghost {
     /// Two brokers were leaders of one epoch.
     pub epoch_shared: bool,
     /// The history of the idempotent producer's batches.
-    #[serde(default, skip_serializing_if = "crate::is_default")]
+    #[serde(default, skip_serializing_if = "crate::open::is_default")]
     pub sequences: Sequences,
 }
 
@@ -94,7 +94,7 @@ impl Ghost {
     ///
     /// Once either assumption fails, the state and all its successors are *outside the guarantee*.
     /// Data loss is expected there. Such states are still explored and counted, but properties
-    /// marked [`within_claim_only`](crate::property::Property::within_claim_only) are not checked
+    /// marked [`within_claim_only`](crate::open::property::Property::within_claim_only) are not checked
     /// in them.
     #[inline]
     pub fn outside_claim(&self) -> bool {
@@ -404,8 +404,8 @@ fn first_value(values: &mut Vec<Option<u8>>, offset: u8, value: u8) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{delete_first_record, healthy};
-    use crate::view::{ClusterView, DelayedProduce};
+    use crate::open::fixture::{delete_first_record, healthy};
+    use crate::open::view::{ClusterView, DelayedProduce};
 
     const STEP: Action = Action::Verdict { broker: 1 };
 

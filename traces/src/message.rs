@@ -8,11 +8,10 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::Node;
-use crate::assignment::Assignment;
-pub use crate::deprecated::message::*;
-use crate::is_default;
-use crate::view::{BrokerState, EpochStart, Record, Session};
+use crate::open::action::Node;
+use crate::open::assignment::Assignment;
+use crate::open::is_default;
+use crate::open::view::{BrokerState, EpochStart, Record, Session};
 
 /// A member of a proposed ISR and its broker epoch; `None` if it has never fetched (rule P1).
 pub type Member = (Node, Option<u8>);

@@ -5,10 +5,9 @@
 //! actions can reach a goal from every state. A liveness property requires that every run that is
 //! fair to those actions visits a goal.
 
-use crate::action::Node;
-pub use crate::deprecated::progress::*;
-use crate::property::first_missing;
-use crate::view::{FollowerState, ProcessState, Role, Session, World};
+use crate::open::action::Node;
+use crate::open::property::first_missing;
+use crate::open::view::{FollowerState, ProcessState, Role, Session, World};
 
 /// A reachability or liveness property. The discriminant indexes [`PROGRESS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -201,7 +200,7 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::action::Action;
+    use crate::open::action::Action;
 
     #[test]
     fn rows_are_indexed_by_discriminant_and_name_existing_kinds() {

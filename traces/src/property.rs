@@ -5,11 +5,9 @@
 
 use std::fmt;
 
-use crate::action::Node;
-use crate::bounds::Elr;
-pub use crate::deprecated::property::*;
-use crate::view::{BrokerView, Role, World};
-pub use crate::witness::{Transition, WITNESSES, Witness};
+use crate::open::action::Node;
+use crate::open::bounds::Elr;
+use crate::open::view::{BrokerView, Role, World};
 
 /// Defines [`Property`], [`PROPERTIES`] and [`Reason`] from one entry per property.
 ///
@@ -36,7 +34,7 @@ macro_rules! properties {
 
         impl Property {
             /// Whether the property is skipped after [more failures than replication
-            /// tolerates](crate::Ghost::outside_claim).
+            /// tolerates](crate::open::Ghost::outside_claim).
             pub fn within_claim_only(self) -> bool {
                 match self {
                     $(Self::$name => $within_claim_only,)+
@@ -435,8 +433,9 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{delete_first_record, healthy};
-    use crate::view::{ClusterView, Outcome, ProcessState, Proposal, Session};
+    use crate::open::fixture::{delete_first_record, healthy};
+    use crate::open::view::{ClusterView, Outcome, ProcessState, Proposal, Session};
+    use crate::open::witness::{WITNESSES, Witness};
 
     /// The ids of the properties that a healthy cluster violates after this change.
     fn violated(change: impl FnOnce(&mut ClusterView)) -> Vec<&'static str> {

@@ -7,14 +7,13 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Action, CONTROLLER, Connection, Node};
-pub use crate::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
-pub use crate::deprecated::trace::*;
-use crate::message::{ClientResponse, Envelope, Image, Message};
-use crate::progress::Progress;
-use crate::property::Property;
-use crate::view::{BrokerView, ClusterView, ControllerView, ProcessState, Role};
-use crate::witness::{Transition, Witness};
+use crate::open::action::{Action, CONTROLLER, Connection, Node};
+use crate::open::bounds::Bounds;
+use crate::open::message::{ClientResponse, Envelope, Image, Message};
+use crate::open::progress::Progress;
+use crate::open::property::Property;
+use crate::open::view::{BrokerView, ClusterView, ControllerView, ProcessState, Role};
+use crate::open::witness::{Transition, Witness};
 
 /// The value of `format` in every header.
 pub const FORMAT: &str = "klog-trace";
@@ -183,7 +182,7 @@ const FIX_LINE: &str = "fix the line, or record the trace again";
 impl Trace {
     /// Decodes a file as UTF-8 or UTF-16, and parses it with [`Trace::parse`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, TraceError> {
-        let text = crate::usage::plain_text(bytes).map_err(|line| {
+        let text = crate::open::usage::plain_text(bytes).map_err(|line| {
             let what = "not UTF-8 text".to_owned();
             TraceError { line, column: 0, what, remedy: "name a trace written by `check record`" }
         })?;
@@ -453,7 +452,7 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
         // violated if the header names a fault, and holds otherwise.
         (None, None) if Progress::by_id(id).is_some() && header.faults.is_empty() => "holds",
         (None, None) if Progress::by_id(id).is_some() => "violated",
-        (None, None) => match crate::acks::AcksGoal::by_id(id) {
+        (None, None) => match crate::open::acks::AcksGoal::by_id(id) {
             Some(goal) => goal.verdict(trace),
             None => return fail(format!("no property or witness is called `{id}`")),
         },

@@ -2,8 +2,6 @@
 
 use std::io::Write as _;
 
-pub use crate::deprecated::usage::*;
-
 /// Finds the known name that matches `typed`, ignoring letter case and any `-`, `_` or space
 /// between words. An exact match is preferred.
 pub fn spelled<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {

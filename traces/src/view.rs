@@ -4,13 +4,12 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::{Action, Node};
-use crate::bounds::{Elr, Unclean};
-pub use crate::deprecated::view::*;
-use crate::ghost::Ghost;
-use crate::is_default;
-use crate::message::{ClientResponse, Image, Member};
-use crate::trace::{CommittedRecord, Start, Step};
+use crate::open::action::{Action, Node};
+use crate::open::bounds::{Elr, Unclean};
+use crate::open::ghost::Ghost;
+use crate::open::is_default;
+use crate::open::message::{ClientResponse, Image, Member};
+use crate::open::trace::{CommittedRecord, Start, Step};
 
 /// A broker's complete state. A dead broker has role none, HW 0 and partition epoch 0; its log is
 /// what a recovery would find.

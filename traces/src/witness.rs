@@ -3,10 +3,9 @@
 //! To add one, append an entry to the `witnesses!` table. Each scenario lists the witnesses that it
 //! expects.
 
-use crate::action::{Action, Node};
-pub use crate::deprecated::witness::*;
-use crate::message::{ClientResponse, Envelope, Image, Message};
-use crate::view::{BrokerView, FollowerState, ProcessState, Role, World};
+use crate::open::action::{Action, Node};
+use crate::open::message::{ClientResponse, Envelope, Image, Message};
+use crate::open::view::{BrokerView, FollowerState, ProcessState, Role, World};
 
 /// One step, with the states before and after it.
 #[expect(missing_docs, reason = "the names say it")]

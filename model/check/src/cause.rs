@@ -1,14 +1,14 @@
 //! Finds why a record was lost. The cause is either a fault (a known bug in the rules), or a
 //! failure that replication is not guaranteed to survive.
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::record::{split_enabled, start_of, step_of};
-use klog_model::system::System;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::record::{split_enabled, start_of, step_of};
+use klog_model::open::system::System;
 use klog_show::history::{Fate, History, Removal, Replica};
-use klog_trace::acks::Loss;
-use klog_trace::trace::{Elr, Unclean};
-use klog_trace::{Acks, Action, ClusterView};
+use klog_trace::open::acks::Loss;
+use klog_trace::open::bounds::{Elr, Unclean};
+use klog_trace::open::{Acks, Action, ClusterView};
 
 /// A failure or setting that loses a record although every rule is followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -30,11 +30,11 @@ mod trial;
 
 use std::cell::LazyCell;
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::search::{Limits, Observer};
-use klog_trace::Acks;
-use klog_trace::acks::AcksGoal;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::{Limits, Observer};
+use klog_trace::open::Acks;
+use klog_trace::open::acks::AcksGoal;
 use serde::Serialize;
 
 use crate::parallel::parallel_map;

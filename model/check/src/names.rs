@@ -5,16 +5,16 @@
 
 pub mod arguments;
 
-use klog_model::cases::{Coverage, cases};
-use klog_model::fault::{Detection, Fault};
-use klog_model::protocol::{KAFKA, LADDER, Protocol};
-use klog_model::recovery::RecoveryFault;
-use klog_model::rules::Rules;
-use klog_model::scenario::{self, Scenario, Suite};
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::recovery::RecoveryFault;
+use klog_model::open::protocol::rules::Rules;
+use klog_model::open::protocol::{KAFKA, LADDER, Protocol};
+use klog_model::open::search::scenario::{self, Scenario, Suite};
+use klog_model::open::studies::cases::{Coverage, cases};
 use klog_show::predicate::{any_of, suggestions};
-use klog_trace::Acks;
-use klog_trace::trace::Bounds;
-use klog_trace::usage::spelled;
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::usage::spelled;
 
 use crate::rule::Line;
 

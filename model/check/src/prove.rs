@@ -11,14 +11,14 @@ mod tests;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Report, Row};
-use klog_model::rules::Rules;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::rules::Rules;
+use klog_model::open::search::report::{Report, Row};
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_trace::acks::AcksGoal::OneCopySuffices;
-use klog_trace::property::Property::CommittedSurvives;
+use klog_trace::open::acks::AcksGoal::OneCopySuffices;
+use klog_trace::open::property::Property::CommittedSurvives;
 
 use crate::names;
 use crate::parallel::parallel_map;

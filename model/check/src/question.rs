@@ -4,8 +4,8 @@
 //! `check` without a subcommand and the Explorer's home page both answer it in [`SCENARIO`], under
 //! two protocols that differ only in the truncation rule.
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
 
 /// The smallest standard scenario in which truncating to the high watermark loses a record without
 /// the help of another fault.

@@ -6,14 +6,14 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::OnceLock;
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Job, Report};
-use klog_model::search::{Limits, ModelPanic};
-use klog_model::state::StateExt as _;
-use klog_model::system::System;
-use klog_trace::Action;
-use klog_trace::trace::{Bounds, Budget};
-use klog_trace::usage::print_error;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::report::{Job, Report};
+use klog_model::open::search::{Limits, ModelPanic};
+use klog_model::open::system::System;
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::Action;
+use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::usage::print_error;
 use levelwise::{ResumeError, panic_message};
 
 use crate::rule;

@@ -15,13 +15,13 @@ pub(crate) mod tests;
 
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::rules::Rules;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::rules::Rules;
 use klog_proof::line as proof;
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
-use klog_trace::EpochStart;
+use klog_trace::open::EpochStart;
 
 use crate::names;
 use facts::{ERRORS, Fact, Gives};

@@ -8,16 +8,16 @@
 //! succeed in every scenario where they did before. The change must also cause no new loss, even
 //! after failures that the durability guarantee does not cover.
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{self, Job, Outcome, Report, Row, RunBounds};
-use klog_model::scenario::{self, Scenario};
-use klog_model::search::{Checks, Files, Goal, Limits, Observer};
-use klog_model::suite::{self, SuiteRun};
-use klog_trace::Acks;
-use klog_trace::acks::AcksGoal;
-use klog_trace::property::Kind;
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::property::Witness::Acknowledged;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::report::{self, Job, Outcome, Report, Row, RunBounds};
+use klog_model::open::search::scenario::{self, Scenario};
+use klog_model::open::search::{Checks, Files, Goal, Limits, Observer};
+use klog_model::open::studies::suite::{self, SuiteRun};
+use klog_trace::open::Acks;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::Kind;
+use klog_trace::open::property::Property::CommittedSurvives;
+use klog_trace::open::witness::Witness::Acknowledged;
 use levelwise::ResumeError;
 
 use crate::refusal;

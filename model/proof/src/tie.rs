@@ -17,10 +17,10 @@ mod network;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
-use klog_model::bfs::Bfs;
-use klog_model::state::State;
-use klog_model::system::{Outcome, System};
-use klog_trace::Action;
+use klog_model::open::search::bfs::Bfs;
+use klog_model::open::system::state::State;
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::Action;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::spec::Spec;

@@ -6,7 +6,7 @@ mod itf;
 
 use std::fmt;
 
-use klog_trace::{Expect, Trace};
+use klog_trace::open::{Expect, Trace};
 
 use crate::sequence::{sequence, title};
 
@@ -102,7 +102,7 @@ fn rust_test(trace: &Trace) -> String {
 
 use klog::disk::MemDisk;
 use klog_conform::replay::{{StaleCheck, replay}};
-use klog_trace::Trace;
+use klog_trace::open::Trace;
 
 const TRACE: &str = r{marks}\"{text}\"{marks};
 

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::Trace;
-use klog_trace::property::violations;
+use klog_trace::open::Trace;
+use klog_trace::open::property::violations;
 
 use crate::gist::gist;
 use crate::lanes::svg::{Picture, STYLE, wrap};
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn every_trace_shows_its_loss_or_else_its_end() {
         for (name, trace) in committed() {
-            let losses = klog_trace::acks::losses_in(&trace);
+            let losses = klog_trace::open::acks::losses_in(&trace);
             let step = losses.first().map_or(trace.steps.len(), |loss| loss.step);
             let headings = headings(&frames(&trace));
             let is_shown = headings.iter().any(|it| it.starts_with(&format!("Step {step}: ")));

@@ -1,10 +1,10 @@
 //! A plain-language summary of a step, limited to what matters for a lost record: logs, high
 //! watermarks, leadership and ISR. [`crate::text::changes`] has every field.
 
-use klog_trace::action::Node;
-use klog_trace::message::Image;
-use klog_trace::view::{BrokerView, ProcessState, Role, World as _};
-use klog_trace::{ClusterView, Record, Step};
+use klog_trace::open::action::Node;
+use klog_trace::open::message::Image;
+use klog_trace::open::view::{BrokerView, ProcessState, Role, World as _};
+use klog_trace::open::{ClusterView, Record, Step};
 
 use crate::text::{log, node, produce_outcome, session};
 

@@ -3,10 +3,10 @@
 //!
 //! A history is updated step by step, and its size does not depend on the length of the path.
 
-use klog_trace::acks::{Appended, Loss};
-use klog_trace::action::Node;
-use klog_trace::property::{Property, Reason};
-use klog_trace::{Action, ClusterView, Step, World as _};
+use klog_trace::open::acks::{Appended, Loss};
+use klog_trace::open::action::Node;
+use klog_trace::open::property::{Property, Reason};
+use klog_trace::open::{Action, ClusterView, Step, World as _};
 
 use crate::harm::Harm;
 use crate::in_flight::{Unapplied, node_of};
@@ -263,7 +263,7 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use klog_trace::acks::losses_in;
+    use klog_trace::open::acks::losses_in;
 
     use crate::harm::Harm;
     use crate::scene::Scene;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use klog_trace::action::{CONTROLLER, Connection, Node};
-use klog_trace::message::Kind;
-use klog_trace::trace::DiscardedMessage;
-use klog_trace::{Action, Envelope, ProcessState, Step, Trace};
+use klog_trace::open::action::{CONTROLLER, Connection, Node};
+use klog_trace::open::message::Kind;
+use klog_trace::open::trace::DiscardedMessage;
+use klog_trace::open::{Action, Envelope, ProcessState, Step, Trace};
 
 use crate::text;
 
@@ -230,7 +230,7 @@ fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
 
 #[cfg(test)]
 mod tests {
-    use klog_trace::Message;
+    use klog_trace::open::Message;
 
     use super::*;
     use crate::tests::committed;

@@ -7,10 +7,10 @@ pub mod svg;
 
 use std::fmt::{self, Write as _};
 
-use klog_trace::action::Node;
-use klog_trace::property::violations;
-use klog_trace::view::{FollowerState, Outcome};
-use klog_trace::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
+use klog_trace::open::action::Node;
+use klog_trace::open::property::violations;
+use klog_trace::open::view::{FollowerState, Outcome};
+use klog_trace::open::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
 
 use crate::text::session;
 

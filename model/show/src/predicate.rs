@@ -21,9 +21,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 
-use klog_trace::World;
-use klog_trace::action::Node;
-use klog_trace::property::Property;
+use klog_trace::open::World;
+use klog_trace::open::action::Node;
+use klog_trace::open::property::Property;
 
 use parse::Parser;
 pub use parse::{ParseError, any_of, suggestions};

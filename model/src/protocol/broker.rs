@@ -1,11 +1,11 @@
 //! A broker's log and epoch cache, and the dispatch of events to its leader or follower role.
 
-use klog_trace::action::Node;
-use klog_trace::view::{PendingFlush, ProcessState, Role};
-use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
+use klog_trace::open::action::Node;
+use klog_trace::open::view::{PendingFlush, ProcessState, Role};
+use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
-use crate::node::{Event, LastImage, NodeActor, Outbox, id};
-use crate::rules::{LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
+use crate::open::protocol::node::{Event, LastImage, NodeActor, Outbox, id};
+use crate::open::protocol::rules::{LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
 pub mod follower;
 pub mod isr;
@@ -14,7 +14,7 @@ pub mod leader;
 /// Returns a broker's initial state, after the first metadata record. Broker 1 leads in epoch 0,
 /// and every other broker has sent its first fetch. This state is the same under every protocol.
 pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
-    initial_with(actor, me, &crate::controller::initial(actor).image, out)
+    initial_with(actor, me, &crate::open::protocol::controller::initial(actor).image, out)
 }
 
 /// Like [`initial`], with `image` as the first metadata record.
@@ -358,15 +358,15 @@ mod tests {
     use std::borrow::Cow;
     use std::sync::Arc;
 
-    use klog_trace::trace::{Bounds, Clock};
-    use klog_trace::view::{Outcome, Proposal, Role};
-    use klog_trace::{Acks, BrokerView, Message, Record};
+    use klog_trace::open::bounds::{Bounds, Clock};
+    use klog_trace::open::view::{Outcome, Proposal, Role};
+    use klog_trace::open::{Acks, BrokerView, Message, Record};
     use stateright::actor::{Actor, Out};
 
-    use crate::fault::Fault;
-    use crate::node::{Event, NodeActor, NodeState, id};
-    use crate::protocol::Protocol;
-    use crate::rules::Rules;
+    use crate::open::protocol::Protocol;
+    use crate::open::protocol::fault::Fault;
+    use crate::open::protocol::node::{Event, NodeActor, NodeState, id};
+    use crate::open::protocol::rules::Rules;
 
     fn leader_of_three() -> (NodeActor, NodeState) {
         let policy = Bounds::NOTHING.policy();
@@ -407,7 +407,7 @@ mod tests {
     #[test]
     fn stale_metadata_changes_nothing() {
         let (actor, mut state) = leader_of_three();
-        let image = crate::controller::initial(&actor).image;
+        let image = crate::open::protocol::controller::initial(&actor).image;
         let produce = Event::Produce { to: 1, acks: Acks::All, value: 1 };
         react(&actor, &mut state, 4, produce);
         react(&actor, &mut state, 1, Event::LagCheck);
@@ -428,7 +428,7 @@ mod tests {
         let before = broker(&state).clone();
         assert_eq!(before.partition_epoch, 2);
         for (partition_epoch, isr) in [(1, vec![1]), (2, vec![1, 2])] {
-            let late = klog_trace::Image { partition_epoch, isr, ..image.clone() };
+            let late = klog_trace::open::Image { partition_epoch, isr, ..image.clone() };
             react(&actor, &mut state, 0, Event::Metadata(late.into()));
             assert_eq!(*broker(&state), before, "partition epoch {partition_epoch}");
         }
@@ -441,11 +441,11 @@ mod tests {
     #[test]
     fn a_cleared_proposal_holds_the_slot_until_its_response() {
         let (actor, mut state) = leader_of_three();
-        let image = crate::controller::initial(&actor).image;
+        let image = crate::open::protocol::controller::initial(&actor).image;
         react(&actor, &mut state, 4, Event::Produce { to: 1, acks: Acks::Leader, value: 1 });
         react(&actor, &mut state, 1, Event::LagCheck);
         assert_eq!(broker(&state).proposed_at, Some((0, 0)));
-        let settled = klog_trace::Image { partition_epoch: 1, isr: vec![1, 2], ..image };
+        let settled = klog_trace::open::Image { partition_epoch: 1, isr: vec![1, 2], ..image };
         react(&actor, &mut state, 0, Event::Metadata(settled.into()));
         react(&actor, &mut state, 1, Event::LagCheck);
         let Role::Leader { pending, .. } = &broker(&state).role else { panic!("b1 leads") };

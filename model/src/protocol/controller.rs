@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use klog_trace::action::Node;
-use klog_trace::assignment::{Assignment, BrokerSet};
-use klog_trace::message::Member;
-use klog_trace::trace::{Elr, Unclean};
-use klog_trace::view::{BrokerState, Session};
-use klog_trace::{ControllerView, Image, Message};
+use klog_trace::open::action::Node;
+use klog_trace::open::assignment::{Assignment, BrokerSet};
+use klog_trace::open::bounds::{Elr, Unclean};
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{BrokerState, Session};
+use klog_trace::open::{ControllerView, Image, Message};
 
-use crate::node::{Event, NodeActor, Outbox, id};
-use crate::order::Order;
-use crate::rules::{Candidate, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts};
+use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
+use crate::open::protocol::order::Order;
+use crate::open::protocol::rules::{
+    Candidate, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
+};
 
 /// Returns the initial state: every broker is registered, active and in sync, and broker 1 leads in
 /// epoch 0.

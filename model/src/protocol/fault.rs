@@ -13,25 +13,23 @@
 //! `--fault` prints the property and the length, and `check record` writes the traces. The same bug
 //! in the real code is a mutant, and goes into `impl/mutated/build/table.rs`.
 
-use klog_trace::action::Node;
-use klog_trace::progress::Progress::{CanSettle, Served};
-use klog_trace::property::Property::{
+use klog_trace::open::action::Node;
+use klog_trace::open::progress::Progress::{CanSettle, Served};
+use klog_trace::open::property::Property::{
     AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
     EpochsOrdered, HwInLog, IsrSound, LeaderHwMonotone, LogsMatch, NoDuplicates, NoGaps,
     OffsetCommitsKept, RefusedWritesNothing,
 };
-use klog_trace::view::{FollowerState, Proposal, Session};
-use klog_trace::{Acks, EpochStart};
+use klog_trace::open::view::{FollowerState, Proposal, Session};
+use klog_trace::open::{Acks, EpochStart};
 
-use crate::protocol::goal::Goal::{self, Lose, Violate};
-use crate::rules::leader::{admits, epoch_end, fence, progress_at_start};
-use crate::rules::{
+use crate::open::protocol::goal::Goal::{self, Lose, Violate};
+use crate::open::protocol::rules::leader::{admits, epoch_end, fence, progress_at_start};
+use crate::open::protocol::rules::{
     Admission, DivergenceAction, FetchCheck, Join, LastResponse, ProposalFacts, ProposalStatus,
     Rules, controller, follower, isr,
 };
 use Detection::{By, Never, With};
-
-pub use crate::deprecated::fault::*;
 
 /// A fault's entry in the table.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +37,7 @@ pub struct FaultInfo {
     /// The name on the command line.
     pub name: &'static str,
     /// Where the fault comes from. This is either a public bug report, with its ids in
-    /// [`crate::cases`], or a note on how the fault was derived.
+    /// [`crate::open::studies::cases`], or a note on how the fault was derived.
     pub report: &'static str,
     /// The code in docs/protocol.md of the rule that the fault breaks.
     pub rule: &'static str,

@@ -1,7 +1,8 @@
 //! What a search can look for. Each fault names the goal by which it is detected.
 
-use klog_trace::progress::{PROGRESS, Progress};
-use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES, Witness};
+use klog_trace::open::progress::{PROGRESS, Progress};
+use klog_trace::open::property::{Kind, PROPERTIES, Property};
+use klog_trace::open::witness::{WITNESSES, Witness};
 
 /// What a search looks for; each goal is one row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

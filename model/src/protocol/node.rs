@@ -1,23 +1,21 @@
 //! The actors: brokers, the controller and the clients, as one stateright [`Actor`].
 //!
 //! An actor's reaction is a pure function of its own state and one event. Which actions are
-//! enabled, and what is in flight, is up to [`crate::system`].
+//! enabled, and what is in flight, is up to [`crate::open::system`].
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use klog_trace::action::{Acks, Node};
-use klog_trace::assignment::BrokerSet;
-use klog_trace::trace::Clock;
-use klog_trace::view::Policy;
-use klog_trace::{BrokerView, ClientResponse, ControllerView, Image, Message};
+use klog_trace::open::action::{Acks, Node};
+use klog_trace::open::assignment::BrokerSet;
+use klog_trace::open::bounds::Clock;
+use klog_trace::open::view::Policy;
+use klog_trace::open::{BrokerView, ClientResponse, ControllerView, Image, Message};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 
-use crate::rules::Rules;
-use crate::{broker, controller};
-
-pub use crate::deprecated::node::*;
+use crate::open::protocol::rules::Rules;
+use crate::open::protocol::{broker, controller};
 
 /// An actor's input: a message from a peer, or an event of the environment.
 #[expect(missing_docs, reason = "each variant's doc covers its fields")]

@@ -6,8 +6,8 @@
 
 use std::array;
 
-use klog_trace::Action;
-use klog_trace::action::Node;
+use klog_trace::open::Action;
+use klog_trace::open::action::Node;
 
 pub const MAX_BROKERS: Node = 5;
 /// The largest number of nodes: the controller and the brokers.

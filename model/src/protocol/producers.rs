@@ -4,14 +4,14 @@
 //! a plain producer writes too. A broker remembers the idempotent producer's batches after they are
 //! deleted: the placeholder of a deleted record keeps its value.
 
-use klog_trace::action::Node;
-use klog_trace::{BrokerView, ClientResponse};
+use klog_trace::open::action::Node;
+use klog_trace::open::{BrokerView, ClientResponse};
 
-use crate::broker::{self, follower, leader};
-use crate::controller;
-use crate::node::{Event, NodeActor, NodeState, Outbox};
+use crate::open::protocol::broker::{self, follower, leader};
+use crate::open::protocol::controller;
+use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox};
 
-/// The actors of a scenario with [two producers](klog_trace::trace::Bounds::has_two_producers).
+/// The actors of a scenario with [two producers](klog_trace::open::bounds::Bounds::has_two_producers).
 pub(crate) struct TwoProducers<'a> {
     pub actor: &'a NodeActor,
     /// The idempotent producer writes the values 1 to `batches`. The non-idempotent producer writes

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use klog_trace::view::Role;
+use klog_trace::open::view::Role;
 
-use crate::node::{Event, NodeActor, NodeState};
-use crate::rules::isr::reached_log_start;
+use crate::open::protocol::node::{Event, NodeActor, NodeState};
+use crate::open::protocol::rules::isr::reached_log_start;
 
 /// A fix for a gap in Kafka. It applies to a protocol that has the corresponding fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,8 @@ impl ProposedFix {
             (Self::ResetAfterSkippedEpoch, Event::Metadata(image) | Event::Delta(_, image))
                 if image.leader_epoch.saturating_sub(epoch) > 1 =>
             {
-                actor.to_mut().rules.progress_at_start = crate::rules::leader::progress_at_start;
+                actor.to_mut().rules.progress_at_start =
+                    crate::open::protocol::rules::leader::progress_at_start;
             }
             (Self::ResetAfterSkippedEpoch, _) => {}
         }

@@ -1,18 +1,18 @@
 //! Recovery after replicas may have lost records: which of them stay eligible, and how the
 //! controller elects a leader by comparing their logs.
 //!
-//! These decisions and their faults are kept apart from [`Rules`](crate::rules::Rules) and
-//! [`Fault`](crate::fault::Fault), because users' code may match on those types exhaustively.
+//! These decisions and their faults are kept apart from [`Rules`](crate::open::protocol::rules::Rules) and
+//! [`Fault`](crate::open::protocol::fault::Fault), because users' code may match on those types exhaustively.
 
 mod fault;
 
-use klog_trace::action::Node;
-use klog_trace::assignment::BrokerSet;
-use klog_trace::trace::{Elr, Unclean};
-use klog_trace::view::Session;
-use klog_trace::{BrokerView, Image};
+use klog_trace::open::action::Node;
+use klog_trace::open::assignment::BrokerSet;
+use klog_trace::open::bounds::{Elr, Unclean};
+use klog_trace::open::view::Session;
+use klog_trace::open::{BrokerView, Image};
 
-use crate::node::NodeActor;
+use crate::open::protocol::node::NodeActor;
 pub use fault::{RecoveryFault, RecoveryFaultInfo};
 
 /// The decisions of a protocol about replicas that may have lost records.

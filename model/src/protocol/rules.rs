@@ -2,7 +2,7 @@
 //! controller.
 //!
 //! Together the correct functions *are* the specification. Each cites its rule code in
-//! docs/protocol.md, or the KIP that it comes from. A fault ([`crate::fault`]) replaces a whole
+//! docs/protocol.md, or the KIP that it comes from. A fault ([`crate::open::protocol::fault`]) replaces a whole
 //! function. A rule without arguments is a switch between two branches of its caller.
 
 pub mod controller;
@@ -10,14 +10,13 @@ pub mod follower;
 pub mod isr;
 pub mod leader;
 
-use klog_trace::action::{Acks, Node};
-use klog_trace::message::Member;
-use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
-use klog_trace::{EpochStart, Record};
+use klog_trace::open::action::{Acks, Node};
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
+use klog_trace::open::{EpochStart, Record};
 
-use crate::mutants::{Mutations, mutants_of};
+use crate::open::studies::mutants::{Mutations, mutants_of};
 
-pub use crate::deprecated::rules::*;
 pub use controller::{Candidate, IsrChange, ProposalFacts};
 pub use follower::{DivergenceAction, LastResponse};
 pub use isr::{HwFacts, Join, ProposalStatus, Trigger};

@@ -3,14 +3,12 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_trace::Action;
+use klog_trace::open::Action;
 use levelwise::{MemoStats, Until, replay};
 use levelwise_timely::{Cluster, Outcome, Portable, SearchOptions};
 
 use super::{AcksHit, Goal, Limits, ModelPanic, SearchResult, Statistics, Target, acks_number};
-use crate::system::{Partition, System};
-
-pub use crate::deprecated::search_across::*;
+use crate::open::system::{Partition, System};
 
 /// The connected processes of one distributed search; none by default.
 #[derive(Clone, Default)]

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use klog_trace::Action;
-use klog_trace::acks::AcksGoal;
-use klog_trace::property::{PROPERTIES, Witness};
+use klog_trace::open::Action;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::PROPERTIES;
+use klog_trace::open::witness::Witness;
 use levelwise::Bound;
 use stateright::{Checker, Model, Path};
 
 use super::{AcksHit, Goal, Limits, SearchResult, Statistics, Target};
-use crate::state::{State, StateExt as _};
-use crate::system::System;
+use crate::open::system::System;
+use crate::open::system::state::{State, StateExt as _};
 
 /// A state as stateright stores it: the numbers of its interned components.
 pub type Row = Vec<u32>;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use levelwise::ResumeError;
 
-use crate::report::Subject;
+use crate::open::search::report::Subject;
 
 /// Name-value pairs: every parameter that affects the result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,8 +69,8 @@ impl fmt::Display for Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::RunBounds;
-    use crate::scenario;
+    use crate::open::search::report::RunBounds;
+    use crate::open::search::scenario;
 
     fn identity() -> Identity {
         let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;

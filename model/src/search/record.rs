@@ -4,15 +4,17 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::diff::{Difference, diff};
-use klog_trace::trace::{DiscardedMessage, Divergence, Expect, FORMAT, Header, Start, VERSION};
-use klog_trace::{Action, Step, Trace};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::diff::{Difference, diff};
+use klog_trace::open::trace::{
+    DiscardedMessage, Divergence, Expect, FORMAT, Header, Start, VERSION,
+};
+use klog_trace::open::{Action, Step, Trace};
 
-use crate::network;
-use crate::protocol::Protocol;
-use crate::state::{State, StateExt as _};
-use crate::system::{Outcome, System};
+use crate::open::protocol::Protocol;
+use crate::open::system::network;
+use crate::open::system::state::{State, StateExt as _};
+use crate::open::system::{Outcome, System};
 
 /// What a trace is recorded for.
 #[derive(Clone, Debug)]

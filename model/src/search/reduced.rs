@@ -15,19 +15,19 @@ mod traits;
 
 use std::collections::BTreeMap;
 
-use klog_trace::Action;
-use klog_trace::acks::{AcksGoal, weak_acks};
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::trace::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_trace::open::Action;
+use klog_trace::open::acks::{AcksGoal, weak_acks};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::bounds::{Bounds, Budget, Clock, Elr, Unclean};
 use levelwise::system::{Actors, System as _};
 use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
 
 use super::Target;
-use crate::fault::Fault;
-use crate::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
-use crate::protocol::{KAFKA_ALONE, LADDER, Protocol};
-use crate::state::{State, StateExt as _};
-use crate::system::{Partition, System};
+use crate::open::protocol::fault::Fault;
+use crate::open::protocol::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
+use crate::open::protocol::{KAFKA_ALONE, LADDER, Protocol};
+use crate::open::system::state::{State, StateExt as _};
+use crate::open::system::{Partition, System};
 use class::Classes;
 use safe::Promise;
 use traits::Detail;

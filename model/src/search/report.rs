@@ -3,23 +3,22 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use klog_trace::Action;
-use klog_trace::acks::{AcksGoal, weak_acks};
-use klog_trace::property::{Kind, Witness};
-use klog_trace::trace::Bounds;
+use klog_trace::open::Action;
+use klog_trace::open::acks::{AcksGoal, weak_acks};
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::property::Kind;
+use klog_trace::open::witness::Witness;
 use levelwise::{Bound, ResumeError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::protocol::Protocol;
-use crate::search::memory::peak_rss_bytes;
-use crate::search::{
+use crate::open::protocol::Protocol;
+use crate::open::search::memory::peak_rss_bytes;
+use crate::open::search::{
     AcksHit, Checks, Engine, Files, Goal, Identity, Limits, ModelPanic, Reductions, Statistics,
     Target, search_for,
 };
-use crate::system::{Partition, System};
-
-pub use crate::deprecated::report::*;
+use crate::open::system::{Partition, System};
 
 /// What to run.
 #[derive(Clone, Debug)]

@@ -1,15 +1,15 @@
 //! A scenario limits the brokers, records and failures of a search. It also lists *witnesses*:
 //! situations that the search must reach, such as an ISR shrink, to rule out a vacuous pass.
 
-use klog_trace::Acks;
-use klog_trace::property::Witness::{
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::{Bounds, Clock, Elr, Flush, Unclean};
+use klog_trace::open::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, BegunAnew, BelowEpochStart, Coalesced, Diverging,
     ElrElection, Error19, Error20, Error108, Fenced, FlushCutShort, FrozenUnderMinIsr, IsrExpanded,
     IsrShrunk, LagOfOneRound, LastMemberStands, NotController, ReadToTheEnd, Reassigned,
     RecordsLost, RoundBehind, SameReElected, TargetAwaited, TimedOut, Truncation, TwoRounds,
     UncleanLeavesElr, UnknownEpoch, WaitedFor,
 };
-use klog_trace::trace::{Bounds, Clock, Elr, Flush, Unclean};
 
 /// Named bounds that target one kind of failure.
 #[derive(Clone, Debug)]

@@ -2,16 +2,16 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::Acks;
-use klog_trace::trace::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::{
+    Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean,
+};
 
-use crate::report::{Audit, Outcome, Report, Row, RunBounds};
-
-pub use crate::deprecated::text::*;
+use crate::open::search::report::{Audit, Outcome, Report, Row, RunBounds};
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {
-    let version = crate::protocol::Protocol::by_name(&report.protocol);
+    let version = crate::open::protocol::Protocol::by_name(&report.protocol);
     let inherited = version.map_or(0, |r| r.faults.len());
     let added = report.faults.iter().skip(inherited).map(|f| format!("+{f}"));
     std::iter::once(report.protocol.clone()).chain(added).collect()

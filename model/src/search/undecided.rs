@@ -7,13 +7,13 @@
 //! every record is committed from that log. If the log has the surviving records at that point, it
 //! always will. The test below checks this on every transition within small bounds.
 
-use klog_trace::trace::Budget;
-use klog_trace::{Action, Message};
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::{Action, Message};
 use levelwise::{Goal, MemoStats, Sink, Space};
 
-use crate::network;
-use crate::state::{State, StateExt as _};
-use crate::system::{Partition, System};
+use crate::open::system::network;
+use crate::open::system::state::{State, StateExt as _};
+use crate::open::system::{Partition, System};
 
 const FAILURES: [Budget; 2] = [Budget::Crashes, Budget::PowerLosses];
 
@@ -104,13 +104,13 @@ impl Space for Undecided<'_> {
 mod tests {
     use std::ops::ControlFlow::Continue;
 
-    use klog_trace::acks::given_up;
-    use klog_trace::trace::Bounds;
+    use klog_trace::open::acks::given_up;
+    use klog_trace::open::bounds::Bounds;
 
     use super::*;
-    use crate::bfs::Bfs;
-    use crate::protocol::Protocol;
-    use crate::scenario::by_name;
+    use crate::open::protocol::Protocol;
+    use crate::open::search::bfs::Bfs;
+    use crate::open::search::scenario::by_name;
 
     /// Kafka's recovery rules are included because they violate `one-copy-suffices`. Without a
     /// reachable violation, the test could not notice that `is_decided` hides one.

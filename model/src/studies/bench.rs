@@ -11,13 +11,12 @@ use levelwise::{Options, Outcome, PackedSpace, Space, samples::election};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker, Model};
 
-pub use crate::deprecated::bench::*;
-use crate::protocol::Protocol;
-use crate::scenario;
-use crate::search::memory::peak_rss_bytes;
-use crate::search::{Engine, Limits, search};
-use crate::system::System;
-use crate::twin::{Constants, Module, Twin};
+use crate::open::protocol::Protocol;
+use crate::open::search::memory::peak_rss_bytes;
+use crate::open::search::scenario;
+use crate::open::search::{Engine, Limits, search};
+use crate::open::studies::twin::{Constants, Module, Twin};
+use crate::open::system::System;
 
 use packed_log::PackedLog;
 

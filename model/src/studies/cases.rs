@@ -5,11 +5,9 @@
 
 use std::fmt::Write as _;
 
-use crate::fault::{Detection, Fault};
-use crate::scripts::scripts;
-use crate::suite::{SuiteRun, suite};
-
-pub use crate::deprecated::cases::*;
+use crate::open::protocol::fault::{Detection, Fault};
+use crate::open::studies::scripts::scripts;
+use crate::open::studies::suite::{SuiteRun, suite};
 
 /// A bug that a replicated log had, or may have.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +27,7 @@ pub struct Case {
 pub enum Coverage {
     /// This fault of the model reproduces it.
     Fault(Fault),
-    /// The script with this name replays its steps ([`crate::scripts`]).
+    /// The script with this name replays its steps ([`crate::open::studies::scripts`]).
     Script(&'static str),
     /// A test shows that the real code handles it: `impl/src/...rs::function`.
     Test(&'static str),

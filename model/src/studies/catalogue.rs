@@ -4,23 +4,22 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use klog_trace::acks::AcksGoal;
-use klog_trace::progress::Progress;
-use klog_trace::property::{Kind, Property, Witness};
-use klog_trace::trace::Bounds;
-use klog_trace::{Action, Trace};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::progress::Progress;
+use klog_trace::open::property::{Kind, Property};
+use klog_trace::open::witness::Witness;
+use klog_trace::open::{Action, Trace};
 
-use crate::bfs::Bfs;
-use crate::fault::{Detection, Fault};
-use crate::protocol::Protocol;
-use crate::record::{Purpose, diverges_at, record, record_corrected};
-use crate::recovery::RecoveryFault;
-use crate::scenario::{self, Scenario, Suite};
-use crate::scripts;
-use crate::search::{Files, Goal, Limits, Target, search, search_for};
-use crate::system::System;
-
-pub use crate::deprecated::catalogue::*;
+use crate::open::protocol::Protocol;
+use crate::open::protocol::fault::{Detection, Fault};
+use crate::open::protocol::recovery::RecoveryFault;
+use crate::open::search::bfs::Bfs;
+use crate::open::search::record::{Purpose, diverges_at, record, record_corrected};
+use crate::open::search::scenario::{self, Scenario, Suite};
+use crate::open::search::{Files, Goal, Limits, Target, search, search_for};
+use crate::open::studies::scripts;
+use crate::open::system::System;
 
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.

@@ -8,9 +8,7 @@ pub mod operators;
 pub mod page;
 pub mod survivors;
 
-use crate::rules::Rules;
-
-pub use crate::deprecated::mutants::*;
+use crate::open::protocol::rules::Rules;
 
 /// A rule with one mutation.
 #[derive(Clone, Debug)]
@@ -111,8 +109,8 @@ macro_rules! each_mutation {
 /// Generates the [`Mutations`] of one entry in the list of rules.
 macro_rules! mutants_of {
     ($rule:ident: fn($($arg:ident: $kind:ty),*) -> $result:ty = $correct:path) => {{
-        use $crate::mutants::operators::{Mutate, Selector, for_small};
-        use $crate::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutations, each_mutation, first};
+        use $crate::open::studies::mutants::operators::{Mutate, Selector, for_small};
+        use $crate::open::studies::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutations, each_mutation, first};
 
         // Never inlined, so that the rule's code is not duplicated for every mutant.
         #[inline(never)]
@@ -173,9 +171,9 @@ macro_rules! mutants_of {
 
         Mutations {
             rule: stringify!($rule),
-            arguments: &[$($crate::mutants::Argument {
+            arguments: &[$($crate::open::studies::mutants::Argument {
                 name: stringify!($arg),
-                can_be_result: $crate::mutants::operators::can_return::<$kind, $result>,
+                can_be_result: $crate::open::studies::mutants::operators::can_return::<$kind, $result>,
                 mutations: <$kind as Mutate>::names,
             }),*],
             of_result: <$result as Mutate>::names,
@@ -201,7 +199,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::evaluate::{ALSO_LEFT_OUT, LARGE, LEFT_OUT, SCENARIOS};
-    use crate::scenario::{Scenario, Suite, scenarios};
+    use crate::open::search::scenario::{Scenario, Suite, scenarios};
 
     #[test]
     fn every_standard_scenario_is_run_or_explicitly_left_out() {

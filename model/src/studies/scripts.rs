@@ -3,13 +3,14 @@
 //! A search finds shorter paths to the same violations. The corner cases of recovery are scripted
 //! here too.
 
-use klog_trace::acks::AcksGoal;
-use klog_trace::property::{Property, Witness};
-use klog_trace::trace::{Bounds, Interleaving};
-use klog_trace::{Acks, Action, Connection};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_trace::open::property::Property;
+use klog_trace::open::witness::Witness;
+use klog_trace::open::{Acks, Action, Connection};
 
-use crate::fault::Fault;
-use crate::protocol::Protocol;
+use crate::open::protocol::Protocol;
+use crate::open::protocol::fault::Fault;
 
 /// A script's name, its protocol, the property that it violates, its bounds and its steps.
 pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);

@@ -1,16 +1,14 @@
 //! The standard and deep suites: their runs, and the expected result of each.
 
-use klog_trace::property::Property;
-use klog_trace::trace::Bounds;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::property::Property;
 
-use crate::fault::{Detection, Fault};
-use crate::protocol::Protocol;
-use crate::report::{Expectation, Job};
-use crate::rules::Rules;
-use crate::scenario::{self, Scenario, Suite, by_name};
-use crate::search::{Checks, Goal};
-
-pub use crate::deprecated::suite::*;
+use crate::open::protocol::Protocol;
+use crate::open::protocol::fault::{Detection, Fault};
+use crate::open::protocol::rules::Rules;
+use crate::open::search::report::{Expectation, Job};
+use crate::open::search::scenario::{self, Scenario, Suite, by_name};
+use crate::open::search::{Checks, Goal};
 
 /// One run of a suite, with its expected violations. Every other property that the run checks must
 /// hold in the whole state space, or up to the depth limit if `levels` is set.

@@ -26,7 +26,6 @@ use std::ops::RangeInclusive;
 use levelwise::{Codec, Symmetric};
 use stateright::{Model, Property as Condition};
 
-pub use crate::deprecated::twin::*;
 pub use ladder::{Action, ActionName, Arguments, Guard, MODULES, Module};
 pub use properties::Property;
 pub use state::{Id, LeaderAndIsr, Log, Permutation, Record, Replica, Requests, Set, State};

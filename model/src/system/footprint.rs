@@ -5,18 +5,18 @@
 
 use std::hash::{Hash, Hasher};
 
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::trace::Budget;
-use klog_trace::view::Role;
-use klog_trace::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::view::Role;
+use klog_trace::open::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
 use levelwise::fingerprint::of_value;
 use levelwise::system::{Footprint, Summary};
 
 use super::Partition;
 use super::recovery::idle_in;
-use crate::network;
-use crate::node::NodeState;
-use crate::state::Budgets;
+use crate::open::protocol::node::NodeState;
+use crate::open::system::network;
+use crate::open::system::state::Budgets;
 
 /// The largest number of brokers that footprints support. A set of queues is a `u64` with one bit
 /// per sender and receiver, which allows only 8 node ids; see [`network::ends`].
@@ -205,14 +205,15 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     use hashbrown::HashTable;
-    use klog_trace::trace::{Bounds, Interleaving};
+    use klog_trace::open::bounds::{Bounds, Interleaving};
     use levelwise::system::System as _;
     use levelwise::{Sink, Space};
 
     use super::*;
-    use crate::protocol::Protocol;
-    use crate::system::System;
-    use crate::{scenario, suite};
+    use crate::open::protocol::Protocol;
+    use crate::open::search::scenario;
+    use crate::open::studies::suite;
+    use crate::open::system::System;
 
     /// Everything that a visit to one state emits. The test does not compare `rows`, the encoded
     /// successors, because the encoding depends on the order of interning.

@@ -5,18 +5,16 @@
 
 use std::sync::Arc;
 
-use klog_trace::action::{CONTROLLER, Connection, Node};
-use klog_trace::message::Kind;
-use klog_trace::{Action, Envelope, Image, Message};
+use klog_trace::open::action::{CONTROLLER, Connection, Node};
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Action, Envelope, Image, Message};
 use levelwise::system::{self, Step};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::node::LastImage;
-use crate::state::{State, StateExt};
-use crate::system::Partition;
-
-pub use crate::deprecated::network::*;
+use crate::open::protocol::node::LastImage;
+use crate::open::system::Partition;
+use crate::open::system::state::{State, StateExt};
 
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

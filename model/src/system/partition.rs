@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
-use klog_trace::acks::AcksGoal;
-use klog_trace::action::Node;
-use klog_trace::progress::PROGRESS;
-use klog_trace::property::{PROPERTIES, Transition, WITNESSES};
-use klog_trace::trace::Bounds;
-use klog_trace::{Action, ClientResponse, Envelope, Ghost, Message, ProcessState};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::progress::PROGRESS;
+use klog_trace::open::property::PROPERTIES;
+use klog_trace::open::witness::{Transition, WITNESSES};
+use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message, ProcessState};
 use levelwise::Goal;
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, Start, Step, StepOutcome, Stimulus,
@@ -17,15 +18,15 @@ use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
 use super::{footprint, symmetry};
-use crate::network::{self, InFlight, QueueItem};
-use crate::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
-use crate::order::Order;
-use crate::proposed::ProposedFix;
-use crate::protocol::Protocol;
-use crate::protocol::producers::TwoProducers;
-use crate::recovery::Recovery;
-use crate::state::{Budgets, State, StateExt as _, StateView};
-use crate::{broker, controller};
+use crate::open::protocol::Protocol;
+use crate::open::protocol::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
+use crate::open::protocol::order::Order;
+use crate::open::protocol::producers::TwoProducers;
+use crate::open::protocol::proposed::ProposedFix;
+use crate::open::protocol::recovery::Recovery;
+use crate::open::protocol::{broker, controller};
+use crate::open::system::network::{self, InFlight, QueueItem};
+use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
@@ -38,7 +39,7 @@ pub struct Partition {
     pub(super) elects_by_logs: bool,
     /// False if the last known ELR always stays empty, which can save a word in each state.
     pub(super) keeps_last_known_elr: bool,
-    /// See [`World::always_recovers`](klog_trace::World::always_recovers).
+    /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,

@@ -6,14 +6,14 @@
 //! only while its sender's session lasts. A failure that the controller has not noticed commutes
 //! with the election.
 
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::view::Role;
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::view::Role;
 use levelwise::system::Step;
 
 use super::Partition;
-use crate::node::Event;
-use crate::recovery::{self, Holding, Standing};
-use crate::state::{State, StateExt as _};
+use crate::open::protocol::node::Event;
+use crate::open::protocol::recovery::{self, Holding, Standing};
+use crate::open::system::state::{State, StateExt as _};
 
 impl Partition {
     /// Whether the controller must elect by comparing logs, and has all the logs that it waits for

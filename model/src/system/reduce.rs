@@ -3,16 +3,16 @@
 //!
 //! The reductions follow the rules in force, so a message that a faulty rule would act on is kept.
 
-use klog_trace::action::{Connection, Node};
-use klog_trace::message::Kind;
-use klog_trace::trace::Interleaving;
-use klog_trace::{Envelope, EpochStart, Image, Message, ProcessState};
+use klog_trace::open::action::{Connection, Node};
+use klog_trace::open::bounds::Interleaving;
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Envelope, EpochStart, Image, Message, ProcessState};
 use levelwise::system::Step;
 
-use crate::network::InFlight;
-use crate::rules::Rules;
-use crate::state::{State, StateExt, newer_than};
-use crate::system::Partition;
+use crate::open::protocol::rules::Rules;
+use crate::open::system::Partition;
+use crate::open::system::network::InFlight;
+use crate::open::system::state::{State, StateExt, newer_than};
 
 impl Partition {
     /// Delivers the leader's response within the same step, if it only makes the follower fetch

@@ -1,16 +1,16 @@
 //! The global state of the model, and its accessors.
 
-use klog_trace::action::Node;
-use klog_trace::assignment::BrokerSet;
-use klog_trace::trace::{Bounds, Budget};
-use klog_trace::view::{Policy, ProcessState, Role};
-use klog_trace::{Action, BrokerView, ControllerView, Ghost, Image, World};
+use klog_trace::open::action::Node;
+use klog_trace::open::assignment::BrokerSet;
+use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::view::{Policy, ProcessState, Role};
+use klog_trace::open::{Action, BrokerView, ControllerView, Ghost, Image, World};
 use levelwise::system::Step;
 
-use crate::broker::isr;
-use crate::network;
-use crate::node::{Client, NodeActor, NodeState};
-use crate::system::Partition;
+use crate::open::protocol::broker::isr;
+use crate::open::protocol::node::{Client, NodeActor, NodeState};
+use crate::open::system::Partition;
+use crate::open::system::network;
 
 /// A global state: the nodes (the controller, the brokers from 1 on, the clients), the network, the
 /// remaining budgets and the *ghost*, which holds the history variables. The engine stores a state
@@ -168,7 +168,7 @@ impl<'a> StateExt<'a> for State<'a> {
 
     #[inline]
     fn is_reachable(&self, n: Node) -> bool {
-        n == klog_trace::action::CONTROLLER || self.broker(n).life == ProcessState::Up
+        n == klog_trace::open::action::CONTROLLER || self.broker(n).life == ProcessState::Up
     }
 
     fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool {

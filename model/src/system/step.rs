@@ -2,20 +2,20 @@
 //!
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
 
-use klog_trace::action::{CONTROLLER, Connection, Node};
-use klog_trace::message::Kind;
-use klog_trace::trace::{Budget, Clock, Flush, Interleaving, Metadata};
-use klog_trace::view::{ProcessState, Session};
-use klog_trace::{Action, BrokerView, Envelope, Ghost, World as _};
+use klog_trace::open::action::{CONTROLLER, Connection, Node};
+use klog_trace::open::bounds::{Budget, Clock, Flush, Interleaving, Metadata};
+use klog_trace::open::message::Kind;
+use klog_trace::open::view::{ProcessState, Session};
+use klog_trace::open::{Action, BrokerView, Envelope, Ghost, World as _};
 use levelwise::system::{Effect, Reaction, Step};
 
 use super::{LocalEvent, Partition, footprint};
-use crate::broker::isr;
-use crate::controller;
-use crate::network::{self, InFlight, QueueItem};
-use crate::node::{Event, LastImage};
-use crate::protocol::producers;
-use crate::state::{Budgets, State, StateExt};
+use crate::open::protocol::broker::isr;
+use crate::open::protocol::controller;
+use crate::open::protocol::node::{Event, LastImage};
+use crate::open::protocol::producers;
+use crate::open::system::network::{self, InFlight, QueueItem};
+use crate::open::system::state::{Budgets, State, StateExt};
 
 type PartitionStep<'b, 'a> = Step<'b, 'a, Partition>;
 

@@ -13,17 +13,17 @@
 
 use std::iter;
 
-use klog_trace::action::{Connection, Node};
-use klog_trace::trace::Budget;
-use klog_trace::view::Role;
-use klog_trace::{BrokerView, ControllerView, Ghost, Message};
+use klog_trace::open::action::{Connection, Node};
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::view::Role;
+use klog_trace::open::{BrokerView, ControllerView, Ghost, Message};
 use levelwise::system::{CanonicalForm, Component, Step};
 
-use crate::network::{self, Flight, InFlight, QueueItem};
-use crate::node::{Event, NodeState};
-use crate::protocol::Protocol;
-use crate::state::{Budgets, State, StateExt as _};
-use crate::system::{LocalEvent, Partition};
+use crate::open::protocol::Protocol;
+use crate::open::protocol::node::{Event, NodeState};
+use crate::open::system::network::{self, Flight, InFlight, QueueItem};
+use crate::open::system::state::{Budgets, State, StateExt as _};
+use crate::open::system::{LocalEvent, Partition};
 
 /// The rules that can be replaced by any function without making symmetry reduction unsound. None
 /// of these rules reads a value that the reduction clears, or can break the following assumptions:
@@ -300,13 +300,13 @@ mod tests {
     use std::collections::BTreeSet;
     use std::hash::{DefaultHasher, Hash, Hasher};
 
-    use klog_trace::trace::Bounds;
+    use klog_trace::open::bounds::Bounds;
 
     use super::*;
-    use crate::fault::Fault;
-    use crate::rules::Rules;
-    use crate::scenario;
-    use crate::system::System;
+    use crate::open::protocol::fault::Fault;
+    use crate::open::protocol::rules::Rules;
+    use crate::open::search::scenario;
+    use crate::open::system::System;
 
     /// Identifies a state's symmetry class: the hash of all its components, canonicalized.
     fn class(partition: &Partition, state: &State<'_>) -> u64 {

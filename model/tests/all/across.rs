@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use klog_model::protocol::Protocol;
-use klog_model::scenario;
-use klog_model::search::across::Peers;
-use klog_model::search::{Engine, Goal, Limits, SearchResult, search};
-use klog_model::system::System;
-use klog_trace::trace::Bounds;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::across::Peers;
+use klog_model::open::search::scenario;
+use klog_model::open::search::{Engine, Goal, Limits, SearchResult, search};
+use klog_model::open::system::System;
+use klog_trace::open::bounds::Bounds;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 fn lengths(found: &SearchResult) -> Vec<(Goal, usize)> {

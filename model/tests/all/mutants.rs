@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::mutants::evaluate::{Kill, Outcome, SCENARIOS, STATES, Verdict, evaluate};
-use klog_model::mutants::survivors::SURVIVORS;
-use klog_model::mutants::{Mutant, page};
-use klog_model::protocol::Protocol;
-use klog_model::rules::Rules;
-use klog_model::scenario::by_name;
-use klog_model::search::{Goal, Limits, search};
-use klog_model::system::System;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::rules::Rules;
+use klog_model::open::search::scenario::by_name;
+use klog_model::open::search::{Goal, Limits, search};
+use klog_model::open::studies::mutants::evaluate::{
+    Kill, Outcome, SCENARIOS, STATES, Verdict, evaluate,
+};
+use klog_model::open::studies::mutants::survivors::SURVIVORS;
+use klog_model::open::studies::mutants::{Mutant, page};
+use klog_model::open::system::System;
 
 /// The two smallest scenarios. `check mutants` runs the larger ones too.
 const QUICK: &[&str] = SCENARIOS.split_at(2).0;

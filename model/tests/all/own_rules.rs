@@ -1,15 +1,17 @@
 //! A user's own rules are searched and recorded like the built-in ones.
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
-use klog_model::report::{Job, run};
-use klog_model::rules::isr::{Join, joins};
-use klog_model::search::{Checks, Files, Goal, Limits};
-use klog_model::system::System;
-use klog_model::{rules, scenario, suite, text};
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::trace::Expect;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::rules;
+use klog_model::open::protocol::rules::isr::{Join, joins};
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::search::report::{Job, run};
+use klog_model::open::search::{Checks, Files, Goal, Limits};
+use klog_model::open::search::{scenario, text};
+use klog_model::open::studies::suite;
+use klog_model::open::system::System;
+use klog_trace::open::property::Property::CommittedSurvives;
+use klog_trace::open::trace::Expect;
 
 /// A follower joins at any offset, as under the fault `join-isr-by-lag-time-only`.
 fn join_anywhere(protocol: Protocol) -> Protocol {
@@ -47,7 +49,7 @@ fn custom_rules_are_searched_and_recorded_under_their_own_name() {
     let trace = record(&system, path, &purpose);
     assert_eq!(trace.header.faults, ["own:join-anywhere"]);
     assert!(matches!(trace.header.expect, Expect::Diverge(_)));
-    klog_trace::check_header(&trace).expect("the header is true");
+    klog_trace::open::check_header(&trace).expect("the header is true");
 }
 
 #[test]

@@ -5,18 +5,19 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klog_model::fault::Fault;
-use klog_model::protocol::{LADDER, Protocol};
-use klog_model::scenario;
-use klog_model::search::{
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::search::scenario;
+use klog_model::open::search::{
     Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with,
 };
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::{Partition, System};
-use klog_trace::progress::Progress;
-use klog_trace::property::{PROPERTIES, Property, WITNESSES, Witness};
-use klog_trace::trace::{Bounds, Interleaving};
-use klog_trace::{Acks, Action, Connection};
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_model::open::system::{Partition, System};
+use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_trace::open::progress::Progress;
+use klog_trace::open::property::{PROPERTIES, Property};
+use klog_trace::open::witness::{WITNESSES, Witness};
+use klog_trace::open::{Acks, Action, Connection};
 use levelwise::Bound;
 use levelwise::system::System as _;
 

@@ -9,9 +9,9 @@ use klog::disk::MemDisk;
 use klog::node::{Direction, Node, Outgoing, Peer};
 use klog::replica::io::MetadataImage;
 use klog::types::Offset;
-use klog_trace::action::{CONTROLLER, Node as Id};
-use klog_trace::message::Kind;
-use klog_trace::{BrokerView, Connection, Envelope};
+use klog_trace::open::action::{CONTROLLER, Node as Id};
+use klog_trace::open::message::Kind;
+use klog_trace::open::{BrokerView, Connection, Envelope};
 
 use super::clients::ConsumerView;
 use super::network::{Outbound, RequestContext, WireMessage, decode_output, peer};

@@ -8,9 +8,9 @@ use klog::replica::io::{Effect, FetchRequest, Input, OffsetSpec, RequestId};
 use klog::replica::{Leader, Replica, Role};
 use klog::types::{ErrorCode, Offset};
 use klog::wire::{self, CorrelationId};
-use klog_trace::action::Node as Id;
-use klog_trace::view::World;
-use klog_trace::{Acks, ClientResponse, Message};
+use klog_trace::open::action::Node as Id;
+use klog_trace::open::view::World;
+use klog_trace::open::{Acks, ClientResponse, Message};
 
 use super::broker::BrokerInput;
 use super::observe::{self, to_u8};

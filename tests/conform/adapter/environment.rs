@@ -8,11 +8,11 @@ use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
 use klog::types::{BrokerEpoch, BrokerId, Offset};
-use klog_trace::action::{CONTROLLER, Node as Id};
-use klog_trace::assignment::BrokerSet;
-use klog_trace::message::Kind;
-use klog_trace::trace::{self, Bounds, Clock};
-use klog_trace::{Acks, Action, BrokerView, Connection, ProcessState, Role};
+use klog_trace::open::action::{CONTROLLER, Node as Id};
+use klog_trace::open::assignment::BrokerSet;
+use klog_trace::open::bounds::{self, Bounds, Clock};
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Acks, Action, BrokerView, Connection, ProcessState, Role};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
@@ -424,7 +424,7 @@ impl Time {
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     bounds: Arc<Bounds>,
-    left: [u8; trace::Budget::ALL.len()],
+    left: [u8; bounds::Budget::ALL.len()],
 }
 
 impl Budget {
@@ -434,7 +434,7 @@ impl Budget {
 
     /// Charges an action to its budget. Recovery actions, such as a restart, are free.
     pub fn spend(&mut self, action: Action) -> Result<(), AdapterError> {
-        let Some(budget) = trace::Budget::of(action) else { return Ok(()) };
+        let Some(budget) = bounds::Budget::of(action) else { return Ok(()) };
         let left = &mut self.left[budget as usize];
         let spent = || {
             let name = budget.label();
@@ -498,7 +498,7 @@ mod tests {
             Action::Reassign { to: BrokerSet::EMPTY },
             Action::Send { broker, value: 1 },
         ];
-        assert_eq!(kinds.len(), trace::Budget::ALL.len());
+        assert_eq!(kinds.len(), bounds::Budget::ALL.len());
         let bounds = Bounds {
             records: 2,
             acks: vec![Acks::All],

@@ -6,10 +6,10 @@ use klog::node::{ControllerOutput, Direction, Leadership, Node, Outgoing, Peer};
 use klog::replica::io::MetadataImage;
 use klog::types::BrokerId;
 use klog::wire::CorrelationId;
-use klog_trace::action::{CONTROLLER, Node as Id};
-use klog_trace::message::Kind;
-use klog_trace::trace::Interleaving;
-use klog_trace::{Connection, Envelope, Message};
+use klog_trace::open::action::{CONTROLLER, Node as Id};
+use klog_trace::open::bounds::Interleaving;
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Connection, Envelope, Message};
 
 use super::broker::{BrokerInput, Process};
 use super::sharing::Shared;

@@ -20,11 +20,13 @@ use klog::replica::leader::DelayedProduce;
 use klog::replica::{self, Leader, Parts, Registration};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, DecodeError};
-use klog_trace::action::Node as Id;
-use klog_trace::assignment::Assignment;
-use klog_trace::message::{Image, Member};
-use klog_trace::view::{self, BrokerState as State, PendingFlush, Session};
-use klog_trace::{BrokerView, ControllerView, EpochStart, Message, ProcessState, Record, Role};
+use klog_trace::open::action::Node as Id;
+use klog_trace::open::assignment::Assignment;
+use klog_trace::open::message::{Image, Member};
+use klog_trace::open::view::{self, BrokerState as State, PendingFlush, Session};
+use klog_trace::open::{
+    BrokerView, ControllerView, EpochStart, Message, ProcessState, Record, Role,
+};
 
 use super::broker::Caching;
 use super::clients::PRODUCER_ID;

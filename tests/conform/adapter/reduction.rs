@@ -5,10 +5,10 @@
 
 use klog::node::{ControllerOutput, Outgoing};
 use klog::types::BrokerId;
-use klog_trace::action::{CONTROLLER, Node as Id};
-use klog_trace::message::Kind;
-use klog_trace::trace::DiscardedMessage;
-use klog_trace::{Action, Connection};
+use klog_trace::open::action::{CONTROLLER, Node as Id};
+use klog_trace::open::message::Kind;
+use klog_trace::open::trace::DiscardedMessage;
+use klog_trace::open::{Action, Connection};
 
 use super::broker::{BrokerInput, ViewChange};
 use super::network::{Channel, Outbound, RequestContext, WireMessage, decode_response};

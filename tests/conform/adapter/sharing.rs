@@ -15,8 +15,8 @@ use klog::replica::isr::{IsrState, Progress};
 use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
 use klog::replica::{Leader, Parts, Registration, Role};
-use klog_trace::ControllerView;
-use klog_trace::message::Kind;
+use klog_trace::open::ControllerView;
+use klog_trace::open::message::Kind;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::broker::{Broker, BrokerCache, Process};

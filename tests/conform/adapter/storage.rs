@@ -10,8 +10,8 @@ use klog::disk::{
 use klog::node::{Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::types::BrokerEpoch;
-use klog_trace::BrokerView;
-use klog_trace::action::Node as Id;
+use klog_trace::open::BrokerView;
+use klog_trace::open::action::Node as Id;
 use tempfile::TempDir;
 
 use super::broker::Process;

@@ -26,13 +26,15 @@ use std::fmt;
 
 use klog::disk::MemDisk;
 use klog_check::explorer::models::trace_protocol_spec;
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record_corrected};
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::{self, System};
-use klog_trace::action::Node;
-use klog_trace::trace::{Bounds, Elr};
-use klog_trace::{Acks, Action, BrokerView, ClientResponse, ClusterView, Ghost, Trace, World};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::{Purpose, record_corrected};
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_model::open::system::{self, System};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::{Bounds, Elr};
+use klog_trace::open::{
+    Acks, Action, BrokerView, ClientResponse, ClusterView, Ghost, Trace, World,
+};
 
 use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
 use crate::adapter::{AdapterError, Cluster, IdleSource, Storage};

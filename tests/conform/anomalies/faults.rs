@@ -2,13 +2,13 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use klog_model::bfs::Bfs;
-use klog_model::fault::{Detection, Fault};
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
-use klog_model::scenario;
-use klog_model::system::System;
-use klog_trace::{Action, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::search::bfs::Bfs;
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::search::scenario;
+use klog_model::open::system::System;
+use klog_trace::open::{Action, Trace};
 
 use super::checker::{Class, check};
 use super::clients::{Clients, after_model_step};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use klog::log::batch::{self, NewRecord};
 use klog::types::{Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, RequestMessage, TopicId};
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 
 use super::cluster::{Cluster, id};
 use super::history::{Reader, Told};

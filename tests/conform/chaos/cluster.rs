@@ -15,7 +15,7 @@ use klog::server::metadata::Command;
 use klog::types::BrokerId;
 use klog::witness::{End, end_log};
 use klog_host::os::ReservedPort;
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 use rustix::process::Signal;
 
 use super::process::{Letter, News, Order, Process, View};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 use klog::types::Epoch;
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 
 use crate::anomalies::checker::{Anomaly, Class, History, Operation, Outcome};
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use klog::wire::decode_request;
 use klog_host::os::ReservedPort;
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 
 use super::schedule::{Flow, Lane};
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use klog::replica::io::PartitionImage;
 use klog::server::metadata::{Command, Placement};
 use klog::server::settings::TopicConfig;
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 
 use super::clients::{Clients, Partition};
 use super::cluster::{Cluster, Doom, SESSION_MS, id};

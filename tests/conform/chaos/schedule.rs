@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 use serde::{Deserialize, Serialize};
 
 const FORMAT: &str = "klog-chaos";

@@ -5,9 +5,9 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
-use klog_model::protocol::Protocol;
-use klog_model::system::System;
-use klog_trace::usage::{plain_text, print_error};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::System;
+use klog_trace::open::usage::{plain_text, print_error};
 use serde::Serialize;
 
 use super::{DIFFERS, Format, USAGE, exit_after_output, print_document};

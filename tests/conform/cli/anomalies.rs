@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::PathBuf;
 
-use klog_model::fault::Fault;
-use klog_trace::Trace;
-use klog_trace::acks::losses_in;
-use klog_trace::usage::print_error;
+use klog_model::open::protocol::fault::Fault;
+use klog_trace::open::Trace;
+use klog_trace::open::acks::losses_in;
+use klog_trace::open::usage::print_error;
 use serde_json::{Value, json};
 
 use super::{

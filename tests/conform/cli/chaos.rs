@@ -14,7 +14,7 @@ use std::{fs, io, thread};
 
 use clap::value_parser;
 use klog_check::cli::invocation::{IS_RELEASE, quoted};
-use klog_trace::usage::print_error;
+use klog_trace::open::usage::print_error;
 use serde::Serialize;
 use serde_json::json;
 

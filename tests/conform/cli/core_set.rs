@@ -5,8 +5,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use klog_model::scenario::{Scenario, standard};
-use klog_trace::usage::print_error;
+use klog_model::open::search::scenario::{Scenario, standard};
+use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};

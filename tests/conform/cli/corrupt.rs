@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use klog_trace::usage::print_error;
-use klog_trace::{Expect, Trace};
+use klog_trace::open::usage::print_error;
+use klog_trace::open::{Expect, Trace};
 use serde::Serialize;
 
 use super::{Format, UNEXPECTED, complain, cores, exit_after_output, print_document};

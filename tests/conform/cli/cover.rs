@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::disk::{FsDisk, MemDisk};
-use klog_model::protocol::Protocol;
-use klog_model::scenario::Scenario;
-use klog_model::search::{Limits, search};
-use klog_model::system::System;
-use klog_trace::Action;
-use klog_trace::usage::print_error;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::scenario::Scenario;
+use klog_model::open::search::{Limits, search};
+use klog_model::open::system::System;
+use klog_trace::open::Action;
+use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::{

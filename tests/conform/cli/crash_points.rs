@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Instant;
 
-use klog_trace::Expect;
-use klog_trace::usage::print_error;
+use klog_trace::open::Expect;
+use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, find_traces, print_document};

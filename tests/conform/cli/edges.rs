@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klog_check::refusal;
-use klog_model::protocol::Protocol;
-use klog_model::scenario::{Scenario, standard};
-use klog_model::search::{Limits, Statistics, search};
-use klog_model::system::System;
-use klog_model::text::thousands;
-use klog_trace::usage::print_error;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::scenario::{Scenario, standard};
+use klog_model::open::search::text::thousands;
+use klog_model::open::search::{Limits, Statistics, search};
+use klog_model::open::system::System;
+use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::replay::nearest_step;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, process};
 
 use clap::Subcommand;
-use klog_model::protocol::Protocol;
-use klog_trace::usage::print_error;
-use klog_trace::{Action, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_trace::open::usage::print_error;
+use klog_trace::open::{Action, Trace};
 
 use super::core_set::sync_folder;
 use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
@@ -189,7 +189,7 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
             writeln!(out, "  on Kafka, after step {step}, {finding}")?;
         }
         if replayed.verdict.mismatch().is_none() {
-            for loss in klog_trace::acks::losses_in(&replayed.trace) {
+            for loss in klog_trace::open::acks::losses_in(&replayed.trace) {
                 writeln!(out, "  on Kafka, after step {}, {loss}", loss.step)?;
             }
         }

@@ -1,7 +1,7 @@
 //! `conform mutants`: reports which checks kill each mutant of the implementation.
 
 use clap::ValueEnum;
-use klog_trace::usage::print_error;
+use klog_trace::open::usage::print_error;
 use serde_json::{Map, Value, json};
 
 use super::{NO_REPLAY, Threads, complain, exit_after_output, print_text};

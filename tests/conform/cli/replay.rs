@@ -6,8 +6,8 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use klog::disk::{FsDisk, MemDisk};
-use klog_trace::usage::print_error;
-use klog_trace::{Trace, check_header};
+use klog_trace::open::usage::print_error;
+use klog_trace::open::{Trace, check_header};
 use serde::Serialize;
 
 use super::{

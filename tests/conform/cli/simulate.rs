@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fs, io};
 
-use klog_trace::Action;
-use klog_trace::trace::Bounds;
-use klog_trace::usage::print_error;
+use klog_trace::open::Action;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::usage::print_error;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, Threads, USAGE, complain, exit_after_output, print_text};

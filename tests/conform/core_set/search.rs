@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};
 
-use klog_model::bfs::Bfs;
-use klog_model::state::State;
-use klog_model::system::System;
-use klog_trace::Action;
+use klog_model::open::search::bfs::Bfs;
+use klog_model::open::system::System;
+use klog_model::open::system::state::State;
+use klog_trace::open::Action;
 
 use crate::class::Class;
 use crate::graph::{Edge, Graph, OUTSIDE};

@@ -10,12 +10,13 @@ use klog::controller::{
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
-use klog_model::node::{Event, NodeActor, Outbox};
-use klog_model::recovery::Recovery;
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::assignment::BrokerSet;
-use klog_trace::view::{Policy, Session};
-use klog_trace::{ControllerView, Message, trace};
+use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
+use klog_model::open::protocol::recovery::Recovery;
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::assignment::BrokerSet;
+use klog_trace::open::bounds;
+use klog_trace::open::view::{Policy, Session};
+use klog_trace::open::{ControllerView, Message};
 
 use super::election::Election;
 use super::window::{Window, error_code, sent};
@@ -70,7 +71,7 @@ pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<Controller
         return rejection(&state.shows, input).map(|response| vec![response]);
     }
     let mut outbox = Outbox::new();
-    klog_model::controller::on_event(&actor, &mut view, from, event, &mut outbox);
+    klog_model::open::protocol::controller::on_event(&actor, &mut view, from, event, &mut outbox);
     adopt(state, &view, false, &mut window);
     let effect = |(to, event)| effect_of(input, to, &event, &window);
     let mut effects: Vec<_> = sent(outbox).map(effect).collect();
@@ -105,7 +106,13 @@ pub fn reassign(
     let to = BrokerSet::try_from((1..=target.len() as Node).collect::<Vec<_>>())?;
     let (actor, version) = (actor_of(state, false, &window), view.image.partition_epoch);
     let event = Event::Reassign { to };
-    klog_model::controller::on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
+    klog_model::open::protocol::controller::on_event(
+        &actor,
+        &mut view,
+        CONTROLLER,
+        event,
+        &mut Outbox::new(),
+    );
     adopt(state, &view, false, &mut window);
     let published = || ControllerEffect::Metadata(state.shows.image.clone());
     Ok((view.image.partition_epoch != version).then(published).into_iter().collect())
@@ -127,7 +134,13 @@ pub fn recover(
     let (mut window, (mut view, to)) =
         Window::around(|window| (view_of(state, window), window.node(leader)));
     let (actor, event) = (actor_of(state, false, &window), Event::Move { to });
-    klog_model::controller::on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
+    klog_model::open::protocol::controller::on_event(
+        &actor,
+        &mut view,
+        CONTROLLER,
+        event,
+        &mut Outbox::new(),
+    );
     adopt(state, &view, *input != RecoveryInput::ElectAnyway, &mut window);
     Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
 }
@@ -193,11 +206,11 @@ fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event
 /// registers a new broker, a case that the model lacks. Such a broker holds no replica, so its
 /// registration must not trigger an election, even if unclean elections have just been enabled.
 fn policy(state: &ControllerState, is_new: bool) -> Policy {
-    let elr = if state.elr == Elr::On { trace::Elr::On } else { trace::Elr::Off };
+    let elr = if state.elr == Elr::On { bounds::Elr::On } else { bounds::Elr::Off };
     let allows = state.unclean == UncleanElection::Allowed && !is_new;
     Policy {
         elr,
-        unclean: if allows { trace::Unclean::Allowed } else { trace::Unclean::Forbidden },
+        unclean: if allows { bounds::Unclean::Allowed } else { bounds::Unclean::Forbidden },
     }
 }
 
@@ -216,7 +229,7 @@ fn is_enabled(
     match input {
         ControllerInput::Register { .. } => {
             let old: Session = view.image.registered(from).state;
-            (klog_model::rules::Rules::correct().may_register)(old)
+            (klog_model::open::protocol::rules::Rules::correct().may_register)(old)
         }
         ControllerInput::SessionExpired { broker } => session(broker) != BrokerState::Fenced,
         ControllerInput::Unfence { broker, epoch } => is(broker, epoch, BrokerState::Fenced),

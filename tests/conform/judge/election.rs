@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use klog::controller::LogReport;
 use klog::replica::io::{BrokerState, MetadataImage};
 use klog::types::{BrokerId, Offset};
-use klog_model::recovery::{self, Holding, Standing};
-use klog_trace::Image;
+use klog_model::open::protocol::recovery::{self, Holding, Standing};
+use klog_trace::open::Image;
 
 use super::window::Window;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use klog::witness::event::{self, Event};
 use klog::witness::line::{self, Ending, FORMAT, Header, Line};
-use klog_trace::usage::plain_text;
+use klog_trace::open::usage::plain_text;
 use serde::de::DeserializeOwned;
 
 use super::Finding;

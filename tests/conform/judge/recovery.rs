@@ -2,8 +2,8 @@
 
 use klog::types::{BrokerId, Offset};
 use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Standing};
-use klog_model::node::Event;
-use klog_trace::action::CONTROLLER;
+use klog_model::open::protocol::node::Event;
+use klog_trace::open::action::CONTROLLER;
 
 use super::same;
 use super::state::{Log, State};

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use klog::replica::io::RequestId;
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
-use klog_model::node::{Event, NodeActor, Outbox};
-use klog_trace::action::Node;
-use klog_trace::view::{self, DelayedProduce, FetchRecency, FollowerState, ProcessState};
-use klog_trace::{BrokerView, Record};
+use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
+use klog_trace::open::action::Node;
+use klog_trace::open::view::{self, DelayedProduce, FetchRecency, FollowerState, ProcessState};
+use klog_trace::open::{BrokerView, Record};
 
 use super::window::{Window, sent};
 
@@ -66,7 +66,7 @@ impl Reaction {
     pub fn run(&mut self) -> impl Iterator<Item = (Node, Event)> + use<> {
         let (mut outbox, event) = (Outbox::new(), self.event.clone());
         let Self { actor, me, view, from, .. } = self;
-        klog_model::broker::on_event(actor, *me, view, *from, event, &mut outbox);
+        klog_model::open::protocol::broker::on_event(actor, *me, view, *from, event, &mut outbox);
         sent(outbox)
     }
 }

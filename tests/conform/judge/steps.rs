@@ -9,12 +9,12 @@ use klog::replica::io::{
 };
 use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::line::{Offsets, Role};
-use klog_model::broker::follower::restarts_at;
-use klog_model::node::Event;
-use klog_model::rules::{OFFSET_OUT_OF_RANGE, Rules};
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::view::{self, FollowerState};
-use klog_trace::{Acks, ClientResponse, Message, Record};
+use klog_model::open::protocol::broker::follower::restarts_at;
+use klog_model::open::protocol::node::Event;
+use klog_model::open::protocol::rules::{OFFSET_OUT_OF_RANGE, Rules};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::view::{self, FollowerState};
+use klog_trace::open::{Acks, ClientResponse, Message, Record};
 
 use super::state::{Reaction, State, Waiting};
 use super::window::{Window, error_code};

@@ -13,14 +13,14 @@ use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
-use klog_model::node::{Event, NodeActor, Outbox, node};
-use klog_model::rules::Rules;
-use klog_trace::action::Node;
-use klog_trace::assignment::Assignment;
-use klog_trace::message::Member;
-use klog_trace::trace::{Bounds, Clock};
-use klog_trace::view::{self, Session};
-use klog_trace::{EpochStart, Image, Message};
+use klog_model::open::protocol::node::{Event, NodeActor, Outbox, node};
+use klog_model::open::protocol::rules::Rules;
+use klog_trace::open::action::Node;
+use klog_trace::open::assignment::Assignment;
+use klog_trace::open::bounds::{Bounds, Clock};
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{self, Session};
+use klog_trace::open::{EpochStart, Image, Message};
 use stateright::actor::Command;
 
 /// The largest cluster that can be validated. With more brokers, one event could involve more than

@@ -6,10 +6,10 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use klog_trace::message::Kind;
-use klog_trace::trace::{CommittedRecord, DiscardedMessage, fnv1a};
-use klog_trace::usage::print_error;
-use klog_trace::{
+use klog_trace::open::message::Kind;
+use klog_trace::open::trace::{CommittedRecord, DiscardedMessage, fnv1a};
+use klog_trace::open::usage::print_error;
+use klog_trace::open::{
     BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Ghost, Step,
     Trace,
 };

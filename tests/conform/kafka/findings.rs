@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use klog_model::broker::isr::maybe_advance_hw;
-use klog_model::fault::Fault;
-use klog_model::node::NodeActor;
-use klog_model::protocol::Protocol;
-use klog_model::rules::{Rules, Trigger};
-use klog_model::system::System;
-use klog_trace::property::{PROPERTIES, Property};
-use klog_trace::trace::{Bounds, Unclean};
-use klog_trace::{Action, ClusterView, Image, Trace, World as _};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::broker::isr::maybe_advance_hw;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::node::NodeActor;
+use klog_model::open::protocol::rules::{Rules, Trigger};
+use klog_model::open::system::System;
+use klog_trace::open::bounds::{Bounds, Unclean};
+use klog_trace::open::property::{PROPERTIES, Property};
+use klog_trace::open::{Action, ClusterView, Image, Trace, World as _};
 
 use super::driver::Run;
 use super::traces::{actions, follow, stored};

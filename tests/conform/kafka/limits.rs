@@ -1,10 +1,10 @@
 //! The *limits* of the model: known differences between the protocol `kafka-4.x` and Apache Kafka,
 //! each with its reason.
 
-use klog_model::state::{State, StateExt as _};
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::view::Session;
-use klog_trace::{Action, BrokerView, Connection, Role, Trace};
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::view::Session;
+use klog_trace::open::{Action, BrokerView, Connection, Role, Trace};
 
 use super::driver::{Observation, Run};
 use super::replay::Mismatch;

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::system::System;
-use klog_trace::diff::{Difference, diff};
-use klog_trace::{Action, Step, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::system::System;
+use klog_trace::open::diff::{Difference, diff};
+use klog_trace::open::{Action, Step, Trace};
 use serde_json::{Value, json};
 
 use super::driver::{Driver, Observation, Run, instruction, observations};

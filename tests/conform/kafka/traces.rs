@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record, split_enabled};
-use klog_model::state::StateExt as _;
-use klog_model::system::System;
-use klog_trace::Action::{
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::{Purpose, record, split_enabled};
+use klog_model::open::system::System;
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::Action::{
     self, ChangeMinIsr, Crash, DeleteRecords, Fence, FenceRunning, LagCheck, Move, PowerLoss,
     Resend, Reset, Restart, Unfence, Verdict,
 };
-use klog_trace::action::Node;
-use klog_trace::property::Property;
-use klog_trace::trace::{Bounds, Budget, Clock, Interleaving};
-use klog_trace::{Acks, Connection, Trace};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::{Bounds, Budget, Clock, Interleaving};
+use klog_trace::open::property::Property;
+use klog_trace::open::{Acks, Connection, Trace};
 
 use super::driver::Run;
 use super::findings::{Finding, findings, is_leaderless};

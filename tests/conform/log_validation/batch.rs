@@ -4,9 +4,10 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use klog_model::protocol::Protocol;
-use klog_model::system::System;
-use klog_trace::trace::{Bounds, Interleaving, fnv1a};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::System;
+use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_trace::open::trace::fnv1a;
 
 use super::logs::{Logs, parse_run};
 use super::simulator::Simulation;

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use klog_model::protocol::Protocol;
-use klog_model::system::{System, Walk};
-use klog_trace::Action;
-use klog_trace::trace::{Bounds, Interleaving};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::{System, Walk};
+use klog_trace::open::Action;
+use klog_trace::open::bounds::{Bounds, Interleaving};
 
 use super::simulator::Simulation;
 use crate::adapter::AdapterError;

@@ -4,10 +4,10 @@
 //! never consulted.
 
 use klog::disk::MemDisk;
-use klog_trace::action::{CONTROLLER, Connection, Node};
-use klog_trace::trace::{Bounds, Budget, Clock, Interleaving, Metadata};
-use klog_trace::view::Session;
-use klog_trace::{
+use klog_trace::open::action::{CONTROLLER, Connection, Node};
+use klog_trace::open::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
+use klog_trace::open::view::Session;
+use klog_trace::open::{
     Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, ProcessState, Role,
 };
 use serde::Serialize;
@@ -189,8 +189,9 @@ impl Simulation {
             let acks = self.bounds.acks.iter();
             actions.extend(acks.map(|&acks| Action::Produce { broker: id, acks }));
         }
-        let lags =
-            |f: &&klog_trace::view::FollowerState| isr.contains(&f.broker) && f.leo != Some(end);
+        let lags = |f: &&klog_trace::open::view::FollowerState| {
+            isr.contains(&f.broker) && f.leo != Some(end)
+        };
         match self.bounds.clock {
             Clock::Exact => actions.push(Action::Tick { broker: id }),
             Clock::Slow => {

@@ -13,14 +13,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 
-use klog_model::network::InFlight;
-use klog_model::state::StateExt as _;
-use klog_model::system::{System, Walk, WalkOutput};
-use klog_trace::action::{CONTROLLER, Connection, Node};
-use klog_trace::diff::{Difference, diff};
-use klog_trace::message::Kind;
-use klog_trace::trace::{Bounds, Budget, Clock};
-use klog_trace::{Action, ClientResponse, ControllerView, Envelope, Message};
+use klog_model::open::system::network::InFlight;
+use klog_model::open::system::state::StateExt as _;
+use klog_model::open::system::{System, Walk, WalkOutput};
+use klog_trace::open::action::{CONTROLLER, Connection, Node};
+use klog_trace::open::bounds::{Bounds, Budget, Clock};
+use klog_trace::open::diff::{Difference, diff};
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Action, ClientResponse, ControllerView, Envelope, Message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use klog::disk::MemDisk;
 use klog::mutant::{self, NAMES, UNWATCHED};
-use klog_model::fault::Fault;
-use klog_trace::{Action, Expect, Trace};
+use klog_model::open::protocol::fault::Fault;
+use klog_trace::open::{Action, Expect, Trace};
 
 use super::kill::NamedTrace;
 use super::{catch_panic, silence_panics, switches};
@@ -46,7 +46,7 @@ impl Bug {
     /// code diverged as predicted. For a liveness property no violation is required, because a
     /// trace does not record one.
     pub fn is_reproduced(&self) -> bool {
-        let is_safety = klog_trace::progress::Progress::by_id(&self.property).is_none();
+        let is_safety = klog_trace::open::progress::Progress::by_id(&self.property).is_none();
         let violates = |followed: &FollowSummary| {
             !is_safety || followed.broken.iter().any(|(id, _)| *id == self.property)
         };

@@ -9,14 +9,14 @@ use std::thread::scope;
 
 use klog::disk::MemDisk;
 use klog::mutant;
-use klog_model::bfs::Bfs;
-use klog_model::fault::{Detection, Fault};
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
-use klog_model::scenario;
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::System;
-use klog_trace::{Action, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::search::bfs::Bfs;
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::search::scenario;
+use klog_model::open::system::System;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::{Action, Trace};
 
 use super::{catch_panic, reasons, silence_panics};
 use crate::adapter::{self, Cluster};

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::network::{self, InFlight};
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::{Outcome, System};
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::diff::diff;
-use klog_trace::message::Kind;
-use klog_trace::{Action, BrokerView, Connection, Envelope, World};
+use klog_model::open::system::network::{self, InFlight};
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::diff::diff;
+use klog_trace::open::message::Kind;
+use klog_trace::open::{Action, BrokerView, Connection, Envelope, World};
 
 use super::{Broker, ConsumerOffsets, Input, NotSupported, Output};
 use crate::adapter::{FingerprintScope, fingerprint};

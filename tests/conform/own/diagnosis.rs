@@ -4,17 +4,17 @@
 use std::fmt;
 use std::sync::Arc;
 
-use klog_model::fault::Fault;
-use klog_model::protocol::{LADDER, Protocol};
-use klog_model::search::{Goal, Limits, search};
-use klog_model::state::StateExt as _;
-use klog_model::system::{Outcome, System};
-use klog_model::text::path;
-use klog_trace::action::Node;
-use klog_trace::property::{PROPERTIES, Property, Reason};
-use klog_trace::trace::Bounds;
-use klog_trace::view::Policy;
-use klog_trace::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::search::text::path;
+use klog_model::open::search::{Goal, Limits, search};
+use klog_model::open::system::state::StateExt as _;
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::property::{PROPERTIES, Property, Reason};
+use klog_trace::open::view::Policy;
+use klog_trace::open::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
 
 use super::brokers::Brokers;
 use super::{Broker, ConsumerOffsets};

@@ -2,10 +2,10 @@
 
 use std::fmt::{self, Write as _};
 
-use klog_trace::action::Node as Id;
-use klog_trace::diff::Difference;
-use klog_trace::trace::Divergence;
-use klog_trace::{Action, Trace};
+use klog_trace::open::action::Node as Id;
+use klog_trace::open::diff::Difference;
+use klog_trace::open::trace::Divergence;
+use klog_trace::open::{Action, Trace};
 
 use crate::adapter::AdapterError;
 

@@ -10,9 +10,9 @@ use klog_conform::anomalies::clients::{TraceAnomalies, check_trace, code_history
 use klog_conform::anomalies::faults::{FaultSearch, why_never};
 use klog_conform::log_validation::batch::Batch;
 use klog_conform::log_validation::{batch, bounds};
-use klog_model::fault::Fault;
-use klog_trace::trace::Bounds;
-use klog_trace::{Acks, Action, Trace};
+use klog_model::open::protocol::fault::Fault;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::{Acks, Action, Trace};
 use tempfile::TempDir;
 
 use crate::support::{committed, conforming, is_conform, run};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::cases::{self, Case, Coverage, cases};
-use klog_model::fault::{Detection, Fault};
-use klog_model::scripts::scripts;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::studies::cases::{self, Case, Coverage, cases};
+use klog_model::open::studies::scripts::scripts;
 
 use crate::support::{files, read, root};
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog_model::fault::Fault;
-use klog_model::protocol::LADDER;
-use klog_model::scenario::scenarios;
-use klog_trace::acks::AcksGoal;
-use klog_trace::progress::PROGRESS;
-use klog_trace::property::{PROPERTIES, WITNESSES};
+use klog_model::open::protocol::LADDER;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::scenario::scenarios;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::progress::PROGRESS;
+use klog_trace::open::property::PROPERTIES;
+use klog_trace::open::witness::WITNESSES;
 use serde_json::Value;
 
 use crate::support::{CommandResult, files, golden, read, run};
@@ -503,11 +504,14 @@ fn one_property_alone_is_checked_as_among_all() {
 #[test]
 fn the_lists_name_what_there_is() {
     for (what, count) in [
-        ("faults", Fault::ALL.len() + klog_model::recovery::RecoveryFault::ALL.len()),
+        (
+            "faults",
+            Fault::ALL.len() + klog_model::open::protocol::recovery::RecoveryFault::ALL.len(),
+        ),
         ("properties", PROPERTIES.len() + PROGRESS.len() + WITNESSES.len() + AcksGoal::ALL.len()),
-        ("cases", klog_model::cases::cases().count()),
+        ("cases", klog_model::open::studies::cases::cases().count()),
         ("scenarios", scenarios().len()),
-        ("actions", klog_trace::Action::KINDS.len()),
+        ("actions", klog_trace::open::Action::KINDS.len()),
         ("traces", recorded().len()),
     ] {
         let (code, out, err) = check(&["list", what]);
@@ -572,7 +576,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let document = document(&[]);
     assert_eq!(document["exit"], 0);
     let runs = document["runs"].as_array().expect("a list of runs");
-    for kind in klog_trace::Action::KINDS {
+    for kind in klog_trace::open::Action::KINDS {
         assert!(runs.iter().any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
     }
     let columns = ["scenario", "protocol", "verdict", "unique", "outside_claim", "depth"];

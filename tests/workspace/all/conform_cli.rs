@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use klog_conform::files;
-use klog_trace::{Action, Trace};
+use klog_trace::open::{Action, Trace};
 use tempfile::TempDir;
 
 use crate::support::{CommandResult, conforming, root, run, run_in};

@@ -4,8 +4,9 @@ use klog::disk::MemDisk;
 use klog_conform::core_set;
 use klog_conform::corrupt::{self, Detection, reason, survey};
 use klog_conform::replay::{Failure, FailureKind, StaleCheck, replay};
-use klog_trace::trace::{Bounds, Start};
-use klog_trace::{Acks, Action, Step, Trace, check_header};
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::trace::Start;
+use klog_trace::open::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -350,7 +351,7 @@ fn every_committed_header_is_true_of_its_lines() {
 
 /// Updates the header's fingerprint and then checks the header, so that the check can fail only on
 /// the result that the header states.
-fn claim_of(trace: &mut Trace) -> Result<(), klog_trace::TraceError> {
+fn claim_of(trace: &mut Trace) -> Result<(), klog_trace::open::TraceError> {
     trace.header.fingerprint = trace.fingerprint();
     check_header(trace)
 }
@@ -373,7 +374,7 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
         // A shortest trace reaches its verdict only in the last step, so without that step its
         // header must be rejected. Skip progress properties, which cannot be checked from the steps
         // alone.
-        let shown = klog_trace::progress::Progress::by_id(&trace.header.property).is_none();
+        let shown = klog_trace::open::progress::Progress::by_id(&trace.header.property).is_none();
         if shown && trace.header.verdict != "holds" && trace.header.scenario != "script" {
             trace.steps.pop();
             let error = claim_of(&mut trace).expect_err("the last step is gone");

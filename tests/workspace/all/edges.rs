@@ -11,10 +11,10 @@ use klog_conform::core_set::{NAME, classes_of};
 use klog_conform::files;
 use klog_conform::graph::Graph;
 use klog_conform::script::{TraceBuilder, with_fingerprint};
-use klog_model::protocol::Protocol;
-use klog_model::scenario;
-use klog_model::system::System;
-use klog_trace::{Expect, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::scenario;
+use klog_model::open::system::System;
+use klog_trace::open::{Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -9,9 +9,9 @@ use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::navigator_for;
 use klog_check::explorer::navigator::Navigator as _;
 use klog_check::{question, sweep};
-use klog_model::text::thousands;
-use klog_trace::property::Property;
-use klog_trace::{Action, Connection, Trace};
+use klog_model::open::search::text::thousands;
+use klog_trace::open::property::Property;
+use klog_trace::open::{Action, Connection, Trace};
 use tempfile::TempDir;
 
 use crate::process::Explorer;

@@ -7,19 +7,20 @@ use std::sync::Arc;
 use klog_conform::own::{
     Broker, CheckReport, ConsumerOffsets, Input, NotSupported, Output, check, new_view,
 };
-use klog_model::fault::Fault;
-use klog_model::node::{Event, NodeActor, Outbox, node};
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
-use klog_model::rules::Rules;
-use klog_model::rules::isr::{Join, joins};
-use klog_model::search::{Goal, Limits, search};
-use klog_model::system::System;
-use klog_model::{broker, scenario};
-use klog_trace::action::Node;
-use klog_trace::property::Property;
-use klog_trace::trace::{Bounds, Clock};
-use klog_trace::{Acks, BrokerView, Message, Role};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::broker;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::node::{Event, NodeActor, Outbox, node};
+use klog_model::open::protocol::rules::Rules;
+use klog_model::open::protocol::rules::isr::{Join, joins};
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::search::scenario;
+use klog_model::open::search::{Goal, Limits, search};
+use klog_model::open::system::System;
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::{Bounds, Clock};
+use klog_trace::open::property::Property;
+use klog_trace::open::{Acks, BrokerView, Message, Role};
 use stateright::actor::Command;
 
 use crate::support::run;

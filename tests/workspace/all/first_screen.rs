@@ -47,7 +47,11 @@ fn a_bounded_screen_fits_and_claims_nothing() {
 fn the_verbose_table_has_every_search_and_fits() {
     let out = run("check", &[&BOUNDED[..], &["--verbose"]].concat()).out;
     assert!(out.lines().all(|line| line.chars().count() <= WIDTH), "{out}");
-    assert_eq!(out.matches("not finished:").count(), klog_model::suite::suite().len(), "{out}");
+    assert_eq!(
+        out.matches("not finished:").count(),
+        klog_model::open::studies::suite::suite().len(),
+        "{out}"
+    );
 }
 
 #[test]

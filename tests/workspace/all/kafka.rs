@@ -10,14 +10,14 @@ use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
 use klog_conform::kafka::limits::LIMITS;
 use klog_conform::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
 use klog_conform::kafka::traces::{actions, follow, scripted, stored, walk};
-use klog_model::fault::Fault;
-use klog_model::protocol::{KAFKA_ALONE, Protocol};
-use klog_model::record::{Purpose, record};
-use klog_model::system::System;
-use klog_trace::property::Property;
-use klog_trace::trace::Bounds;
-use klog_trace::view::Session;
-use klog_trace::{Action, Trace, check_header};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{KAFKA_ALONE, Protocol};
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::system::System;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::property::Property;
+use klog_trace::open::view::Session;
+use klog_trace::open::{Action, Trace, check_header};
 
 use crate::support::{CommandResult, binary, root, run};
 

@@ -11,10 +11,10 @@ use klog_conform::log_validation::coverage::{Coverage, Schedule, measure};
 use klog_conform::log_validation::logs::{Logs, parse_run};
 use klog_conform::log_validation::simulator::Simulation;
 use klog_conform::log_validation::validator::{Validator, Verdict};
-use klog_model::protocol::Protocol;
-use klog_model::system::System;
-use klog_trace::trace::{Bounds, Interleaving};
-use klog_trace::{Acks, Action};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::System;
+use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_trace::open::{Acks, Action};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

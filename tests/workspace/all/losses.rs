@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::fs;
 
 use klog_conform::files;
-use klog_trace::acks::losses_in;
-use klog_trace::check_header;
+use klog_trace::open::acks::losses_in;
+use klog_trace::open::check_header;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 

@@ -10,9 +10,9 @@ use klog_conform::adapter::{CrashKind, Storage, recover};
 use klog_conform::crash_points::{CrashPointCounts, check};
 use klog_conform::exempt::{FIELDS, Treatment};
 use klog_conform::replay::{FailureKind, ReplaySummary, StaleCheck, replay};
-use klog_model::rules::Rules;
-use klog_trace::trace::{DiscardedMessage, Divergence};
-use klog_trace::{Connection, EpochStart, Expect, Trace};
+use klog_model::open::protocol::rules::Rules;
+use klog_trace::open::trace::{DiscardedMessage, Divergence};
+use klog_trace::open::{Connection, EpochStart, Expect, Trace};
 
 use crate::support::{NamedTrace, committed, conforming, is_conform, root};
 
@@ -181,8 +181,8 @@ fn a_message_that_matters_is_not_stale() {
 }
 
 /// Returns whether the action delivers the fetch from `from` to `to`, or kills either broker.
-fn is_about(action: klog_trace::Action, from: u8, to: u8) -> bool {
-    use klog_trace::Action::{Crash, DeliverFetch, PowerLoss};
+fn is_about(action: klog_trace::open::Action, from: u8, to: u8) -> bool {
+    use klog_trace::open::Action::{Crash, DeliverFetch, PowerLoss};
     match action {
         DeliverFetch { from: sender, .. } => sender == from,
         Crash { broker } | PowerLoss { broker, .. } => broker == from || broker == to,

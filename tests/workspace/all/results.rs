@@ -3,7 +3,7 @@
 use std::fs;
 
 use klog_conform::files;
-use klog_model::scenario::standard;
+use klog_model::open::search::scenario::standard;
 use tempfile::TempDir;
 
 use crate::support::{CommandResult, read, root, run_in};

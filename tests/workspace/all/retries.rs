@@ -2,11 +2,11 @@
 
 use klog_conform::log_validation::bounds;
 use klog_conform::rng::XorShift;
-use klog_model::protocol::Protocol;
-use klog_model::record::split_enabled;
-use klog_model::system::System;
-use klog_trace::trace::{Bounds, Elr};
-use klog_trace::{Acks, Action, Connection};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::split_enabled;
+use klog_model::open::system::System;
+use klog_trace::open::bounds::{Bounds, Elr};
+use klog_trace::open::{Acks, Action, Connection};
 
 use crate::reassignment::{every_edge_agrees, replayed, walk};
 use crate::support::run;

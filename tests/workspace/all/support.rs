@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::{env, fs};
 
 use klog_conform::{core_set, files};
-use klog_trace::{Expect, Trace};
+use klog_trace::open::{Expect, Trace};
 use serde_json::Value;
 
 /// Returns the root of the workspace.

@@ -3,14 +3,14 @@
 
 use klog_check::names;
 use klog_check::prove::{EVERY_STEP, KLOG, changes, spec, spec_of};
-use klog_model::fault::{Detection, Fault};
-use klog_model::protocol::Protocol;
-use klog_model::scenario::by_name;
-use klog_model::search::Goal;
-use klog_model::system::System;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::search::Goal;
+use klog_model::open::search::scenario::by_name;
+use klog_model::open::system::System;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Mismatch, Tie, tie};
-use klog_trace::property::Property::CandidatesComplete;
+use klog_trace::open::property::Property::CandidatesComplete;
 
 fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatch> {
     tie(spec, &System::new(protocol.clone(), by_name(scenario).unwrap().bounds))

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::trace::{
-    Bounds, DiscardedMessage, Expect, FORMAT, Header, Interleaving, Start, Step, VERSION,
-};
-use klog_trace::view::{BrokerState, Role, Session};
-use klog_trace::{
+use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_trace::open::trace::{DiscardedMessage, Expect, FORMAT, Header, Start, Step, VERSION};
+use klog_trace::open::view::{BrokerState, Role, Session};
+use klog_trace::open::{
     Acks, Action, BrokerView, ClientResponse, Connection, ControllerView, Envelope, Image, Message,
     ProcessState, Trace,
 };

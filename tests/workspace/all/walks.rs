@@ -9,13 +9,13 @@ use std::thread::{available_parallelism, scope};
 use klog::disk::MemDisk;
 use klog_conform::replay::{Failure, StaleCheck, replay};
 use klog_conform::rng::XorShift;
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record, start_of};
-use klog_model::state::StateExt as _;
-use klog_model::system::{Outcome, System};
-use klog_trace::trace::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
-use klog_trace::{Acks, Action, Expect, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::record::{Purpose, record, start_of};
+use klog_model::open::system::state::StateExt as _;
+use klog_model::open::system::{Outcome, System};
+use klog_trace::open::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_trace::open::{Acks, Action, Expect, Trace};
 
 /// The maximum number of steps in a walk.
 const LENGTH: usize = 60;

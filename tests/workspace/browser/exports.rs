@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use klog_conform::files;
 use klog_show::export::{Format, export};
-use klog_trace::Trace;
+use klog_trace::open::Trace;
 use serde_json::{Value, json};
 
 use crate::chromium::Chromium;

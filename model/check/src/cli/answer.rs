@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Outcome, Report, Row, RunBounds};
-use klog_model::system::System;
-use klog_model::text::{self, counted};
-use klog_trace::Acks;
-use klog_trace::acks::{AcksGoal, Loss, given_up, weak_acks};
-use klog_trace::progress::PROGRESS;
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::property::{Kind, Property};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
+use klog_model::open::search::text::{self, counted};
+use klog_model::open::system::System;
+use klog_trace::open::Acks;
+use klog_trace::open::acks::{AcksGoal, Loss, given_up, weak_acks};
+use klog_trace::open::progress::PROGRESS;
+use klog_trace::open::property::Property::CommittedSurvives;
+use klog_trace::open::property::{Kind, Property};
 
 use crate::cause::{Cause, ending, needed};
 use crate::names;

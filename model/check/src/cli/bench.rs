@@ -8,11 +8,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
-use klog_model::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
-use klog_model::protocol::Protocol;
-use klog_model::search::{Limits, search};
-use klog_model::system::System;
-use klog_trace::usage::{print_error, spelled};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::{Limits, search};
+use klog_model::open::studies::bench::{
+    BENCHES, Case, Measurement, Reference, Searcher, partition,
+};
+use klog_model::open::system::System;
+use klog_trace::open::usage::{print_error, spelled};
 use serde::Serialize;
 
 use super::args::{self, BenchFormat};

@@ -5,12 +5,12 @@
 
 use std::fmt::Write as _;
 
-use klog_model::fault::Fault;
-use klog_model::protocol::{LADDER, Protocol};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{LADDER, Protocol};
 use klog_show::lanes::lanes_text;
 use klog_show::text::indented;
-use klog_trace::Trace;
-use klog_trace::trace::Header;
+use klog_trace::open::Trace;
+use klog_trace::open::trace::Header;
 
 use super::args::Compare;
 use super::traces::read_trace;

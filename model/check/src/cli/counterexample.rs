@@ -3,12 +3,12 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use klog_model::report::{Outcome, Report, Row, RunBounds};
-use klog_model::{scenario, text};
+use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
+use klog_model::open::search::{scenario, text};
 use klog_show::gist::gist;
-use klog_trace::acks::losses;
-use klog_trace::property::{Reason, violations};
-use klog_trace::{Action, ClusterView, Step};
+use klog_trace::open::acks::losses;
+use klog_trace::open::property::{Reason, violations};
+use klog_trace::open::{Action, ClusterView, Step};
 use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, quoted};

@@ -4,9 +4,9 @@
 //! situation that the search is expected to reach. It does not count as missing if the search
 //! stopped at a limit.
 
-use klog_model::report::{Audit, Outcome, Report, Row, RunBounds};
-use klog_model::scenario;
-use klog_trace::property::Kind;
+use klog_model::open::search::report::{Audit, Outcome, Report, Row, RunBounds};
+use klog_model::open::search::scenario;
+use klog_trace::open::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -137,11 +137,11 @@ pub fn has_internal_error(run: &Report) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::protocol::Protocol;
-    use klog_model::report::{Expectation, Job, run};
-    use klog_model::scenario;
-    use klog_model::search::{Checks, Files, Limits};
-    use klog_trace::property::Witness;
+    use klog_model::open::protocol::Protocol;
+    use klog_model::open::search::report::{Expectation, Job, run};
+    use klog_model::open::search::scenario;
+    use klog_model::open::search::{Checks, Files, Limits};
+    use klog_trace::open::witness::Witness;
 
     use super::*;
 

@@ -10,8 +10,8 @@ use std::fmt;
 use std::io::IsTerminal;
 
 use clap::builder::styling::{AnsiColor, Style};
-use klog_model::report::{Outcome, Report, Row};
-use klog_model::text;
+use klog_model::open::search::report::{Outcome, Report, Row};
+use klog_model::open::search::text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -274,9 +274,9 @@ pub(super) fn verdict(row: &Row) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::report::{Job, run};
-    use klog_model::scenario;
-    use klog_model::search::{Checks, Files, Limits};
+    use klog_model::open::search::report::{Job, run};
+    use klog_model::open::search::scenario;
+    use klog_model::open::search::{Checks, Files, Limits};
 
     use super::*;
 
@@ -284,7 +284,8 @@ mod tests {
         let scenario = scenario::by_name("one-crash").expect("a scenario");
         let job = Job {
             scenario: scenario.name.to_owned(),
-            protocol: klog_model::protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
+            protocol: klog_model::open::protocol::Protocol::by_name("kafka-0.10")
+                .expect("a protocol"),
             bounds: scenario.bounds,
             only: Some("committed-survives"),
             asked: Checks::Safety,

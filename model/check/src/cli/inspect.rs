@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use klog_model::system::System;
+use klog_model::open::system::System;
 use klog_show::export::html::{AnnotatedTrace, report};
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
-use klog_trace::{ClusterView, Step, Trace};
+use klog_trace::open::{ClusterView, Step, Trace};
 use stateright::Model as _;
 
 use super::args::{Explain, Explore, Export, Find, Show, ShowAs};

@@ -2,15 +2,17 @@
 
 use std::fmt::Write as _;
 
-use klog_model::fault::{Detection, Fault};
-use klog_model::protocol::{LADDER, Protocol};
-use klog_model::recovery::RecoveryFault;
-use klog_model::rules::Rules;
-use klog_model::scenario::{self, Scenario, Suite};
-use klog_model::{cases, text};
-use klog_trace::Action;
-use klog_trace::progress::{PROGRESS, Progress, Requirement};
-use klog_trace::property::{Kind, PROPERTIES, Property, WITNESSES};
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::recovery::RecoveryFault;
+use klog_model::open::protocol::rules::Rules;
+use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::search::scenario::{self, Scenario, Suite};
+use klog_model::open::search::text;
+use klog_model::open::studies::cases;
+use klog_trace::open::Action;
+use klog_trace::open::progress::{PROGRESS, Progress, Requirement};
+use klog_trace::open::property::{Kind, PROPERTIES, Property};
+use klog_trace::open::witness::WITNESSES;
 
 use super::args::{List, ListFormat, Topic};
 use super::{CommandResult, comparison, exit, traces};
@@ -160,7 +162,7 @@ fn properties() -> Vec<Entry> {
     });
     let witnesses =
         WITNESSES.iter().map(|&(_, id, description)| entry(id, description, Kind::Witness));
-    let of_acks = klog_trace::acks::AcksGoal::ALL.iter();
+    let of_acks = klog_trace::open::acks::AcksGoal::ALL.iter();
     let of_acks = of_acks.map(|goal| entry(goal.id(), goal.sentence(), goal.kind()));
     safety.chain(progress).chain(witnesses).chain(of_acks).collect()
 }

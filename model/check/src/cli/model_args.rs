@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
-use klog_model::protocol::Protocol;
-use klog_model::scenario::Scenario;
-use klog_trace::trace::{self, Bounds};
-use klog_trace::usage::print_error;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::scenario::Scenario;
+use klog_trace::open::bounds::{self, Bounds};
+
+use klog_trace::open::usage::print_error;
 use serde_json::Value;
 
 use super::UsageError;
@@ -159,8 +160,8 @@ macro_rules! choice {
 }
 
 choice! {
-    /// See [`trace::Clock`].
-    Clock = trace::Clock {
+    /// See [`bounds::Clock`].
+    Clock = bounds::Clock {
         /// More than the lag limit may pass between any two steps.
         Slow,
         /// Time stands still except for clock jumps.
@@ -169,8 +170,8 @@ choice! {
 }
 
 choice! {
-    /// See [`trace::Flush`].
-    Flush = trace::Flush {
+    /// See [`bounds::Flush`].
+    Flush = bounds::Flush {
         /// Any prefix of the unflushed records may survive.
         Any,
         /// Either all unflushed records survive, or none does.
@@ -179,8 +180,8 @@ choice! {
 }
 
 choice! {
-    /// See [`trace::Elr`].
-    Elr = trace::Elr {
+    /// See [`bounds::Elr`].
+    Elr = bounds::Elr {
         /// A replica that leaves the ISR can stay eligible for election.
         #[value(alias = "true")]
         On,
@@ -191,8 +192,8 @@ choice! {
 }
 
 choice! {
-    /// See [`trace::Unclean`].
-    Unclean = trace::Unclean {
+    /// See [`bounds::Unclean`].
+    Unclean = bounds::Unclean {
         /// Only if ISR and ELR are empty: klog then compares the replicas' logs, and Kafka elects
         /// the last known leader.
         #[value(alias = "false")]
@@ -204,8 +205,8 @@ choice! {
 }
 
 choice! {
-    /// See [`trace::Metadata`].
-    Metadata = trace::Metadata {
+    /// See [`bounds::Metadata`].
+    Metadata = bounds::Metadata {
         /// Any number of records per step.
         Coalesced,
         /// One record per step.
@@ -214,8 +215,8 @@ choice! {
 }
 
 choice! {
-    /// See [`trace::Interleaving`].
-    Interleaving = trace::Interleaving {
+    /// See [`bounds::Interleaving`].
+    Interleaving = bounds::Interleaving {
         /// Merge such steps, which gives fewer states.
         Merged,
         /// Deliver every message in a separate step.
@@ -223,7 +224,7 @@ choice! {
     }
 }
 
-/// See [`klog_trace::Acks`].
+/// See [`klog_trace::open::Acks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Acks {
     /// Do not wait for a response.
@@ -315,9 +316,9 @@ impl ModelArgs {
         bounds.interleaving = self.interleaving.map_or(bounds.interleaving, Into::into);
         if !self.acks.is_empty() {
             let acks = self.acks.iter().map(|acks| match acks {
-                Acks::None => klog_trace::Acks::None,
-                Acks::Leader => klog_trace::Acks::Leader,
-                Acks::All => klog_trace::Acks::All,
+                Acks::None => klog_trace::open::Acks::None,
+                Acks::Leader => klog_trace::open::Acks::Leader,
+                Acks::All => klog_trace::open::Acks::All,
             });
             bounds.acks = acks.collect();
             bounds.acks.sort_unstable();
@@ -331,14 +332,14 @@ impl ModelArgs {
 /// otherwise list failures that were never explored.
 fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
     let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
-    if budget == trace::Budget::Deletions {
+    if budget == bounds::Budget::Deletions {
         return Err("retries with deletions require --acks all and at most 5 records; \
                     use these, or use --sends 0"
             .into());
     }
     let (clock, remedy) = match bounds.clock {
-        trace::Clock::Slow => ("a slow", "add --clock exact"),
-        trace::Clock::Exact => {
+        bounds::Clock::Slow => ("a slow", "add --clock exact"),
+        bounds::Clock::Exact => {
             ("an exact", "use --lag-checks 0, and --clock-jumps 1 to let time pass")
         }
     };
@@ -404,7 +405,7 @@ fn override_flags(from: &Bounds, to: &Bounds) -> String {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use klog_model::scenario::scenarios;
+    use klog_model::open::search::scenario::scenarios;
 
     use super::*;
 

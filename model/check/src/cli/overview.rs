@@ -2,21 +2,21 @@
 //! survive with and without epoch-based truncation, summarizes the standard suite, and suggests
 //! further commands.
 
-use klog_model::fault::{Detection, Fault};
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
-use klog_model::report::{Job, Report, run};
-use klog_model::scenario;
-use klog_model::search::{Checks, Files, Limits};
-use klog_model::system::System;
-use klog_model::text::{self, counted, thousands};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::search::report::{Job, Report, run};
+use klog_model::open::search::scenario;
+use klog_model::open::search::text::{self, counted, thousands};
+use klog_model::open::search::{Checks, Files, Limits};
+use klog_model::open::system::System;
 use klog_show::history::Removal;
 use klog_show::scene::Scene;
 use klog_show::table::table;
 
-use klog_trace::acks::Loss;
-use klog_trace::property::Property::CommittedSurvives;
-use klog_trace::{Trace, World as _};
+use klog_trace::open::acks::Loss;
+use klog_trace::open::property::Property::CommittedSurvives;
+use klog_trace::open::{Trace, World as _};
 
 use super::answer::{GUARANTEE, answer, causes};
 use super::exit::{Criterion, RowStatus, has_internal_error};
@@ -198,7 +198,7 @@ fn next(programs: &Invocation) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::suite::suite;
+    use klog_model::open::studies::suite::suite;
 
     use super::*;
     use crate::cli::traces::read_trace;

@@ -6,10 +6,10 @@ mod audit;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Report, run};
-use klog_model::search::{Checks, Files, Limits};
-use klog_model::text::counted;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::report::{Report, run};
+use klog_model::open::search::text::counted;
+use klog_model::open::search::{Checks, Files, Limits};
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::{Claim, Spec};

@@ -6,15 +6,15 @@ use std::io;
 use std::io::Write as _;
 use std::path::Path;
 
-use klog_model::catalogue::{Entry, TraceFile, catalogue};
-use klog_model::protocol::Protocol;
-use klog_model::record::{Purpose, record};
-use klog_model::report::{Report, RunBounds};
-use klog_model::system::System;
-use klog_model::text;
-use klog_trace::Trace;
-use klog_trace::property::Kind;
-use klog_trace::trace::fnv1a;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::{Purpose, record};
+use klog_model::open::search::report::{Report, RunBounds};
+use klog_model::open::search::text;
+use klog_model::open::studies::catalogue::{Entry, TraceFile, catalogue};
+use klog_model::open::system::System;
+use klog_trace::open::Trace;
+use klog_trace::open::property::Kind;
+use klog_trace::open::trace::fnv1a;
 
 use super::args::Record;
 use super::model_args::DEFAULT_SCENARIO;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Job, Report, run, run_twice};
-use klog_model::search::across::Peers;
-use klog_model::search::{
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::across::Peers;
+use klog_model::open::search::report::{Job, Report, run, run_twice};
+use klog_model::open::search::{
     CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
 };
-use klog_trace::acks::AcksGoal;
-use klog_trace::property::Kind;
-use klog_trace::usage::print_error;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::Kind;
+use klog_trace::open::usage::print_error;
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
@@ -35,7 +35,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     validate_progress(command, only, asked)?;
-    let expected = klog_model::suite::expectation(scenario.name, &protocol, &bounds);
+    let expected = klog_model::open::studies::suite::expectation(scenario.name, &protocol, &bounds);
     let scenario = scenario.name.to_owned();
     let job = Job { scenario, protocol, bounds, only, asked, symmetry: false, expected };
     let job = Job { symmetry: uses_symmetry(command, &job)?, ..job };

@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory as _, Parser};
-use klog_model::report::{Job, Outcome, Report, run, run_twice};
-use klog_model::search::{Checks, Files, Limits};
-use klog_model::{suite, text};
-use klog_trace::property::Kind;
-use klog_trace::usage::{one_line, plain_text, print_error, spelled};
+use klog_model::open::search::report::{Job, Outcome, Report, run, run_twice};
+use klog_model::open::search::text;
+use klog_model::open::search::{Checks, Files, Limits};
+use klog_model::open::studies::suite;
+use klog_trace::open::property::Kind;
+use klog_trace::open::usage::{one_line, plain_text, print_error, spelled};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -350,7 +351,7 @@ impl SuiteRow {
             row.expected_steps = self.steps;
         }
         if self.expect == Expect::LosesNothing {
-            let lost = klog_trace::acks::AcksGoal::DataLoss.id();
+            let lost = klog_trace::open::acks::AcksGoal::DataLoss.id();
             for row in report.properties.iter_mut().filter(|row| row.id == lost) {
                 row.expected = Some(Outcome::NotFound);
             }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use klog_trace::action::Node;
-use klog_trace::trace::{Bounds, Elr, Unclean};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::{Bounds, Elr, Unclean};
 use serde::Serialize;
 
 use super::settings::Settings;

@@ -1,9 +1,9 @@
 //! The result of searching one set of failures for a loss, with the path to that loss.
 
-use klog_model::record::{split_enabled, start_of, step_of};
-use klog_model::system::System;
-use klog_trace::acks::{Loss, losses};
-use klog_trace::{Acks, Action, ClusterView};
+use klog_model::open::search::record::{split_enabled, start_of, step_of};
+use klog_model::open::system::System;
+use klog_trace::open::acks::{Loss, losses};
+use klog_trace::open::{Acks, Action, ClusterView};
 use serde::Serialize;
 
 use super::failures::Failure;

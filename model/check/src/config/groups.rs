@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_model::fault::Fault;
-use klog_model::protocol::{KAFKA, Protocol};
-use klog_trace::Acks;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{KAFKA, Protocol};
+use klog_trace::open::Acks;
 use serde::Serialize;
 
 use super::has_elr;

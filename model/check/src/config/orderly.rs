@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use klog_trace::Action;
+use klog_trace::open::Action;
 
 use super::failures::{FAILURES, Failure, Failures};
 pub use super::stage::Producers;

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use klog_model::text::thousands;
-use klog_trace::Acks;
+use klog_model::open::search::text::thousands;
+use klog_trace::open::Acks;
 
 use super::groups::{Condition, Group, PROTOCOL};
 use super::settings::{Key, MAX_REPLICAS, Settings};
@@ -47,7 +47,7 @@ pub fn topics<'a>(groups: impl IntoIterator<Item = &'a Judged>) -> usize {
 }
 
 pub fn counted(count: usize, noun: &str) -> String {
-    klog_model::text::counted(count as u64, &format!("{noun}s"))
+    klog_model::open::search::text::counted(count as u64, &format!("{noun}s"))
 }
 
 /// Summarizes the results of all topics. With only one topic, describes its worst partitions.

@@ -1,6 +1,6 @@
 //! The sets of failures that `check prove` covers. docs/configurations.md has the argument.
 
-use klog_trace::Acks;
+use klog_trace::open::Acks;
 
 use super::trial::Trial;
 

@@ -1,13 +1,13 @@
 //! A single run of the model. A run *settles* by taking *automatic* steps (metadata updates,
 //! message deliveries and lag checks) until nothing changes.
 
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::System;
-use klog_trace::acks::AcksGoal;
-use klog_trace::action::Node;
-use klog_trace::trace::Budget;
-use klog_trace::view::Session;
-use klog_trace::{Action, ProcessState};
+use klog_model::open::system::System;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::view::Session;
+use klog_trace::open::{Action, ProcessState};
 
 /// Limits the wait for an idle cluster, because a follower can retry forever in an older protocol.
 const MAX_SETTLING_STEPS: usize = 200;

@@ -1,10 +1,10 @@
 //! Searches all interleavings of one set of failures, under a given protocol and settings.
 
-use klog_model::search::{Confinement, Limits, search_confined};
-use klog_model::system::System;
-use klog_trace::Action;
-use klog_trace::acks::AcksGoal;
-use klog_trace::trace::Budget;
+use klog_model::open::search::{Confinement, Limits, search_confined};
+use klog_model::open::system::System;
+use klog_trace::open::Action;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::bounds::Budget;
 use levelwise::Verdict;
 
 use super::allowance::{Allowance, Processes};

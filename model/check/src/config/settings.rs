@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use klog_trace::Acks;
+use klog_trace::open::Acks;
 use serde::{Serialize, Serializer};
 
 use crate::names::shown;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_trace::Acks;
+use klog_trace::open::Acks;
 
 use super::settings::{Key, Settings};
 use crate::names::shown;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::state::StateExt as _;
-use klog_trace::acks::AcksGoal;
-use klog_trace::action::Node;
-use klog_trace::view::Session;
-use klog_trace::{Acks, Action, ProcessState};
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::action::Node;
+use klog_trace::open::view::Session;
+use klog_trace::open::{Acks, Action, ProcessState};
 use serde::Serialize;
 
 use super::allowance::Allowance;

@@ -1,8 +1,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
-use klog_model::protocol::{KAFKA, Protocol};
-use klog_model::search::{Limits, Observer, search_confined};
-use klog_trace::acks::AcksGoal::DataLoss;
+use klog_model::open::protocol::{KAFKA, Protocol};
+use klog_model::open::search::{Limits, Observer, search_confined};
+use klog_trace::open::acks::AcksGoal::DataLoss;
 
 use super::allowance::Allowance;
 use super::failures::Failures;

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use klog_model::text::{align, thousands};
-use klog_trace::Acks;
+use klog_model::open::search::text::{align, thousands};
+use klog_trace::open::Acks;
 
 use super::failures::{FAILURES, Failures};
 use super::finding::Finding;

@@ -1,9 +1,9 @@
 //! A trial combines a set of failures, a protocol and a topic's settings with the starting states.
 
-use klog_model::protocol::Protocol;
-use klog_model::system::System;
-use klog_trace::Action;
-use klog_trace::acks::AcksGoal;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::system::System;
+use klog_trace::open::Action;
+use klog_trace::open::acks::AcksGoal;
 
 use super::allowance::Allowance;
 use super::failures::Failures;

@@ -1,14 +1,14 @@
 //! Finds the cause of a *harm* (a lost record, diverged logs or a stalled commit) by replaying its
 //! steps with fewer faults.
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::record::split_enabled;
-use klog_model::recovery::RecoveryFault;
-use klog_model::system::System;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::recovery::RecoveryFault;
+use klog_model::open::search::record::split_enabled;
+use klog_model::open::system::System;
 use klog_show::harm::Harm;
 use klog_show::history::History;
-use klog_trace::{Action, ClusterView};
+use klog_trace::open::{Action, ClusterView};
 
 use crate::cause::{Cause, ending, needed};
 use crate::names;

@@ -9,8 +9,8 @@ use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
 use klog_show::text;
-use klog_trace::ClusterView;
-use klog_trace::property::violations;
+use klog_trace::open::ClusterView;
+use klog_trace::open::property::violations;
 
 use super::blame::Blame;
 use super::link::StepCode;

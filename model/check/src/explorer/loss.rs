@@ -1,13 +1,13 @@
 //! Finds the shortest counterexample, either in the open scenario or in a sweep over many
 //! scenarios.
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Job, Report, run};
-use klog_model::search::{Checks, Files, Limits, ModelPanic};
-use klog_model::system::System;
-use klog_model::text::thousands;
-use klog_trace::Action;
-use klog_trace::property::Property::CommittedSurvives;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::report::{Job, Report, run};
+use klog_model::open::search::text::thousands;
+use klog_model::open::search::{Checks, Files, Limits, ModelPanic};
+use klog_model::open::system::System;
+use klog_trace::open::Action;
+use klog_trace::open::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation};
@@ -131,8 +131,8 @@ fn path(report: &Report) -> Option<&Vec<Action>> {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::fault::Fault;
-    use klog_model::scenario::by_name;
+    use klog_model::open::protocol::fault::Fault;
+    use klog_model::open::search::scenario::by_name;
 
     use super::*;
     use crate::cause::Cause;

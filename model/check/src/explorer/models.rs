@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_model::fault::Fault;
-use klog_model::network;
-use klog_model::protocol::{LADDER, Protocol};
-use klog_model::record::{Purpose, record, start_of, step_of};
-use klog_model::recovery::RecoveryFault;
-use klog_model::scenario::scenarios;
-use klog_model::system::System;
-use klog_trace::trace::{Bounds, Header, Start};
-use klog_trace::{Action, Connection, Envelope, Step, Trace};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::recovery::RecoveryFault;
+use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::search::record::{Purpose, record, start_of, step_of};
+use klog_model::open::search::scenario::scenarios;
+use klog_model::open::system::System;
+use klog_model::open::system::network;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::trace::{Header, Start};
+use klog_trace::open::{Action, Connection, Envelope, Step, Trace};
 
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::link::StepCode;

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_model::system::System;
+use klog_model::open::system::System;
 use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
-use klog_trace::property::{PROPERTIES, Reason, Transition, WITNESSES, Witness, violations};
-use klog_trace::trace::{Bounds, Budget, Start};
-use klog_trace::{Action, ClusterView, Connection, Envelope, Step, Trace};
+use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::property::{PROPERTIES, Reason, violations};
+use klog_trace::open::trace::Start;
+use klog_trace::open::witness::{Transition, WITNESSES, Witness};
+use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
 use super::blame::Blame;
 use super::link::StepCode;
@@ -454,8 +456,8 @@ pub fn describe_recoverability(
 
 #[cfg(test)]
 mod tests {
-    use klog_model::scenario::by_name;
-    use klog_trace::Acks;
+    use klog_model::open::search::scenario::by_name;
+    use klog_trace::open::Acks;
 
     use super::*;
     use crate::explorer::models::ModelSide;

@@ -20,8 +20,8 @@ use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
 use klog_show::text;
-use klog_trace::ClusterView;
-use klog_trace::property::{Reason, violations};
+use klog_trace::open::ClusterView;
+use klog_trace::open::property::{Reason, violations};
 use maud::{DOCTYPE, Markup, html};
 
 use super::CODE;

@@ -3,12 +3,12 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use klog_model::text::thousands;
+use klog_model::open::search::text::thousands;
 use klog_show::harm::Harm;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
-use klog_trace::property::violations;
-use klog_trace::usage::spelled;
+use klog_trace::open::property::violations;
+use klog_trace::open::usage::spelled;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -506,7 +506,7 @@ pub fn percent_encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_trace::trace::Bounds;
+    use klog_trace::open::bounds::Bounds;
 
     use super::*;
     use crate::explorer::models::Models;

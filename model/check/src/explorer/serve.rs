@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use klog_show::lanes::svg;
 use klog_show::palette;
-use klog_trace::Trace;
+use klog_trace::open::Trace;
 use levelwise::panic_message;
 use tokio::net::TcpListener;
 

@@ -4,16 +4,16 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use klog_model::network;
-use klog_model::record::{Purpose, record, start_of, step_of};
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::System;
+use klog_model::open::search::record::{Purpose, record, start_of, step_of};
+use klog_model::open::system::System;
+use klog_model::open::system::network;
+use klog_model::open::system::state::{State, StateExt as _};
 use klog_show::lanes::lanes_text;
 use klog_show::{sequence, text};
-use klog_trace::acks::AcksGoal;
-use klog_trace::property::{Kind, PROPERTIES};
-use klog_trace::trace::Budget;
-use klog_trace::{Action, ClusterView, Connection, World as _};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::property::{Kind, PROPERTIES};
+use klog_trace::open::{Action, ClusterView, Connection, World as _};
 use stateright::{Model, Path, Property};
 
 /// The model, adapted to stateright. Its Explorer checks every invariant in each visited state, and
@@ -169,10 +169,10 @@ impl Model for StockModel {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::report::{Job, run};
-    use klog_model::search::{Checks, Files, Limits};
-    use klog_trace::Acks;
-    use klog_trace::trace::Bounds;
+    use klog_model::open::search::report::{Job, run};
+    use klog_model::open::search::{Checks, Files, Limits};
+    use klog_trace::open::Acks;
+    use klog_trace::open::bounds::Bounds;
     use stateright::Checker as _;
 
     use super::*;

@@ -3,8 +3,8 @@
 //! Each caption comes with predicates that express what it says about the state. The tests check
 //! those predicates.
 
-use klog_trace::Action;
-use klog_trace::trace::Bounds;
+use klog_trace::open::Action;
+use klog_trace::open::bounds::Bounds;
 use serde::Deserialize;
 
 /// The name and content of each story, in menu order.
@@ -102,11 +102,11 @@ pub fn stories() -> Vec<StoryFile> {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::protocol::Protocol;
-    use klog_model::system::System;
+    use klog_model::open::protocol::Protocol;
+    use klog_model::open::system::System;
     use klog_show::predicate::Predicate;
     use klog_show::scene::Scene;
-    use klog_trace::{Acks, Action, ClusterView};
+    use klog_trace::open::{Acks, Action, ClusterView};
 
     use super::{StoryFile, stories};
     use crate::cause::{Cause, ending, gap};
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn every_claim_of_a_story_holds() {
-        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
             let end = navigator.follow(&story.path, usize::MAX);
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn the_comparison_protocol_avoids_the_final_violation() {
-        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let other = models.open(&story.name, &story.compare_with).expect("it can be opened");
             let end = other.follow(&story.path, 0).scene.view;
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn the_last_step_names_the_cause_that_the_story_declares() {
-        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let html = fragment(&last_step(&models, story).0).into_string();
             let why = html.split_once("<dd class=\"why\">").and_then(|it| it.1.split_once("</dd>"));
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn without_its_cause_a_story_does_no_harm() {
-        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let (page, scene) = last_step(&models, story);
             let (name, harm) = (&story.name, page.harms(&scene).first().map(|it| it.1));
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn the_milestones_of_every_step_are_in_a_possible_order() {
-        let models = Models::new("one-crash", klog_trace::trace::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
         for story in models.stories() {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
             for at in 0..=story.path.len() {

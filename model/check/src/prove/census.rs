@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_model::fault::{Detection, Fault};
-use klog_model::mutants::Mutant;
-use klog_model::mutants::evaluate::SCENARIOS;
-use klog_model::mutants::survivors::reason;
-use klog_model::recovery::RecoveryFault;
-use klog_model::report::run;
-use klog_model::scenario::{Scenario, by_name};
-use klog_model::search::{Checks, Files, Limits};
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::recovery::RecoveryFault;
+use klog_model::open::search::report::run;
+use klog_model::open::search::scenario::{Scenario, by_name};
+use klog_model::open::search::{Checks, Files, Limits};
+use klog_model::open::studies::mutants::Mutant;
+use klog_model::open::studies::mutants::evaluate::SCENARIOS;
+use klog_model::open::studies::mutants::survivors::reason;
 
 use super::*;
 use crate::parallel::threads;

@@ -1,8 +1,8 @@
 //! Expresses each known fault as one-line rules. A test compares them with the fault's Rust
 //! functions.
 
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
 
 use crate::rule::forms::Form;
 

@@ -1,11 +1,11 @@
 //! Checks the fix that each report in docs/findings/ proposes, on top of Kafka's other rules.
 
-use klog_model::fault::{Detection, Fault};
-use klog_model::proposed::ProposedFix;
-use klog_model::protocol::Protocol;
-use klog_model::report::{Job, Report, run};
-use klog_model::scenario::by_name;
-use klog_model::search::{Checks, Files, Goal, Limits};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::proposed::ProposedFix;
+use klog_model::open::search::report::{Job, Report, run};
+use klog_model::open::search::scenario::by_name;
+use klog_model::open::search::{Checks, Files, Goal, Limits};
 
 pub struct Gap {
     pub name: &'static str,

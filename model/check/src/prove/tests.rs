@@ -1,7 +1,7 @@
 //! Checks the proof's one-line rules against the model's functions.
 
-use klog_model::fault::Fault;
-use klog_model::recovery::RecoveryFault;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::recovery::RecoveryFault;
 
 use super::*;
 use crate::rule::tests::decides_like;

@@ -1,10 +1,10 @@
 //! The vocabulary of one-line rules: *facts* (the variables that a rule can read), error codes and
 //! result types.
 
-use klog_model::rules::{self, FetchCheck, LastResponse};
+use klog_model::open::protocol::rules::{self, FetchCheck, LastResponse};
 use klog_show::predicate::{Type, Value};
-use klog_trace::Acks;
-use klog_trace::view::Session;
+use klog_trace::open::Acks;
+use klog_trace::open::view::Session;
 
 use Gives::{Number, Optional, Truth, Word};
 

@@ -12,16 +12,16 @@
 //!
 //! If the rule's field has another name, write `field as name`, as in the list of rules.
 
-use klog_model::rules::{
+use klog_model::open::protocol::rules::{
     Admission, Candidate, DivergenceAction, FetchCheck, HwFacts, IsrChange, Join, LastResponse,
     LeaderLog, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE, ProposalFacts, ProposalStatus, Rules, isr,
     leader,
 };
 use klog_show::predicate::Value;
-use klog_trace::action::Node;
-use klog_trace::message::Member;
-use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
-use klog_trace::{Acks, EpochStart, Record};
+use klog_trace::open::action::Node;
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
+use klog_trace::open::{Acks, EpochStart, Record};
 
 use super::facts::Gives::{self, Error, Number, Optional, Pair, Truth, Word};
 use super::facts::{Definition, FACTS};

@@ -1,12 +1,12 @@
 //! Compares one-line rules with the Rust functions, for every combination of small arguments.
 
-use klog_model::rules::{
+use klog_model::open::protocol::rules::{
     Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog, ProposalFacts, leader,
 };
-use klog_trace::view::{
+use klog_trace::open::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
 };
-use klog_trace::{Acks, Record};
+use klog_trace::open::{Acks, Record};
 
 use super::*;
 

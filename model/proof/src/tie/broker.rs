@@ -1,13 +1,13 @@
 //! Maps a step of a broker in the model to steps of the specification.
 
-use klog_model::broker::follower::restarts_at;
-use klog_model::broker::leo;
-use klog_model::network::{image_of, unread};
-use klog_model::node::Event;
-use klog_model::state::StateExt as _;
-use klog_trace::action::Node;
-use klog_trace::view::{BrokerState, FollowerState, Proposal, Role};
-use klog_trace::{Acks, Action, BrokerView, Image, Message, ProcessState};
+use klog_model::open::protocol::broker::follower::restarts_at;
+use klog_model::open::protocol::broker::leo;
+use klog_model::open::protocol::node::Event;
+use klog_model::open::system::network::{image_of, unread};
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::action::Node;
+use klog_trace::open::view::{BrokerState, FollowerState, Proposal, Role};
+use klog_trace::open::{Acks, Action, BrokerView, Image, Message, ProcessState};
 
 use super::Edge;
 use super::twin::{Followed, Twin, min_isr, or_none};

@@ -1,10 +1,10 @@
 //! Maps a step of the controller in the model to steps of the specification.
 
-use klog_model::recovery::last_known_elr;
-use klog_model::rules::NEW_LEADER_ELECTED;
-use klog_model::state::StateExt as _;
-use klog_trace::trace::Unclean;
-use klog_trace::{Action, Envelope, Image, Message};
+use klog_model::open::protocol::recovery::last_known_elr;
+use klog_model::open::protocol::rules::NEW_LEADER_ELECTED;
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::bounds::Unclean;
+use klog_trace::open::{Action, Envelope, Image, Message};
 
 use super::Edge;
 use super::twin::{Followed, Stop, Twin, min_isr};

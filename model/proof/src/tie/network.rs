@@ -1,12 +1,12 @@
 //! Maps the model's messages to the specification's. Fields are in the order of state.spec.
 
-use klog_model::network::{delivered, messages};
-use klog_model::rules::OFFSET_OUT_OF_RANGE;
-use klog_model::state::{State, StateExt as _};
-use klog_trace::action::Connection;
-use klog_trace::message::Member;
-use klog_trace::view::Role;
-use klog_trace::{Action, Envelope, Message};
+use klog_model::open::protocol::rules::OFFSET_OUT_OF_RANGE;
+use klog_model::open::system::network::{delivered, messages};
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::action::Connection;
+use klog_trace::open::message::Member;
+use klog_trace::open::view::Role;
+use klog_trace::open::{Action, Envelope, Message};
 
 use super::Edge;
 use super::broker::{follower, pending};

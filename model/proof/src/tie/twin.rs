@@ -3,14 +3,14 @@
 use std::iter::successors;
 use std::ops::RangeInclusive;
 
-use klog_model::network::messages;
-use klog_model::node::NodeActor;
-use klog_model::state::{State, StateExt as _};
-use klog_model::system::System;
-use klog_trace::action::Node;
-use klog_trace::trace::Bounds;
-use klog_trace::view::BrokerState;
-use klog_trace::{BrokerView, Image, Record};
+use klog_model::open::protocol::node::NodeActor;
+use klog_model::open::system::System;
+use klog_model::open::system::network::messages;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::view::BrokerState;
+use klog_trace::open::{BrokerView, Image, Record};
 
 use crate::evaluate::{Machine, World};
 use crate::spec::{Kind, Spec};

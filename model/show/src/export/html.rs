@@ -1,7 +1,7 @@
 //! Traces as one self-contained HTML file: the decisive steps of each, then every step.
 
-use klog_trace::property::violations;
-use klog_trace::{ClusterView, Step, Trace};
+use klog_trace::open::property::violations;
+use klog_trace::open::{ClusterView, Step, Trace};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::frames::frames;

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::message::Member;
-use klog_trace::view::{
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{
     BrokerState, DelayedProduce, FollowerState, Outcome, PendingFlush, Proposal, Session,
 };
-use klog_trace::{
+use klog_trace::open::{
     Action, BrokerView, ClientResponse, Connection, ControllerView, Image, Message, ProcessState,
     Record, Role, Trace,
 };

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use klog_trace::action::Node;
-use klog_trace::property::{PROPERTIES, Property};
-use klog_trace::usage::spelled;
+use klog_trace::open::action::Node;
+use klog_trace::open::property::{PROPERTIES, Property};
+use klog_trace::open::usage::spelled;
 
 use super::path::{Name, Path, PathError, Segment, Type, broker, root_names};
 use super::{Expr, Operand, Operator, Value};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::ClusterView;
-use klog_trace::property::PROPERTIES;
+use klog_trace::open::ClusterView;
+use klog_trace::open::property::PROPERTIES;
 use serde_json::Value as Json;
 
 use super::parse::KEYWORDS;

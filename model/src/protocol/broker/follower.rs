@@ -1,17 +1,15 @@
 //! How a broker becomes a follower, sends fetches, and handles their responses.
 
-use klog_trace::action::Node;
-use klog_trace::view::Role;
-use klog_trace::{BrokerView, EpochStart, Image, Message, Record};
+use klog_trace::open::action::Node;
+use klog_trace::open::view::Role;
+use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
 use super::{append, assign, delete, leo, truncate, truncate_fully};
-use crate::node::{Event, NodeActor, Outbox, id};
-use crate::rules::follower::doubts;
-use crate::rules::{
+use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
+use crate::open::protocol::rules::follower::doubts;
+use crate::open::protocol::rules::{
     DivergenceAction, FENCED_LEADER_EPOCH, LastResponse, OFFSET_OUT_OF_RANGE, Rules,
 };
-
-pub use crate::deprecated::broker_follower::*;
 
 /// A fetch response, borrowed from its message.
 pub struct FetchResponse<'a> {

@@ -1,16 +1,14 @@
 //! How the leader changes its ISR and advances its high watermark. A *proposal* is an ISR change
 //! that the leader requests with AlterPartition.
 
-use klog_trace::action::Node;
-use klog_trace::message::Member;
-use klog_trace::view::{FetchRecency, FollowerState, Outcome, Proposal, Role};
-use klog_trace::{BrokerView, Message};
+use klog_trace::open::action::Node;
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{FetchRecency, FollowerState, Outcome, Proposal, Role};
+use klog_trace::open::{BrokerView, Message};
 
 use super::leo;
-use crate::node::{Event, NodeActor, Outbox, id};
-use crate::rules::{HwFacts, Join, ProposalStatus, Trigger};
-
-pub use crate::deprecated::broker_isr::*;
+use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
+use crate::open::protocol::rules::{HwFacts, Join, ProposalStatus, Trigger};
 
 /// Proposes to add a follower that qualifies, which puts it into the maximal ISR (rules E1, E2).
 pub fn maybe_expand(

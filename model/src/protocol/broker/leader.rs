@@ -1,19 +1,17 @@
 //! How a broker becomes the leader, handles produce requests, and serves fetches.
 
-use klog_trace::action::{Acks, Node};
-use klog_trace::trace::Clock;
-use klog_trace::view::{DelayedProduce, FetchRecency, FollowerState, Role};
-use klog_trace::{BrokerView, ClientResponse, Image, Message, Record};
+use klog_trace::open::action::{Acks, Node};
+use klog_trace::open::bounds::Clock;
+use klog_trace::open::view::{DelayedProduce, FetchRecency, FollowerState, Role};
+use klog_trace::open::{BrokerView, ClientResponse, Image, Message, Record};
 
 use super::isr::{maybe_advance_hw, maybe_expand};
 use super::{append, delete, leo};
-use crate::node::{Event, NodeActor, Outbox, id};
-use crate::rules::{
+use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
+use crate::open::protocol::rules::{
     Admission, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
     OUT_OF_ORDER_SEQUENCE_NUMBER, REQUEST_TIMED_OUT, Trigger, UNKNOWN_LEADER_EPOCH,
 };
-
-pub use crate::deprecated::broker_leader::*;
 
 /// A fetch request.
 #[derive(Clone, Copy, Debug)]

@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
-use klog_trace::action::Node;
+use klog_trace::open::action::Node;
 
 use super::{Holding, Recovery, Standing, elects};
 
-/// A fault's entry in the table, like [`FaultInfo`](crate::fault::FaultInfo).
+/// A fault's entry in the table, like [`FaultInfo`](crate::open::protocol::fault::FaultInfo).
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "as in `FaultInfo`")]

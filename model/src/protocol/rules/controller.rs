@@ -1,14 +1,12 @@
 //! The controller's decisions: broker registrations, ISR proposals, elections.
 
-use klog_trace::action::Node;
-use klog_trace::view::Session;
+use klog_trace::open::action::Node;
+use klog_trace::open::view::Session;
 
 use super::{
     FENCED_LEADER_EPOCH, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION,
     NOT_CONTROLLER, STALE_BROKER_EPOCH,
 };
-
-pub use crate::deprecated::rules_controller::*;
 
 /// The input of [`super::Rules::eligible_after()`].
 #[derive(Clone, Copy, Debug)]

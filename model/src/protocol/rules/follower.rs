@@ -1,10 +1,8 @@
 //! A follower's decisions: what it fetches, what it appends, where it truncates.
 
-use klog_trace::{EpochStart, Record};
+use klog_trace::open::{EpochStart, Record};
 
 use super::leader::epoch_end;
-
-pub use crate::deprecated::rules_follower::*;
 
 /// The outcome of a follower's previous fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

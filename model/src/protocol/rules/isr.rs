@@ -1,12 +1,10 @@
 //! A leader's decisions on its ISR and its high watermark.
 
-use klog_trace::action::Node;
-use klog_trace::message::Member;
-use klog_trace::view::{BrokerState, FetchRecency, FollowerState, Proposal, Session};
+use klog_trace::open::action::Node;
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{BrokerState, FetchRecency, FollowerState, Proposal, Session};
 
 use super::INELIGIBLE_REPLICA;
-
-pub use crate::deprecated::rules_isr::*;
 
 /// The input of [`super::Rules::joins()`].
 #[derive(Clone, Copy, Debug)]

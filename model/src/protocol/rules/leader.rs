@@ -1,15 +1,13 @@
 //! A leader's decisions on produces, on fetches, and at the start of a leader epoch.
 
-use klog_trace::EpochStart;
-use klog_trace::action::Acks;
-use klog_trace::view::{DelayedProduce, FollowerState, Session};
+use klog_trace::open::EpochStart;
+use klog_trace::open::action::Acks;
+use klog_trace::open::view::{DelayedProduce, FollowerState, Session};
 
 use super::{
     FENCED_LEADER_EPOCH, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND,
     OFFSET_OUT_OF_RANGE, UNKNOWN_LEADER_EPOCH,
 };
-
-pub use crate::deprecated::rules_leader::*;
 
 /// How a leader handles an incoming acks=all produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,7 +169,7 @@ pub fn shows_caught_up(offset: u8, leo: u8, previous: Option<u8>) -> bool {
 /// Rule L3 (KAFKA-7415), rule G2: a new epoch starts at the LEO, and is cached before its first
 /// record. Conflicting entries are dropped.
 pub fn begin_epoch(mut cache: Vec<EpochStart>, epoch: u8, leo: u8) -> Vec<EpochStart> {
-    crate::broker::assign(&mut cache, epoch, leo);
+    crate::open::protocol::broker::assign(&mut cache, epoch, leo);
     cache
 }
 

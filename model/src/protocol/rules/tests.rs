@@ -1,6 +1,6 @@
 //! Compares the rules with naive reference versions, on every small input.
 
-use klog_trace::view::{BrokerState, Outcome};
+use klog_trace::open::view::{BrokerState, Outcome};
 
 use super::controller::*;
 use super::follower::*;

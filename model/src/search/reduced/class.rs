@@ -7,8 +7,8 @@
 use std::array;
 use std::collections::BTreeMap;
 
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::assignment::BrokerSet;
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::assignment::BrokerSet;
 use levelwise::Space as _;
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::system::{Actors, System as _};
@@ -16,11 +16,11 @@ use levelwise::system::{Actors, System as _};
 use super::Tag;
 use super::safe::may_depose;
 use super::traits::{Detail, Traits};
-use crate::network::QueueItem;
-use crate::node::{LastImage, NodeState};
-use crate::order::{NODES, ORDERS, Orders};
-use crate::state::{Budgets, StateExt as _};
-use crate::system::Partition;
+use crate::open::protocol::node::{LastImage, NodeState};
+use crate::open::protocol::order::{NODES, ORDERS, Orders};
+use crate::open::system::Partition;
+use crate::open::system::network::QueueItem;
+use crate::open::system::state::{Budgets, StateExt as _};
 
 /// The facts about a node that are cached with its hashes.
 #[derive(Clone, Copy, Default)]
@@ -184,7 +184,7 @@ fn standing(me: Node, node: &NodeState) -> Standing {
         NodeState::Controller(it) => Standing { leader: it.image.leader, is_up: true },
         NodeState::Broker(it) => Standing {
             leader: it.leads().map(|_| me),
-            is_up: it.life == klog_trace::ProcessState::Up,
+            is_up: it.life == klog_trace::open::ProcessState::Up,
         },
         NodeState::Client(_) => Standing::default(),
     }

@@ -4,11 +4,11 @@
 //! broker by its position in that order. Each state tracks which orders are still possible, and
 //! both elections and the confinement narrow that set.
 
-use klog_trace::acks::AcksGoal;
-use klog_trace::action::Node;
-use klog_trace::trace::Budget;
-use klog_trace::view::Session;
-use klog_trace::{Action, ProcessState};
+use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::view::Session;
+use klog_trace::open::{Action, ProcessState};
 use levelwise::fingerprint::mix;
 use levelwise::system::System as _;
 use levelwise::{Goal, Outcome, Sink, Space, Until};
@@ -16,10 +16,10 @@ use smallvec::SmallVec;
 
 use super::safe::full_isr;
 use super::{Reduced, Reductions, Tag, Worker};
-use crate::order::{Order, Orders};
-use crate::search::{Limits, Target, acks_number};
-use crate::state::{State, StateExt as _};
-use crate::system::System;
+use crate::open::protocol::order::{Order, Orders};
+use crate::open::search::{Limits, Target, acks_number};
+use crate::open::system::System;
+use crate::open::system::state::{State, StateExt as _};
 
 /// An automaton that selects the runs to search. Its state is one `u32`, passed as `word`.
 ///

@@ -4,13 +4,13 @@
 //! to a loss, such a step can therefore be postponed until the next step that concerns the same
 //! follower, or omitted if there is none. Neither change makes the path longer.
 
-use klog_trace::action::{Connection, Node};
-use klog_trace::view::Role;
-use klog_trace::{Action, Message};
+use klog_trace::open::action::{Connection, Node};
+use klog_trace::open::view::Role;
+use klog_trace::open::{Action, Message};
 
 use super::safe::may_depose;
-use crate::network;
-use crate::state::{State, StateExt as _, newer_than};
+use crate::open::system::network;
+use crate::open::system::state::{State, StateExt as _, newer_than};
 
 /// If `action` makes a follower read a response or metadata, returns that follower, which must take
 /// part in the next step. Followers without a leader are exempt, because an election that compares

@@ -13,15 +13,15 @@
 
 pub mod full_isr;
 
-use klog_trace::action::Node;
-use klog_trace::trace::Budget;
-use klog_trace::view::Role;
-use klog_trace::{Action, Image, Message};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::view::Role;
+use klog_trace::open::{Action, Image, Message};
 use smallvec::SmallVec;
 
-use crate::network::{self, QueueItem};
-use crate::order::NODES;
-use crate::state::{Budgets, State, StateExt as _};
+use crate::open::protocol::order::NODES;
+use crate::open::system::network::{self, QueueItem};
+use crate::open::system::state::{Budgets, State, StateExt as _};
 
 /// The event after which every leader must have the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use klog_trace::Acks;
-use klog_trace::trace::Unclean;
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::Unclean;
 
 use super::*;
 

@@ -6,15 +6,15 @@
 use std::hash::Hash;
 use std::mem::take;
 
-use klog_trace::action::{CONTROLLER, Node};
-use klog_trace::message::Member;
-use klog_trace::view::{BrokerState, Role};
-use klog_trace::{BrokerView, Ghost, Image, Message};
+use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::message::Member;
+use klog_trace::open::view::{BrokerState, Role};
+use klog_trace::open::{BrokerView, Ghost, Image, Message};
 use levelwise::fingerprint::{mix, of_value};
 
-use crate::network::QueueItem;
-use crate::node::NodeState;
-use crate::order::NODES;
+use crate::open::protocol::node::NodeState;
+use crate::open::protocol::order::NODES;
+use crate::open::system::network::QueueItem;
 
 /// The parts of a state that its fingerprint covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,16 +4,16 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use klog_trace::property::Witness;
+use klog_trace::open::witness::Witness;
 use levelwise::Bound;
 
 use super::survivors::reason;
 use super::{DIFFERS, Mode, Mutant};
-use crate::protocol::Protocol;
-use crate::rules::Rules;
-use crate::scenario::{Scenario, by_name};
-use crate::search::{Checks, Files, Goal, Limits, SearchResult, search_with};
-use crate::system::System;
+use crate::open::protocol::Protocol;
+use crate::open::protocol::rules::Rules;
+use crate::open::search::scenario::{Scenario, by_name};
+use crate::open::search::{Checks, Files, Goal, Limits, SearchResult, search_with};
+use crate::open::system::System;
 
 /// The standard scenarios without [`LEFT_OUT`], ordered by state count under the correct rules, and
 /// then [`LARGE`]. The last three entries exercise rules that no other scenario does.

@@ -3,14 +3,14 @@
 use std::any::Any;
 use std::sync::LazyLock;
 
-use klog_trace::action::{Acks, Node};
-use klog_trace::view::{
+use klog_trace::open::action::{Acks, Node};
+use klog_trace::open::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
 };
-use klog_trace::{EpochStart, Record};
+use klog_trace::open::{EpochStart, Record};
 
-use crate::rules::leader::epoch_end;
-use crate::rules::{
+use crate::open::protocol::rules::leader::epoch_end;
+use crate::open::protocol::rules::{
     Admission, Candidate, DivergenceAction, FetchCheck, HwFacts, IsrChange, Join, LastResponse,
     LeaderLog, ProposalFacts, ProposalStatus,
 };
@@ -315,8 +315,8 @@ impl<T: SmallLists> Mutate for Vec<T> {
 macro_rules! for_small {
     ([] $body:block) => { $body };
     ([$name:ident: $kind:ty, $($rest:tt)*] $body:block) => {
-        for $name in <$kind as $crate::mutants::operators::Mutate>::small() {
-            $crate::mutants::operators::for_small!([$($rest)*] $body)
+        for $name in <$kind as $crate::open::studies::mutants::operators::Mutate>::small() {
+            $crate::open::studies::mutants::operators::for_small!([$($rest)*] $body)
         }
     };
 }

@@ -5,10 +5,8 @@ use std::fmt::Write as _;
 
 use super::evaluate::{ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, STATES, Verdict};
 use super::survivors::{Assessment, reason};
-use crate::search::Goal;
-use crate::text::thousands;
-
-pub use crate::deprecated::mutants_page::*;
+use crate::open::search::Goal;
+use crate::open::search::text::thousands;
 
 const HEAD: &str = "\
 # Mutants of the specification

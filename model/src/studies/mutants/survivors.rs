@@ -5,8 +5,6 @@
 
 use self::Assessment::{Nothing, Safe, Weak};
 
-pub use crate::deprecated::mutants_survivors::*;
-
 /// What a survivor means for the suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assessment {

@@ -9,7 +9,6 @@ use stateright::{Model, Property as Condition};
 
 use super::pack::{Bits, Reader, Writer, width, words};
 use super::{Id, OutOfRange, Permutation, Set, check_range};
-pub use crate::deprecated::async_isr::*;
 
 /// The leader's id, which is a constant in the TLA+ module.
 const LEADER: Id = 0;

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use klog_trace::property::Kind;
+use klog_trace::open::property::Kind;
 use levelwise::{Hit, Outcome, PackedSpace, ReducedSpace, ResumeError, Symmetric, Until, replay};
 
 use super::async_isr::AsyncIsr;
 use super::{Action, OutOfRange, Twin, async_isr};
-pub use crate::deprecated::run::*;
-use crate::report::{self, Report, Row, RunBounds, Subject};
-use crate::search::{Engine, Files, Identity, Limits, Statistics, across};
+use crate::open::search::report::{self, Report, Row, RunBounds, Subject};
+use crate::open::search::{Engine, Files, Identity, Limits, Statistics, across};
 
 /// A TLA+ module with its constants, optionally with one guard removed.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io;
 
-use klog_model::fault::Fault;
+use klog_model::open::protocol::fault::Fault;
 use serde::Serialize;
 use serde_json::json;
 

@@ -2,14 +2,14 @@
 //! the trace.
 
 use klog::disk::MemDisk;
-use klog_model::fault::Fault;
-use klog_model::protocol::Protocol;
-use klog_model::record::{diverges_at, split_enabled};
-use klog_model::system::System;
-use klog_trace::action::CONTROLLER;
-use klog_trace::diff::Difference;
-use klog_trace::property::Property;
-use klog_trace::{Action, Header, Record, Trace};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::record::{diverges_at, split_enabled};
+use klog_model::open::system::System;
+use klog_trace::open::action::CONTROLLER;
+use klog_trace::open::diff::Difference;
+use klog_trace::open::property::Property;
+use klog_trace::open::{Action, Header, Record, Trace};
 
 use crate::replay::{NodeDifference, StaleCheck, replay_with_differences};
 

@@ -1,8 +1,8 @@
 //! JUnit XML for Jenkins, GitLab and others: a test suite per run, with a test case per property
 //! and one for the search itself.
 
-use klog_model::report::{Report, Row};
-use klog_model::text;
+use klog_model::open::search::report::{Report, Row};
+use klog_model::open::search::text;
 use maud::{Markup, PreEscaped, html};
 
 use super::{Results, title, verdict};

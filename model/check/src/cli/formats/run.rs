@@ -4,12 +4,13 @@
 
 use std::fmt::Write as _;
 
-use klog_model::fault::{Detection, Fault};
-use klog_model::report::{Outcome, Report, Row, RunBounds};
-use klog_model::text::{self, counted};
-use klog_model::{scenario, suite};
-use klog_trace::property::Kind;
-use klog_trace::property::Property::CommittedSurvives;
+use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
+use klog_model::open::search::scenario;
+use klog_model::open::search::text::{self, counted};
+use klog_model::open::studies::suite;
+use klog_trace::open::property::Kind;
+use klog_trace::open::property::Property::CommittedSurvives;
 
 use super::suite::table;
 use crate::cli::answer::{GUARANTEE, answer, causes, changes, loss_culprits, worst_violation};

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use klog_model::report::Report;
-use klog_model::text::{self, align, thousands};
-use klog_trace::property::Property::CommittedSurvives;
+use klog_model::open::search::report::Report;
+use klog_model::open::search::text::{self, align, thousands};
+use klog_trace::open::property::Property::CommittedSurvives;
 
 use super::title;
 use crate::cli::answer::{GUARANTEE, causes, findings};

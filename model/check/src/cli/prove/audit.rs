@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use klog_model::protocol::Protocol;
-use klog_model::report::{Report, Row};
-use klog_model::rules::Rules;
-use klog_model::scenario::{Scenario, Suite, scenarios};
-use klog_model::search::Limits;
-use klog_model::system::System;
-use klog_model::text::{counted, thousands};
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::rules::Rules;
+use klog_model::open::search::Limits;
+use klog_model::open::search::report::{Report, Row};
+use klog_model::open::search::scenario::{Scenario, Suite, scenarios};
+use klog_model::open::search::text::{counted, thousands};
+use klog_model::open::system::System;
 use klog_proof::obligation::Obligation;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{self, Tie};

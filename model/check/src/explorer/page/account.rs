@@ -1,12 +1,12 @@
 //! Explains a loss, divergence or stall. For a lost record, shows which brokers wrote and held it,
 //! which step lost it and why, and what would have saved it.
 
-use klog_model::fault::Fault;
+use klog_model::open::protocol::fault::Fault;
 use klog_show::harm::Harm;
 use klog_show::history::Replica;
 use klog_show::scene::Scene;
-use klog_trace::action::Node;
-use klog_trace::{ClusterView, World as _};
+use klog_trace::open::action::Node;
+use klog_trace::open::{ClusterView, World as _};
 use maud::{Markup, html};
 
 use super::sentence;

@@ -1,8 +1,8 @@
 //! Lists the enabled steps of a state, and the preconditions of the disabled ones.
 
 use klog_show::gist::gist;
-use klog_trace::Action;
-use klog_trace::trace::{Bounds, Budget};
+use klog_trace::open::Action;
+use klog_trace::open::bounds::{Bounds, Budget};
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;
@@ -133,7 +133,7 @@ const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
 
 #[cfg(test)]
 mod tests {
-    use klog_model::scenario::scenarios;
+    use klog_model::open::search::scenario::scenarios;
 
     use super::*;
     use crate::explorer::models::ModelSide;

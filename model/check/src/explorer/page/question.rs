@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use klog_model::scenario::by_name;
-use klog_model::system::System;
-use klog_model::text::thousands;
+use klog_model::open::search::scenario::by_name;
+use klog_model::open::search::text::thousands;
+use klog_model::open::system::System;
 use klog_show::lanes::svg;
 use klog_show::scene::Scene;
 use maud::{Markup, PreEscaped, html};

@@ -3,8 +3,8 @@
 use klog_show::gist::gist;
 use klog_show::predicate::Watch;
 use klog_show::scene::Scene;
-use klog_trace::ClusterView;
-use klog_trace::property::{PROPERTIES, Property, Reason};
+use klog_trace::open::ClusterView;
+use klog_trace::open::property::{PROPERTIES, Property, Reason};
 use maud::{Markup, html};
 
 use super::{FIND_EXAMPLE, WATCH_EXAMPLE};

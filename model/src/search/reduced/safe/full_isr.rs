@@ -4,13 +4,13 @@
 //! Every broker must then acknowledge the record before it is committed. So a later leader can lack
 //! the record only if its acknowledgement was outdated.
 
-use klog_trace::trace::Budget;
-use klog_trace::view::Role;
-use klog_trace::{Message, ProcessState};
+use klog_trace::open::bounds::Budget;
+use klog_trace::open::view::Role;
+use klog_trace::open::{Message, ProcessState};
 
 use super::{Ending, Promise, Set, brokers, keepers, set};
-use crate::network;
-use crate::state::{State, StateExt as _};
+use crate::open::system::network;
+use crate::open::system::state::{State, StateExt as _};
 
 /// Returns true only if no loss is reachable, provided that at most one failure remains. That
 /// failure may fence or kill several brokers at once.

@@ -21,9 +21,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use klog_trace::open::Action;
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::action::Node;
 use klog_trace::open::progress::{Progress, Requirement};
+use klog_trace::open::property::Property;
 use levelwise::graph::{Answer, Fairness, Graph, Kinds, Walk, explore_graph_with_progress};
 use levelwise::{
     Bound, Checkpoint, Hit, MemoStats, Options, Outcome, RelabeledActions, ResumeError, Space,
@@ -41,29 +41,6 @@ pub use identity::Identity;
 pub use reduced::confined::{Confinement, search_confined};
 
 impl Goal {
-    /// The goal's index among the goals of a [`Partition`].
-    fn number(self) -> usize {
-        match self {
-            Self::Violate(property) => property as usize,
-            Self::Witness(witness) => Partition::FIRST_WITNESS + witness as usize,
-            Self::Lose(progress) => Partition::FIRST_PROGRESS + progress as usize,
-        }
-    }
-
-    /// Returns the engine's goal mask and stop condition, for one goal or for all. The mask always
-    /// includes [`Partition::OUTSIDE_CLAIM`]. A search for a progress property never stops early,
-    /// because it needs the complete graph.
-    fn mask(goal: Option<Self>, checks: Checks) -> (u64, Until) {
-        let tally = 1 << Partition::OUTSIDE_CLAIM;
-        let every = || Self::rows(checks).fold(tally, |all, goal| all | 1 << goal.number());
-        let goals = goal.map_or_else(every, |goal| 1 << goal.number() | tally);
-        let until = match goal {
-            None | Some(Self::Lose(_)) => Until::Exhausted,
-            Some(_) => Until::AllHit,
-        };
-        (goals, until)
-    }
-
     /// Whether the search must keep the state graph.
     pub fn needs_graph(goal: Option<Self>, checks: Checks) -> bool {
         goal.map_or(checks == Checks::Progress, |goal| matches!(goal, Self::Lose(_)))
@@ -73,18 +50,9 @@ impl Goal {
 /// What one search looks for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target {
-    /// Every goal of these checks, and the [`AcksGoal`]s that apply.
+    /// Every goal of these checks, and the other properties that apply to the system.
     All(Checks),
     One(Goal),
-    Acks(AcksGoal),
-}
-
-/// An [`AcksGoal`] that was found, the length of its path, and the path. The path is `None` if a
-/// worker of a distributed search was lost.
-pub(crate) type AcksHit = (AcksGoal, usize, Option<Vec<Action>>);
-
-fn acks_number(goal: AcksGoal) -> usize {
-    Partition::FIRST_ACKS + goal as usize
 }
 
 impl Target {
@@ -96,24 +64,38 @@ impl Target {
         matches!(self, Self::All(Checks::Progress) | Self::One(Goal::Lose(_)))
     }
 
-    pub(crate) fn acks_goals(self, system: &System) -> Vec<AcksGoal> {
-        let is_wanted = |goal: &AcksGoal| match self {
-            Self::All(_) => system.checks(*goal),
-            Self::One(_) => false,
-            Self::Acks(only) => only == *goal,
+    /// The goals, in the order of a report.
+    pub(crate) fn goals(self, system: &System) -> Vec<Goal> {
+        let is_wanted = |goal: &Goal| match (self, *goal) {
+            (Self::One(only), goal) => goal == only,
+            (Self::All(_), Goal::Violate(property)) => system.checks(property),
+            (Self::All(_), Goal::Witness(_)) => true,
+            (Self::All(checks), Goal::Lose(_)) => checks == Checks::Progress,
         };
-        AcksGoal::ALL.iter().copied().filter(is_wanted).collect()
+        Goal::all().filter(is_wanted).collect()
     }
 
+    /// Returns the engine's goal mask and stop condition. The mask always includes
+    /// [`Partition::OUTSIDE_CLAIM`]. A search for a progress property never stops early, because it
+    /// needs the complete graph.
     fn mask(self, system: &System) -> (u64, Until) {
-        let (goals, until) = match self {
-            Self::All(checks) => Goal::mask(None, checks),
-            Self::One(goal) => Goal::mask(Some(goal), Checks::Safety),
-            Self::Acks(_) => (1 << Partition::OUTSIDE_CLAIM, Until::AllHit),
-        };
-        let more = self.acks_goals(system).into_iter();
-        (more.fold(goals, |all, goal| all | 1 << acks_number(goal)), until)
+        let numbers = self.goals(system).into_iter().map(|goal| number(system, goal));
+        let mask = numbers.chain([Partition::OUTSIDE_CLAIM]).map(|number| 1 << number).sum();
+        match self {
+            Self::All(_) | Self::One(Goal::Lose(_)) => (mask, Until::Exhausted),
+            Self::One(_) => (mask, Until::AllHit),
+        }
     }
+}
+
+fn number(system: &System, goal: Goal) -> usize {
+    system.space().system().number(goal).expect("the system was made for the goal")
+}
+
+/// The goals that single states or steps decide, each with the engine's number.
+fn safety_goals(system: &System) -> impl Iterator<Item = (usize, Goal)> {
+    let goals = system.space().system().numbered_goals();
+    goals.filter(|(_, goal)| !matches!(goal, Goal::Lose(_)))
 }
 
 /// The model checker that runs a search.
@@ -283,6 +265,7 @@ pub struct ModelPanic {
 
 /// What one search found.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct SearchResult {
     /// The shortest path to each goal that was hit. A witness's path ends with the step that shows
     /// the witness.
@@ -304,6 +287,12 @@ impl SearchResult {
     /// The path to a goal.
     pub fn path(&self, goal: Goal) -> Option<&Vec<Action>> {
         self.paths.iter().find(|(hit, _)| *hit == goal).map(|(_, path)| path)
+    }
+
+    /// The length of the path to a goal, even if the path itself is unknown.
+    pub fn length(&self, goal: Goal) -> Option<usize> {
+        let unled = self.unled.iter().find(|(hit, _)| *hit == goal);
+        self.path(goal).map(Vec::len).or(unled.map(|(_, steps)| *steps))
     }
 }
 
@@ -382,7 +371,7 @@ pub fn search_with(
     files: &Files,
 ) -> Result<SearchResult, ResumeError> {
     let target = goal.map_or(Target::All(checks), Target::One);
-    Ok(search_for(system, (target, None), limits, files)?.0)
+    search_for(system, (target, None), limits, files)
 }
 
 pub(crate) fn search_for(
@@ -390,9 +379,9 @@ pub(crate) fn search_for(
     (target, reductions): (Target, Option<Reductions>),
     limits: &Limits,
     files: &Files,
-) -> Result<(SearchResult, Vec<AcksHit>), ResumeError> {
+) -> Result<SearchResult, ResumeError> {
+    let system = &target.goal().map_or_else(|| Arc::clone(system), |goal| system.with_goal(goal));
     let (goals, until) = target.mask(system);
-    let plain = |outcome: &Outcome, hit| path_to(system, outcome, hit);
     match limits.engine {
         Engine::Levelwise if target.needs_graph() => {
             let options = limits.options(goals, until);
@@ -402,47 +391,38 @@ pub(crate) fn search_for(
             let (mut outcome, graph) =
                 explore_graph_with_progress(&space, &options, &mut limits.watch.each());
             outcome.counts.kinds = channels.by_kind(&outcome.counts.kinds);
-            let found = with_progress(system, target.goal(), &outcome, &graph);
-            Ok((found, acks_hits(&outcome, &plain)))
+            Ok(with_progress(system, target.goal(), &outcome, &graph))
         }
         Engine::Stateright => Ok(by_stateright::search_for(system, target, limits)),
         Engine::Timely => Ok(across::search(system, target, limits)),
         Engine::Levelwise => {
             let options = limits.options(goals, until);
             let outcome = match (target, Undecided::of(system), reductions) {
-                (Target::Acks(AcksGoal::OneCopySuffices), Some(space), _) => {
+                (Target::One(Goal::Violate(Property::OneCopySuffices)), Some(space), _) => {
                     files.search(&space, options, &limits.watch)?
                 }
                 (.., Some(reductions)) => {
                     let space = Reduced::new(system, reductions);
                     let outcome = files.search(&space, options, &limits.watch)?;
-                    let path = |outcome: &Outcome, hit| space.path(outcome, hit);
-                    return Ok((result_of(&outcome, &path), acks_hits(&outcome, &path)));
+                    return Ok(result_of(system, &outcome, &|hit| space.path(&outcome, hit)));
                 }
                 _ => files.search(system.space(), options, &limits.watch)?,
             };
-            Ok((result_of(&outcome, &plain), acks_hits(&outcome, &plain)))
+            Ok(result_of(system, &outcome, &|hit| path_to(system, &outcome, hit)))
         }
     }
 }
 
-/// A function that returns the path to a state or step at which a goal was found.
-type PathTo<'a> = dyn Fn(&Outcome, Hit) -> Vec<Action> + 'a;
-
-fn acks_hits(outcome: &Outcome, path_to: &PathTo<'_>) -> Vec<AcksHit> {
-    let hit = |goal: &AcksGoal| {
-        let hit = outcome.goals[acks_number(*goal)].1?;
-        Some((*goal, hit.steps(), Some(path_to(outcome, hit))))
-    };
-    AcksGoal::ALL.iter().filter_map(hit).collect()
-}
-
-fn result_of(outcome: &Outcome, path_to: &PathTo<'_>) -> SearchResult {
-    let hit = |goal: Goal| Some((goal, outcome.goals[goal.number()].1?));
-    let path = |(goal, hit)| (goal, path_to(outcome, hit));
-    let describe = |hit| path_to(outcome, hit).iter().map(ToString::to_string).collect();
+/// `path_to` returns the path to a state or step at which a goal was found.
+fn result_of(
+    system: &System,
+    outcome: &Outcome,
+    path_to: &dyn Fn(Hit) -> Vec<Action>,
+) -> SearchResult {
+    let path = |(number, goal): (usize, Goal)| Some((goal, path_to(outcome.goals[number].1?)));
+    let describe = |hit| path_to(hit).iter().map(ToString::to_string).collect();
     SearchResult {
-        paths: Goal::every_row().filter_map(hit).map(path).collect(),
+        paths: safety_goals(system).filter_map(path).collect(),
         unled: Vec::new(),
         rounds: Vec::new(),
         open: Vec::new(),
@@ -458,11 +438,11 @@ fn with_progress(
     outcome: &Outcome,
     graph: &Graph,
 ) -> SearchResult {
-    let mut found = result_of(outcome, &|outcome, hit| path_to(system, outcome, hit));
+    let mut found = result_of(system, outcome, &|hit| path_to(system, outcome, hit));
     for lost in Goal::every_progress().filter(|lost| goal.is_none_or(|goal| goal == *lost)) {
         let Goal::Lose(progress) = lost else { continue };
         let kinds = Channels::of(system.bounds.brokers).of_kinds(progress.action_kinds());
-        match check_progress(graph, progress, lost.number(), kinds) {
+        match check_progress(graph, progress, number(system, lost), kinds) {
             Answer::Holds => {}
             Answer::Violated((walk, stem)) => {
                 found.rounds.extend(stem.map(|stem| (lost, stem)));

@@ -15,15 +15,16 @@ pub(crate) mod symmetry;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::bounds::{Bounds, Elr};
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::property::{Checked, Property};
 use klog_trace::open::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;
 
 use crate::open::protocol::Protocol;
+use crate::open::protocol::goal::Goal;
 use crate::open::protocol::recovery::RecoveryFault;
 use crate::open::system::network::InFlight;
 use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
@@ -81,8 +82,19 @@ impl System {
     /// declaration of what it reads and writes.
     #[must_use]
     pub fn without_step_memo(self) -> Self {
-        let partition = Partition { memoizes_steps: false, ..self.space.system().clone() };
+        let mut partition = self.space.system().clone();
+        partition.memoizes_steps = false;
         Self::of(self.protocol, self.bounds, partition, self.space.seed())
+    }
+
+    /// Returns a system in which a search can look for this goal. That is this one, unless the goal
+    /// is checked only on request. A path is valid in both.
+    pub fn with_goal(self: &Arc<Self>, goal: Goal) -> Arc<Self> {
+        if self.space.system().number(goal).is_some() {
+            return Arc::clone(self);
+        }
+        let partition = self.space.system().clone().with_goal(goal);
+        Arc::new(Self::of(self.protocol.clone(), self.bounds.clone(), partition, self.space.seed()))
     }
 
     fn of(protocol: Protocol, bounds: Bounds, partition: Partition, seed: u64) -> Self {
@@ -126,11 +138,16 @@ impl System {
         self.space.system().view(state)
     }
 
-    /// Whether a run checks this goal by default. `one-copy-suffices` is checked only for klog with
-    /// the ELR enabled, since nothing else guarantees it.
-    pub fn checks(&self, goal: AcksGoal) -> bool {
-        let is_claimed = !self.protocol.is_kafka() && self.bounds.elr == Elr::On;
-        goal.applies_to(&self.bounds.acks) && (goal != AcksGoal::OneCopySuffices || is_claimed)
+    /// Whether a search for all properties includes this one.
+    pub fn checks(&self, property: Property) -> bool {
+        if property == Property::OneCopySuffices && self.protocol.is_kafka() {
+            return false;
+        }
+        match property.checked() {
+            Checked::Everywhere => true,
+            Checked::If(applies) => applies(&self.bounds),
+            _ => false,
+        }
     }
 
     /// The one initial state.
@@ -171,7 +188,8 @@ impl System {
         })
     }
 
-    /// The state after a step, and which witnesses the step shows, one bit each.
+    /// The state after a step, and the witnesses that the step shows, with one bit for
+    /// each [number](Partition::number).
     pub(crate) fn step_with_witnesses(
         &self,
         before: &State<'_>,
@@ -184,7 +202,7 @@ impl System {
         let partition = self.space.system();
         partition.take(&mut step, action);
         let witnessed = partition.judge_step(&mut (), action, &step, u64::MAX);
-        (self.space.state(&step.state.row()), witnessed >> Partition::FIRST_WITNESS)
+        (self.space.state(&step.state.row()), witnessed)
     }
 
     fn step_by(

@@ -6,15 +6,14 @@
 
 mod report;
 
-use klog_trace::open::acks::{AcksGoal, given_up};
 use klog_trace::open::action::Node as Id;
 use klog_trace::open::bounds::Elr;
 use klog_trace::open::diff::{Difference, diff};
+use klog_trace::open::property::Property;
 use klog_trace::open::property::violations;
 use klog_trace::open::trace::{CommittedRecord, Divergence};
 use klog_trace::open::{
-    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, Step, Trace,
-    TraceError,
+    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Step, Trace, TraceError,
 };
 use serde::Serialize;
 
@@ -163,12 +162,7 @@ impl<'t, D: Storage> Run<'t, D> {
             cluster,
             expected: trace.start.brokers.values().collect(),
             expected_controller: &trace.start.controller,
-            observed: ClusterView {
-                brokers,
-                controller,
-                policy: bounds.policy(),
-                ghost: Ghost::default(),
-            },
+            observed: ClusterView::new(brokers, controller, bounds.policy()),
             steps: 0,
             stale_rechecks: 0,
         };
@@ -278,12 +272,9 @@ impl<'t, D: Storage> Run<'t, D> {
     /// The properties that the observed state violates.
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
         let is_claimed = || self.observed.policy.elr == Elr::On && !self.trace.has_former_rules();
-        let last_copy = given_up(&self.observed).filter(|_| is_claimed()).map(|(offset, value)| {
-            let reason =
-                format!("value {value} at offset {offset} is given up, although a copy survived");
-            (AcksGoal::OneCopySuffices.id(), reason)
-        });
-        violations(&self.observed).map(|(id, reason)| (id, reason.to_string())).chain(last_copy)
+        let last_copy = Property::OneCopySuffices.check(&self.observed).filter(|_| is_claimed());
+        let last_copy = last_copy.map(|reason| (Property::OneCopySuffices.id(), reason));
+        violations(&self.observed).chain(last_copy).map(|(id, reason)| (id, reason.to_string()))
     }
 
     fn compare_committed(

@@ -55,13 +55,12 @@ pub fn healthy() -> ClusterView {
         brokers,
         assignment: None,
     };
-    let committed = vec![Some(1), Some(2)];
-    ClusterView {
-        brokers: vec![leader, follower],
-        controller: ControllerView { image, last_broker_epoch: 2, old: None },
-        policy: Policy { elr: Elr::On, unclean: Unclean::Forbidden },
-        ghost: Ghost { committed, floors: vec![2, 2], ..Ghost::default() },
-    }
+    let controller = ControllerView { image, last_broker_epoch: 2, old: None };
+    let policy = Policy { elr: Elr::On, unclean: Unclean::Forbidden };
+    let mut cluster = ClusterView::new(vec![leader, follower], controller, policy);
+    cluster.ghost.committed = vec![Some(1), Some(2)];
+    cluster.ghost.floors = vec![2, 2];
+    cluster
 }
 
 /// Deletes the broker's first record.

@@ -18,6 +18,7 @@ use crate::open::view::{BrokerView, Policy, ProcessState, Record, World};
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Ghost {
     /// For each offset, the first value that was committed there. A value is committed when it is
@@ -26,10 +27,15 @@ pub struct Ghost {
     pub committed: Vec<Option<u8>>,
     /// For each offset, the leader's min ISR when the value was committed; 0 if none was committed.
     pub floors: Vec<u8>,
-    /// For each offset, the first value that any live broker exposed below its high watermark
-    /// (rule N3). A committed value is cleared when a power loss or a reassignment destroys its
-    /// last copy.
+    /// For each offset, the first value that any live broker exposed to consumers (rule N3).
     pub read: Vec<Option<u8>>,
+    /// For each offset, the value that was below a leader's high watermark, until a power loss or a
+    /// reassignment destroys its last copy.
+    pub surviving: Vec<Option<u8>>,
+    /// For each offset, the first value that was acknowledged there with acks=all. The list is kept
+    /// only if the run starts [with it](Self::with_acknowledgements).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acknowledged: Option<Vec<Option<u8>>>,
     /// For each offset, a bit mask of the brokers that lost the committed record in a power loss.
     pub lost: Vec<u8>,
     /// Leaders have deleted the records below this offset.
@@ -83,6 +89,11 @@ pub struct Sequences {
 }
 
 impl Ghost {
+    /// The initial state of a run that remembers which records were acknowledged.
+    pub fn with_acknowledgements() -> Self {
+        Self { acknowledged: Some(Vec::new()), ..Self::default() }
+    }
+
     /// Whether this run has had more failures than replication claims to tolerate.
     ///
     /// *The claim* is the durability guarantee: a committed record is never lost, provided that
@@ -111,9 +122,8 @@ impl Ghost {
     /// Returns the offset and value of each committed record, unless it was deleted on purpose or
     /// its last copy was destroyed.
     pub fn surviving(&self) -> impl Iterator<Item = CommittedRecord> {
-        let all =
-            (0..=u8::MAX).zip(self.committed.iter().zip(&self.read)).skip(self.deleted.into());
-        all.filter_map(|(offset, (committed, read))| Some((offset, committed.and(*read)?)))
+        let slots = (0..=u8::MAX).zip(&self.surviving).skip(self.deleted.into());
+        slots.filter_map(|(offset, value)| Some((offset, (*value)?)))
     }
 
     /// The records committed since `before`.
@@ -218,7 +228,7 @@ impl Ghost {
                 (0, Some(offset)) => {
                     // Pass both states, because this step may itself have appended the record.
                     let views = [before.broker(acker), after.broker(acker)];
-                    self.acknowledged(after.brokers(), views, offset, response.value);
+                    self.acknowledge(after.brokers(), views, offset, response.value);
                 }
                 // Skip idempotent batches: a retry may be rejected although its first attempt is in
                 // the log.
@@ -232,9 +242,12 @@ impl Ghost {
     }
 
     /// Records a successful acks=all produce, which commits `value` at `offset`.
-    fn acknowledged(&mut self, brokers: Node, acker: [&BrokerView; 2], offset: u8, value: u8) {
+    fn acknowledge(&mut self, brokers: Node, acker: [&BrokerView; 2], offset: u8, value: u8) {
         let min_isr = acker.iter().find_map(|view| view.known_min_isr(brokers)).unwrap_or(1);
         self.commit(offset, value, min_isr);
+        if let Some(acknowledged) = &mut self.acknowledged {
+            first_value(acknowledged, offset, value);
+        }
         let held = self.held.get(usize::from(value) - 1).copied().unwrap_or(0);
         let own = |view: &&BrokerView| {
             view.log.get(usize::from(offset)).is_some_and(|record| record.value == value)
@@ -268,7 +281,7 @@ impl Ghost {
             if !after.nodes().any(|n| after.broker(n).has(record))
                 && before.nodes().any(|n| before.broker(n).has(record) && is_excused(n))
             {
-                self.read[usize::from(record.0)] = None;
+                self.surviving[usize::from(record.0)] = None;
             }
         }
     }
@@ -295,16 +308,15 @@ impl Ghost {
         }
         let upto = |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
         for (offset, record) in upto(world.readable(broker)) {
-            let is_forgotten = self.read.get(offset) == Some(&None);
-            let forgotten = self.committed.get(offset).copied().flatten().filter(|_| is_forgotten);
             let first = first_value(&mut self.read, offset as u8, record.value);
-            if claimed && forgotten.unwrap_or(first) != record.value {
+            if claimed && first != record.value {
                 self.read_differs = true;
             }
         }
         if let Some(min_isr) = view.known_min_isr(world.brokers()) {
             for (offset, record) in upto(view.hw) {
                 self.commit(offset as u8, record.value, min_isr);
+                first_value(&mut self.surviving, offset as u8, record.value);
             }
         }
     }
@@ -450,7 +462,7 @@ mod tests {
         view.log.truncate(keep.into());
         (view.life, view.hw) = (ProcessState::PowerLost, 0);
         let ghost = world.ghost_after(&after, Action::PowerLoss { broker, keep }, &[]);
-        *world = ClusterView { ghost, ..world.clone() };
+        world.ghost = ghost;
     }
 
     #[test]
@@ -477,6 +489,20 @@ mod tests {
         assert!(!world.ghost.outside_claim());
         lose_power(&mut world, 2, 0);
         assert!(world.ghost.outside_claim());
+    }
+
+    #[test]
+    fn a_destroyed_record_does_not_survive_but_stays_read() {
+        let mut before = healthy();
+        before.ghost.read = before.ghost.committed.clone();
+        before.ghost.surviving = before.ghost.committed.clone();
+        before.brokers[1].log.pop();
+        let mut after = before.clone();
+        after.brokers[0].log.pop();
+        after.brokers[0].life = ProcessState::PowerLost;
+        let ghost = before.ghost_after(&after, Action::PowerLoss { broker: 1, keep: 1 }, &[]);
+        assert_eq!(ghost.surviving, [Some(1), None]);
+        assert_eq!(ghost.read, [Some(1), Some(2)]);
     }
 
     #[test]

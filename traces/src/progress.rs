@@ -11,7 +11,7 @@ use crate::open::view::{FollowerState, ProcessState, Role, Session, World};
 
 /// A reachability or liveness property. The discriminant indexes [`PROGRESS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "each is described in `PROGRESS`")]
 pub enum Progress {
     CanSettle,
@@ -20,7 +20,7 @@ pub enum Progress {
 }
 
 /// Every progress property with its id and description.
-pub const PROGRESS: [(Progress, &str, &str); 3] = [
+pub const PROGRESS: &[(Progress, &str, &str)] = &[
     (
         Progress::CanSettle,
         "can-settle",

@@ -1,38 +1,78 @@
-//! The safety properties: invariants that must hold in every state.
+//! The properties of single states: the invariants, and the losses that a search can look for.
 //!
 //! To add one, append an entry to the `properties!` table, and a test at the end of this file.
-//! Searches, replays, the Explorer and `check list properties` all read [`PROPERTIES`].
+//! Searches, replays, the Explorer and `check list properties` all read that table.
 
 use std::fmt;
 
-use crate::open::action::Node;
-use crate::open::bounds::Elr;
+use crate::open::acks::{given_up, weak_acks};
+use crate::open::action::{Acks, Node};
+use crate::open::bounds::{Bounds, Elr};
 use crate::open::view::{BrokerView, Role, World};
 
-/// Defines [`Property`], [`PROPERTIES`] and [`Reason`] from one entry per property.
+/// When a search for all properties includes this one. A search can always ask for it alone.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Checked {
+    /// In every search, and in every step of a replay.
+    Everywhere,
+    /// In a search whose bounds meet this condition.
+    If(fn(&Bounds) -> bool),
+    /// Never.
+    OnRequest,
+}
+
+/// Defines [`Property`] and [`Reason`] from one entry per property.
 ///
 /// `check` takes a [`World`] and returns `Some(reason)` on a violation. `reasons` declares the
-/// variants of [`Reason`] that it returns, each with a message that formats all of its fields.
+/// variants of [`Reason`] that it returns, each with a message that formats all of its fields. The
+/// default for `kind` is `Always`, and for `checked` it is `Everywhere`.
 macro_rules! properties {
     ($($name:ident {
         id: $id:literal,
         sentence: $sentence:literal,
+        $(kind: $kind:ident,)?
+        $(checked: $checked:expr,)?
         within_claim_only: $within_claim_only:literal,
         check: |$world:ident| $check:block,
-        reasons: { $($reason:ident $({ $($field:ident: $type:ty),+ })? => $message:literal,)+ },
+        reasons: { $($reason:ident $({ $($field:ident: $type:ty),+ })? => $message:literal,)* },
     })+) => {
-        /// An invariant. The discriminant indexes [`PROPERTIES`].
+        /// A condition that is checked on single states.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(u8)]
+        #[non_exhaustive]
         pub enum Property {
             $(#[doc = $sentence] $name,)+
         }
 
-        /// Every property with its id and description.
-        pub const PROPERTIES: [(Property, &str, &str); [$($id),+].len()] =
-            [$((Property::$name, $id, $sentence)),+];
-
         impl Property {
+            /// Every property, in the order of the table.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            /// The id used on the command line and in files.
+            pub const fn id(self) -> &'static str {
+                [$($id),+][self as usize]
+            }
+
+            /// Describes the property in one sentence.
+            pub const fn sentence(self) -> &'static str {
+                [$($sentence),+][self as usize]
+            }
+
+            /// Whether a state that fails [`Self::check`] is a violation, or only a witness. A lost
+            /// record is a witness if the configuration may allow the loss.
+            pub fn kind(self) -> Kind {
+                match self {
+                    $(Self::$name => [$(Kind::$kind,)? Kind::Always][0],)+
+                }
+            }
+
+            /// When a search for all properties includes this one.
+            pub fn checked(self) -> Checked {
+                match self {
+                    $(Self::$name => [$($checked,)? Checked::Everywhere][0],)+
+                }
+            }
+
             /// Whether the property is skipped after [more failures than replication
             /// tolerates](crate::open::Ghost::outside_claim).
             pub fn within_claim_only(self) -> bool {
@@ -57,15 +97,16 @@ macro_rules! properties {
 
         /// Why a property is violated.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
         #[expect(missing_docs, reason = "each variant's message explains its fields")]
         pub enum Reason {
-            $($(#[doc = $message] $reason $({ $($field: $type),+ })?,)+)+
+            $($(#[doc = $message] $reason $({ $($field: $type),+ })?,)*)+
         }
 
         impl fmt::Display for Reason {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 match *self {
-                    $($(Self::$reason $({ $($field),+ })? => write!(f, $message),)+)+
+                    $($(Self::$reason $({ $($field),+ })? => write!(f, $message),)*)+
                 }
             }
         }
@@ -79,10 +120,7 @@ properties! {
             watermark is at its offset in the log of every current leader",
         within_claim_only: true,
         check: |world| {
-            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
-                let (offset, value) = first_missing(world, leader)?;
-                Some(Reason::Missing { leader, offset, value })
-            })
+            world.current_leaders().find_map(|leader| missing_from(world, leader))
         },
         reasons: {
             Missing { leader: Node, offset: u8, value: u8 } =>
@@ -267,7 +305,7 @@ properties! {
             if image.elr.iter().any(|member| has_min_isr || image.isr.contains(member)) {
                 return Some(Reason::ElrBesideIsr);
             }
-            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+            world.current_leaders().find_map(|leader| {
                 let Role::Leader { isr, pending, .. } = &world.broker(leader).role else {
                     return None;
                 };
@@ -314,7 +352,7 @@ properties! {
             // only committed records, and a later report must cover all committed records.
             let last = world.ghost().committed.iter().rposition(Option::is_some);
             let committed = last.map_or(0, |last| last as u8 + 1);
-            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+            world.current_leaders().find_map(|leader| {
                 let (told, readable) = (world.told_end(leader)?, world.readable(leader));
                 let wrong = told < committed || told > readable;
                 wrong.then_some(Reason::WrongEnd { leader, told, committed, readable })
@@ -335,7 +373,7 @@ properties! {
         check: |world| {
             let last = world.ghost().committed.iter().rposition(Option::is_some);
             let committed = last.map_or(0, |last| last as u8 + 1);
-            world.nodes().filter(|&b| world.leads_now(b)).find_map(|leader| {
+            world.current_leaders().find_map(|leader| {
                 // Records that the leader's log lacks are reported by `committed-survives`.
                 let committed = committed.min(world.log(leader).len() as u8);
                 let is_wrong = |it: &u8| *it < committed || *it > world.hw(leader);
@@ -373,39 +411,189 @@ properties! {
             Gap => "a leader appended a batch whose predecessor it lacks",
         },
     }
+
+    DataLoss {
+        id: "data-loss",
+        sentence: "a current leader lacks a record that was committed, or appended with acks=1 or \
+            acks=0, within the guarantee or outside it",
+        kind: Witness,
+        checked: Checked::If(|_| true),
+        within_claim_only: false,
+        check: |world| {
+            let is_weak = weak_acks(world.acks()).is_some();
+            world.current_leaders().find_map(|leader| {
+                if is_weak && lacks_an_appended_record(world, leader) {
+                    return Some(Reason::AppendedMissing { leader });
+                }
+                missing_from(world, leader)
+            })
+        },
+        reasons: {
+            AppendedMissing { leader: Node } =>
+                "the current leader b{leader} lacks a record that was appended",
+        },
+    }
+
+    ReadDataLoss {
+        id: "read-data-loss",
+        sentence: "a current leader lacks a record that consumers could read",
+        kind: Witness,
+        // If all producers use acks=all, this is the same as `data-loss`.
+        checked: Checked::If(|bounds| weak_acks(&bounds.acks).is_some()),
+        within_claim_only: false,
+        check: |world| {
+            world.current_leaders().find_map(|leader| missing_from(world, leader))
+        },
+        reasons: {},
+    }
+
+    LeaderKeeps {
+        id: "acks-1-leader-keeps",
+        sentence: "a leader keeps its records while its leader epoch lasts: the first leader has \
+            every produced record, and a later leader has every record of its epoch that is in \
+            any log",
+        checked: Checked::If(|bounds| bounds.acks.contains(&Acks::Leader)),
+        within_claim_only: false,
+        check: |world| {
+            let epoch = world.controller().image.leader_epoch;
+            let leader = world.current_leaders().find(|&leader| {
+                let own = world.broker(leader);
+                let mut copies = world.nodes().flat_map(|n| world.broker(n).records());
+                let lacks_a_copy = copies.any(|(offset, record)| {
+                    let is_due = record.epoch == epoch && offset >= own.log_start.into();
+                    is_due && own.log.get(offset) != Some(record)
+                });
+                lacks_a_copy || epoch == 0 && lacks_an_appended_record(world, leader)
+            })?;
+            Some(Reason::OwnMissing { leader })
+        },
+        reasons: {
+            OwnMissing { leader: Node } =>
+                "b{leader} lacks a record that it appended in its current leader epoch",
+        },
+    }
+
+    AtMostOnce {
+        id: "acks-0-at-most-once",
+        sentence: "no log has a record twice, or before one that was sent earlier",
+        checked: Checked::If(|bounds| bounds.acks.contains(&Acks::None)),
+        within_claim_only: false,
+        check: |world| {
+            let broker = world.nodes().find(|&broker| {
+                let values = world.broker(broker).records().map(|(_, record)| record.value);
+                !values.is_sorted_by(|earlier, later| earlier < later)
+            })?;
+            Some(Reason::Reordered { broker })
+        },
+        reasons: {
+            Reordered { broker: Node } =>
+                "b{broker} has a record twice, or before one that was sent earlier",
+        },
+    }
+
+    OneCopySuffices {
+        id: "one-copy-suffices",
+        sentence: "a committed record is in some log and in every current leader's, however many \
+            brokers fail, unless a power loss or a reassignment took its last copy from the \
+            replicas, or an operator allowed an unclean election",
+        checked: Checked::If(|bounds| bounds.elr == Elr::On),
+        within_claim_only: false,
+        check: |world| {
+            let (offset, value) = given_up(world)?;
+            Some(Reason::GivenUp { offset, value })
+        },
+        reasons: {
+            GivenUp { offset: u8, value: u8 } =>
+                "value {value} at offset {offset} is given up, although a copy survived",
+        },
+    }
+
+    AcknowledgedSurvives {
+        id: "acknowledged-survives",
+        sentence: "every record acknowledged with acks=all is at its offset in the log of every \
+            current leader",
+        // Remembering the acknowledgements tells states apart that are otherwise equal.
+        checked: Checked::OnRequest,
+        within_claim_only: true,
+        check: |world| {
+            let acknowledged = world.ghost().acknowledged.as_ref()?;
+            world.current_leaders().find_map(|leader| {
+                let (offset, value) = first_missing_of(world, leader, acknowledged)?;
+                Some(Reason::AcknowledgedMissing { leader, offset, value })
+            })
+        },
+        reasons: {
+            AcknowledgedMissing { leader: Node, offset: u8, value: u8 } =>
+                "value {value} was acknowledged at offset {offset} and the current leader \
+                 b{leader} does not have it there",
+        },
+    }
+
+    SeenSurvives {
+        id: "seen-survives",
+        sentence: "every record that a consumer could read is at its offset in the log of every \
+            current leader",
+        checked: Checked::OnRequest,
+        within_claim_only: true,
+        check: |world| {
+            world.current_leaders().find_map(|leader| {
+                let (offset, value) = first_missing_of(world, leader, &world.ghost().read)?;
+                Some(Reason::SeenMissing { leader, offset, value })
+            })
+        },
+        reasons: {
+            SeenMissing { leader: Node, offset: u8, value: u8 } =>
+                "consumers could read value {value} at offset {offset} and the current leader \
+                 b{leader} does not have it there",
+        },
+    }
 }
 
-/// Returns the offset and value of the first committed record that this broker lacks. Ignores
-/// records that both this broker and a leader have deleted by advancing the log start offset.
+fn missing_from<W: World>(world: &W, leader: Node) -> Option<Reason> {
+    let (offset, value) = first_missing(world, leader)?;
+    Some(Reason::Missing { leader, offset, value })
+}
+
+/// Returns the offset and value of the first committed record that this broker lacks.
 pub(crate) fn first_missing<W: World>(world: &W, broker: Node) -> Option<(u8, u8)> {
-    let BrokerView { log, log_start, .. } = world.broker(broker);
-    let deleted = (*log_start).min(world.ghost().deleted);
-    world.ghost().committed.iter().enumerate().find_map(|(offset, value)| {
-        let value = value.filter(|v| log.get(offset).is_none_or(|r| r.value != *v))?;
-        (offset >= deleted.into()).then_some((offset as u8, value))
-    })
+    first_missing_of(world, broker, &world.ghost().committed)
+}
+
+/// Returns the first of `values`, which has a slot for each offset, that this broker lacks. Ignores
+/// records that both this broker and a leader have deleted by advancing the log start offset.
+fn first_missing_of<W: World>(world: &W, broker: Node, values: &[Option<u8>]) -> Option<(u8, u8)> {
+    let view = world.broker(broker);
+    let deleted = view.log_start.min(world.ghost().deleted);
+    let slots = (0..=u8::MAX).zip(values).skip(deleted.into());
+    let mut records = slots.filter_map(|(offset, value)| Some((offset, (*value)?)));
+    records.find(|record| !view.has(*record))
+}
+
+/// A log's length includes its deleted records.
+fn lacks_an_appended_record<W: World>(world: &W, leader: Node) -> bool {
+    world.log(leader).len() < world.appended().into()
 }
 
 impl Property {
-    /// The id used on the command line and in files.
-    pub fn id(self) -> &'static str {
-        PROPERTIES[self as usize].1
-    }
-
     /// The inverse of [`Property::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        PROPERTIES.iter().map(|row| row.0).find(|property| property.id() == id)
+        Self::ALL.iter().copied().find(|property| property.id() == id)
     }
 
-    /// Describes the property in one sentence.
-    pub fn sentence(self) -> &'static str {
-        PROPERTIES[self as usize].2
+    /// Whether the property is checked [everywhere](Checked::Everywhere).
+    pub fn is_invariant(self) -> bool {
+        matches!(self.checked(), Checked::Everywhere)
+    }
+
+    /// The properties that are checked [everywhere](Checked::Everywhere).
+    pub fn invariants() -> impl Iterator<Item = Self> + Clone {
+        Self::ALL.iter().copied().filter(|property| property.is_invariant())
     }
 }
 
-/// Returns the id of each property that a state violates, with the reason.
+/// Returns the id of each invariant that a state violates, with the reason.
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
-    PROPERTIES.iter().filter_map(|(property, id, _)| Some((*id, property.check(world)?)))
+    Property::invariants().filter_map(|property| Some((property.id(), property.check(world)?)))
 }
 
 /// The three kinds of goal that a report lists.
@@ -441,12 +629,12 @@ mod tests {
     fn violated(change: impl FnOnce(&mut ClusterView)) -> Vec<&'static str> {
         let mut world = healthy();
         change(&mut world);
-        PROPERTIES.iter().filter(|p| p.0.check(&world).is_some()).map(|p| p.1).collect()
+        violations(&world).map(|(id, _)| id).collect()
     }
 
     #[test]
     fn rows_are_indexed_by_discriminant() {
-        assert!(PROPERTIES.iter().enumerate().all(|(i, p)| p.0 as usize == i && p.0.id() == p.1));
+        assert!(Property::ALL.iter().all(|p| Property::by_id(p.id()) == Some(*p)));
         assert!(WITNESSES.iter().enumerate().all(|(i, w)| w.0 as usize == i && w.0.id() == w.1));
         assert_eq!(Property::by_id("logs-match"), Some(Property::LogsMatch));
         assert_eq!(Witness::by_id("error-19"), Some(Witness::Error19));
@@ -582,6 +770,22 @@ mod tests {
         assert_eq!(lost, ["hw-in-log"]);
         assert_eq!(violated(|w| (wrong(w), w.ghost.unclean = true).0), ["hw-in-log"]);
         assert!(violated(|w| (wrong(w), w.ghost.lost = vec![0b1]).0).len() > 1);
+    }
+
+    #[test]
+    fn an_acknowledged_record_and_a_seen_one_are_checked_apart() {
+        let lost = |acknowledged: &[Option<u8>], read: &[Option<u8>]| {
+            let mut world = healthy();
+            world.brokers[0].log.pop();
+            world.ghost.acknowledged = Some(acknowledged.to_vec());
+            world.ghost.read = read.to_vec();
+            let properties = [Property::AcknowledgedSurvives, Property::SeenSurvives];
+            properties.map(|property| property.check(&world).is_some())
+        };
+        let (first, both) = ([Some(1)], [Some(1), Some(2)]);
+        assert_eq!(lost(&first, &first), [false, false]);
+        assert_eq!(lost(&both, &first), [true, false]);
+        assert_eq!(lost(&first, &both), [false, true]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::open::action::{Action, CONTROLLER, Connection, Node};
 use crate::open::bounds::Bounds;
 use crate::open::message::{ClientResponse, Envelope, Image, Message};
 use crate::open::progress::Progress;
-use crate::open::property::Property;
+use crate::open::property::{Kind, Property};
 use crate::open::view::{BrokerView, ClusterView, ControllerView, ProcessState, Role};
 use crate::open::witness::{Transition, Witness};
 
@@ -335,20 +335,20 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
     // Check the version first, because a newer header may have fields that this crate does not
     // know.
     #[derive(Deserialize)]
-    struct Kind {
+    struct Label {
         format: String,
         version: u32,
     }
-    if let Ok(kind) = serde_json::from_str::<Kind>(line) {
+    if let Ok(label) = serde_json::from_str::<Label>(line) {
         let fail = |what, remedy| Err(TraceError { line: 1, column: 0, what, remedy });
-        if kind.format != FORMAT {
-            let what = format!("format `{}`, expected `{FORMAT}`", kind.format);
+        if label.format != FORMAT {
+            let what = format!("format `{}`, expected `{FORMAT}`", label.format);
             return fail(what, "name a trace written by `check record`");
         }
-        if !(VERSION..=RECOVERY_VERSION).contains(&kind.version) {
+        if !(VERSION..=RECOVERY_VERSION).contains(&label.version) {
             let what = format!(
                 "version {}, this program reads versions {VERSION} and {RECOVERY_VERSION}",
-                kind.version
+                label.version
             );
             return fail(what, "use the program that wrote it, or record it again");
         }
@@ -444,18 +444,19 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
     }
     let id = header.property.as_str();
     let verdict = match (Property::by_id(id), Witness::by_id(id)) {
-        (Some(property), _) if violated(trace, property) => "violated",
-        (Some(_), _) => "holds",
+        (Some(property), _) => match (property.kind(), violated(trace, property)) {
+            (Kind::Witness, true) => "witnessed",
+            (Kind::Witness, false) => "not shown",
+            (_, true) => "violated",
+            (_, false) => "holds",
+        },
         (None, Some(witness)) if witnessed(trace, witness) => "witnessed",
         (None, Some(_)) => "not shown",
         // A single trace cannot prove or refute a progress property. So assume that the property is
         // violated if the header names a fault, and holds otherwise.
         (None, None) if Progress::by_id(id).is_some() && header.faults.is_empty() => "holds",
         (None, None) if Progress::by_id(id).is_some() => "violated",
-        (None, None) => match crate::open::acks::AcksGoal::by_id(id) {
-            Some(goal) => goal.verdict(trace),
-            None => return fail(format!("no property or witness is called `{id}`")),
-        },
+        (None, None) => return fail(format!("no property or witness is called `{id}`")),
     };
     if header.verdict == verdict {
         return Ok(());
@@ -473,7 +474,7 @@ fn witnessed(trace: &Trace, witness: Witness) -> bool {
 
 /// Whether any step of the trace satisfies the predicate.
 fn any_step(trace: &Trace, predicate: impl Fn(&Transition<'_, ClusterView>) -> bool) -> bool {
-    let mut before = ClusterView::at(&trace.start, trace.header.bounds.policy());
+    let mut before = ClusterView::within(&trace.start, &trace.header.bounds);
     trace.steps.iter().any(|step| {
         let after = before.after(step);
         let (action, sent, answers) = (&step.action, step.sent.iter(), &step.answers);

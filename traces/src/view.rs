@@ -4,8 +4,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::open::action::{Action, Node};
-use crate::open::bounds::{Elr, Unclean};
+use crate::open::action::{Acks, Action, Node};
+use crate::open::bounds::{Bounds, Elr, Unclean};
 use crate::open::ghost::Ghost;
 use crate::open::is_default;
 use crate::open::message::{ClientResponse, Image, Member};
@@ -375,6 +375,14 @@ pub trait World {
     /// The history variables.
     fn ghost(&self) -> &Ghost;
 
+    /// The `acks` settings that producers may use.
+    fn acks(&self) -> &[Acks] {
+        &[Acks::All]
+    }
+    /// How many records leaders have appended for producers, as far as this is known.
+    fn appended(&self) -> u8 {
+        0
+    }
     /// Whether the broker's process runs.
     #[inline]
     fn is_up(&self, broker: Node) -> bool {
@@ -438,6 +446,11 @@ pub trait World {
     fn leads_now(&self, broker: Node) -> bool {
         self.is_up(broker) && self.leads(broker) == Some(self.controller().image.leader_epoch)
     }
+    /// The brokers that [lead now](Self::leads_now). Only a fault allows more than one.
+    #[inline]
+    fn current_leaders(&self) -> impl Iterator<Item = Node> {
+        self.nodes().filter(|broker| self.leads_now(*broker))
+    }
     /// The controller's min ISR, capped at the number of replicas.
     #[inline]
     fn min_isr(&self) -> u8 {
@@ -448,6 +461,7 @@ pub trait World {
 
 /// A snapshot of every node, with the ghost state: the [`World`] of a trace or a replay.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct ClusterView {
     /// The state of every broker, broker 1 first.
@@ -455,17 +469,26 @@ pub struct ClusterView {
     pub controller: ControllerView,
     pub policy: Policy,
     pub ghost: Ghost,
+    acks: Vec<Acks>,
+    appended: u8,
 }
 
 impl ClusterView {
-    /// The initial state of a trace.
+    /// A cluster in which nothing has happened yet, and whose producers use acks=all.
+    pub fn new(brokers: Vec<BrokerView>, controller: ControllerView, policy: Policy) -> Self {
+        let ghost = Ghost::default();
+        Self { brokers, controller, policy, ghost, acks: vec![Acks::All], appended: 0 }
+    }
+
+    /// The initial state of a trace, for checking the invariants.
     pub fn at(start: &Start, policy: Policy) -> Self {
-        Self {
-            brokers: start.brokers.values().cloned().collect(),
-            controller: start.controller.clone(),
-            policy,
-            ghost: Ghost::default(),
-        }
+        Self::new(start.brokers.values().cloned().collect(), start.controller.clone(), policy)
+    }
+
+    /// Like [`Self::at`], with the history that any other property needs too.
+    pub fn within(start: &Start, bounds: &Bounds) -> Self {
+        let ghost = Ghost::with_acknowledgements();
+        Self { ghost, acks: bounds.acks.clone(), ..Self::at(start, bounds.policy()) }
     }
 
     /// The state after this step.
@@ -486,6 +509,11 @@ impl ClusterView {
     pub fn update_ghost(&mut self, action: Action, before: &Self, responses: &[ClientResponse]) {
         if let Some(ghost) = self.ghost.after(before, self, action, responses) {
             self.ghost = ghost;
+        }
+        if let Action::Produce { broker, .. } | Action::Send { broker, .. } = action
+            && self.log(broker).len() > before.log(broker).len()
+        {
+            self.appended = self.appended.saturating_add(1);
         }
     }
 }
@@ -509,5 +537,13 @@ impl World for ClusterView {
 
     fn ghost(&self) -> &Ghost {
         &self.ghost
+    }
+
+    fn acks(&self) -> &[Acks] {
+        &self.acks
+    }
+
+    fn appended(&self) -> u8 {
+        self.appended
     }
 }

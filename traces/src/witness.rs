@@ -8,6 +8,7 @@ use crate::open::message::{ClientResponse, Envelope, Image, Message};
 use crate::open::view::{BrokerView, FollowerState, ProcessState, Role, World};
 
 /// One step, with the states before and after it.
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Transition<'a, W> {
     pub before: &'a W,
@@ -17,6 +18,18 @@ pub struct Transition<'a, W> {
     pub sent: &'a [&'a Envelope],
     /// Responses to producers.
     pub answers: &'a [ClientResponse],
+}
+
+impl<'a, W> Transition<'a, W> {
+    /// Describes a step by its states, its action, and what it sent to nodes and to producers.
+    pub fn new(
+        [before, after]: [&'a W; 2],
+        action: &'a Action,
+        sent: &'a [&'a Envelope],
+        answers: &'a [ClientResponse],
+    ) -> Self {
+        Self { before, action, after, sent, answers }
+    }
 }
 
 /// Defines [`Witness`] and [`WITNESSES`] from one entry per witness.
@@ -33,14 +46,13 @@ macro_rules! witnesses {
     })+) => {
         /// A situation to look for in a step. The discriminant indexes [`WITNESSES`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(u8)]
+        #[non_exhaustive]
         pub enum Witness {
             $(#[doc = $sentence] $name,)+
         }
 
         /// Every witness with its id and description.
-        pub const WITNESSES: [(Witness, &str, &str); [$($id),+].len()] =
-            [$((Witness::$name, $id, $sentence)),+];
+        pub const WITNESSES: &[(Witness, &str, &str)] = &[$((Witness::$name, $id, $sentence)),+];
 
         impl Witness {
             /// Whether the situation occurs in this step.

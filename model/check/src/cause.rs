@@ -111,7 +111,7 @@ impl Cause {
 /// Replays the enabled steps of `script`. Returns the final state and the history of each record.
 pub fn ending(system: &System, script: &[Action]) -> (ClusterView, History) {
     let (mut state, mut history) = (system.initial(), History::default());
-    let mut view = ClusterView::at(&start_of(system, &state), system.bounds.policy());
+    let mut view = ClusterView::within(&start_of(system, &state), &system.bounds);
     for (number, action) in (1..).zip(split_enabled(system, script).0) {
         let outcome = system.step(&state, action);
         let step = step_of(system, number, &state, action, &outcome);

@@ -34,7 +34,7 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::{Limits, Observer};
 use klog_trace::open::Acks;
-use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::Property;
 use serde::Serialize;
 
 use crate::parallel::parallel_map;
@@ -257,7 +257,7 @@ impl Question {
         {
             Finding::default().or(Some(path))
         } else {
-            search(&trial, AcksGoal::DataLoss)
+            search(&trial, Property::DataLoss)
         };
         // If the loss found needs one of Kafka's race conditions, prefer the loss in `orderly`,
         // where the cluster becomes idle after each failure.
@@ -269,13 +269,13 @@ impl Question {
         let mut row = Row { failures, lost, vanishes, producers, klog: None, causes: Vec::new() };
         let Some(path) = row.lost.path.clone() else { return Some(row) };
         if !path.loss.readable {
-            row.vanishes = search(&trial, AcksGoal::ReadDataLoss).or(orderly.clone());
+            row.vanishes = search(&trial, Property::ReadDataLoss).or(orderly.clone());
         }
         let same = Path::of(&correct, path.script());
         let needs_fault = same.is_none();
         row.klog = Some(if needs_fault {
             let again = orderly.as_ref().and_then(|it| Path::of(&correct, it.script()));
-            search(&correct, AcksGoal::DataLoss).or(again.or_else(|| klog_orderly.clone()))
+            search(&correct, Property::DataLoss).or(again.or_else(|| klog_orderly.clone()))
         } else {
             Finding::default().or(same)
         });
@@ -340,7 +340,7 @@ impl Question {
                 &mut loses
             } else {
                 let states = if row.failures.size() < 3 { left } else { 0 };
-                let found = search(&trial, AcksGoal::DataLoss, states, &self.limits);
+                let found = search(&trial, Property::DataLoss, states, &self.limits);
                 left = left.saturating_sub(found.states);
                 match found.path {
                     Some(_) => &mut loses,

@@ -17,8 +17,8 @@ use klog_model::open::search::report::{Report, Row};
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_trace::open::acks::AcksGoal::OneCopySuffices;
 use klog_trace::open::property::Property::CommittedSurvives;
+use klog_trace::open::property::Property::OneCopySuffices;
 
 use crate::names;
 use crate::parallel::parallel_map;

@@ -14,8 +14,8 @@ use klog_model::open::search::scenario::{self, Scenario};
 use klog_model::open::search::{Checks, Files, Goal, Limits, Observer};
 use klog_model::open::studies::suite::{self, SuiteRun};
 use klog_trace::open::Acks;
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::property::Kind;
+use klog_trace::open::property::Property;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::witness::Witness::Acknowledged;
 use levelwise::ResumeError;
@@ -127,7 +127,7 @@ impl Sweep {
         let is_explained = hits(&report, CommittedSurvives.id());
         let writes = self.only.is_none() && scenario.witnesses.contains(&Acknowledged);
         for row in &mut report.properties {
-            let is_loss = row.result == Outcome::Witnessed && AcksGoal::by_id(row.id).is_some();
+            let is_loss = row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
             if is_loss && !is_explained && is_unreachable_unchanged(&job, row.id, limits)? {
                 row.expected = Some(Outcome::NotFound);
             } else if writes && row.id == Acknowledged.id() {
@@ -176,7 +176,7 @@ impl Sweep {
         // sweep.
         let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
         let gives_up = !self.protocol.recovery_faults().is_empty()
-            && hits(run, AcksGoal::OneCopySuffices.id());
+            && hits(run, Property::OneCopySuffices.id());
         cannot_go_on || gives_up || hits(run, goal) && !is_usual
     }
 }

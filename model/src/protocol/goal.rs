@@ -1,11 +1,12 @@
 //! What a search can look for. Each fault names the goal by which it is detected.
 
 use klog_trace::open::progress::{PROGRESS, Progress};
-use klog_trace::open::property::{Kind, PROPERTIES, Property};
+use klog_trace::open::property::{Kind, Property};
 use klog_trace::open::witness::{WITNESSES, Witness};
 
 /// What a search looks for; each goal is one row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Goal {
     /// A state that violates a property.
     Violate(Property),
@@ -26,18 +27,25 @@ pub enum Checks {
 }
 
 impl Goal {
-    /// Returns a goal for every safety property, then one for every witness.
+    /// Every goal, in the order of a report: the invariants, the witnesses, the progress
+    /// properties, and then the properties that not every search checks.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let others = Property::ALL.iter().filter(|property| !property.is_invariant());
+        Self::rows(Checks::Progress).chain(others.copied().map(Self::Violate))
+    }
+
+    /// Returns a goal for every invariant, then one for every witness.
     pub fn every_row() -> impl Iterator<Item = Self> {
-        let properties = PROPERTIES.iter().map(|p| Self::Violate(p.0));
-        properties.chain(WITNESSES.iter().map(|w| Self::Witness(w.0)))
+        let witnesses = WITNESSES.iter().map(|row| Self::Witness(row.0));
+        Property::invariants().map(Self::Violate).chain(witnesses)
     }
 
     /// The goals of all progress properties.
     pub fn every_progress() -> impl Iterator<Item = Self> {
-        PROGRESS.iter().map(|p| Self::Lose(p.0))
+        PROGRESS.iter().map(|row| Self::Lose(row.0))
     }
 
-    /// The goals that these checks include.
+    /// The goals that these checks include, whatever the bounds are.
     pub fn rows(checks: Checks) -> impl Iterator<Item = Self> {
         let progress = (checks == Checks::Progress).then(Self::every_progress);
         Self::every_row().chain(progress.into_iter().flatten())
@@ -53,7 +61,7 @@ impl Goal {
     /// Returns the goal's id and kind, as a report lists them.
     pub fn row(self) -> (&'static str, Kind) {
         match self {
-            Self::Violate(property) => (property.id(), Kind::Always),
+            Self::Violate(property) => (property.id(), property.kind()),
             Self::Witness(witness) => (witness.id(), Kind::Witness),
             Self::Lose(progress) => (progress.id(), Kind::Progress),
         }

@@ -7,7 +7,7 @@ use klog_trace::open::Action;
 use levelwise::{MemoStats, Until, replay};
 use levelwise_timely::{Cluster, Outcome, Portable, SearchOptions};
 
-use super::{AcksHit, Goal, Limits, ModelPanic, SearchResult, Statistics, Target, acks_number};
+use super::{Limits, ModelPanic, SearchResult, Statistics, Target, safety_goals};
 use crate::open::system::{Partition, System};
 
 /// The connected processes of one distributed search; none by default.
@@ -73,11 +73,7 @@ impl Statistics {
     }
 }
 
-pub(super) fn search(
-    system: &System,
-    target: Target,
-    limits: &Limits,
-) -> (SearchResult, Vec<AcksHit>) {
+pub(super) fn search(system: &System, target: Target, limits: &Limits) -> SearchResult {
     let (goals, until) = target.mask(system);
     let space = system.shared_space();
     let outcome = of_space(&space, goals, until, limits);
@@ -87,25 +83,20 @@ pub(super) fn search(
     };
     let describe = |ordinals: &[u16]| path(ordinals).iter().map(ToString::to_string).collect();
     let (mut paths, mut unled) = (Vec::new(), Vec::new());
-    for goal in Goal::every_row() {
-        let Some(hit) = &outcome.goals[goal.number()].1 else { continue };
+    for (number, goal) in safety_goals(system) {
+        let Some(hit) = &outcome.goals[number].1 else { continue };
         match &hit.ordinals {
             Some(ordinals) => paths.push((goal, path(ordinals))),
             None => unled.push((goal, hit.steps)),
         }
     }
     let tally = outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM);
-    let hit = |goal| {
-        let hit = outcome.goals[acks_number(goal)].1.as_ref()?;
-        Some((goal, hit.steps, hit.ordinals.as_deref().map(path)))
-    };
-    let found = SearchResult {
+    SearchResult {
         paths,
         unled,
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: tally.copied().unwrap_or(0),
         figures: Statistics::across(&outcome, describe),
-    };
-    (found, target.acks_goals(system).into_iter().filter_map(hit).collect())
+    }
 }

@@ -9,13 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use klog_trace::open::Action;
-use klog_trace::open::acks::AcksGoal;
-use klog_trace::open::property::PROPERTIES;
 use klog_trace::open::witness::Witness;
 use levelwise::Bound;
+use levelwise::system::System as _;
 use stateright::{Checker, Model, Path};
 
-use super::{AcksHit, Goal, Limits, SearchResult, Statistics, Target};
+use super::{Goal, Limits, SearchResult, Statistics, Target, number, safety_goals};
 use crate::open::system::System;
 use crate::open::system::state::{State, StateExt as _};
 
@@ -26,12 +25,8 @@ pub type Row = Vec<u32>;
 #[derive(Debug, Default)]
 struct Counters {
     actions: ByKind,
-    /// Bit n: property n of [`PROPERTIES`] was violated in some state.
-    violated: AtomicU64,
-    /// Bit n: witness n was seen in some step.
-    witnessed: AtomicU64,
-    /// Bit n: goal n of [`AcksGoal::ALL`] was hit in some state.
-    acks_hits: AtomicU64,
+    /// The goals that some state or step has hit, with one bit for each number.
+    hits: AtomicU64,
     outside_claim: AtomicU64,
     /// Which of [`LIMITS`] ended the search, counted from 1; 0 if none.
     stopped: AtomicU64,
@@ -55,11 +50,8 @@ const LIMITS: [Bound; 3] = [Bound::States, Bound::Time, Bound::Interruption];
 #[derive(Clone)]
 pub struct Search {
     system: Arc<System>,
-    /// The goal that ends the search. If this and `acks_goal` are both `None`, the search explores
-    /// every state.
+    /// The goal that ends the search. Without one, the search explores every state.
     goal: Option<Goal>,
-    /// The goal that ends the search if `goal` is `None`.
-    acks_goal: Option<AcksGoal>,
     limits: Limits,
     counters: Arc<Counters>,
 }
@@ -68,45 +60,37 @@ pub struct Search {
 /// is given, searches only for the path to that goal.
 pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> SearchResult {
     let target = goal.map_or(Target::All(super::Checks::Safety), Target::One);
-    search_for(system, target, limits).0
+    search_for(system, target, limits)
 }
 
-pub(super) fn search_for(
-    system: &Arc<System>,
-    target: Target,
-    limits: &Limits,
-) -> (SearchResult, Vec<AcksHit>) {
-    let one = |target: Target| {
-        let acks_goal = if let Target::Acks(goal) = target { Some(goal) } else { None };
-        Search { acks_goal, ..Search::new(Arc::clone(system), target.goal(), limits.clone()) }
-    };
-    let first = one(target);
-    let (mut found, mut acks_hits) = first.run();
-    if let Target::All(_) = target {
-        let hits = std::mem::take(&mut found.paths).into_iter().map(|hit| Target::One(hit.0));
-        let mut more = target.acks_goals(system);
-        more.retain(|goal| first.counters.acks_hits.load(Relaxed) & 1 << *goal as u64 != 0);
-        for target in hits.chain(more.into_iter().map(Target::Acks)) {
-            let (shortest, hit) = one(target).run();
-            acks_hits.extend(hit);
-            // If a limit stops the search for one path, report the whole search as incomplete.
-            let bound = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
-            found.figures.bound = found.figures.bound.or(bound);
-            found.paths.extend(shortest.paths);
-        }
+pub(super) fn search_for(system: &Arc<System>, target: Target, limits: &Limits) -> SearchResult {
+    let run = |goal| Search::new(Arc::clone(system), goal, limits.clone()).run();
+    let mut found = run(target.goal());
+    if let Target::One(_) = target {
+        return found;
     }
-    (found, acks_hits)
+    let wanted = target.goals(system);
+    let hits = std::mem::take(&mut found.paths).into_iter().map(|(goal, _)| goal);
+    for goal in hits.filter(|goal| wanted.contains(goal)) {
+        let shortest = run(Some(goal));
+        // If a limit stops the search for one path, report the whole search as incomplete.
+        let bound = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
+        found.figures.bound = found.figures.bound.or(bound);
+        found.paths.extend(shortest.paths);
+    }
+    found
 }
 
 impl Search {
     /// A search of `system` for `goal`.
     pub fn new(system: Arc<System>, goal: Option<Goal>, limits: Limits) -> Self {
-        Self { system, goal, acks_goal: None, limits, counters: Arc::default() }
+        let system = goal.map(|goal| system.with_goal(goal)).unwrap_or(system);
+        Self { system, goal, limits, counters: Arc::default() }
     }
 
     /// Runs the search. If it has no single goal, each goal that it hits is returned with an empty
     /// path.
-    fn run(&self) -> (SearchResult, Vec<AcksHit>) {
+    fn run(&self) -> SearchResult {
         let (counters, goal) = (Arc::clone(&self.counters), self.goal);
         let system = Arc::clone(&self.system);
         let checker = self.clone().checker().threads(1).spawn_bfs().join();
@@ -114,17 +98,11 @@ impl Search {
         let stopped = counters.stopped.load(Relaxed);
         let limit = (1..).zip(LIMITS).find(|(n, _)| *n == stopped).map(|(_, bound)| bound);
         let bound = if path.is_some() { Some(Bound::Goal) } else { limit };
-        let hit = |goal: &Goal| match goal {
-            Goal::Violate(p) => counters.violated.load(Relaxed) & 1 << *p as u64 != 0,
-            Goal::Witness(w) => counters.witnessed.load(Relaxed) & 1 << *w as u64 != 0,
-            // Checking progress needs the state graph, which stateright's checker does not keep.
-            Goal::Lose(_) => false,
-        };
-        let acks_hit = self.acks_goal.zip(path.clone());
-        let acks_hit = acks_hit.map(|(goal, path)| (goal, path.len(), Some(path)));
+        let hits = counters.hits.load(Relaxed);
+        // Checking progress needs the state graph, which stateright's checker does not keep.
+        let hit = safety_goals(&system).filter(|(number, _)| hits >> number & 1 != 0);
         let paths = match (goal, path) {
-            (None, _) if self.acks_goal.is_some() => Vec::new(),
-            (None, _) => Goal::every_row().filter(hit).map(|goal| (goal, Vec::new())).collect(),
+            (None, _) => hit.map(|(_, goal)| (goal, Vec::new())).collect(),
             (Some(_), None) => Vec::new(),
             (Some(goal), Some(path)) => vec![(goal, self.append_witness_step(&system, goal, path))],
         };
@@ -145,15 +123,14 @@ impl Search {
             trouble: None,
         };
         let outside_claim = counters.outside_claim.load(Relaxed);
-        let found = SearchResult {
+        SearchResult {
             paths,
             unled: Vec::new(),
             rounds: Vec::new(),
             open: Vec::new(),
             outside_claim,
             figures,
-        };
-        (found, Vec::from_iter(acks_hit))
+        }
     }
 
     /// Extends the path to a witness by the step in which the witness occurs.
@@ -179,32 +156,17 @@ impl Search {
         }
     }
 
-    fn check_properties(&self, row: &State<'_>) {
-        let view = self.system.view(row);
-        let known = self.counters.violated.load(Relaxed);
-        for (property, _, _) in PROPERTIES {
-            let bit = 1 << property as u64;
-            if known & bit == 0 && property.check(&view).is_some() {
-                self.counters.violated.fetch_or(bit, Relaxed);
-            }
-        }
-    }
-
-    /// Notes the goals that the state hits, and returns whether the search ends here.
-    fn check_acks_goals(&self, row: &State<'_>) -> bool {
-        let (view, acks) = (self.system.view(row), &self.system.bounds.acks);
-        let is_hit = |goal: AcksGoal| goal.is_hit(&view, row.client().produced, acks);
-        for goal in AcksGoal::ALL.iter().filter(|goal| goal.applies_to(acks) && is_hit(**goal)) {
-            self.counters.acks_hits.fetch_or(1 << *goal as u64, Relaxed);
-        }
-        self.acks_goal.is_some_and(is_hit)
+    fn note_hits(&self, row: &State<'_>) {
+        let open = !self.counters.hits.load(Relaxed);
+        let hits = self.system.space().system().judge(&mut (), row, open);
+        self.counters.hits.fetch_or(hits, Relaxed);
     }
 
     /// An enabled action that shows the witness, if there is one.
     fn shows(&self, row: &State<'_>, witness: Witness) -> Option<Action> {
         let mut actions = Vec::new();
         self.system.enabled(row, &mut actions);
-        let bit = 1 << witness as u64;
+        let bit = 1 << number(&self.system, Goal::Witness(witness));
         actions
             .into_iter()
             .find(|action| self.system.step_with_witnesses(row, *action).1 & bit != 0)
@@ -249,7 +211,7 @@ impl Model for Search {
         self.counters.actions.0[action.kind_index()].fetch_add(1, Relaxed);
         let (after, witnessed) = self.system.step_with_witnesses(&self.state(before), action);
         if self.goal.is_none() {
-            self.counters.witnessed.fetch_or(witnessed, Relaxed);
+            self.counters.hits.fetch_or(witnessed, Relaxed);
         }
         // A stuttering step has no successor.
         Some(after.row()).filter(|after| after != before)
@@ -265,8 +227,8 @@ impl Model for Search {
                 stateright::Property::sometimes("explored", |search, row| {
                     let row = search.state(row);
                     search.count_outside_claim(&row);
-                    search.check_properties(&row);
-                    search.check_acks_goals(&row)
+                    search.note_hits(&row);
+                    false
                 })
             }
             Some(Goal::Violate(property)) => {

@@ -16,13 +16,14 @@ mod traits;
 use std::collections::BTreeMap;
 
 use klog_trace::open::Action;
-use klog_trace::open::acks::{AcksGoal, weak_acks};
+use klog_trace::open::acks::weak_acks;
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_trace::open::property::Property;
 use levelwise::system::{Actors, System as _};
 use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
 
-use super::Target;
+use super::{Goal::Violate, Target};
 use crate::open::protocol::fault::Fault;
 use crate::open::protocol::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
 use crate::open::protocol::{KAFKA_ALONE, LADDER, Protocol};
@@ -77,10 +78,10 @@ impl Reductions {
         let min_isr = if is_enforced { bounds.min_isr.min(bounds.brokers) } else { 0 };
         let loss = match target {
             _ if !is_plain || !is_since("kafka-2.7") => None,
-            Target::Acks(AcksGoal::DataLoss) if weak_acks(&bounds.acks).is_some() => {
+            Target::One(Violate(Property::DataLoss)) if weak_acks(&bounds.acks).is_some() => {
                 Some(Promise::Append)
             }
-            Target::Acks(AcksGoal::DataLoss | AcksGoal::ReadDataLoss) => {
+            Target::One(Violate(Property::DataLoss | Property::ReadDataLoss)) => {
                 Some(Promise::Commit { min_isr })
             }
             _ => None,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klog_trace::open::Action;
-use klog_trace::open::acks::{AcksGoal, weak_acks};
+use klog_trace::open::acks::weak_acks;
 use klog_trace::open::bounds::Bounds;
-use klog_trace::open::property::Kind;
+use klog_trace::open::property::{Kind, Property};
 use klog_trace::open::witness::Witness;
 use levelwise::{Bound, ResumeError};
 use schemars::JsonSchema;
@@ -15,8 +15,8 @@ use serde::Serialize;
 use crate::open::protocol::Protocol;
 use crate::open::search::memory::peak_rss_bytes;
 use crate::open::search::{
-    AcksHit, Checks, Engine, Files, Goal, Identity, Limits, ModelPanic, Reductions, Statistics,
-    Target, search_for,
+    Checks, Engine, Files, Goal, Identity, Limits, ModelPanic, Reductions, SearchResult,
+    Statistics, Target, search_for,
 };
 use crate::open::system::{Partition, System};
 
@@ -49,9 +49,7 @@ impl Job {
     }
 
     fn target(&self) -> Target {
-        let acks = || self.only.and_then(AcksGoal::by_id).map(Target::Acks);
-        let one = self.only.and_then(Goal::of).map(Target::One);
-        one.or_else(acks).unwrap_or(Target::All(self.asked))
+        self.only.and_then(Goal::of).map_or(Target::All(self.asked), Target::One)
     }
 
     /// Whether [`Self::symmetry`] would treat the followers as interchangeable, in a search by
@@ -81,7 +79,15 @@ pub struct Expectation {
 impl Expectation {
     /// What a row must show, and in how many steps; `None` if nothing is expected of it.
     fn of(&self, goal: Goal) -> Option<(Outcome, Option<usize>)> {
+        let is_listed = self.violated.iter().any(|(violated, _)| *violated == goal);
         match goal {
+            Goal::Violate(property) if property.kind() == Kind::Witness => None,
+            // A violation elsewhere may entail this one.
+            Goal::Violate(property)
+                if !property.is_invariant() && !is_listed && !self.violated.is_empty() =>
+            {
+                None
+            }
             Goal::Violate(_) | Goal::Lose(_) if self.only.is_some_and(|only| only != goal) => None,
             Goal::Violate(_) | Goal::Lose(_) => {
                 let steps = self.violated.iter().find(|v| v.0 == goal).map(|v| v.1);
@@ -332,7 +338,7 @@ impl Report {
     /// replication tolerates.
     pub fn loss(&self) -> Option<&Row> {
         let is_loss =
-            |row: &&Row| row.result == Outcome::Witnessed && AcksGoal::by_id(row.id).is_some();
+            |row: &&Row| row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
         self.properties.iter().find(is_loss)
     }
 
@@ -397,82 +403,71 @@ fn run_once(
     let system = make(job.protocol.clone(), job.bounds.clone(), is_audit.into());
     let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let target = job.target();
-    let goals = match target {
-        Target::One(goal) => vec![goal],
-        Target::Acks(_) => Vec::new(),
-        Target::All(checks) => Goal::rows(checks).collect(),
-    };
+    let mut goals = target.goals(&system);
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
     let search = |target, files: &Files| {
         let reductions = Reductions::of(&job.protocol, &job.bounds, target).filter(|_| reduces);
         search_for(&system, (target, reductions), limits, files)
     };
-    let (mut found, mut hits) = search(target, files)?;
-    let mut acks_goals = target.acks_goals(&system);
+    let mut found = search(target, files)?;
     // A lost record must be reported even if the one requested property holds. Look for the loss in
     // a second search, because a combined search would continue after finding a violation.
     let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
-    let is_invariant = matches!(
-        target,
-        Target::One(Goal::Violate(_)) | Target::Acks(AcksGoal::LeaderKeeps | AcksGoal::AtMostOnce)
-    );
-    if is_invariant && may_lose && found.figures.bound.is_none() {
+    if may_hide_a_loss(target) && may_lose && found.figures.bound.is_none() {
         let files = Files { kept: None, ..files.clone() };
-        let (second, loss) = search(Target::Acks(AcksGoal::DataLoss), &files)?;
-        acks_goals.extend(loss.iter().map(|hit| hit.0));
-        hits.extend(loss);
+        let second = search(Target::One(DATA_LOSS), &files)?;
+        if second.length(DATA_LOSS).is_some() {
+            goals.push(DATA_LOSS);
+        }
         found.figures.bound = second.figures.bound.filter(|bound| *bound != Bound::Goal);
+        found.paths.extend(second.paths);
+        found.unled.extend(second.unled);
     }
-    let of = |goal: Goal| {
-        let path = found.path(goal).cloned();
-        let length_only = || found.unled.iter().find(|hit| hit.0 == goal).map(|hit| hit.1);
-        let cycle_start = found.rounds.iter().find(|hit| hit.0 == goal).map(|hit| hit.1 + 1);
-        (path.as_ref().map(Vec::len).or_else(length_only), path, cycle_start)
-    };
-    let exhausted = found.figures.bound.is_none();
-    let settled = |goal: &Goal| exhausted && !found.open.contains(goal);
-    let expected = |goal| job.expected.as_ref().and_then(|e| e.of(goal));
-    let rows = goals.into_iter().map(|it| row(it.row(), expected(it), of(it), settled(&it)));
-    let acks_rows = acks_goals.into_iter().map(|goal| acks_row(job, goal, &hits, exhausted));
-    let properties = rows.chain(acks_rows).collect();
+    let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
     let names = (&Action::KINDS[..], &Partition::guard_names()[..]);
     let report = Report::new(job.subject(), found.figures, names, properties, started);
     Ok(Report { outside_claim: found.outside_claim, symmetry: job.symmetry, ..report })
 }
 
-fn acks_row(job: &Job, goal: AcksGoal, hits: &[AcksHit], exhausted: bool) -> Row {
-    let hit = hits.iter().find(|hit| hit.0 == goal);
-    let mut path = hit.and_then(|hit| hit.2.clone());
-    // Show the loss with the weaker acks setting. The path stays valid, because states do not
-    // record a produce's acks, and a shortest path completes no delayed produce.
-    if let (AcksGoal::DataLoss, Some(weak)) = (goal, weak_acks(&job.bounds.acks)) {
-        for action in path.iter_mut().flatten() {
-            if let Action::Produce { acks, .. } = action {
-                *acks = weak;
-            }
-        }
-    }
-    let all_hold = job.expected.as_ref().is_some_and(|e| e.only.is_none() && e.violated.is_empty());
-    let expected = (all_hold && goal.kind() == Kind::Always).then_some((Outcome::Holds, None));
-    row((goal.id(), goal.kind()), expected, (hit.map(|hit| hit.1), path, None), exhausted)
+const DATA_LOSS: Goal = Goal::Violate(Property::DataLoss);
+
+/// Whether the target is a single property that can hold although a record is lost.
+fn may_hide_a_loss(target: Target) -> bool {
+    let Target::One(Goal::Violate(property)) = target else { return false };
+    property.kind() == Kind::Always && property != Property::OneCopySuffices
 }
 
-fn row(
-    (id, kind): (&'static str, Kind),
-    expected: Option<(Outcome, Option<usize>)>,
-    (steps, path, round_from): (Option<usize>, Option<Vec<Action>>, Option<usize>),
-    settled: bool,
-) -> Row {
+fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
+    let (id, kind) = goal.row();
+    let steps = found.length(goal);
+    let is_settled = found.figures.bound.is_none() && !found.open.contains(&goal);
+    let expected = job.expected.as_ref().and_then(|expectation| expectation.of(goal));
+    let cycle = found.rounds.iter().find(|(lost, _)| *lost == goal);
+    let mut path = found.path(goal).cloned();
+    if let (DATA_LOSS, Some(path)) = (goal, &mut path) {
+        weaken_acks(path, &job.bounds);
+    }
     Row {
         id,
         kind: kind.name(),
-        result: Outcome::of(kind, steps.is_some(), settled),
-        expected: expected.map(|e| e.0),
-        expected_steps: expected.and_then(|e| e.1),
+        result: Outcome::of(kind, steps.is_some(), is_settled),
+        expected: expected.map(|(outcome, _)| outcome),
+        expected_steps: expected.and_then(|(_, steps)| steps),
         steps,
-        round_from,
+        round_from: cycle.map(|(_, stem)| stem + 1),
         trace: None,
         told: path.as_ref().map(|path| path.iter().map(ToString::to_string).collect()),
         path,
+    }
+}
+
+/// Shows a loss with the weaker `acks` setting, if the bounds have one. The path stays valid,
+/// because states do not record a produce's acks, and a shortest path completes no delayed produce.
+fn weaken_acks(path: &mut [Action], bounds: &Bounds) {
+    let Some(weak) = weak_acks(&bounds.acks) else { return };
+    for action in path {
+        if let Action::Produce { acks, .. } = action {
+            *acks = weak;
+        }
     }
 }

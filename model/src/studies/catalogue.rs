@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::progress::Progress;
 use klog_trace::open::property::{Kind, Property};
@@ -17,7 +16,7 @@ use crate::open::protocol::recovery::RecoveryFault;
 use crate::open::search::bfs::Bfs;
 use crate::open::search::record::{Purpose, diverges_at, record, record_corrected};
 use crate::open::search::scenario::{self, Scenario, Suite};
-use crate::open::search::{Files, Goal, Limits, Target, search, search_for};
+use crate::open::search::{Goal, Limits, search};
 use crate::open::studies::scripts;
 use crate::open::system::System;
 
@@ -120,7 +119,7 @@ pub fn catalogue() -> Vec<Entry> {
             scenario: fault.info().scenario,
             path: PathSource::Search,
             protocol: Protocol::klog().with_recovery_faults(&[fault]),
-            row: AcksGoal::OneCopySuffices.id(),
+            row: Property::OneCopySuffices.id(),
         });
     }
     for (name, protocol, row, bounds, script) in [scripts::scripts(), scripts::corners()].concat() {
@@ -180,14 +179,7 @@ fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Acti
 }
 
 fn shortest_path(system: &Arc<System>, row: &str) -> Option<Vec<Action>> {
-    let Some(goal) = Goal::of(row) else {
-        let target = Target::Acks(AcksGoal::by_id(row)?);
-        return search_for(system, (target, None), &Limits::default(), &Files::default())
-            .ok()?
-            .1
-            .pop()?
-            .2;
-    };
+    let goal = Goal::of(row)?;
     let mut path = search(system, Some(goal), &Limits::default()).path(goal)?.clone();
     if let Goal::Lose(progress) = goal {
         extend_to_divergence(system, progress, &mut path);
@@ -215,8 +207,7 @@ impl Entry {
         };
         // The real code must match a correct protocol's trace, and diverge from a faulty one's.
         let folder = if self.protocol.is_correct() { "conform" } else { "diverge" };
-        let kind = Goal::of(self.row).map(|goal| goal.row().1);
-        Some(match kind.or(AcksGoal::by_id(self.row).map(AcksGoal::kind))? {
+        Some(match Goal::of(self.row)?.row().1 {
             Kind::Witness => {
                 vec![in_folder(folder, "", record(&system, &path, &purpose("witnessed")))]
             }

@@ -3,7 +3,6 @@
 //! A search finds shorter paths to the same violations. The corner cases of recovery are scripted
 //! here too.
 
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::bounds::{Bounds, Interleaving};
 use klog_trace::open::property::Property;
 use klog_trace::open::witness::Witness;
@@ -57,7 +56,7 @@ pub(crate) fn corners() -> Vec<Script> {
     let one_loss = Bounds { records: 2, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };
     let three = || Bounds { brokers: 3, fences: 2, ..one_loss.clone() };
     let moving = Bounds { min_isr: 2, reassignments: 1, ..one_loss.clone() };
-    let (cut, loss) = (Witness::RecordsLost.id(), AcksGoal::DataLoss.id());
+    let (cut, loss) = (Witness::RecordsLost.id(), Property::DataLoss.id());
     vec![
         ("undecidable-older-committed", Protocol::klog(), cut, three(), undecidable(1)),
         ("undecidable-newer-committed", Protocol::klog(), cut, three(), undecidable(2)),

@@ -2,14 +2,12 @@
 
 use std::borrow::Cow;
 
-use klog_trace::open::acks::AcksGoal;
+use crate::open::protocol::goal::Goal;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Bounds;
-use klog_trace::open::progress::PROGRESS;
-use klog_trace::open::property::PROPERTIES;
-use klog_trace::open::witness::{Transition, WITNESSES};
+use klog_trace::open::property::{Checked, Kind, Property};
+use klog_trace::open::witness::Transition;
 use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message, ProcessState};
-use levelwise::Goal;
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, Start, Step, StepOutcome, Stimulus,
     Summary, System,
@@ -44,6 +42,12 @@ pub struct Partition {
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
+    /// The goals that a search can look for. The engine numbers them from 1, in this order.
+    goals: Vec<Goal>,
+    /// The goals that are checked on steps rather than states, one bit each.
+    step_goals: u64,
+    /// The progress properties, one bit each.
+    progress_goals: u64,
 }
 
 /// An event that is delivered immediately, without passing through the network.
@@ -103,18 +107,6 @@ const GUARDS: [(Request, i16, &str); 16] = [
     (Request::Produce, 45, "produce-45"),
 ];
 
-/// Bit mask of the witnesses that are predicates on a state.
-const STATE_WITNESSES: u64 = {
-    let (mut mask, mut n) = (0, 0);
-    while n < WITNESSES.len() {
-        mask |= (WITNESSES[n].0.is_of_state() as u64) << n;
-        n += 1;
-    }
-    mask
-};
-
-const _: () = assert!(Partition::FIRST_ACKS + AcksGoal::ALL.len() <= 64, "goals are bits of a u64");
-
 impl Partition {
     /// Creates a protocol's actors for these bounds.
     pub fn new(protocol: &Protocol, bounds: &Bounds) -> Self {
@@ -131,7 +123,7 @@ impl Partition {
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
         let may_be_undecided = outside > u8::from(bounds.deletions == 0);
-        Self {
+        let partition = Self {
             bounds: bounds.clone(),
             actor,
             recovery,
@@ -141,7 +133,48 @@ impl Partition {
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
+            goals: Vec::new(),
+            step_goals: 0,
+            progress_goals: 0,
+        };
+        let is_on_request = |goal: &Goal| matches!(goal, Goal::Violate(property) if matches!(property.checked(), Checked::OnRequest));
+        Goal::all().filter(|goal| !is_on_request(goal)).fold(partition, Self::with_goal)
+    }
+
+    /// Adds a goal that a search can look for.
+    #[must_use]
+    pub(super) fn with_goal(mut self, goal: Goal) -> Self {
+        self.goals.push(goal);
+        assert!(self.goals.len() < 64, "the engine has one bit of a u64 for each goal");
+        let bit = 1 << self.goals.len();
+        match goal {
+            Goal::Witness(witness) if !witness.is_of_state() => self.step_goals |= bit,
+            Goal::Lose(_) => self.progress_goals |= bit,
+            Goal::Violate(_) | Goal::Witness(_) => {}
         }
+        self
+    }
+
+    /// The engine's number of a goal, if a search can look for it.
+    pub fn number(&self, goal: Goal) -> Option<usize> {
+        self.numbered_goals().find(|(_, known)| *known == goal).map(|(number, _)| number)
+    }
+
+    pub(crate) fn numbered_goals(&self) -> impl Iterator<Item = (usize, Goal)> {
+        (Self::OUTSIDE_CLAIM + 1..).zip(self.goals.iter().copied())
+    }
+
+    /// Returns the bits of `open` whose goals are hit.
+    #[inline]
+    fn hits(&self, open: u64, is_hit: impl Fn(Goal) -> bool) -> u64 {
+        let mut open = open >> 1 & ((1 << self.goals.len()) - 1);
+        let mut hits = 0;
+        while open != 0 {
+            let index = open.trailing_zeros();
+            hits |= u64::from(is_hit(self.goals[index as usize])) << index;
+            open &= open - 1;
+        }
+        hits << 1
     }
 
     #[must_use]
@@ -160,17 +193,7 @@ impl Partition {
     /// elected uncleanly, and fewer than min ISR brokers lose the same committed record to power
     /// losses. A state that breaks either is outside the guarantee ([`Ghost::outside_claim`]). Such
     /// a state is still explored, but the properties about committed records hold there vacuously.
-    pub const OUTSIDE_CLAIM: usize = PROPERTIES.len();
-
-    /// The goal index of the first witness; the others follow.
-    pub const FIRST_WITNESS: usize = PROPERTIES.len() + 1;
-
-    /// The goal index of the first progress property; the others follow. Each of these goals counts
-    /// the states that satisfy the property's target condition.
-    pub const FIRST_PROGRESS: usize = Self::FIRST_WITNESS + WITNESSES.len();
-
-    /// The goal index of the first [`AcksGoal`]; the others follow.
-    pub(crate) const FIRST_ACKS: usize = Self::FIRST_PROGRESS + PROGRESS.len();
+    pub const OUTSIDE_CLAIM: usize = 0;
 
     /// Converts an actor's output into effects: a message, one metadata record per broker, or an
     /// immediate event. Client traffic and broker registrations are immediate; see docs/limits.md.
@@ -294,7 +317,11 @@ impl System for Partition {
             _ => None,
         });
         let words = Budgets::of(&self.bounds).words()[..self.words()].to_vec();
-        Start { locals, world: Ghost::default(), words, messages: messages.collect() }
+        let checks_acknowledged =
+            self.goals.contains(&Goal::Violate(Property::AcknowledgedSurvives));
+        let world =
+            if checks_acknowledged { Ghost::with_acknowledgements() } else { Ghost::default() };
+        Start { locals, world, words, messages: messages.collect() }
     }
 
     fn queue(&self, item: &QueueItem) -> Option<u64> {
@@ -389,7 +416,7 @@ impl System for Partition {
 
     #[inline]
     fn summarized_goals(&self) -> u64 {
-        !(((1 << PROGRESS.len()) - 1) << Self::FIRST_PROGRESS)
+        !self.progress_goals
     }
 
     fn goal_summary(&self, node: &NodeState) -> u64 {
@@ -445,18 +472,18 @@ impl System for Partition {
         Self::fired_guards(step, each);
     }
 
-    /// Lists the goals in index order: properties, [`Self::OUTSIDE_CLAIM`], witnesses, progress.
-    fn goals(&self) -> Vec<Goal> {
-        let mut goals: Vec<Goal> = PROPERTIES.iter().map(|p| Goal::always(p.0.id())).collect();
-        goals.push(Goal::tally("outside-claim"));
-        goals.extend(WITNESSES.iter().map(|w| Goal::sometimes(w.0.id())));
-        goals.extend(PROGRESS.iter().map(|p| Goal::tally(p.0.id())));
-        goals.extend(AcksGoal::ALL.iter().map(|goal| Goal::sometimes(goal.id())));
-        goals
+    /// The goal of a progress property counts the states that satisfy its target condition.
+    fn goals(&self) -> Vec<levelwise::Goal> {
+        let goals = self.goals.iter().map(|goal| match goal.row() {
+            (id, Kind::Always) => levelwise::Goal::always(id),
+            (id, Kind::Witness) => levelwise::Goal::sometimes(id),
+            (id, Kind::Progress) => levelwise::Goal::tally(id),
+        });
+        [levelwise::Goal::tally("outside-claim")].into_iter().chain(goals).collect()
     }
 
     fn step_goals(&self) -> u64 {
-        (((1 << WITNESSES.len()) - 1) & !STATE_WITNESSES) << Self::FIRST_WITNESS
+        self.step_goals
     }
 
     fn scratch(&self) {}
@@ -469,35 +496,20 @@ impl System for Partition {
     #[inline]
     fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
-        hits(open, 0, &PROPERTIES, |row| row.0.check(&view).is_some())
-            | hits(open, Self::OUTSIDE_CLAIM, &[state.world()], |ghost| ghost.outside_claim())
-            | hits(open, Self::FIRST_WITNESS, &WITNESSES, |row| row.0.holds_in(&view))
-            | hits(open, Self::FIRST_PROGRESS, &PROGRESS, |row| row.0.is_done(&view))
-            | hits(open, Self::FIRST_ACKS, AcksGoal::ALL, |goal| {
-                goal.is_hit(&view, state.client().produced, &self.bounds.acks)
-            })
+        let outside_claim = u64::from(state.world().outside_claim()) << Self::OUTSIDE_CLAIM;
+        let hits = self.hits(open, |goal| match goal {
+            Goal::Violate(property) => property.check(&view).is_some(),
+            Goal::Witness(witness) => witness.holds_in(&view),
+            Goal::Lose(progress) => progress.is_done(&view),
+        });
+        hits | outside_claim & open
     }
 
     fn judge_step(&self, (): &mut (), action: Action, step: &Step<'_, '_, Self>, open: u64) -> u64 {
         let envelope = |number: &u32| &step.message(*number).message().expect("sent").envelope;
         let sent: SmallVec<[&Envelope; 4]> = step.told.sent.iter().map(envelope).collect();
-        let (before, after) = (self.view(step.before), self.view(step.state));
-        let answers = &step.told.answers;
-        let seen =
-            Transition { before: &before, action: &action, after: &after, sent: &sent, answers };
-        hits(open, Self::FIRST_WITNESS, &WITNESSES, |row| row.0.occurs_in(&seen))
+        let views = [&self.view(step.before), &self.view(step.state)];
+        let seen = Transition::new(views, &action, &sent, &step.told.answers);
+        self.hits(open, |goal| matches!(goal, Goal::Witness(witness) if witness.occurs_in(&seen)))
     }
-}
-
-/// Returns the mask of the goals in `table` that are hit and still sought (`open`). `table[i]`
-/// corresponds to bit `first + i` of both masks.
-#[inline]
-fn hits<T>(open: u64, first: usize, table: &[T], is_hit: impl Fn(&T) -> bool) -> u64 {
-    let (mut open, mut hits) = (open >> first & ((1 << table.len()) - 1), 0);
-    while open != 0 {
-        let n = open.trailing_zeros();
-        hits |= u64::from(is_hit(&table[n as usize])) << n;
-        open &= open - 1;
-    }
-    hits << first
 }

@@ -4,7 +4,7 @@ use klog_trace::open::action::Node;
 use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds::{Bounds, Budget};
 use klog_trace::open::view::{Policy, ProcessState, Role};
-use klog_trace::open::{Action, BrokerView, ControllerView, Ghost, Image, World};
+use klog_trace::open::{Acks, Action, BrokerView, ControllerView, Ghost, Image, World};
 use levelwise::system::Step;
 
 use crate::open::protocol::broker::isr;
@@ -217,6 +217,12 @@ impl World for StateView<'_, '_> {
     }
     fn ghost(&self) -> &Ghost {
         self.row.world()
+    }
+    fn acks(&self) -> &[Acks] {
+        &self.partition.bounds.acks
+    }
+    fn appended(&self) -> u8 {
+        self.row.client().produced
     }
     fn always_recovers(&self) -> bool {
         self.partition.always_recovers

@@ -211,9 +211,12 @@ fn has_harmless_losses(ghost: &Ghost) -> bool {
 /// Returns the ghost state without its power-loss history, if no further power loss is possible and
 /// replication tolerates the losses so far.
 fn without_losses(state: &State<'_>) -> Option<Ghost> {
-    let ghost = state.ghost();
-    let over = !state.budgets().has(Budget::PowerLosses);
-    (over && has_harmless_losses(ghost)).then(|| Ghost { lost: Vec::new(), ..ghost.clone() })
+    if state.budgets().has(Budget::PowerLosses) || !has_harmless_losses(state.ghost()) {
+        return None;
+    }
+    let mut ghost = state.ghost().clone();
+    ghost.lost.clear();
+    Some(ghost)
 }
 
 /// The oldest partition epoch in a queued item, if it has any.

@@ -92,14 +92,18 @@ fn small() -> Vec<Bounds> {
 /// the depth, the number of states after too many failures, and the length of the shortest path to
 /// each property and witness.
 fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
-    let mut lengths: Vec<Option<usize>> = vec![None; PROPERTIES.len() + WITNESSES.len()];
+    let mut lengths: Vec<Option<usize>> = vec![None; 64];
+    let goals = || Goal::all().filter(|goal| !matches!(goal, Goal::Lose(_)));
     let (space, partition) = (system.space(), system.space().system());
     let (mut outside, mut worker) = (0, levelwise::Space::worker(space));
     let visit = |row: &Vec<u32>, depth: usize| {
         let row = &system.state(row);
         outside += u64::from(row.ghost().outside_claim());
-        for (n, (property, _, _)) in PROPERTIES.iter().enumerate() {
-            if property.check(&system.view(row)).is_some() {
+        for (n, goal) in goals().enumerate() {
+            if let Goal::Violate(property) = goal
+                && system.checks(property)
+                && property.check(&system.view(row)).is_some()
+            {
                 lengths[n].get_or_insert(depth - 1);
             }
         }
@@ -109,10 +113,11 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
             let mut after = row.clone();
             let mut step = space.step(&mut worker, row, &mut after);
             partition.take(&mut step, action);
-            let goals = partition.judge_step(&mut (), action, &step, u64::MAX);
-            let witnessed = goals >> Partition::FIRST_WITNESS;
-            for n in (0..WITNESSES.len()).filter(|n| witnessed & 1 << n != 0) {
-                lengths[PROPERTIES.len() + n].get_or_insert(depth);
+            let hits = partition.judge_step(&mut (), action, &step, u64::MAX);
+            let is_hit =
+                |goal| partition.number(goal).is_some_and(|number| hits >> number & 1 != 0);
+            for (n, _) in goals().enumerate().filter(|(_, goal)| is_hit(*goal)) {
+                lengths[n].get_or_insert(depth);
             }
         }
         true
@@ -126,7 +131,7 @@ fn naive(system: &System) -> (u64, u64, u64, u64, Vec<(&'static str, usize)>) {
     let keys = RefCell::new(Keys::default());
     let key = |row: &Vec<u32>| keys.borrow_mut().of(&system.state(row));
     let counts = exact::search(system.initial().row(), key, successors, visit);
-    let rows = Goal::every_row().zip(lengths);
+    let rows = goals().zip(lengths);
     let lengths = rows.filter_map(|(goal, length)| Some((goal.row().0, length?))).collect();
     let (unique, generated) = (counts.unique as u64, counts.generated as u64);
     (unique, generated, counts.depth as u64, outside, lengths)

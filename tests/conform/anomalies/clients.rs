@@ -32,9 +32,7 @@ use klog_model::open::system::state::{State, StateExt as _};
 use klog_model::open::system::{self, System};
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Elr};
-use klog_trace::open::{
-    Acks, Action, BrokerView, ClientResponse, ClusterView, Ghost, Trace, World,
-};
+use klog_trace::open::{Acks, Action, BrokerView, ClientResponse, ClusterView, Trace, World};
 
 use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
 use crate::adapter::{AdapterError, Cluster, IdleSource, Storage};
@@ -226,12 +224,8 @@ impl ClusterClients {
     /// Attaches clients to a cluster that has taken no step yet.
     pub fn new<D: Storage>(cluster: &Cluster<D>, bounds: &Bounds) -> Result<Self, AdapterError> {
         let brokers = (1..=cluster.brokers()).map(|id| broker_view(cluster, id));
-        let view = ClusterView {
-            brokers: brokers.collect::<Result<_, _>>()?,
-            controller: cluster.observe_controller()?,
-            policy: bounds.policy(),
-            ghost: Ghost::default(),
-        };
+        let brokers = brokers.collect::<Result<_, _>>()?;
+        let view = ClusterView::new(brokers, cluster.observe_controller()?, bounds.policy());
         Ok(Self { inner: Clients::default(), view, polled_steps: 0 })
     }
 

@@ -10,8 +10,7 @@ use klog_trace::open::message::Kind;
 use klog_trace::open::trace::{CommittedRecord, DiscardedMessage, fnv1a};
 use klog_trace::open::usage::print_error;
 use klog_trace::open::{
-    BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Ghost, Step,
-    Trace,
+    BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Step, Trace,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -65,13 +64,11 @@ impl Run {
     pub fn states(&self, trace: &Trace) -> Vec<ClusterView> {
         let mut states: Vec<ClusterView> = Vec::new();
         for observed in &self.observed {
-            let mut state = ClusterView {
-                brokers: observed.brokers.clone(),
-                controller: observed.controller.clone(),
-                policy: trace.header.bounds.policy(),
-                ghost: states.last().map_or_else(Ghost::default, |before| before.ghost.clone()),
-            };
+            let policy = trace.header.bounds.policy();
+            let mut state =
+                ClusterView::new(observed.brokers.clone(), observed.controller.clone(), policy);
             if let Some(before) = states.last() {
+                state.ghost = before.ghost.clone();
                 state.update_ghost(trace.steps[states.len() - 1].action, before, &observed.answers);
             }
             states.push(state);

@@ -10,7 +10,7 @@ use klog_model::open::protocol::node::NodeActor;
 use klog_model::open::protocol::rules::{Rules, Trigger};
 use klog_model::open::system::System;
 use klog_trace::open::bounds::{Bounds, Unclean};
-use klog_trace::open::property::{PROPERTIES, Property};
+use klog_trace::open::property::Property;
 use klog_trace::open::{Action, ClusterView, Image, Trace, World as _};
 
 use super::driver::Run;
@@ -63,7 +63,7 @@ pub(super) fn is_leaderless(image: &Image, bounds: &Bounds) -> bool {
 /// Every finding along a run, with the first step after which it holds.
 pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
     let states = run.states(trace);
-    let violated = PROPERTIES.iter().map(|row| Finding::Violated(row.0));
+    let violated = Property::invariants().map(Finding::Violated);
     let first = |finding: Finding| {
         // After a clock change, do not report a stalled produce until the leader has had the chance
         // to shrink the ISR.

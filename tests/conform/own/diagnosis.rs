@@ -12,7 +12,7 @@ use klog_model::open::system::state::StateExt as _;
 use klog_model::open::system::{Outcome, System};
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Bounds;
-use klog_trace::open::property::{PROPERTIES, Property, Reason};
+use klog_trace::open::property::{Property, Reason};
 use klog_trace::open::view::Policy;
 use klog_trace::open::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
 
@@ -135,9 +135,8 @@ fn find_violation<B: Broker>(
     threads: usize,
 ) -> Option<Violation> {
     let found = search(system, None, &Limits { threads, ..Limits::default() });
-    let mut paths: Vec<(Property, &Vec<Action>)> = PROPERTIES
-        .iter()
-        .filter_map(|&(property, ..)| Some((property, found.path(Goal::Violate(property))?)))
+    let mut paths: Vec<(Property, &Vec<Action>)> = Property::invariants()
+        .filter_map(|property| Some((property, found.path(Goal::Violate(property))?)))
         .collect();
     paths.sort_by_key(|(property, path)| match property {
         Property::CommittedSurvives => (0, 0),
@@ -166,8 +165,7 @@ struct ObservedWorld {
 impl ObservedWorld {
     fn initial<B: Broker>(system: &System, brokers: &Brokers<B>) -> Self {
         let controller = system.initial().controller().clone();
-        let (policy, ghost) = (system.bounds.policy(), Ghost::default());
-        let view = ClusterView { brokers: brokers.views(), controller, policy, ghost };
+        let view = ClusterView::new(brokers.views(), controller, system.bounds.policy());
         Self { view, consumers: brokers.consumers() }
     }
 
@@ -178,8 +176,9 @@ impl ObservedWorld {
         action: Action,
         outcome: &Outcome<'_>,
     ) -> Self {
-        let controller = outcome.row.controller().clone();
-        let view = ClusterView { brokers: brokers.views(), controller, ..self.view.clone() };
+        let mut view = self.view.clone();
+        view.brokers = brokers.views();
+        view.controller = outcome.row.controller().clone();
         let mut after = Self { view, consumers: brokers.consumers() };
         if let Some(ghost) = self.ghost().after(self, &after, action, &outcome.answers) {
             after.view.ghost = ghost;

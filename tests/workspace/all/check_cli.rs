@@ -6,9 +6,8 @@ use std::fs;
 use klog_model::open::protocol::LADDER;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::scenario::scenarios;
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::progress::PROGRESS;
-use klog_trace::open::property::PROPERTIES;
+use klog_trace::open::property::Property;
 use klog_trace::open::witness::WITNESSES;
 use serde_json::Value;
 
@@ -49,7 +48,7 @@ fn an_unknown_name_ends_with_2_and_names_the_known_ones() {
     let scenarios: Vec<&str> = scenarios().iter().map(|s| s.name).collect();
     let protocols: Vec<&str> = LADDER.iter().map(|r| r.0).collect();
     let faults: Vec<&str> = Fault::ALL.iter().map(|f| f.info().name).collect();
-    let properties = PROPERTIES.iter().map(|p| p.1);
+    let properties = Property::invariants().map(Property::id);
     let properties: Vec<&str> = properties.chain(WITNESSES.iter().map(|w| w.1)).collect();
     for (flag, known) in [
         ("--scenario", scenarios),
@@ -472,7 +471,7 @@ fn the_document_has_exactly_its_documented_keys() {
     assert_eq!(run["verdict"], "exhausted");
     assert_eq!(run["bounded_by"], Value::Null);
     let rows = run["properties"].as_array().expect("a list of rows");
-    assert_eq!(rows.len(), PROPERTIES.len() + WITNESSES.len() + 1, "and data-loss");
+    assert_eq!(rows.len(), Property::invariants().count() + WITNESSES.len() + 1, "and data-loss");
     for row in rows {
         assert_eq!(keys(row), BTreeSet::from(ROW));
     }
@@ -508,7 +507,7 @@ fn the_lists_name_what_there_is() {
             "faults",
             Fault::ALL.len() + klog_model::open::protocol::recovery::RecoveryFault::ALL.len(),
         ),
-        ("properties", PROPERTIES.len() + PROGRESS.len() + WITNESSES.len() + AcksGoal::ALL.len()),
+        ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
         ("cases", klog_model::open::studies::cases::cases().count()),
         ("scenarios", scenarios().len()),
         ("actions", klog_trace::open::Action::KINDS.len()),

@@ -11,8 +11,8 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::recovery::{Holding, RecoveryFault, Standing, elects};
 use klog_model::open::system::System;
 use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::acks::AcksGoal::OneCopySuffices;
 use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::property::Property::OneCopySuffices;
 use klog_trace::open::{Acks, Action, ClusterView, Trace};
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use klog_check::question;
 use klog_host::os::ReservedPort;
 use klog_model::open::search::scenario::by_name;
 use klog_model::open::system::System;
-use klog_trace::open::property::PROPERTIES;
+use klog_trace::open::property::Property;
 use stateright::Model as _;
 
 use crate::chromium::Chromium;
@@ -39,7 +39,7 @@ fn a_counterexample_is_found_and_its_state_can_be_read() {
     chromium.wait(&format!("{shown}.includes('b2: follows b1 e0, up')"));
     chromium.wait("document.body.innerText.includes('Always')");
     let listed = chromium.text("document.querySelector('nav').innerText");
-    for (_, id, _) in PROPERTIES {
+    for id in Property::invariants().map(Property::id) {
         assert!(listed.contains(&format!("Always {id}")), "{id}: {listed}");
     }
 

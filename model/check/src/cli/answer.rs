@@ -11,7 +11,7 @@ use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
 use klog_model::open::search::text::{self, counted};
 use klog_model::open::system::System;
 use klog_trace::open::Acks;
-use klog_trace::open::acks::{AcksGoal, Loss, given_up, weak_acks};
+use klog_trace::open::acks::{Loss, weak_acks};
 use klog_trace::open::progress::PROGRESS;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::{Kind, Property};
@@ -80,7 +80,7 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if culprits.is_empty() && row.id == CommittedSurvives.id() {
         lines.extend(cause_of(run, row).map(explain));
     }
-    if culprits.is_empty() && row.id == AcksGoal::OneCopySuffices.id() {
+    if culprits.is_empty() && row.id == Property::OneCopySuffices.id() {
         lines.push("klog's rules do this too; see the corner cases in docs/recovery.md.".into());
     }
     lines.extend(blame(&culprits));
@@ -105,7 +105,7 @@ fn meaning(run: &Report, row: &Row) -> String {
     if row.id == CommittedSurvives.id() {
         return ": a committed record is lost".into();
     }
-    if row.id == AcksGoal::OneCopySuffices.id() {
+    if row.id == Property::OneCopySuffices.id() {
         return ": a committed record is given up, although a copy survived".into();
     }
     let reason = || {
@@ -113,7 +113,7 @@ fn meaning(run: &Report, row: &Row) -> String {
         Some(format!(": {}", Property::by_id(row.id)?.check(&view)?))
     };
     let of_progress = PROGRESS.iter().find(|it| it.1 == row.id).map(|it| it.2);
-    let demand = of_progress.or(AcksGoal::by_id(row.id).map(AcksGoal::sentence));
+    let demand = of_progress.or(Property::by_id(row.id).map(Property::sentence));
     reason().or(demand.map(|demand| format!(". It requires that {demand}"))).unwrap_or_default()
 }
 
@@ -121,13 +121,10 @@ fn meaning(run: &Report, row: &Row) -> String {
 fn culprits(run: &Report, row: &Row) -> Vec<String> {
     let (Some(system), Some(path)) = (system(run), &row.path) else { return Vec::new() };
     match (Property::by_id(row.id), row.result) {
-        _ if row.id == AcksGoal::OneCopySuffices.id() => {
-            needed(&system, &|it| given_up(&ending(it, path).0).is_some()).fault_names()
-        }
-        (Some(property), _) => {
+        (Some(property), Outcome::Violated) => {
             needed(&system, &|it| property.check(&ending(it, path).0).is_some()).fault_names()
         }
-        (None, Outcome::Witnessed) => {
+        (_, Outcome::Witnessed) => {
             let Some(&(_, harm)) = ending(&system, path).1.harms().first() else {
                 return Vec::new();
             };
@@ -135,8 +132,8 @@ fn culprits(run: &Report, row: &Row) -> Vec<String> {
         }
         // A replay cannot show a progress violation, so assign blame only if the run has exactly
         // one fault or custom rule.
-        (None, _) if run.faults.len() == 1 => run.faults.clone(),
-        (None, _) => Vec::new(),
+        _ if run.faults.len() == 1 => run.faults.clone(),
+        _ => Vec::new(),
     }
 }
 
@@ -185,7 +182,7 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     let (RunBounds::Scenario(bounds), Some(steps)) = (&run.bounds, row.steps) else {
         return Vec::new();
     };
-    let weak = weak_acks(&bounds.acks).filter(|_| row.id == AcksGoal::DataLoss.id());
+    let weak = weak_acks(&bounds.acks).filter(|_| row.id == Property::DataLoss.id());
     let record = match weak {
         Some(Acks::Leader) => "An acknowledged record",
         Some(_) => "An appended record",
@@ -212,13 +209,13 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     if cause.is_some() && bounds.reassignments > 0 {
         lines.push("A reassignment can leave fewer replicas than the configured min ISR.".into());
     }
-    let read = run.properties.iter().find(|it| it.id == AcksGoal::ReadDataLoss.id());
+    let read = run.properties.iter().find(|it| it.id == Property::ReadDataLoss.id());
     if let Some((read, steps)) = weak.and(read).and_then(|read| Some((read, read.steps?))) {
         let by = cause_of(run, read).map(|it| format!(" ({})", it.name())).unwrap_or_default();
         lines.push(format!("A record that consumers could read is LOST in {steps} steps{by}."));
     }
     lines.extend(cause.map(|_| GUARANTEE.to_owned()));
-    let keeps = |it: &Row| it.id == AcksGoal::OneCopySuffices.id() && it.result == Outcome::Holds;
+    let keeps = |it: &Row| it.id == Property::OneCopySuffices.id() && it.result == Outcome::Holds;
     if cause == Some(Cause::EveryCopyLostPower) && run.properties.iter().any(keeps) {
         lines.push("Even outside the guarantee, one surviving copy was always enough.".into());
     }
@@ -251,7 +248,7 @@ fn result(run: &Report) -> Option<String> {
         ([row], _) => format!("{} holds", row.id),
         _ => "every property holds".to_owned(),
     };
-    let sought_loss = run.properties.iter().any(|row| row.id == AcksGoal::DataLoss.id());
+    let sought_loss = run.properties.iter().any(|row| row.id == Property::DataLoss.id());
     Some(match (run.loss(), sought_loss) {
         (Some(_), _) => {
             format!("For records that the guarantee covers, {holds} within these bounds.")
@@ -270,7 +267,7 @@ fn loss_cause(run: &Report) -> Option<(Cause, usize)> {
 fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
     let (view, history) = ending(&system(run)?, row.path.as_ref()?);
     let mut losses = history.losses();
-    let is_meant = |it: &(Loss, _)| row.id == AcksGoal::DataLoss.id() || it.0.readable;
+    let is_meant = |it: &(Loss, _)| row.id == Property::DataLoss.id() || it.0.readable;
     losses.find(is_meant).and_then(|(loss, fate)| Cause::of(loss, fate, &view))
 }
 

@@ -12,7 +12,7 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::search::Limits;
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::system::System;
-use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::Property;
 use klog_trace::open::usage::{plain_text, print_error};
 use serde_json::json;
 
@@ -273,7 +273,7 @@ fn record_losses(
     folder: &Path,
     files: &mut Vec<String>,
 ) -> Result<(), UsageError> {
-    let property = AcksGoal::DataLoss.id();
+    let property = Property::DataLoss.id();
     let purpose = Purpose { scenario: SCENARIO, property, verdict: "witnessed" };
     for row in &analysis.rows {
         let of_klog = row.klog.as_ref().filter(|_| !protocol.is_correct());

@@ -11,7 +11,7 @@ use klog_model::open::search::text;
 use klog_model::open::studies::cases;
 use klog_trace::open::Action;
 use klog_trace::open::progress::{PROGRESS, Progress, Requirement};
-use klog_trace::open::property::{Kind, PROPERTIES, Property};
+use klog_trace::open::property::{Checked, Kind, Property};
 use klog_trace::open::witness::WITNESSES;
 
 use super::args::{List, ListFormat, Topic};
@@ -140,13 +140,13 @@ fn rule(index: usize) -> Entry {
 
 fn properties() -> Vec<Entry> {
     let entry = |id, description, kind: Kind| Entry::new(id, description).with("kind", kind.name());
-    let safety = PROPERTIES.iter().map(|&(property, id, description)| {
+    let property = |property: Property| {
         let claim = "until an unclean election, or until min ISR brokers have lost the same \
                      committed record in power losses";
-        entry(id, description, Kind::Always)
+        entry(property.id(), property.sentence(), property.kind())
             .with("claimed", if property.within_claim_only() { claim } else { "" })
             .with("note", note(property))
-    });
+    };
     let progress = PROGRESS.iter().map(|&(progress, id, description)| {
         let claim = "within the guarantee, while a member of the ISR or ELR is running, or was \
                      shut down cleanly, in its registered broker epoch; under klog always, unless \
@@ -162,9 +162,9 @@ fn properties() -> Vec<Entry> {
     });
     let witnesses =
         WITNESSES.iter().map(|&(_, id, description)| entry(id, description, Kind::Witness));
-    let of_acks = klog_trace::open::acks::AcksGoal::ALL.iter();
-    let of_acks = of_acks.map(|goal| entry(goal.id(), goal.sentence(), goal.kind()));
-    safety.chain(progress).chain(witnesses).chain(of_acks).collect()
+    let others = Property::ALL.iter().copied().filter(|property| !property.is_invariant());
+    let invariants = Property::invariants().map(property);
+    invariants.chain(progress).chain(witnesses).chain(others.map(property)).collect()
 }
 
 /// Returns the caveats that a property's one-sentence description leaves out.
@@ -175,6 +175,7 @@ fn note(property: Property) -> &'static str {
         }
         Property::AcknowledgedHonestly => "the min ISR is the one that the leader knew",
         Property::EndOffsetKept => "so the end offset that consumers see never decreases (KIP-207)",
+        _ if matches!(property.checked(), Checked::OnRequest) => "checked only with --property",
         _ => "",
     }
 }

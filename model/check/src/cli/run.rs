@@ -11,7 +11,6 @@ use klog_model::open::search::report::{Job, Report, run, run_twice};
 use klog_model::open::search::{
     CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
 };
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::property::Kind;
 use klog_trace::open::usage::print_error;
 use levelwise::ResumeError;
@@ -130,8 +129,7 @@ fn conclude(command: &args::Run, protocol: &Protocol, mut runs: Vec<Report>) -> 
 
 /// Looks up a property or witness: its id and kind.
 pub fn goal(id: &str) -> Result<(&'static str, Kind), UsageError> {
-    let of_acks = AcksGoal::ALL.iter().map(|goal| (goal.id(), goal.kind()));
-    let known: Vec<_> = Goal::rows(Checks::Progress).map(Goal::row).chain(of_acks).collect();
+    let known: Vec<_> = Goal::all().map(Goal::row).collect();
     let id = crate::names::pick("property", id, known.iter().map(|row| row.0), "properties")?;
     Ok(known.into_iter().find(|row| row.0 == id).expect("a known id"))
 }

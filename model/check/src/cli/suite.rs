@@ -351,7 +351,7 @@ impl SuiteRow {
             row.expected_steps = self.steps;
         }
         if self.expect == Expect::LosesNothing {
-            let lost = klog_trace::open::acks::AcksGoal::DataLoss.id();
+            let lost = klog_trace::open::property::Property::DataLoss.id();
             for row in report.properties.iter_mut().filter(|row| row.id == lost) {
                 row.expected = Some(Outcome::NotFound);
             }

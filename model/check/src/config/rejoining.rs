@@ -5,7 +5,7 @@
 //! interleaved. This search can find a loss, but cannot rule one out.
 
 use klog_model::open::search::Limits;
-use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::Property;
 
 use super::failures::Failure;
 use super::finding::Path;
@@ -28,7 +28,7 @@ pub(super) fn loss(trial: &Trial, limits: &Limits) -> Option<Path> {
             failures: trial.failures.without(first),
             starts: vec![stage.run.path],
         };
-        let path = interleavings(&rest, AcksGoal::DataLoss, limits).path?;
+        let path = interleavings(&rest, Property::DataLoss, limits).path?;
         Path::shortened(trial, &path.actions)
     })
 }

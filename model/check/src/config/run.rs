@@ -3,9 +3,9 @@
 
 use klog_model::open::system::System;
 use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Budget;
+use klog_trace::open::property::Property;
 use klog_trace::open::view::Session;
 use klog_trace::open::{Action, ProcessState};
 
@@ -59,9 +59,8 @@ impl<'a> Run<'a> {
         (self.state.broker(n).life, self.state.controller().image.registered(n).state)
     }
 
-    pub fn hits(&self, goal: AcksGoal) -> bool {
-        let (view, produced) = (self.system.view(&self.state), self.state.client().produced);
-        goal.is_hit(&view, produced, &self.system.bounds.acks)
+    pub fn hits(&self, property: Property) -> bool {
+        property.check(&self.system.view(&self.state)).is_some()
     }
 
     /// Takes a step, and returns whether it changed the state. Only then is it added to the path.

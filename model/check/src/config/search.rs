@@ -3,8 +3,8 @@
 use klog_model::open::search::{Confinement, Limits, search_confined};
 use klog_model::open::system::System;
 use klog_trace::open::Action;
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::bounds::Budget;
+use klog_trace::open::property::Property;
 use levelwise::Verdict;
 
 use super::allowance::{Allowance, Processes};
@@ -17,7 +17,7 @@ use crate::refusal::OVERFLOW;
 
 /// Searches for `goal`, with `states` as the state limit. Skips the search if the proof already
 /// rules out a loss.
-pub(super) fn search(trial: &Trial, goal: AcksGoal, states: u64, limits: &Limits) -> Finding {
+pub(super) fn search(trial: &Trial, goal: Property, states: u64, limits: &Limits) -> Finding {
     let proved = proof::covers(trial);
     if proved || states == 0 {
         return Finding { complete: proved, proved, ..Finding::default() };
@@ -25,7 +25,7 @@ pub(super) fn search(trial: &Trial, goal: AcksGoal, states: u64, limits: &Limits
     interleavings(trial, goal, &Limits { states: Some(states), threads: 1, ..limits.clone() })
 }
 
-pub(super) fn interleavings(trial: &Trial, goal: AcksGoal, limits: &Limits) -> Finding {
+pub(super) fn interleavings(trial: &Trial, goal: Property, limits: &Limits) -> Finding {
     let System { protocol, bounds, .. } = &trial.system;
     let is_symmetric = protocol.asymmetric_rule().is_none();
     let make = if is_symmetric { System::up_to_symmetry } else { System::with_seed };

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::action::Node;
+use klog_trace::open::property::Property;
 use klog_trace::open::view::Session;
 use klog_trace::open::{Acks, Action, ProcessState};
 use serde::Serialize;
@@ -83,7 +83,7 @@ impl<'a> Stage<'a> {
     }
 
     pub fn has_lost(&self) -> bool {
-        self.run.hits(AcksGoal::ReadDataLoss)
+        self.run.hits(Property::ReadDataLoss)
     }
 
     pub fn lagging(&self) -> u8 {

@@ -2,7 +2,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use klog_model::open::protocol::{KAFKA, Protocol};
 use klog_model::open::search::{Limits, Observer, search_confined};
-use klog_trace::open::acks::AcksGoal::DataLoss;
+use klog_trace::open::property::Property::DataLoss;
 
 use super::allowance::Allowance;
 use super::failures::Failures;

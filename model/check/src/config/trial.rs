@@ -3,7 +3,7 @@
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::System;
 use klog_trace::open::Action;
-use klog_trace::open::acks::AcksGoal;
+use klog_trace::open::property::Property;
 
 use super::allowance::Allowance;
 use super::failures::Failures;
@@ -45,7 +45,7 @@ impl Trial {
             if !after.is_empty() && run.enabled().contains(&action) {
                 run.take(action);
                 readings = after;
-                is_lost |= run.hits(AcksGoal::DataLoss);
+                is_lost |= run.hits(Property::DataLoss);
             }
         }
         is_lost.then_some(run.path)

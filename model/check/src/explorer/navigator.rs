@@ -8,7 +8,7 @@ use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
 use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::property::{PROPERTIES, Reason, violations};
+use klog_trace::open::property::{Property, Reason, violations};
 use klog_trace::open::trace::Start;
 use klog_trace::open::witness::{Transition, WITNESSES, Witness};
 use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
@@ -415,7 +415,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         let actions = node.actions();
         match violations(&node.view).next() {
             Some((id, _)) => self.side.record(&actions, id, "violated"),
-            None => self.side.record(&actions, PROPERTIES[0].1, "holds"),
+            None => self.side.record(&actions, Property::CommittedSurvives.id(), "holds"),
         }
     }
 }
@@ -427,9 +427,8 @@ fn witnessed(
     step: &Step,
 ) -> impl Iterator<Item = Witness> {
     let sent: Vec<&Envelope> = step.sent.iter().collect();
-    WITNESSES.map(|row| row.0).into_iter().filter(move |witness| {
-        let (action, answers) = (&step.action, &step.answers[..]);
-        witness.occurs_in(&Transition { before, action, after, sent: &sent, answers })
+    WITNESSES.iter().map(|row| row.0).filter(move |witness| {
+        witness.occurs_in(&Transition::new([before, after], &step.action, &sent, &step.answers))
     })
 }
 

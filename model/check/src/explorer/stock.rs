@@ -10,11 +10,11 @@ use klog_model::open::system::network;
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_show::lanes::lanes_text;
 use klog_show::{sequence, text};
-use klog_trace::open::acks::AcksGoal;
 use klog_trace::open::bounds::Budget;
-use klog_trace::open::property::{Kind, PROPERTIES};
+use klog_trace::open::property::Kind;
+use klog_trace::open::property::Property;
 use klog_trace::open::{Action, ClusterView, Connection, World as _};
-use stateright::{Model, Path, Property};
+use stateright::{Model, Path};
 
 /// The model, adapted to stateright. Its Explorer checks every invariant in each visited state, and
 /// in all states after "Run to completion".
@@ -35,8 +35,9 @@ impl StockState {
 
     fn view(&self) -> ClusterView {
         let (system, state) = (&self.system, self.decoded());
-        let view = ClusterView::at(&start_of(system, &state), system.bounds.policy());
-        ClusterView { ghost: state.ghost().clone(), ..view }
+        let mut view = ClusterView::at(&start_of(system, &state), system.bounds.policy());
+        view.ghost = state.ghost().clone();
+        view
     }
 }
 
@@ -86,28 +87,18 @@ const CONDITIONS: [fn(&StockModel, &StockState) -> bool; 32] = conditions!(
     0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31
 );
 
-const _: () = assert!(PROPERTIES.len() + AcksGoal::ALL.len() <= CONDITIONS.len());
+const _: () = assert!(Property::ALL.len() <= CONDITIONS.len());
 
 impl StockModel {
-    /// Returns the invariants for the `acks` settings that this scenario's producers use.
-    fn acks_invariants(&self) -> impl Iterator<Item = AcksGoal> {
-        let all = AcksGoal::ALL.iter().copied();
-        all.filter(|goal| goal.kind() == Kind::Always && self.0.checks(*goal))
-    }
-
-    /// The ids of the invariants that `check run` checks.
-    fn invariants(&self) -> impl Iterator<Item = &'static str> {
-        PROPERTIES.iter().map(|row| row.1).chain(self.acks_invariants().map(AcksGoal::id))
+    /// The invariants that `check run` checks.
+    fn invariants(&self) -> impl Iterator<Item = Property> {
+        let all = Property::ALL.iter().copied();
+        all.filter(|property| property.kind() == Kind::Always && self.0.checks(*property))
     }
 
     fn holds(&self, at: usize, state: &StockState) -> bool {
-        let state = state.decoded();
-        let view = self.0.view(&state);
-        if let Some((property, ..)) = PROPERTIES.get(at) {
-            return property.check(&view).is_none();
-        }
-        let goal = self.acks_invariants().nth(at - PROPERTIES.len()).expect("an invariant");
-        !goal.is_hit(&view, state.client().produced, &self.0.bounds.acks)
+        let property = self.invariants().nth(at).expect("an invariant");
+        property.check(&self.0.view(&state.decoded())).is_none()
     }
 
     fn state(&self, row: Vec<u32>) -> StockState {
@@ -137,8 +128,9 @@ impl Model for StockModel {
         self.0.admits(&state.row)
     }
 
-    fn properties(&self) -> Vec<Property<Self>> {
-        self.invariants().zip(CONDITIONS).map(|(id, holds)| Property::always(id, holds)).collect()
+    fn properties(&self) -> Vec<stateright::Property<Self>> {
+        let ids = self.invariants().map(Property::id);
+        ids.zip(CONDITIONS).map(|(id, holds)| stateright::Property::always(id, holds)).collect()
     }
 
     fn format_action(&self, action: &Action) -> String {

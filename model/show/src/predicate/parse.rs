@@ -3,7 +3,7 @@
 use std::fmt;
 
 use klog_trace::open::action::Node;
-use klog_trace::open::property::{PROPERTIES, Property};
+use klog_trace::open::property::Property;
 use klog_trace::open::usage::spelled;
 
 use super::path::{Name, Path, PathError, Segment, Type, broker, root_names};
@@ -214,7 +214,7 @@ impl<'t> Parser<'t> {
     fn atom(&mut self) -> Result<Expr, ParseError> {
         if let Token::Word(word) = self.peek().1
             && let Some(property) =
-                spelled(word, PROPERTIES.iter().map(|row| row.1)).and_then(Property::by_id)
+                spelled(word, Property::invariants().map(Property::id)).and_then(Property::by_id)
         {
             self.next += 1;
             return Ok(Expr::Holds(property));
@@ -351,7 +351,8 @@ impl<'t> Parser<'t> {
                 if let ([Segment { name: Name::Word(word), .. }], true) =
                     (&segments[..], found.is_empty())
                 {
-                    let ids: Vec<String> = PROPERTIES.iter().map(|row| row.1.to_owned()).collect();
+                    let ids: Vec<String> =
+                        Property::invariants().map(|property| property.id().to_owned()).collect();
                     found = suggestions(word, &ids);
                 }
                 self.path_error((error_at, message, found))

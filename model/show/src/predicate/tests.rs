@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use klog_trace::open::ClusterView;
-use klog_trace::open::property::PROPERTIES;
+use klog_trace::open::property::Property;
 use serde_json::Value as Json;
 
 use super::parse::KEYWORDS;
@@ -92,7 +92,8 @@ fn predicates_hold_in_the_expected_states() {
 
 #[test]
 fn every_property_is_a_predicate() {
-    for (property, id, _) in PROPERTIES {
+    for property in Property::invariants() {
+        let id = property.id();
         for state in kip101() {
             assert_eq!(predicate(id).holds(&state), property.check(&state).is_none(), "{id}");
         }
@@ -206,7 +207,7 @@ fn the_examples_in_the_help_parse() {
 fn no_name_has_two_meanings() {
     let mut names = root_names(true);
     names.extend(KEYWORDS.map(str::to_owned));
-    names.extend(PROPERTIES.map(|row| row.1.to_owned()));
+    names.extend(Property::invariants().map(|property| property.id().to_owned()));
     names.sort();
     let twice: Vec<_> = names.windows(2).filter(|pair| pair[0] == pair[1]).collect();
     assert!(twice.is_empty(), "{twice:?}");

@@ -4,9 +4,10 @@
 //! broker by its position in that order. Each state tracks which orders are still possible, and
 //! both elections and the confinement narrow that set.
 
-use klog_trace::open::acks::AcksGoal;
+use crate::open::protocol::goal::Goal::Violate;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Budget;
+use klog_trace::open::property::Property;
 use klog_trace::open::view::Session;
 use klog_trace::open::{Action, ProcessState};
 use levelwise::fingerprint::mix;
@@ -17,7 +18,7 @@ use smallvec::SmallVec;
 use super::safe::full_isr;
 use super::{Reduced, Reductions, Tag, Worker};
 use crate::open::protocol::order::{Order, Orders};
-use crate::open::search::{Limits, Target, acks_number};
+use crate::open::search::{Limits, Target, number};
 use crate::open::system::System;
 use crate::open::system::state::{State, StateExt as _};
 
@@ -61,17 +62,19 @@ pub trait Confinement: Sync {
 pub fn search_confined(
     system: &System,
     by: &dyn Confinement,
-    goal: AcksGoal,
+    property: Property,
     limits: &Limits,
 ) -> (Outcome, Option<Vec<Action>>) {
-    let reductions = Reductions::sound_for(&system.protocol, &system.bounds, Target::Acks(goal));
+    let reductions =
+        Reductions::sound_for(&system.protocol, &system.bounds, Target::One(Violate(property)));
     let renames = reductions.is_some() && by.starts().0.iter().all(Vec::is_empty);
     let orders = Orders::all(if renames { system.bounds.brokers } else { 1 });
     let reduced = Reduced::new(system, reductions.unwrap_or_default());
     let space = Confined { system, reduced, by, orders };
-    let options = limits.options(1 << acks_number(goal), Until::AllHit);
+    let goal = number(system, Violate(property));
+    let options = limits.options(1 << goal, Until::AllHit);
     let outcome = levelwise::search_with_progress(&space, &options, &mut limits.watch.each());
-    let path = outcome.goals[acks_number(goal)].1.map(|hit| {
+    let path = outcome.goals[goal].1.map(|hit| {
         let path = outcome.path(&space, hit).expect("a step is a function of state and action");
         let order = split(path.last()).1.orders.iter().next().expect("some order explains it");
         path.steps.iter().map(|step| order.rename(step.0)).collect()

@@ -103,9 +103,10 @@ fn tagged(row: &[u32], orders: Orders) -> Vec<u32> {
 /// Asserts that the reductions preserve each state's distance to a lost record. Returns how many
 /// states `is_safe` accepts, and how many can lead to a loss.
 fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
-    let (system, goal) = (System::new(protocol(version), bounds.clone()), AcksGoal::DataLoss);
+    let (system, goal) =
+        (System::new(protocol(version), bounds.clone()), Violate(Property::DataLoss));
     let three = Bounds { brokers: 3, ..bounds.clone() };
-    let by = Reductions::of(&system.protocol, &three, Target::Acks(goal)).expect("they apply");
+    let by = Reductions::of(&system.protocol, &three, Target::One(goal)).expect("they apply");
     let (promise, graph) = (by.loss.expect("a loss"), Graph::of(system.space()));
     let distances = graph.distances(|row| {
         let state = system.state(row);
@@ -185,7 +186,7 @@ fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) 
         is_failing
     });
     let is_loss =
-        |row: &[u32]| AcksGoal::ReadDataLoss.is_hit(&system.view(&system.state(row)), 0, &[]);
+        |row: &[u32]| Property::ReadDataLoss.check(&system.view(&system.state(row))).is_some();
     let (promise, mut counts) = (Promise::Commit { min_isr: brokers }, (0, 0));
     for (row, distance) in graph.rows.iter().zip(graph.distances(is_loss)) {
         let state = system.state(row);
@@ -285,7 +286,7 @@ fn an_election_obeys_the_orders_that_are_left() {
 
 #[test]
 fn other_rules_and_bounds_are_searched_in_full() {
-    let (target, five) = (Target::Acks(AcksGoal::DataLoss), bounds(5, 2, "c"));
+    let (target, five) = (Target::One(Violate(Property::DataLoss)), bounds(5, 2, "c"));
     let of = |protocol, bounds| Reductions::of(&protocol, &bounds, target);
     assert_eq!(of(Protocol::klog().with_own("any", |_| {}), five.clone()), None);
     assert_eq!(of(Protocol::klog_with(&[Fault::ElectOutsideIsr]), five.clone()), None);

@@ -192,7 +192,8 @@ fn explore(rules: &Rules, scenario: &Scenario, checks: Checks, limits: &Limits) 
 /// found.
 fn find_kill(rules: &Rules, scenario: &Scenario, limits: &Limits) -> Result<Option<Kill>, Bound> {
     let found = explore(rules, scenario, Checks::Safety, limits);
-    if let Some(kill) = shortest_violation(&found, |goal| matches!(goal, Goal::Violate(_))) {
+    let is_invariant = |goal| matches!(goal, Goal::Violate(property) if property.is_invariant());
+    if let Some(kill) = shortest_violation(&found, is_invariant) {
         return Ok(Some(kill));
     }
     if let Some(panic) = found.figures.panic {

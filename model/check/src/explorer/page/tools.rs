@@ -4,7 +4,7 @@ use klog_show::gist::gist;
 use klog_show::predicate::Watch;
 use klog_show::scene::Scene;
 use klog_trace::open::ClusterView;
-use klog_trace::open::property::{PROPERTIES, Property, Reason};
+use klog_trace::open::property::{Property, Reason};
 use maud::{Markup, html};
 
 use super::{FIND_EXAMPLE, WATCH_EXAMPLE};
@@ -165,8 +165,8 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
     let cause = history.losses().find_map(|(loss, fate)| Cause::of(loss, fate, view));
     let is_outside = view.ghost.outside_claim();
     let is_skipped = |property: Property| is_outside && property.within_claim_only();
-    let (all, skipped) =
-        (PROPERTIES.len(), PROPERTIES.iter().filter(|it| is_skipped(it.0)).count());
+    let all = Property::invariants().count();
+    let skipped = Property::invariants().filter(|property| is_skipped(*property)).count();
     html! {
         details.properties {
             summary {
@@ -181,10 +181,11 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
             }
             dl {
                 @for (id, reason) in violated { dt.violated { "✗ " (id) } dd { (reason) } }
-                @for (property, id, claim) in PROPERTIES {
+                @for property in Property::invariants() {
+                    @let id = property.id();
                     @if is_skipped(property) { dt { "– " (id) } dd { "not promised here" } }
                     @else if violated.iter().all(|it| it.0 != id) {
-                        dt { "✓ " (id) } dd { (claim) }
+                        dt { "✓ " (id) } dd { (property.sentence()) }
                     }
                 }
             }

@@ -6,12 +6,11 @@
 pub mod broker;
 pub mod controller;
 pub mod fault;
-pub(crate) mod goal;
+pub mod goal;
 pub mod node;
 pub(crate) mod order;
 pub(crate) mod producers;
 pub mod proposed;
-pub mod recovery;
 pub mod rules;
 
 use std::fmt;
@@ -20,33 +19,27 @@ use std::sync::Arc;
 use klog_trace::open::Trace;
 
 use crate::open::protocol::fault::Fault;
-use crate::open::protocol::proposed::ProposedFix;
-use crate::open::protocol::recovery::{Recovery, RecoveryFault};
 use crate::open::protocol::rules::Rules;
 
 /// A named set of rules.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Protocol {
-    /// The name of the version in [`LADDER`], regardless of added faults or custom rules.
+    /// The name of the version that the protocol is based on, whatever has been added since.
     pub name: String,
-    /// The broken rules.
+    /// Every broken rule, those of the named version included.
     pub faults: Vec<Fault>,
-    /// Custom rules, which apply after the faults. Faults of [`Recovery`] are stored here too.
+    /// Custom rules, which apply after the faults.
     pub own: Vec<CustomRules>,
+    /// The [names](Self::fault_names) of the faults and custom rules that `name` stands for.
+    pub inherited: Vec<String>,
 }
 
 /// A user-defined change to the rules, with its name; see [`Protocol::with_own`].
 #[derive(Clone)]
 pub struct CustomRules {
     name: String,
-    change: Change,
-}
-
-#[derive(Clone)]
-enum Change {
-    Rules(Arc<dyn Fn(&mut Rules) + Send + Sync>),
-    Recovery(RecoveryFault),
-    Fix(ProposedFix),
+    replace: Arc<dyn Fn(&mut Rules) + Send + Sync>,
 }
 
 impl fmt::Debug for CustomRules {
@@ -60,7 +53,7 @@ pub type Version = (&'static str, &'static str, &'static [Fault]);
 
 /// Every version, oldest first. Each has its own faults and those of all later versions, except
 /// that the oldest lacks `truncation-before-fetch`. docs/limits.md says what each leaves out.
-pub const LADDER: [Version; 8] = [
+pub const LADDER: &[Version] = &[
     ("kafka-0.10", "truncation to the high watermark, no fencing", &[Fault::TruncateToHw]),
     (
         "kafka-0.11",
@@ -122,15 +115,26 @@ pub const KAFKA_ALONE: &[Fault] = &[
     Fault::ClockRegressionCountsAsFresh,
 ];
 
+/// The faults of recovery that every release of Kafka has, as has klog at metadata version 1.
+pub const KAFKA_RECOVERY: &[Fault] = &[Fault::CrashCountsAsPowerLoss, Fault::ElectLastKnownLeader];
+
 impl Protocol {
     /// Returns the version of [`LADDER`] with this name.
     pub fn by_name(name: &str) -> Option<Self> {
         let at = LADDER.iter().position(|version| version.0 == name)?;
-        let faults = LADDER[at..].iter().flat_map(|version| version.2).copied();
-        // The oldest version truncates to its high watermark, and has no OffsetForLeaderEpoch.
-        let faults = faults.filter(|fault| at > 0 || *fault != Fault::TruncationBeforeFetch);
-        let faults = faults.chain(KAFKA_ALONE.iter().copied().filter(|_| name == KAFKA));
-        Some(Self { name: name.into(), faults: faults.collect(), own: Vec::new() })
+        let mut faults: Vec<_> =
+            LADDER[at..].iter().flat_map(|version| version.2).copied().collect();
+        if at == 0 {
+            // The oldest version truncates to its high watermark, and has no OffsetForLeaderEpoch.
+            faults.retain(|fault| *fault != Fault::TruncationBeforeFetch);
+        }
+        if name == KAFKA {
+            faults.extend(KAFKA_ALONE);
+        }
+        if at + 1 < LADDER.len() {
+            faults.extend(KAFKA_RECOVERY);
+        }
+        Some(Self::klog_with(&faults).named(name))
     }
 
     /// The rules of Kafka 4.4.
@@ -145,7 +149,37 @@ impl Protocol {
 
     /// The correct protocol with these rules broken.
     pub fn klog_with(faults: &[Fault]) -> Self {
-        Self { name: "klog".into(), faults: faults.to_vec(), own: Vec::new() }
+        Self {
+            name: "klog".into(),
+            faults: faults.to_vec(),
+            own: Vec::new(),
+            inherited: Vec::new(),
+        }
+    }
+
+    /// Makes the protocol a version of its own, whose name stands for all of its rules so far.
+    #[must_use]
+    pub fn named(self, name: &str) -> Self {
+        Self { name: name.into(), inherited: self.fault_names(), ..self }
+    }
+
+    /// Adds these faults, skipping any that the protocol already has.
+    #[must_use]
+    pub fn with_faults(mut self, faults: &[Fault]) -> Self {
+        for fault in faults {
+            if !self.faults.contains(fault) {
+                self.faults.push(*fault);
+            }
+        }
+        self
+    }
+
+    /// Returns the protocol without the faults that fail this test.
+    #[must_use]
+    pub fn keeping(&self, is_kept: impl FnMut(&Fault) -> bool) -> Self {
+        let mut protocol = self.clone();
+        protocol.faults.retain(is_kept);
+        protocol
     }
 
     /// Adds custom rules. [`Self::rules`] calls `replace` each time, after the faults and any
@@ -160,91 +194,43 @@ impl Protocol {
     /// Panics unless the name consists of lower-case letters, digits and dashes.
     #[must_use]
     pub fn with_own(
-        mut self,
+        self,
         name: &str,
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
         let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
         assert!(!name.is_empty() && name.bytes().all(fits), "`{name}`: use a-z, 0-9 and -");
-        self.own.push(CustomRules {
-            name: format!("own:{name}"),
-            change: Change::Rules(Arc::new(replace)),
-        });
-        self
+        self.with_custom(format!("own:{name}"), replace)
     }
 
     /// Like [`Self::with_own`], but identifies the rule by its source text: `own:(TEXT)`.
     #[must_use]
     pub fn with_own_text(
-        mut self,
+        self,
         text: &str,
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
-        self.own.push(CustomRules {
-            name: format!("own:({text})"),
-            change: Change::Rules(Arc::new(replace)),
-        });
+        self.with_custom(format!("own:({text})"), replace)
+    }
+
+    pub(crate) fn with_custom(
+        mut self,
+        name: String,
+        replace: impl Fn(&mut Rules) + Send + Sync + 'static,
+    ) -> Self {
+        self.own.push(CustomRules { name, replace: Arc::new(replace) });
         self
     }
 
-    /// Adds a fix for one of the protocol's faults.
-    #[must_use]
-    pub fn with_proposed_fix(mut self, fix: ProposedFix) -> Self {
-        self.own.push(CustomRules { name: fix.name().to_owned(), change: Change::Fix(fix) });
-        self
-    }
-
-    pub(crate) fn proposed_fixes(&self) -> Vec<ProposedFix> {
-        let fix =
-            |own: &CustomRules| if let Change::Fix(it) = own.change { Some(it) } else { None };
-        self.own.iter().filter_map(fix).collect()
-    }
-
-    /// Adds these recovery faults, skipping any that the protocol already has.
-    #[must_use]
-    pub fn with_recovery_faults(mut self, faults: &[RecoveryFault]) -> Self {
-        for &fault in faults {
-            if !self.recovery_faults().contains(&fault) {
-                let name = fault.info().name.to_owned();
-                self.own.push(CustomRules { name, change: Change::Recovery(fault) });
-            }
-        }
-        self
-    }
-
-    /// Returns the protocol's recovery faults. A release of Kafka has
-    /// [two](RecoveryFault::OF_KAFKA) that [`Self::fault_names`] does not list.
-    pub fn recovery_faults(&self) -> Vec<RecoveryFault> {
-        let inherited = RecoveryFault::OF_KAFKA.into_iter().filter(|_| self.is_kafka());
-        let added = self.own.iter().filter_map(|own| match own.change {
-            Change::Recovery(fault) => Some(fault),
-            Change::Rules(_) | Change::Fix(_) => None,
-        });
-        inherited.chain(added).collect()
-    }
-
-    /// Returns the recovery rules, with the protocol's recovery faults applied.
-    pub fn recovery(&self) -> Recovery {
-        let mut recovery = Recovery::CORRECT;
-        self.recovery_faults().iter().for_each(|fault| (fault.info().replace)(&mut recovery));
-        recovery
-    }
-
-    /// Whether the protocol is based on a release of Kafka.
-    pub fn is_kafka(&self) -> bool {
-        self.name.starts_with("kafka")
-    }
-
-    /// Rewrites this protocol as `klog` plus an explicit list of faults, so that each fault can be
-    /// removed. The rules stay the same.
+    /// Returns the same rules as `klog` plus changes, so that each change can be removed.
     #[must_use]
     pub fn based_on_klog(&self) -> Self {
-        Self { name: "klog".into(), ..self.clone() }.with_recovery_faults(&self.recovery_faults())
+        Self { name: "klog".into(), inherited: Vec::new(), ..self.clone() }
     }
 
     /// `klog` at metadata version 1, which recovers as Kafka does.
     pub fn former_klog() -> Self {
-        Self::klog().with_recovery_faults(&RecoveryFault::OF_KAFKA)
+        Self::klog_with(KAFKA_RECOVERY)
     }
 
     /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
@@ -253,53 +239,62 @@ impl Protocol {
         if trace.has_former_rules() { Self::former_klog() } else { Self::klog() }
     }
 
+    /// Returns the faults that a trace was recorded with, but that its header may not list. Older
+    /// programs took a release's name, or the format's version, to imply how the partition recovers.
+    pub fn implied_by(trace: &Trace) -> &'static [Fault] {
+        let version = Self::by_name(&trace.header.protocol);
+        let is_release = version.is_some_and(|version| !version.is_correct());
+        if is_release || trace.has_former_rules() { KAFKA_RECOVERY } else { &[] }
+    }
+
     /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
     pub fn of_trace(trace: &Trace) -> Option<Self> {
-        let base = Self { name: trace.header.protocol.clone(), ..Self::klog() };
-        let base = base.with_recovery_faults(&Self::klog_for(trace).recovery_faults());
-        trace.header.faults.iter().try_fold(base, |mut protocol, name| {
-            if let Some(fault) = RecoveryFault::by_name(name) {
-                return Some(protocol.with_recovery_faults(&[fault]));
-            }
-            protocol.faults.push(Fault::by_name(name)?);
-            Some(protocol)
-        })
+        let name = &trace.header.protocol;
+        let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
+        let faults = listed.collect::<Option<_>>()?;
+        let version = Self::by_name(name).unwrap_or_else(|| Self::klog().named(name));
+        Some(Self { faults, ..version }.with_faults(Self::implied_by(trace)))
     }
 
     /// Whether no rule is broken or replaced.
     pub fn is_correct(&self) -> bool {
-        self.faults.is_empty() && self.own.is_empty() && !self.is_kafka()
+        self.faults.is_empty() && self.own.is_empty()
+    }
+
+    /// Whether the named version promises that one surviving copy of a record suffices. One that
+    /// elects the last known leader does not.
+    pub fn promises_one_copy(&self) -> bool {
+        !self.inherited.iter().any(|name| name == Fault::ElectLastKnownLeader.info().name)
     }
 
     /// Returns the rules in force: the correct ones, changed by the faults and then the custom
     /// rules.
     pub fn rules(&self) -> Rules {
-        self.applied_to(Rules::correct())
-    }
-
-    /// Returns the field names of the rules that the faults and custom rules replace.
-    pub fn replaced_rules(&self) -> Vec<&'static str> {
-        // Rules are compared by function address. `black_box` keeps the optimizer from giving one
-        // function two addresses.
-        let correct = std::hint::black_box(Rules::correct());
-        self.applied_to(correct).replaced_since(&correct)
-    }
-
-    fn applied_to(&self, mut rules: Rules) -> Rules {
+        let mut rules = Rules::correct();
         for fault in &self.faults {
             (fault.info().replace)(&mut rules);
         }
         for own in &self.own {
-            if let Change::Rules(replace) = &own.change {
-                replace(&mut rules);
-            }
+            (own.replace)(&mut rules);
         }
         rules
     }
 
+    /// Returns the names of the rules that the faults and custom rules replace.
+    pub fn replaced_rules(&self) -> Vec<&'static str> {
+        self.rules().replaced()
+    }
+
     /// Returns the names of the faults, then those of the custom rules as `own:NAME`.
     pub fn fault_names(&self) -> Vec<String> {
-        let faults = self.faults.iter().map(|f| f.info().name.to_owned());
+        let faults = self.faults.iter().map(|fault| fault.info().name.to_owned());
         faults.chain(self.own.iter().map(|own| own.name.clone())).collect()
+    }
+
+    /// Returns the [names](Self::fault_names) of what has been added to the named version.
+    pub fn added(&self) -> Vec<String> {
+        let mut names = self.fault_names();
+        names.retain(|name| !self.inherited.contains(name));
+        names
     }
 }

@@ -23,9 +23,8 @@ use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;
 
-use crate::open::protocol::Protocol;
 use crate::open::protocol::goal::Goal;
-use crate::open::protocol::recovery::RecoveryFault;
+use crate::open::protocol::{KAFKA_RECOVERY, Protocol};
 use crate::open::system::network::InFlight;
 use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 
@@ -119,7 +118,7 @@ impl System {
 
     /// Returns the same system with the recovery rules of metadata version 1, which are Kafka's.
     pub fn with_former_recovery(&self) -> &Self {
-        let protocol = || self.protocol.clone().with_recovery_faults(&RecoveryFault::OF_KAFKA);
+        let protocol = || self.protocol.clone().with_faults(KAFKA_RECOVERY);
         self.former.get_or_init(|| Box::new(Self::new(protocol(), self.bounds.clone())))
     }
 
@@ -140,7 +139,7 @@ impl System {
 
     /// Whether a search for all properties includes this one.
     pub fn checks(&self, property: Property) -> bool {
-        if property == Property::OneCopySuffices && self.protocol.is_kafka() {
+        if property == Property::OneCopySuffices && !self.protocol.promises_one_copy() {
             return false;
         }
         match property.checked() {

@@ -18,7 +18,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::recovery::RecoveryFault;
 
 /// The faults that have a mutant, in the model's order.
 pub fn mutants() -> impl Iterator<Item = Fault> {
@@ -51,7 +50,6 @@ pub fn inconsistencies() -> Vec<String> {
         .filter(|name| **name != UNWATCHED && klog_check::names::described(name).is_none());
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
     let faults = Fault::ALL.iter().map(|fault| fault.info().name);
-    let faults = faults.chain(RecoveryFault::ALL.iter().map(|fault| fault.info().name));
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));
     let unaccounted = unaccounted.map(|name| {
         format!("{name} needs either a mutant in impl/mutated or a reason in NO_MUTANT, not both")

@@ -249,7 +249,7 @@ impl Question {
         let search = |trial: &Trial, goal| search(trial, goal, states, &limits);
         let harsher = set.harsher(self.settings);
         let harsher = earlier.iter().find(|row| row.failures == harsher && row.lost.is_safe());
-        let harsher = harsher.filter(|_| !self.protocol.recovery().crash_is_clean);
+        let harsher = harsher.filter(|_| !self.protocol.rules().crash_is_clean());
         let lost = if let Some(row) = harsher {
             row.lost.clone()
         } else if orderly.is_none()

@@ -5,8 +5,7 @@
 
 pub mod arguments;
 
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::protocol::recovery::RecoveryFault;
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::Rules;
 use klog_model::open::protocol::{KAFKA, LADDER, Protocol};
 use klog_model::open::search::scenario::{self, Scenario, Suite};
@@ -55,41 +54,42 @@ pub fn shown(typed: &str) -> String {
     typed.chars().take(60).map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
-/// Finds a rule by its name or the name of its field, and returns the rule's name.
+/// Finds a rule by its name or its alias, and returns the rule's name.
 pub fn rule(typed: &str) -> Result<&'static str, String> {
-    rule_or_field(typed).map(plain_rule)
+    rule_or_alias(typed).map(plain_rule)
 }
 
-/// Maps a field of [`Rules`] to the name of its rule. Any other name is returned unchanged.
+/// Maps the alias of a rule to its name. Any other name is returned unchanged.
 pub fn plain_rule(name: &str) -> &str {
-    Rules::NAMES.iter().position(|field| *field == name).map_or(name, |at| Rules::PLAIN_NAMES[at])
+    Rules::info(name).map_or(name, |rule| rule.name)
 }
 
-/// Resolves `typed` to the name of a rule or of its Rust field. The error suggests similar rules,
+/// Resolves `typed` to the name or the alias of a rule. The error suggests similar rules,
 /// and says what each decides.
-pub fn rule_or_field(typed: &str) -> Result<&'static str, String> {
-    spelled(typed, Rules::PLAIN_NAMES.iter().chain(Rules::NAMES).copied()).ok_or_else(|| {
-        let names: Vec<String> = Rules::PLAIN_NAMES.iter().map(ToString::to_string).collect();
-        let mut near = suggestions(typed, &names);
-        // Match only the first seven characters, so that "truncation" also finds "truncates".
-        let stem: String = typed.trim().to_lowercase().chars().take(7).collect();
-        let is_about = |name: &String| name.contains(&stem) || decides(name).contains(&stem);
-        if near.is_empty() && stem.len() > 2 {
-            near.extend(names.into_iter().filter(is_about));
-        }
-        let each = near.iter().take(3).map(|name| format!("`{name}` ({})", decides(name)));
-        let meant = match each.collect::<Vec<_>>().join(", or ") {
-            list if list.is_empty() => list,
-            list => format!(" did you mean {list}?"),
-        };
-        format!("unknown rule `{}`:{meant} `check list rules` describes them all", shown(typed))
-    })
+pub fn rule_or_alias(typed: &str) -> Result<&'static str, String> {
+    spelled(typed, Rules::names().chain(Rules::TABLE.iter().map(|rule| rule.alias))).ok_or_else(
+        || {
+            let names: Vec<String> = Rules::names().map(str::to_owned).collect();
+            let mut near = suggestions(typed, &names);
+            // Match only the first seven characters, so that "truncation" also finds "truncates".
+            let stem: String = typed.trim().to_lowercase().chars().take(7).collect();
+            let is_about = |name: &String| name.contains(&stem) || decides(name).contains(&stem);
+            if near.is_empty() && stem.len() > 2 {
+                near.extend(names.into_iter().filter(is_about));
+            }
+            let each = near.iter().take(3).map(|name| format!("`{name}` ({})", decides(name)));
+            let meant = match each.collect::<Vec<_>>().join(", or ") {
+                list if list.is_empty() => list,
+                list => format!(" did you mean {list}?"),
+            };
+            format!("unknown rule `{}`:{meant} `check list rules` describes them all", shown(typed))
+        },
+    )
 }
 
 /// Returns what a rule decides, taken from the first phrase of its documentation.
 pub fn decides(rule: &str) -> &'static str {
-    let rule = plain_rule(rule);
-    let doc = Rules::PLAIN_NAMES.iter().position(|it| *it == rule).map_or("", |at| Rules::DOCS[at]);
+    let doc = Rules::info(rule).map_or("", |rule| rule.doc);
     let text = doc.split_once(": ").map_or(doc, |it| it.1);
     text.split(['.', ';', ':', ',']).next().unwrap_or_default()
 }
@@ -98,24 +98,17 @@ pub fn decides(rule: &str) -> &'static str {
 /// `KIP-279`, `X1`, `B03`.
 pub fn fault(typed: &str) -> Result<Fault, String> {
     let name = |fault: &Fault| fault.info().name;
-    let of_recovery = RecoveryFault::ALL.iter().map(|it| it.info().name);
     let name = match only("fault", typed, reported(typed).iter().map(name).collect())? {
         Some(name) => name,
-        None => pick("fault", typed, Fault::ALL.iter().map(name).chain(of_recovery), "faults")?,
+        None => pick("fault", typed, Fault::ALL.iter().map(name), "faults")?,
     };
-    Fault::by_name(name)
-        .ok_or_else(|| format!("`{name}` cannot be used here; try `check run --fault {name}`"))
+    Ok(Fault::by_name(name).expect("a known name"))
 }
 
-/// Returns the source and description of the [`Fault`] or [`RecoveryFault`] with this exact name.
+/// Returns the source and description of the [`Fault`] with this exact name.
 pub fn described(fault: &str) -> Option<(&'static str, &'static str)> {
-    let of_rules = Fault::by_name(fault).map(|it| (it.info().report, it.info().sentence));
-    of_rules.or(RecoveryFault::by_name(fault).map(|it| (it.info().report, it.info().sentence)))
-}
-
-/// Finds a recovery fault by its name.
-pub fn recovery_fault(typed: &str) -> Option<RecoveryFault> {
-    RecoveryFault::by_name(spelled(typed, RecoveryFault::ALL.iter().map(|it| it.info().name))?)
+    let info = Fault::by_name(fault)?.info();
+    Some((info.report, info.sentence))
 }
 
 /// Finds a scenario by its name, or by the bug report id of a fault that the scenario detects.
@@ -129,10 +122,7 @@ pub fn scenario(typed: &str) -> Result<Scenario, String> {
             suite: Suite::None,
         });
     }
-    let catching = |fault: &Fault| match fault.info().caught {
-        Detection::By(name, ..) | Detection::With(_, name, ..) => name,
-        Detection::Never(names, _) => names[0],
-    };
+    let catching = |fault: &Fault| fault.info().caught.scenario();
     let name = match only("scenario", typed, reported(typed).iter().map(catching).collect())? {
         Some(name) => name,
         None => {
@@ -189,7 +179,7 @@ pub fn protocol(typed: &str) -> Result<Protocol, String> {
     let parts = parts(typed);
     let name = match rung(parts[0]) {
         Some(name) => name,
-        None => pick("protocol", parts[0], LADDER.map(|version| version.0), "protocols")?,
+        None => pick("protocol", parts[0], LADDER.iter().map(|version| version.0), "protocols")?,
     };
     let version = Protocol::by_name(name).expect("a known name");
     parts[1..].iter().try_fold(version, |protocol, part| match line_of(part) {
@@ -201,15 +191,8 @@ pub fn protocol(typed: &str) -> Result<Protocol, String> {
     })
 }
 
-pub fn with_fault(mut protocol: Protocol, typed: &str) -> Result<Protocol, String> {
-    if let Some(fault) = recovery_fault(typed) {
-        return Ok(protocol.with_recovery_faults(&[fault]));
-    }
-    let fault = fault(typed)?;
-    if !protocol.faults.contains(&fault) {
-        protocol.faults.push(fault);
-    }
-    Ok(protocol)
+pub fn with_fault(protocol: Protocol, typed: &str) -> Result<Protocol, String> {
+    Ok(protocol.with_faults(&[fault(typed)?]))
 }
 
 /// Splits a [`protocol`] at each `+` that is not in a rule.
@@ -269,10 +252,10 @@ mod tests {
             for it in scenario::scenarios() {
                 assert_eq!(scenario(&typed(it.name)).map(|found| found.name), Ok(it.name));
             }
-            for (name, ..) in LADDER {
+            for &(name, ..) in LADDER {
                 assert_eq!(protocol(&typed(name)).expect(name).name, name);
             }
-            for (field, &name) in Rules::NAMES.iter().zip(Rules::PLAIN_NAMES) {
+            for (field, name) in Rules::TABLE.iter().map(|rule| (rule.alias, rule.name)) {
                 assert_eq!((rule(&typed(name)), rule(&typed(field))), (Ok(name), Ok(name)));
             }
         }

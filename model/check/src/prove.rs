@@ -3,7 +3,6 @@
 
 #[cfg(test)]
 mod census;
-mod faults;
 pub mod fixes;
 #[cfg(test)]
 mod tests;
@@ -12,6 +11,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::Rules;
 use klog_model::open::search::report::{Report, Row};
 use klog_proof::obligation::Obligation;
@@ -20,6 +20,7 @@ use klog_proof::spec::Spec;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::Property::OneCopySuffices;
 
+use crate::cause::gap;
 use crate::names;
 use crate::parallel::parallel_map;
 use crate::rule::Line;
@@ -35,7 +36,7 @@ pub const EVERY_STEP: [&str; 7] =
 
 /// Builds the specification with klog's rules, overridden by the one-line rules in `changed`.
 pub fn spec(changed: &[String]) -> Result<Spec, String> {
-    let all = Rules::NAMES.iter().filter_map(|it| correct(it)).chain(changed.to_vec());
+    let all = Rules::names().filter_map(correct).chain(changed.to_vec());
     Spec::new(&all.map(|it| Line::parse(&it).map(Line::for_proof)).collect::<Result<Vec<_>, _>>()?)
 }
 
@@ -53,27 +54,49 @@ pub struct Change {
 
 /// Lists how the protocol differs from klog. If several changes replace a rule, the last one wins.
 pub fn changes(protocol: &Protocol) -> Vec<Change> {
-    let (mut found, mut later) = (Vec::new(), Vec::new());
-    let protocol = protocol.based_on_klog();
-    for (at, name) in protocol.fault_names().into_iter().enumerate().rev() {
-        let typed = names::line_of(&name).and_then(|it| Some((Line::parse(it).ok()?.rule(), it)));
-        let (name, mut rules) = match (protocol.faults.get(at), typed) {
-            (Some(fault), _) => (faults::label(*fault), faults::lines(*fault)),
-            (_, Some((rule, line))) => (format!("`{line}`"), vec![(rule, Some(line.to_owned()))]),
-            _ => {
-                found.push(Change { name, lines: Vec::new(), is_read: false });
+    let mut found = Vec::new();
+    let mut later = Vec::new();
+    for name in protocol.fault_names().into_iter().rev() {
+        let (name, lines) = match (Fault::by_name(&name), names::line_of(&name)) {
+            (Some(fault), _) => (label(fault), lines_of(fault)),
+            (None, Some(line)) => (format!("`{line}`"), vec![line.to_owned()]),
+            // A rule in Rust has no line, so it fails to parse below.
+            (None, None) => (name, vec![String::new()]),
+        };
+        let mut change = Change { name, lines: Vec::new(), is_read: true };
+        for text in lines {
+            let Ok(line) = Line::parse(&text) else {
+                change.is_read = false;
+                continue;
+            };
+            if later.contains(&line.rule()) {
                 continue;
             }
-        };
-        rules.retain(|it| !later.contains(&it.0));
-        later.extend(rules.iter().map(|it| it.0));
-        rules.retain(|it| !it.1.as_deref().is_some_and(crate::rule::is_correct_line));
-        let read = rules.iter().filter(|it| KLOG.rules.contains(it.0));
-        let lines: Vec<String> = read.filter_map(|it| it.1.clone()).collect();
-        found.push(Change { name, is_read: lines.len() == rules.len(), lines });
+            later.push(line.rule());
+            if crate::rule::is_correct_line(&text) {
+                continue;
+            }
+            if KLOG.rules.contains(line.rule()) && line.further_facts().next().is_none() {
+                change.lines.push(text);
+            } else {
+                change.is_read = false;
+            }
+        }
+        found.push(change);
     }
     found.reverse();
     found
+}
+
+/// Returns the fault's name, after its code if it is one of Kafka's gaps.
+fn label(fault: Fault) -> String {
+    let name = fault.info().name;
+    gap(fault).map_or_else(|| name.to_owned(), |gap| format!("{gap} ({name})"))
+}
+
+/// Returns the rules that the fault replaces, each as `--rule` takes it.
+fn lines_of(fault: Fault) -> Vec<String> {
+    fault.info().lines.iter().map(|(rule, expression)| format!("{rule}: {expression}")).collect()
 }
 
 /// Builds the specification with all these changes applied.

@@ -70,7 +70,7 @@ pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> 
 /// search prefers high partition epochs, because a breadth-first search could run out of memory
 /// first. `false` does not prove that the state space is finite.
 pub fn is_endless(protocol: &Protocol, bounds: &Bounds) -> bool {
-    if protocol.own.is_empty() && !protocol.faults.iter().any(|fault| fault.can_be_unbounded()) {
+    if protocol.own.is_empty() && !protocol.faults.iter().any(|fault| fault.info().is_unbounded) {
         return false;
     }
     let climb = |applies_until: u8| {

@@ -3,32 +3,27 @@
 //!
 //! For each rule, [`forms`] lists the [`facts`] (variables) that a line can use, and converts the
 //! line's value into the rule's result.
-//!
-//! A rule of the model is a plain function pointer, which cannot capture a line. So each rule has
-//! [`SLOTS`] global slots, and for each slot a function that evaluates the line stored there. A
-//! slot stays occupied as long as a protocol or system uses its line.
 
 pub mod facts;
 pub mod forms;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules::Rules;
+use klog_model::open::protocol::rules::ControllerFacts;
 use klog_proof::line as proof;
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
 use klog_trace::open::EpochStart;
+use klog_trace::open::view::Session;
 
 use crate::names;
 use facts::{ERRORS, Fact, Gives};
-use forms::{FORMS, Form, Install};
-
-/// How many different one-line replacements of the same rule can be in use at a time.
-pub const SLOTS: usize = 8;
+use forms::Form;
 
 const MAX_BYTES: usize = 1_000;
 
@@ -59,6 +54,8 @@ pub struct Line {
     /// identify the line by this text.
     text: String,
     formula: Formula,
+    /// The names of the facts, in the order in which the formula indexes them.
+    facts: Vec<&'static str>,
 }
 
 impl Line {
@@ -71,19 +68,27 @@ impl Line {
             let expected = "write NAME: EXPRESSION, as in `check list rules`";
             return Err(format!("`{}` is not a rule; {expected}", names::shown(&typed)));
         };
-        // If the rule was typed as its Rust field name, keep that spelling, so that stored traces
+        // If the rule was typed as its alias, keep that spelling, so that stored traces
         // and file names still match.
-        let name = names::rule_or_field(name)?;
+        let name = names::rule_or_alias(name)?;
         let form = Form::of(name).ok_or_else(|| format!("`{name}` {}", forms::ONLY_IN_RUST))?;
-        let facts: Vec<_> = form.facts().map(|fact| (fact.0, fact.1.ty())).collect();
+        let facts: Vec<_> =
+            form.facts().chain(form.further_facts()).map(|fact| (fact.0, fact.1.ty())).collect();
         let scope = Scope { facts: &facts, constants: ERRORS, result: form.gives.ty() };
         let formula = Formula::parse(expression.trim(), &scope).map_err(|e| describe(form, &e))?;
-        Ok(Self { form, text: format!("{name}: {}", expression.trim()), formula })
+        let facts = facts.iter().map(|(name, _)| *name).collect();
+        Ok(Self { form, text: format!("{name}: {}", expression.trim()), formula, facts })
     }
 
     /// The name of the rule that this line replaces.
     pub fn rule(&self) -> &'static str {
         self.form.name
+    }
+
+    /// The further facts that the line reads. The proof does not know them.
+    pub fn further_facts(&self) -> impl Iterator<Item = (usize, &'static str)> {
+        let further = self.facts.iter().copied().enumerate().skip(self.form.facts().count());
+        further.filter(|(index, _)| self.formula.term().reads(*index))
     }
 
     /// Converts the line into the form that the proof reads.
@@ -100,21 +105,31 @@ impl Line {
 
     /// Returns `protocol` with this line in place of the rule of the same name.
     pub fn add_to(self, protocol: Protocol) -> Result<Protocol, String> {
-        let (name, text) = (self.rule(), self.text.clone());
-        let added = protocol.fault_names();
-        if added.iter().filter_map(|it| names::line_of(it)).any(|it| replaces(it, name)) {
+        let name = self.rule();
+        let added = protocol.added();
+        if added.iter().filter_map(|part| names::line_of(part)).any(|line| replaces(line, name)) {
             return Err(format!("the rule `{name}` is given twice; keep one"));
         }
-        match self.form.install {
-            Install::Switch(set) => {
-                let constant: fn() -> bool = if self.truth(&[]) { || true } else { || false };
-                Ok(protocol.with_own_text(&text, move |rules| set(rules, constant)))
-            }
-            Install::Slot(slots, set) => {
-                let lease = slots.lease(self)?;
-                Ok(protocol.with_own_text(&text, move |rules| set(rules, lease.slot())))
-            }
+        if !self.keeps_rejecting() {
+            return Err(format!(
+                "this `{name}` rejects a message of an older epoch that it would accept later, \
+                 but the search drops such messages; let it keep rejecting them"
+            ));
         }
+        WAS_USED.fetch_or(!self.facts.is_empty(), Relaxed);
+        let text = self.text.clone();
+        let line = Arc::new(self);
+        Ok(protocol.with_own_text(&text, move |rules| {
+            (line.form.install)(rules, &line);
+            // An election by logs would never ask this rule, so a line that elects an inactive
+            // broker means the election of the last known leader.
+            let elects = |state| rules.may_elect_last_leader(state, ControllerFacts::default());
+            if name == "may_elect_last_leader"
+                && (elects(Session::Fenced) || elects(Session::ShuttingDown))
+            {
+                rules.elects_by_logs = Arc::new(|| false);
+            }
+        }))
     }
 
     /// Whether a message that this rule rejects for an old leader epoch stays rejected in every
@@ -124,15 +139,16 @@ impl Line {
         // The largest bound on leader epochs or on records that the command line accepts.
         const MAX: u8 = 20;
         let mut older = (0..MAX).flat_map(|of| (of + 1..=MAX).map(move |mine| (of, mine)));
+        let line = Decision { line: self, further: &[] };
         match self.rule() {
             "fence" => older.all(|(of, mine)| {
-                let value = |mine: u8| self.value(&[&of, &mine]);
+                let value = |mine: u8| line.value(&[&of, &mine]);
                 let accepts = |mine| matches!(value(mine), Value::None | Value::Number(0));
                 accepts(mine) || !accepts(mine + 1)
             }),
             "response_is_current" | "diverging_is_current" => older.all(|(of, mine)| {
                 (0..=MAX).all(|offset| {
-                    let accepts = |mine: u8, leo: u8| self.truth(&[&of, &offset, &mine, &leo]);
+                    let accepts = |mine: u8, leo: u8| line.truth(&[&of, &offset, &mine, &leo]);
                     let at_any_leo = || (0..=MAX).any(|leo| accepts(mine, leo));
                     accepts(mine, offset) || !(accepts(mine + 1, offset) || at_any_leo())
                 })
@@ -140,9 +156,27 @@ impl Line {
             _ => true,
         }
     }
+}
+
+/// A line at one place where its rule is decided. Each method takes the rule's own facts.
+struct Decision<'a> {
+    line: &'a Line,
+    /// The rule's further arguments, with their names.
+    further: &'a [(&'static str, &'a dyn Fact)],
+}
+
+impl Decision<'_> {
+    fn fact(&self, facts: &[&dyn Fact], index: usize) -> Value {
+        if let Some(fact) = facts.get(index) {
+            return fact.value();
+        }
+        let name = self.line.facts[index];
+        let found = self.further.iter().find_map(|(argument, fact)| fact.find(argument, name));
+        found.expect("the form lists only facts that its rule is given")
+    }
 
     fn value(&self, facts: &[&dyn Fact]) -> Value {
-        self.formula.value(&|at| facts[at].value())
+        self.line.formula.value(&|index| self.fact(facts, index))
     }
 
     fn truth(&self, facts: &[&dyn Fact]) -> bool {
@@ -170,7 +204,7 @@ impl Line {
     }
 
     fn error(&self, facts: &[&dyn Fact]) -> Option<i16> {
-        let known = match (self.value(facts), self.form.gives) {
+        let known = match (self.value(facts), self.line.form.gives) {
             (Value::None | Value::Number(0), _) => return None,
             (Value::Number(code), Gives::Error(codes)) => {
                 codes.iter().copied().find(|known| i64::from(*known) == code)
@@ -183,7 +217,7 @@ impl Line {
     /// Evaluates a rule whose result is a keyword, such as `append`. Returns the keyword's index
     /// among the rule's possible results.
     fn choice(&self, facts: &[&dyn Fact]) -> usize {
-        let position = match (self.value(facts), self.form.gives) {
+        let position = match (self.value(facts), self.line.form.gives) {
             (Value::Word(word), Gives::Word(words)) => words.iter().position(|it| *it == word),
             _ => None,
         };
@@ -193,12 +227,14 @@ impl Line {
     /// Panics because the expression's value is not a valid result of this rule. Rules cannot
     /// return errors, so [`crate::refusal`] converts the panic into an error message.
     fn fail(&self, facts: &[&dyn Fact]) -> ! {
-        let named = self.form.facts().zip(facts);
-        let named: Vec<_> =
-            named.map(|(it, fact)| format!("{} = {}", it.0, fact.value())).collect();
+        let own = self.line.facts.iter().copied().enumerate().take(facts.len());
+        let describe = |(index, name)| format!("{name} = {}", self.fact(facts, index));
+        let named: Vec<_> = own.chain(self.line.further_facts()).map(describe).collect();
         let place =
             if named.is_empty() { String::new() } else { format!(" for {}", named.join(", ")) };
-        let (text, value, expected) = (&self.text, self.value(facts), self.form.gives.describe());
+        let Line { text, form, .. } = self.line;
+        let value = self.value(facts);
+        let expected = form.gives.describe();
         panic!("{FAILED}{text}` gives {value}{place}; make it give {expected}")
     }
 }
@@ -223,78 +259,27 @@ fn describe(form: &Form, error: &ParseError) -> String {
         "" => "the end".to_owned(),
         rest => format!("`{}`", names::shown(rest)),
     };
-    let remedy = match (&error.suggestions[..], form.fact_names) {
-        ([], "") => "it has no facts (see `check list rules`)".to_owned(),
-        ([], all) => format!("its facts are {} (see `check list rules`)", all.replace(' ', ", ")),
+    let all: Vec<_> = form.facts().chain(form.further_facts()).map(|fact| fact.0).collect();
+    let remedy = match (&error.suggestions[..], &all[..]) {
+        ([], []) => "it has no facts (see `check list rules`)".to_owned(),
+        ([], all) => format!("its facts are {} (see `check list rules`)", all.join(", ")),
         (similar, _) => format!("did you mean {}?", any_of(similar)),
     };
     let message = error.message.replace(char::is_control, "?");
     format!("rule `{}`, at {place}: {message}; {remedy}", form.name)
 }
 
-/// Storage for the [`Line`]s that replace one rule, since a function pointer cannot capture them. A
-/// slot is free if no [`Lease`] refers to its content.
-struct Slots([RwLock<Option<Arc<Line>>>; SLOTS]);
+static WAS_USED: AtomicBool = AtomicBool::new(false);
 
-struct Lease {
-    slot: usize,
-    _line: Arc<Line>,
-}
-
-impl Lease {
-    /// Returns the slot's index. Calling a method makes a closure capture the whole lease, and not
-    /// just one field.
-    fn slot(&self) -> usize {
-        self.slot
-    }
-}
-
-impl Slots {
-    const fn new() -> Self {
-        Self([const { RwLock::new(None) }; SLOTS])
-    }
-
-    fn read(&self, slot: usize) -> std::sync::RwLockReadGuard<'_, Option<Arc<Line>>> {
-        self.0[slot].read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lease(&self, line: Line) -> Result<Lease, String> {
-        static LEASING: Mutex<()> = Mutex::new(());
-        let _alone = LEASING.lock().unwrap_or_else(PoisonError::into_inner);
-        for slot in 0..SLOTS {
-            if let Some(same) = self.read(slot).as_ref().filter(|it| it.text == line.text) {
-                return Ok(Lease { slot, _line: Arc::clone(same) });
-            }
-        }
-        let name = line.rule();
-        if !line.keeps_rejecting() {
-            return Err(format!(
-                "this `{name}` rejects a message of an older epoch that it would accept later, \
-                 but the search drops such messages; let it keep rejecting them"
-            ));
-        }
-        let is_free = |it: &Arc<Line>| Arc::strong_count(it) == 1;
-        let slot = (0..SLOTS).find(|slot| self.read(*slot).as_ref().is_none_or(is_free));
-        let slot =
-            slot.ok_or_else(|| format!("{SLOTS} lines for `{name}` are in use; try again later"))?;
-        let line = Arc::new(line);
-        *self.0[slot].write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&line));
-        Ok(Lease { slot, _line: line })
-    }
-}
-
-/// Whether this process has ever stored a one-line rule in a slot. A rule that is installed by
-/// `Install::Switch` uses no slot, so it does not count.
+/// Whether this process has ever used a one-line rule that has facts.
 pub(crate) fn any_was_used() -> bool {
-    let used = |form: &Form| matches!(form.install, Install::Slot(it, _) if it.read(0).is_some());
-    FORMS.iter().any(used)
+    WAS_USED.load(Relaxed)
 }
 
 /// Returns a warning if the search skips steps that could matter once this rule is replaced. The
 /// search may then miss a counterexample, but any that it finds is real.
 pub fn caveat(name: &str) -> Option<&'static str> {
     let name = names::plain_rule(name);
-    assert!(Rules::PLAIN_NAMES.contains(&name));
     match name {
         "version_is_current" | "validate_proposal" | "rejection_bumps_epoch" => {
             Some("the search drops a proposal with a stale partition epoch on a broken connection")

@@ -9,6 +9,8 @@
 //! after failures that the durability guarantee does not cover.
 
 use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::rules::{RuleInfo, Rules};
 use klog_model::open::search::report::{self, Job, Outcome, Report, Row, RunBounds};
 use klog_model::open::search::scenario::{self, Scenario};
 use klog_model::open::search::{Checks, Files, Goal, Limits, Observer};
@@ -52,16 +54,15 @@ impl Sweep {
     /// then the rest by state count.
     pub fn scenarios(&self) -> Vec<Scenario> {
         let catching = self.catching();
-        let of_recovery = self.protocol.recovery_faults();
+        let added = self.protocol.added();
+        let added = added.iter().filter_map(|name| Fault::by_name(name));
+        let of_recovery: Vec<_> = added.filter(|fault| fault.is_of_recovery()).collect();
         let is_for_recovery = |scenario: &Scenario| {
-            !self.protocol.is_kafka()
-                && of_recovery.iter().any(|it| it.info().scenario == scenario.name)
+            of_recovery.iter().any(|fault| fault.info().caught.scenario() == scenario.name)
         };
         let mut scenarios = scenario::scenarios();
         scenarios.retain(|it| {
-            it.suite == scenario::Suite::Ci
-                || is_for_recovery(it)
-                || catching.iter().any(|run| run.scenario == it.name)
+            it.suite == scenario::Suite::Ci || catching.iter().any(|run| run.scenario == it.name)
         });
         scenarios.sort_by_key(|it| {
             (it.name != DEFAULT_SCENARIO, !is_for_recovery(it), size(it.name, "klog"))
@@ -175,8 +176,9 @@ impl Sweep {
         // Some scenarios lose a record even under the correct rules. Such a loss does not end the
         // sweep.
         let is_usual = run.loss().is_some_and(|row| row.id == goal) && new_loss(run).is_none();
-        let gives_up = !self.protocol.recovery_faults().is_empty()
-            && hits(run, Property::OneCopySuffices.id());
+        let replaced = self.protocol.replaced_rules().into_iter();
+        let changes_recovery = replaced.filter_map(Rules::info).any(RuleInfo::is_of_recovery);
+        let gives_up = changes_recovery && hits(run, Property::OneCopySuffices.id());
         cannot_go_on || gives_up || hits(run, goal) && !is_usual
     }
 }
@@ -187,7 +189,7 @@ fn is_unreachable_unchanged(
     witness: &'static str,
     limits: &Limits,
 ) -> Result<bool, ResumeError> {
-    let protocol = Protocol::by_name(&job.protocol.name).unwrap_or_else(Protocol::klog);
+    let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::klog());
     let symmetry = protocol.asymmetric_rule().is_none();
     let job = Job { protocol, only: Some(witness), symmetry, ..job.clone() };
     let limits = Limits { watch: Observer::default(), ..limits.clone() };

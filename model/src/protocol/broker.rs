@@ -5,7 +5,7 @@ use klog_trace::open::view::{PendingFlush, ProcessState, Role};
 use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
 use crate::open::protocol::node::{Event, LastImage, NodeActor, Outbox, id};
-use crate::open::protocol::rules::{LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
+use crate::open::protocol::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
 pub mod follower;
 pub mod isr;
@@ -70,7 +70,10 @@ pub fn on_event(
             isr::maybe_advance_hw(actor, me, broker, Trigger::Tick);
         }
         Event::ClockJump => isr::age(broker, |_| false),
-        Event::ClockSetback => isr::age(broker, actor.rules.recent_after_setback),
+        Event::ClockSetback => {
+            let at = BrokerFacts::of(broker);
+            isr::age(broker, |was| actor.rules.recent_after_setback(was, at));
+        }
         Event::Resend => isr::resend(actor, me, broker, out),
         Event::Crash => die(actor, broker, ProcessState::Crashed, leo(broker)),
         Event::PowerLoss { keep } => {
@@ -89,16 +92,7 @@ pub fn on_event(
         Event::Flush => {
             broker.flushing = Some(PendingFlush { upto: leo(broker), uncut: leo(broker) });
         }
-        Event::Restart => {
-            broker.flushing = None;
-            // Rule D3: the broker reads and removes its clean shutdown marker before it registers.
-            let marker = (broker.life == ProcessState::Stopped).then_some(broker.broker_epoch);
-            broker.life = ProcessState::Up;
-            let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker));
-            // Records may have been deleted since the checkpoint was written.
-            broker.hw = hw.max(broker.log_start);
-            out.send(id(0), Event::Register { marker });
-        }
+        Event::Restart => restart(actor, broker, out),
         Event::Registered { epoch } => broker.broker_epoch = epoch,
         Event::Checkpoint => broker.hw_checkpoint = broker.hw,
         Event::Disconnected { from } => disconnected(actor, broker, from, out),
@@ -106,6 +100,23 @@ pub fn on_event(
         Event::DeleteRecords { to } => leader::delete_records(actor, broker, to),
         _ => unreachable!("the system sends a broker no {event:?}"),
     }
+}
+
+/// Starts the process again, and registers with the controller (rules B1, D1, D3, Y1).
+fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
+    let is_clean = match broker.life {
+        ProcessState::Stopped => true,
+        ProcessState::Crashed => actor.rules.crash_is_clean(),
+        ProcessState::PowerLost | ProcessState::Up => false,
+    };
+    // The broker reads and removes its clean shutdown marker before it registers.
+    let marker = is_clean.then_some(broker.broker_epoch);
+    broker.life = ProcessState::Up;
+    broker.flushing = None;
+    let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker), BrokerFacts::of(broker));
+    // Records may have been deleted since the checkpoint was written.
+    broker.hw = hw.max(broker.log_start);
+    out.send(id(0), Event::Register { marker });
 }
 
 /// Handles broken connections to a node. A follower retries its fetch immediately, and a leader
@@ -200,8 +211,9 @@ fn apply_metadata(
     if newer && !(image.leader == Some(me) && leader::continues(actor, broker)) {
         leader::resign(actor, broker, out);
     }
-    let overwrites = actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch);
-    let overwrites = overwrites && changed != Some(false);
+    let at = BrokerFacts::of(broker);
+    let overwrites = actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, at)
+        && changed != Some(false);
     let mut brokers_changed = false;
     let is_idle = matches!(broker.role, Role::Follower { leader: None, .. });
     if !image.is_replica(me) {
@@ -231,7 +243,7 @@ fn apply_metadata(
 /// Whether a reassignment is adding this replica. Such a replica starts to fetch without waiting
 /// for a new leader epoch, because the reassignment cannot complete until it has fetched (rule J8).
 fn is_added(me: Node, image: &Image) -> bool {
-    image.assignment.as_ref().is_some_and(|it| it.adding.contains(&me))
+    image.assignment.as_ref().is_some_and(|assignment| assignment.adding.contains(&me))
 }
 
 /// Stops leading and fetching, and deletes the log, when the broker is not assigned (rule J9).
@@ -252,7 +264,7 @@ pub(crate) fn assign(cache: &mut Vec<EpochStart>, epoch: u8, offset: u8) {
     if cache.last().is_some_and(|last| last.epoch == epoch && last.offset <= offset) {
         return;
     }
-    while cache.last().is_some_and(|e| e.epoch >= epoch || e.offset >= offset) {
+    while cache.last().is_some_and(|last| last.epoch >= epoch || last.offset >= offset) {
         cache.pop();
     }
     cache.push(EpochStart { epoch, offset });
@@ -283,11 +295,12 @@ fn truncate(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
 /// Shortens the log and the epoch cache to `to`, and caps the high watermark and the log start
 /// (rule T6).
 fn shorten_log(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
+    let at = BrokerFacts::of(broker);
     let end = leo(broker);
     let to = to.min(end);
     broker.log.truncate(usize::from(to));
     cap_flush(broker, to);
-    broker.epochs = actor.rules.truncate_cache(std::mem::take(&mut broker.epochs), to, end);
+    broker.epochs = actor.rules.truncate_cache(std::mem::take(&mut broker.epochs), to, end, at);
     broker.hw = broker.hw.min(to);
     broker.log_start = broker.log_start.min(to);
 }
@@ -303,7 +316,7 @@ fn cap_flush(broker: &mut BrokerView, to: u8) {
 fn delete(broker: &mut BrokerView, start: u8) {
     broker.log[usize::from(broker.log_start)..usize::from(start)].fill(Record::DELETED);
     broker.log_start = start;
-    let gone = broker.epochs.iter().take_while(|e| e.offset <= start).count();
+    let gone = broker.epochs.iter().take_while(|entry| entry.offset <= start).count();
     if let Some(covering) = gone.checked_sub(1) {
         broker.epochs.drain(..covering);
         broker.epochs[0].offset = start;
@@ -316,16 +329,17 @@ fn truncate_fully(broker: &mut BrokerView, start: u8) {
     broker.epochs.clear();
     broker.cut_off.clear();
     cap_flush(broker, start);
-    (broker.log_start, broker.hw) = (start, start);
+    broker.log_start = start;
+    broker.hw = start;
 }
 
 /// Returns the latest flush if the broker wrongly believes that this flush covers the whole log.
 /// That can happen if offsets were truncated and rewritten after the flush began. A clean shutdown
 /// then skips its final flush (rule D3).
 fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
-    let claims_all =
-        |flush: &PendingFlush| actor.rules.flushed(flush.upto, flush.uncut) >= leo(broker);
-    broker.flushing.filter(claims_all).filter(|flush| flush.uncut < leo(broker))
+    let flush = broker.flushing.filter(|flush| flush.uncut < leo(broker))?;
+    let flushed = actor.rules.flushed(flush.upto, flush.uncut, BrokerFacts::of(broker));
+    (flushed >= leo(broker)).then_some(flush)
 }
 
 /// Simulates a process exit. Volatile state is lost, and the log survives up to offset `keep`, or
@@ -339,7 +353,7 @@ fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8)
     let left = std::mem::take(&mut broker.cut_off);
     let is_whole = keep == leo(broker);
     shorten_log(actor, broker, keep);
-    broker.epochs.retain(|e| e.offset < keep);
+    broker.epochs.retain(|entry| entry.offset < keep);
     if is_whole {
         append(broker, &left);
     }
@@ -358,7 +372,7 @@ mod tests {
     use std::borrow::Cow;
     use std::sync::Arc;
 
-    use klog_trace::open::bounds::{Bounds, Clock};
+    use klog_trace::open::bounds::Bounds;
     use klog_trace::open::view::{Outcome, Proposal, Role};
     use klog_trace::open::{Acks, BrokerView, Message, Record};
     use stateright::actor::{Actor, Out};
@@ -366,17 +380,11 @@ mod tests {
     use crate::open::protocol::Protocol;
     use crate::open::protocol::fault::Fault;
     use crate::open::protocol::node::{Event, NodeActor, NodeState, id};
-    use crate::open::protocol::rules::Rules;
+    use crate::open::protocol::rules::{BrokerFacts, Rules};
 
     fn leader_of_three() -> (NodeActor, NodeState) {
-        let policy = Bounds::NOTHING.policy();
-        let actor = NodeActor {
-            rules: Rules::correct(),
-            min_isr: 2,
-            policy,
-            clock: Clock::Slow,
-            brokers: 3,
-        };
+        let bounds = Bounds { brokers: 3, min_isr: 2, ..Bounds::NOTHING };
+        let actor = NodeActor::new(Rules::correct(), &bounds);
         let state = actor.on_start(id(1), &None, &mut Out::new());
         (actor, state)
     }
@@ -482,8 +490,9 @@ mod tests {
     /// follower has restarted in between.
     #[test]
     fn two_reads_use_the_stale_leo_only_across_a_restart() {
-        let joins_at = Protocol::klog_with(&[Fault::EligibilityInTwoReads]).rules().joins_at;
-        assert_eq!(joins_at(Some(5), Some(1), false), Some(5));
-        assert_eq!(joins_at(Some(5), Some(1), true), Some(1));
+        let rules = Protocol::klog_with(&[Fault::EligibilityInTwoReads]).rules();
+        let at = BrokerFacts::default();
+        assert_eq!(rules.leo_for_expansion(Some(5), Some(1), false, at), Some(5));
+        assert_eq!(rules.leo_for_expansion(Some(5), Some(1), true, at), Some(1));
     }
 }

@@ -12,7 +12,7 @@ use klog_trace::open::{ControllerView, Image, Message};
 use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
 use crate::open::protocol::order::Order;
 use crate::open::protocol::rules::{
-    Candidate, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
+    Candidate, ControllerFacts, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
 };
 
 /// Returns the initial state: every broker is registered, active and in sync, and broker 1 leads in
@@ -153,27 +153,34 @@ fn reassign(actor: &NodeActor, controller: &mut ControllerView, mut replicas: Ve
     replicas.extend(&removing);
     let mut adding = minus(&replicas, &original);
     adding.sort_unstable();
-    let (assignment, isr) =
-        (Assignment { replicas, adding, removing }, controller.image.isr.clone());
+    let assignment = Assignment { replicas, adding, removing };
+    let isr = controller.image.isr.clone();
     change_to(actor, controller, assignment, isr, &[], Election::IfNeeded);
 }
 
 /// Cancels the reassignment in progress (rule J4).
 fn cancel(actor: &NodeActor, controller: &mut ControllerView) {
     let Assignment { replicas, adding, .. } = controller.image.assigned();
-    let (original, isr) = (minus(&replicas, &adding), minus(&controller.image.isr, &adding));
+    let original = minus(&replicas, &adding);
+    let isr = minus(&controller.image.isr, &adding);
     change_to(actor, controller, Assignment::of(original), isr, &[], Election::IfNeeded);
 }
 
 /// Whether this ISR completes a reassignment that is in progress (rule J3).
-fn completes(actor: &NodeActor, assignment: &Assignment, isr: &[Node]) -> bool {
+fn completes(
+    actor: &NodeActor,
+    assignment: &Assignment,
+    isr: &[Node],
+    at: ControllerFacts,
+) -> bool {
     let Assignment { adding, removing, .. } = assignment;
     if !assignment.is_changing() || minus(isr, removing).is_empty() {
         return false;
     }
     let missing = minus(&assignment.target(), isr);
     let has_added = !missing.iter().any(|n| adding.contains(n));
-    actor.rules.reassignment_completes(missing.is_empty(), has_added, adding.len() < removing.len())
+    let shrinks = adding.len() < removing.len();
+    actor.rules.reassignment_completes(missing.is_empty(), has_added, shrinks, at)
 }
 
 /// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, B7, Z1 to
@@ -198,21 +205,25 @@ fn change_to(
     elect: Election,
 ) {
     let before = controller.image.clone();
-    if completes(actor, &assignment, &target) {
+    let at = ControllerFacts::of(&before);
+    if completes(actor, &assignment, &target, at) {
         target = minus(&target, &assignment.removing);
         assignment = Assignment::of(assignment.target());
     }
     let dropped = minus(&before.assigned().replicas, &assignment.replicas);
     controller.image.assignment = assignment.unless_all(actor.brokers);
     let min_isr = before.min_isr.min(controller.image.replica_count());
-    let (isr, elr) = (&before.isr, &before.elr);
-    let isr_change = IsrChange { isr, elr, target: &target, unclean, min_isr };
+    let isr_change =
+        IsrChange { isr: &before.isr, elr: &before.elr, target: &target, unclean, min_isr };
     let new_elr = match actor.policy.elr {
-        Elr::On => actor.rules.eligible_after(isr_change),
+        Elr::On => actor.rules.eligible_after(isr_change, at),
         Elr::Off => None,
     };
     match new_elr {
-        Some(elr) => (controller.image.isr, controller.image.elr) = (target, minus(&elr, &dropped)),
+        Some(elr) => {
+            controller.image.isr = target;
+            controller.image.elr = minus(&elr, &dropped);
+        }
         // Rule B7: without an ELR, the last ISR member stays.
         None if target.is_empty() && !actor.rules.may_be_empty() => {}
         None => controller.image.isr = target,
@@ -226,11 +237,11 @@ fn change_to(
         // unclean election no replica is known to be complete, so the ELR is cleared.
         let clean = controller.image.elr.contains(&leader);
         controller.image.isr = vec![leader];
-        controller.image.elr.retain(|b| clean && *b != leader && min_isr > 1);
+        controller.image.elr.retain(|member| clean && *member != leader && min_isr > 1);
     }
     if leader != before.leader {
         let last = before.leader.or(before.last_leader);
-        if actor.rules.bumps_leader_epoch(before.leader, last, leader) {
+        if actor.rules.bumps_leader_epoch(before.leader, last, leader, at) {
             bump(&mut controller.image.leader_epoch);
         }
         let remembers = leader.is_none() && actor.policy.elr == Elr::On;
@@ -248,31 +259,39 @@ fn change_to(
 ///
 /// 1. The current leader, if it is still eligible.
 /// 2. The first eligible replica.
-/// 3. The last known leader, if the ELR is enabled and the ISR and the ELR are both empty.
+/// 3. The last known leader, if the ISR and the ELR are both empty, and logs are not compared.
 /// 4. Any active replica, if unclean elections are allowed.
 fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
-    let valid = |b: &Node| may_lead(actor, image, *b);
-    let state = |b: Node| image.registered(b).state;
-    let no_candidates = image.isr.is_empty() && image.elr.is_empty();
-    let remembered = actor.policy.elr == Elr::On && no_candidates;
-    let last = image.last_leader.filter(|_| remembered);
-    let unclean = actor.policy.unclean == Unclean::Allowed;
-    let replicas = || image.assigned().replicas.into_iter();
-    let any_active = || replicas().find(|b| unclean && state(*b) == Session::Active);
-    let present = image.leader.filter(valid);
-    let first = || replicas().find(valid);
-    let last = || last.filter(|b| actor.rules.may_elect_last_leader(state(*b)));
-    present.or_else(first).or_else(last).or_else(any_active)
+    let replicas = image.assigned().replicas;
+    let mut preferred = image.leader.iter().chain(&replicas).copied();
+    if let Some(leader) = preferred.find(|broker| may_lead(actor, image, *broker)) {
+        return Some(leader);
+    }
+    if let Some(last) = image.last_leader
+        && actor.policy.elr == Elr::On
+        && image.has_no_candidate()
+        && !actor.elects_by_logs()
+        && actor
+            .rules
+            .may_elect_last_leader(image.registered(last).state, ControllerFacts::of(image))
+    {
+        return Some(last);
+    }
+    if actor.policy.unclean == Unclean::Forbidden {
+        return None;
+    }
+    replicas.into_iter().find(|broker| image.is_active(*broker))
 }
 
 /// Whether the broker may be elected (rule O1).
 fn may_lead(actor: &NodeActor, image: &Image, broker: Node) -> bool {
-    actor.rules.may_lead(Candidate {
+    let candidate = Candidate {
         in_isr: image.isr.contains(&broker),
         in_elr: image.elr.contains(&broker),
         isr_is_empty: image.isr.is_empty(),
         is_active: image.is_active(broker),
-    })
+    };
+    actor.rules.may_lead(candidate, ControllerFacts::of(image))
 }
 
 /// Removes a broker that is fenced or shutting down from the ISR and the leadership (rules B3, B5).
@@ -301,7 +320,7 @@ fn register(
     let old = *state_of(controller, broker);
     // Only a fault lets an unfenced broker register. The new incarnation then inherits its roles.
     if old.state == Session::Fenced {
-        let clean = actor.rules.is_clean(marker, old.epoch);
+        let clean = actor.rules.is_clean(marker, old.epoch, ControllerFacts::of(&controller.image));
         let unclean: &[Node] = if clean { &[] } else { &[broker] };
         let target = without(&controller.image.isr, broker);
         change(actor, controller, target, unclean, Election::IfNeeded);
@@ -322,7 +341,8 @@ fn change_min_isr(actor: &NodeActor, controller: &mut ControllerView, to: u8) {
     if clears {
         controller.image.last_leader = None;
     }
-    controller.image.elr = actor.rules.elr_after_min_isr(std::mem::take(&mut controller.image.elr));
+    let at = ControllerFacts::of(&controller.image);
+    controller.image.elr = actor.rules.elr_after_min_isr(controller.image.elr.clone(), at);
     if actor.rules.min_isr_change_bumps_epoch() || clears {
         bump(&mut controller.image.partition_epoch);
     }
@@ -334,11 +354,11 @@ fn bump(epoch: &mut u8) {
 }
 
 fn without(set: &[Node], broker: Node) -> Vec<Node> {
-    set.iter().copied().filter(|b| *b != broker).collect()
+    set.iter().copied().filter(|member| *member != broker).collect()
 }
 
 fn minus(set: &[Node], others: &[Node]) -> Vec<Node> {
-    set.iter().copied().filter(|b| !others.contains(b)).collect()
+    set.iter().copied().filter(|member| !others.contains(member)).collect()
 }
 
 struct Proposal<'a> {
@@ -350,12 +370,12 @@ struct Proposal<'a> {
 
 impl<'a> Proposal<'a> {
     fn of(message: &'a Message) -> Self {
-        let Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, isr } = message
+        let Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, ref isr } =
+            *message
         else {
             unreachable!("the controller only receives AlterPartition")
         };
-        let (broker_epoch, leader_epoch) = (*broker_epoch, *leader_epoch);
-        Self { broker_epoch, leader_epoch, partition_epoch: *partition_epoch, isr }
+        Self { broker_epoch, leader_epoch, partition_epoch, isr }
     }
 
     /// Builds the AlterPartition response. It carries the partition state only on success.
@@ -379,14 +399,16 @@ fn alter_partition(
     src: Node,
     proposal: &Proposal<'_>,
 ) -> Message {
-    let error = actor.rules.validate_proposal(facts(actor, controller, src, proposal));
+    let at = ControllerFacts::of(&controller.image);
+    let checks = facts(actor, controller, src, proposal);
+    let error = actor.rules.validate_proposal(checks, proposal.isr.len(), at);
     if error == 0 {
-        let target: Vec<Node> = proposal.isr.iter().map(|m| m.0).collect();
+        let target: Vec<Node> = proposal.isr.iter().map(|(member, _)| *member).collect();
         change(actor, controller, target, &[], Election::IfNeeded);
         if !controller.image.is_replica(src) {
             return proposal.response(NEW_LEADER_ELECTED, &controller.image);
         }
-    } else if actor.rules.rejection_bumps_epoch(error) {
+    } else if actor.rules.rejection_bumps_epoch(error, at) {
         bump(&mut controller.image.partition_epoch);
     }
     proposal.response(error, &controller.image)
@@ -409,7 +431,7 @@ fn alter_partition_at_deposed(
     };
     if old.image == known {
         controller.old = Some(known);
-    } else if !actor.rules.responds_before_commit(error) {
+    } else if !actor.rules.responds_before_commit(error, ControllerFacts::of(&known)) {
         return proposal.response(NOT_CONTROLLER, &known);
     }
     response
@@ -419,25 +441,32 @@ fn facts(
     actor: &NodeActor,
     controller: &ControllerView,
     src: Node,
-    p: &Proposal<'_>,
+    proposal: &Proposal<'_>,
 ) -> ProposalFacts {
     let rules = &actor.rules;
     let image = &controller.image;
-    let epoch_matches =
-        |&(b, claimed): &Member| rules.member_epoch_is_current(claimed, image.registered(b).epoch);
-    let is_active = |&(b, _): &Member| rules.member_is_active(image.registered(b).state);
+    let at = ControllerFacts::of(image);
+    let epoch_matches = |&(member, claimed): &Member| {
+        rules.member_epoch_is_current(claimed, image.registered(member).epoch, at)
+    };
+    let is_active =
+        |&(member, _): &Member| rules.member_is_active(image.registered(member).state, at);
     ProposalFacts {
-        sender_lives: image.registered(src).epoch == p.broker_epoch,
-        epochs_are_known: p.leader_epoch <= image.leader_epoch
-            && p.partition_epoch <= image.partition_epoch,
-        epoch_is_current: p.leader_epoch >= image.leader_epoch,
+        sender_lives: image.registered(src).epoch == proposal.broker_epoch,
+        epochs_are_known: proposal.leader_epoch <= image.leader_epoch
+            && proposal.partition_epoch <= image.partition_epoch,
+        epoch_is_current: proposal.leader_epoch >= image.leader_epoch,
         sender_leads: image.leader == Some(src),
-        version_is_current: rules.version_is_current(p.partition_epoch, image.partition_epoch),
+        version_is_current: rules.version_is_current(
+            proposal.partition_epoch,
+            image.partition_epoch,
+            at,
+        ),
         // This field also requires every proposed member to be a replica, because both checks fail
         // with INVALID_REQUEST.
-        sender_is_member: p.isr.iter().any(|member| member.0 == src)
-            && p.isr.iter().all(|member| image.is_replica(member.0)),
-        members_are_active: p.isr.iter().all(is_active),
-        members_live: p.isr.iter().all(epoch_matches),
+        sender_is_member: proposal.isr.iter().any(|member| member.0 == src)
+            && proposal.isr.iter().all(|member| image.is_replica(member.0)),
+        members_are_active: proposal.isr.iter().all(is_active),
+        members_live: proposal.isr.iter().all(epoch_matches),
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use klog_trace::open::action::{Acks, Node};
 use klog_trace::open::assignment::BrokerSet;
-use klog_trace::open::bounds::Clock;
+use klog_trace::open::bounds::{Bounds, Clock, Elr, Unclean};
 use klog_trace::open::view::Policy;
 use klog_trace::open::{BrokerView, ClientResponse, ControllerView, Image, Message};
 use serde::{Deserialize, Serialize};
@@ -110,6 +110,7 @@ impl LastImage {
 
 /// The configuration that all actors share; an actor's id determines its kind.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct NodeActor {
     /// The protocol's decisions.
     pub rules: Rules,
@@ -121,6 +122,21 @@ pub struct NodeActor {
     pub clock: Clock,
     /// The number of brokers. Node 0 is the controller, the brokers follow, and the client is last.
     pub brokers: Node,
+}
+
+impl NodeActor {
+    /// Configures the actors for these bounds.
+    pub fn new(rules: Rules, bounds: &Bounds) -> Self {
+        let &Bounds { brokers, min_isr, clock, .. } = bounds;
+        Self { rules, min_isr, policy: bounds.policy(), clock, brokers }
+    }
+
+    /// Whether the controller compares logs once ISR and ELR are empty (rule Y3).
+    pub fn elects_by_logs(&self) -> bool {
+        self.policy.elr == Elr::On
+            && self.policy.unclean == Unclean::Forbidden
+            && self.rules.elects_by_logs()
+    }
 }
 
 /// An actor's state.

@@ -1,11 +1,9 @@
 //! Fixes that docs/findings/ proposes for Kafka. Each is smaller than klog's fix for the same gap.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
-use klog_trace::open::view::Role;
-
-use crate::open::protocol::node::{Event, NodeActor, NodeState};
-use crate::open::protocol::rules::isr::reached_log_start;
+use crate::open::protocol::Protocol;
+use crate::open::protocol::rules::{Rules, isr, leader};
 
 /// A fix for a gap in Kafka. It applies to a protocol that has the corresponding fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,19 +25,33 @@ impl ProposedFix {
         }
     }
 
-    /// Applies the fix to the rules in `actor`, just before `node` handles the event.
-    pub(crate) fn amend(self, actor: &mut Cow<'_, NodeActor>, node: &NodeState, event: &Event) {
-        let NodeState::Broker(broker) = node else { return };
-        let Role::Leader { epoch, .. } = broker.role else { return };
-        match (self, event) {
-            (Self::JoinAtLogStart, _) => actor.to_mut().rules.has_forgotten = reached_log_start,
-            (Self::ResetAfterSkippedEpoch, Event::Metadata(image) | Event::Delta(_, image))
-                if image.leader_epoch.saturating_sub(epoch) > 1 =>
-            {
-                actor.to_mut().rules.progress_at_start =
-                    crate::open::protocol::rules::leader::progress_at_start;
+    pub(crate) fn amend(self, rules: &mut Rules) {
+        let kafka = rules.clone();
+        match self {
+            Self::ResetAfterSkippedEpoch => {
+                rules.progress_at_start = Arc::new(move |before, in_isr, skipped_epochs, at| {
+                    if skipped_epochs > 0 {
+                        return leader::progress_at_start(before, in_isr);
+                    }
+                    kafka.progress_at_start(before, in_isr, skipped_epochs, at)
+                });
             }
-            (Self::ResetAfterSkippedEpoch, _) => {}
+            Self::JoinAtLogStart => {
+                rules.reached_log_start = Arc::new(move |follower_start, leader_start, at| {
+                    if at.is_leader {
+                        return isr::reached_log_start(follower_start, leader_start);
+                    }
+                    kafka.reached_log_start(follower_start, leader_start, at)
+                });
+            }
         }
+    }
+}
+
+impl Protocol {
+    /// Adds a fix for one of the protocol's faults.
+    #[must_use]
+    pub fn with_proposed_fix(self, fix: ProposedFix) -> Self {
+        self.with_custom(fix.name().to_owned(), move |rules| fix.amend(rules))
     }
 }

@@ -78,6 +78,7 @@ mod tests {
             scenario: "one-crash".to_owned(),
             protocol: "klog".to_owned(),
             faults: vec!["truncate-to-hw".to_owned()],
+            added: Vec::new(),
             bounds: RunBounds::Scenario(bounds),
         };
         Identity::new(&subject, None, false)

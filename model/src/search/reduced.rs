@@ -26,7 +26,7 @@ use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
 use super::{Goal::Violate, Target};
 use crate::open::protocol::fault::Fault;
 use crate::open::protocol::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
-use crate::open::protocol::{KAFKA_ALONE, LADDER, Protocol};
+use crate::open::protocol::{KAFKA_ALONE, KAFKA_RECOVERY, LADDER, Protocol};
 use crate::open::system::state::{State, StateExt as _};
 use crate::open::system::{Partition, System};
 use class::Classes;
@@ -65,10 +65,14 @@ impl Reductions {
     }
 
     fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
-        let is_since = |version: &str| {
-            let versions = LADDER.iter().skip_while(|it| it.0 != version);
-            let faults: Vec<&Fault> = versions.flat_map(|it| it.2).chain(KAFKA_ALONE).collect();
-            protocol.own.is_empty() && protocol.faults.iter().all(|it| faults.contains(&it))
+        // The reductions are known to be sound if the partition recovers as klog or as Kafka does.
+        let recovers_as_kafka = KAFKA_RECOVERY.iter().all(|fault| protocol.faults.contains(fault));
+        let is_since = |name: &str| {
+            let versions = LADDER.iter().skip_while(|version| version.0 != name);
+            let mut known: Vec<&Fault> = versions.flat_map(|version| version.2).collect();
+            known.extend(KAFKA_ALONE);
+            known.extend(KAFKA_RECOVERY.iter().filter(|_| recovers_as_kafka));
+            protocol.own.is_empty() && protocol.faults.iter().all(|fault| known.contains(&fault))
         };
         let is_plain = bounds.records == 1
             && bounds.clock == Clock::Slow

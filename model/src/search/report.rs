@@ -44,6 +44,7 @@ impl Job {
             scenario: self.scenario.clone(),
             protocol: self.protocol.name.clone(),
             faults: self.protocol.fault_names(),
+            added: self.protocol.added(),
             bounds: RunBounds::Scenario(self.bounds.clone()),
         }
     }
@@ -186,12 +187,15 @@ pub enum RunBounds {
 
 /// What a run checks.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Subject {
     pub scenario: String,
     pub protocol: String,
     /// The names of the faults, then those of custom rules as `own:NAME`.
     pub faults: Vec<String>,
+    /// Those of `faults` that the protocol's name does not stand for.
+    pub added: Vec<String>,
     pub bounds: RunBounds,
 }
 
@@ -199,6 +203,7 @@ pub struct Subject {
 /// `peak_rss_bytes`, `memo_hit_rate`, `spilled_bytes` and `resumed_levels`.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Report {
     /// The scenario's name.
     pub scenario: String,
@@ -206,6 +211,9 @@ pub struct Report {
     pub protocol: String,
     /// The names of the faults, then those of custom rules as `own:NAME`.
     pub faults: Vec<String>,
+    /// Those of `faults` that the protocol's name does not stand for.
+    #[serde(skip)]
+    pub added: Vec<String>,
     /// The results apply only within these bounds.
     pub bounds: RunBounds,
     /// Whether symmetry reduction was applied (`--symmetry`).
@@ -270,7 +278,7 @@ impl Report {
         properties: Vec<Row>,
         started: Instant,
     ) -> Self {
-        let Subject { scenario, protocol, faults, bounds } = subject;
+        let Subject { scenario, protocol, faults, added, bounds } = subject;
         let counts = |names: &[&'static str], counts: &[u64]| -> Counts {
             names.iter().copied().zip(counts.iter().copied()).collect()
         };
@@ -278,6 +286,7 @@ impl Report {
             scenario,
             protocol,
             faults,
+            added,
             bounds,
             symmetry: false,
             verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },

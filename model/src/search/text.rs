@@ -11,9 +11,7 @@ use crate::open::search::report::{Audit, Outcome, Report, Row, RunBounds};
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {
-    let version = crate::open::protocol::Protocol::by_name(&report.protocol);
-    let inherited = version.map_or(0, |r| r.faults.len());
-    let added = report.faults.iter().skip(inherited).map(|f| format!("+{f}"));
+    let added = report.added.iter().map(|name| format!("+{name}"));
     std::iter::once(report.protocol.clone()).chain(added).collect()
 }
 

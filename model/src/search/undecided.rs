@@ -7,6 +7,7 @@
 //! every record is committed from that log. If the log has the surviving records at that point, it
 //! always will. The test below checks this on every transition within small bounds.
 
+use crate::open::protocol::rules::{RuleInfo, Rules};
 use klog_trace::open::bounds::Budget;
 use klog_trace::open::{Action, Message};
 use levelwise::{Goal, MemoStats, Sink, Space};
@@ -27,9 +28,10 @@ impl<'a> Undecided<'a> {
     /// rules of leader recovery.
     pub fn of(system: &'a System) -> Option<Self> {
         let mut others = Budget::ALL.into_iter().filter(|it| !FAILURES.contains(it));
+        let is_of_recovery = |rule| Rules::info(rule).is_some_and(RuleInfo::is_of_recovery);
         let applies = system.space().system().up_to_symmetry
             && others.all(|it| system.bounds.budget(it) == 0)
-            && system.protocol.replaced_rules().is_empty();
+            && system.protocol.replaced_rules().into_iter().all(is_of_recovery);
         applies.then_some(Self(system.space()))
     }
 }

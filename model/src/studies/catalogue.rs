@@ -12,7 +12,6 @@ use klog_trace::open::{Action, Trace};
 
 use crate::open::protocol::Protocol;
 use crate::open::protocol::fault::{Detection, Fault};
-use crate::open::protocol::recovery::RecoveryFault;
 use crate::open::search::bfs::Bfs;
 use crate::open::search::record::{Purpose, diverges_at, record, record_corrected};
 use crate::open::search::scenario::{self, Scenario, Suite};
@@ -112,15 +111,6 @@ pub fn catalogue() -> Vec<Entry> {
     for (name, scenario, protocol, goal) in searched() {
         let (name, row) = (name.to_owned(), goal.row().0);
         entries.push(Entry { name, scenario, path: PathSource::Search, protocol, row });
-    }
-    for &fault in RecoveryFault::ALL.iter().filter(|it| it.info().steps.is_some()) {
-        entries.push(Entry {
-            name: fault.info().name.to_owned(),
-            scenario: fault.info().scenario,
-            path: PathSource::Search,
-            protocol: Protocol::klog().with_recovery_faults(&[fault]),
-            row: Property::OneCopySuffices.id(),
-        });
     }
     for (name, protocol, row, bounds, script) in [scripts::scripts(), scripts::corners()].concat() {
         let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));

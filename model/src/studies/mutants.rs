@@ -12,13 +12,14 @@ use crate::open::protocol::rules::Rules;
 
 /// A rule with one mutation.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Mutant {
-    /// The rule's name.
+    /// The rule's [alias](crate::open::protocol::rules::RuleInfo::alias).
     pub rule: &'static str,
     /// The rule, the mutated value and the operator, as in `joins/join.hw/zero` or
     /// `fence/result/none`. The mutant `readable/result/leo` returns the argument `leo`.
     pub name: String,
-    mutation: usize,
+    pub(crate) mutation: usize,
     install: fn(&mut Rules, usize, Mode),
     equivalent: fn(usize) -> bool,
 }
@@ -34,13 +35,12 @@ pub(crate) enum Mode {
 /// The panic message with which `Mode::Probe` reports that a mutant and its rule disagree.
 pub(crate) const DIFFERS: &str = "the mutant's result differs here";
 
-pub(crate) const MAX_MUTATIONS: usize = 48;
-
 impl Mutant {
     /// Every mutant of every rule, in the order of the list.
     #[inline]
     pub fn all() -> Vec<Self> {
-        Rules::mutations().iter().flat_map(Mutations::mutants).collect()
+        let rules = Rules::TABLE.iter().zip(Rules::mutations());
+        rules.flat_map(|(rule, mutations)| mutations.mutants(rule.alias)).collect()
     }
 
     /// Returns the correct rules with this mutation applied.
@@ -63,7 +63,6 @@ impl Mutant {
 /// The ways to mutate one rule. They are constant data, which is far cheaper to compile than code
 /// that lists them for each rule.
 pub(crate) struct Mutations {
-    pub rule: &'static str,
     pub arguments: &'static [Argument],
     pub of_result: fn() -> Vec<String>,
     pub install: fn(&mut Rules, usize, Mode),
@@ -78,16 +77,17 @@ pub(crate) struct Argument {
 
 impl Mutations {
     /// Returns the rule's mutants, numbered in the order in which `mutants_of!` selects them.
-    fn mutants(&self) -> Vec<Mutant> {
-        let Self { rule, arguments, of_result, install, equivalent } = *self;
+    fn mutants(&self, rule: &'static str) -> Vec<Mutant> {
+        let Self { arguments, of_result, install, equivalent } = *self;
         // `None` stands for an ill-typed mutation, which has a number but no mutant.
-        let as_result = |it: &Argument| (it.can_be_result)().then(|| format!("result/{}", it.name));
+        let as_result = |argument: &Argument| {
+            (argument.can_be_result)().then(|| format!("result/{}", argument.name))
+        };
         let mut names: Vec<_> = arguments.iter().map(as_result).collect();
-        let sites = arguments.iter().map(|it| (it.name, it.mutations));
+        let sites = arguments.iter().map(|argument| (argument.name, argument.mutations));
         for (site, mutations) in sites.chain([("result", of_result)]) {
             names.extend(mutations().iter().map(|mutation| Some(format!("{site}{mutation}"))));
         }
-        assert!(names.len() <= MAX_MUTATIONS, "{rule} has over {MAX_MUTATIONS} mutations");
         let mutant = |(mutation, name): (usize, Option<String>)| {
             let name = format!("{rule}/{}", name?);
             Some(Mutant { rule, name, mutation, install, equivalent })
@@ -96,72 +96,35 @@ impl Mutations {
     }
 }
 
-/// Instantiates a const-generic function once for each mutation number. A rule is a plain `fn`
-/// pointer, so it cannot capture that number as a closure would.
-macro_rules! each_mutation {
-    ($f:ident) => {
-        each_mutation!($f 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25
-            26 27 28 29 30 31 32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47)
-    };
-    ($f:ident $($mutation:literal)*) => { [$($f::<$mutation>),*] };
-}
-
 /// Generates the [`Mutations`] of one entry in the list of rules.
 macro_rules! mutants_of {
-    ($rule:ident: fn($($arg:ident: $kind:ty),*) -> $result:ty = $correct:path) => {{
+    ($rule:ident: fn($($arg:ident: $kind:ty),*; $($more:ty),*) -> $result:ty = $correct:path) => {{
         use $crate::open::studies::mutants::operators::{Mutate, Selector, for_small};
-        use $crate::open::studies::mutants::{DIFFERS, MAX_MUTATIONS, Mode, Mutations, each_mutation, first};
+        use $crate::open::studies::mutants::{DIFFERS, Mode, Mutations};
 
-        // Never inlined, so that the rule's code is not duplicated for every mutant.
-        #[inline(never)]
-        fn original($($arg: $kind),*) -> $result {
-            $correct($($arg),*)
-        }
-
-        #[inline(never)]
+        #[inline]
         fn mutated(mutation: usize, $($arg: $kind),*) -> $result {
             let mut selector = Selector::new(mutation);
             $(if let Some(result) = selector.instead(&$arg) {
                 return result;
             })*
             $(let $arg = selector.change($arg);)*
-            selector.change(original($($arg),*))
-        }
-
-        fn mutant<const MUTATION: usize>($($arg: $kind),*) -> $result {
-            mutated(MUTATION, $($arg),*)
-        }
-
-        fn probe<const MUTATION: usize>($($arg: $kind),*) -> $result {
-            compared(MUTATION, $($arg),*)
-        }
-
-        #[inline(never)]
-        fn compared(mutation: usize, $($arg: $kind),*) -> $result {
-            let result = original($(Clone::clone(&$arg)),*);
-            assert!(mutated(mutation, $($arg),*) == result, "{DIFFERS}");
-            result
+            selector.change($correct($($arg),*))
         }
 
         #[inline]
         fn install(rules: &mut Rules, mutation: usize, mode: Mode) {
-            const COUNT: usize =
-                $(1 + <$kind as Mutate>::COUNT +)* <$result as Mutate>::COUNT;
-            // `first` drops the unused instantiations from the tables, so that they are not
-            // compiled.
-            const TABLES: [[fn($($arg: $kind),*) -> $result; MAX_MUTATIONS]; 2] =
-                [first(COUNT, each_mutation!(mutant)), first(COUNT, each_mutation!(probe))];
-            let table = match mode {
-                Mode::Mutant => &TABLES[0],
-                Mode::Probe => &TABLES[1],
-            };
-            rules.$rule = table[mutation];
+            rules.$rule = Arc::new(move |$($arg,)* $(_: $more),*| {
+                let result = mutated(mutation, $(Clone::clone(&$arg)),*);
+                assert!(mode == Mode::Mutant || result == $correct($($arg),*), "{DIFFERS}");
+                result
+            });
         }
 
         #[inline]
         fn equivalent(mutation: usize) -> bool {
             for_small!([$($arg: $kind,)*] {
-                let result = original($(Clone::clone(&$arg)),*);
+                let result = $correct($(Clone::clone(&$arg)),*);
                 if mutated(mutation, $(Clone::clone(&$arg)),*) != result {
                     return false;
                 }
@@ -170,7 +133,6 @@ macro_rules! mutants_of {
         }
 
         Mutations {
-            rule: stringify!($rule),
             arguments: &[$($crate::open::studies::mutants::Argument {
                 name: stringify!($arg),
                 can_be_result: $crate::open::studies::mutants::operators::can_return::<$kind, $result>,
@@ -183,16 +145,7 @@ macro_rules! mutants_of {
     }};
 }
 
-/// Keeps the first `count` entries, and overwrites the rest with entry 0.
-pub(crate) const fn first<T: Copy, const N: usize>(mut count: usize, mut table: [T; N]) -> [T; N] {
-    while count < N {
-        table[count] = table[0];
-        count += 1;
-    }
-    table
-}
-
-pub(crate) use {each_mutation, mutants_of};
+pub(crate) use mutants_of;
 
 #[cfg(test)]
 mod tests {

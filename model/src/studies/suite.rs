@@ -5,7 +5,6 @@ use klog_trace::open::property::Property;
 
 use crate::open::protocol::Protocol;
 use crate::open::protocol::fault::{Detection, Fault};
-use crate::open::protocol::rules::Rules;
 use crate::open::search::report::{Expectation, Job};
 use crate::open::search::scenario::{self, Scenario, Suite, by_name};
 use crate::open::search::{Checks, Goal};
@@ -125,15 +124,9 @@ fn ladder() -> Vec<SuiteRun> {
     ]
 }
 
-/// Returns the faults that replace this field of [`Rules`] and no other.
+/// Returns the faults that replace this rule and no other.
 pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
-    // `black_box` keeps the optimizer from giving one function two addresses.
-    let correct = std::hint::black_box(Rules::correct());
-    let replaces = |fault: &Fault| {
-        let mut rules = correct;
-        (fault.info().replace)(&mut rules);
-        rules.replaced_since(&correct) == [rule]
-    };
+    let replaces = |fault: &Fault| matches!(fault.info().lines, [(only, _)] if *only == rule);
     Fault::ALL.iter().copied().filter(replaces).collect()
 }
 

@@ -304,7 +304,7 @@ mod tests {
         let work = || {
             while let Some(run) = runs.get(next.fetch_add(1, Relaxed)) {
                 let job = run.job();
-                let unbounded = job.protocol.faults.iter().any(|fault| fault.can_be_unbounded());
+                let unbounded = job.protocol.faults.iter().any(|fault| fault.info().is_unbounded);
                 compare(&job.protocol, &job.bounds, if unbounded { 10_000 } else { max_states });
             }
         };

@@ -7,7 +7,7 @@ use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::property::{Checked, Kind, Property};
 use klog_trace::open::witness::Transition;
-use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message, ProcessState};
+use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message};
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, Start, Step, StepOutcome, Stimulus,
     Summary, System,
@@ -20,8 +20,6 @@ use crate::open::protocol::Protocol;
 use crate::open::protocol::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
 use crate::open::protocol::producers::TwoProducers;
-use crate::open::protocol::proposed::ProposedFix;
-use crate::open::protocol::recovery::Recovery;
 use crate::open::protocol::{broker, controller};
 use crate::open::system::network::{self, InFlight, QueueItem};
 use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
@@ -32,8 +30,6 @@ use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 pub struct Partition {
     pub(crate) bounds: Bounds,
     pub(crate) actor: NodeActor,
-    pub(super) recovery: Recovery,
-    pub(super) fixes: Vec<ProposedFix>,
     pub(super) elects_by_logs: bool,
     /// False if the last known ELR always stays empty, which can save a word in each state.
     pub(super) keeps_last_known_elr: bool,
@@ -110,14 +106,12 @@ const GUARDS: [(Request, i16, &str); 16] = [
 impl Partition {
     /// Creates a protocol's actors for these bounds.
     pub fn new(protocol: &Protocol, bounds: &Bounds) -> Self {
-        let &Bounds { brokers, min_isr, clock, .. } = bounds;
-        let (rules, policy) = (protocol.rules(), bounds.policy());
-        let mut actor = NodeActor { rules, min_isr, policy, clock, brokers };
-        let recovery = protocol.recovery();
-        let elects_by_logs = recovery.takes_over(&mut actor);
+        let &Bounds { brokers, min_isr, .. } = bounds;
+        let actor = NodeActor::new(protocol.rules(), bounds);
+        let elects_by_logs = actor.elects_by_logs();
         let may_leave_elr = bounds.power_losses > 0
             || bounds.min_isr_changes > 0
-            || bounds.crashes > 0 && !recovery.crash_is_clean;
+            || bounds.crashes > 0 && !actor.rules.crash_is_clean();
         // An election that compares logs can fail (rule Y7) only if at least two replicas are
         // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
@@ -126,8 +120,6 @@ impl Partition {
         let partition = Self {
             bounds: bounds.clone(),
             actor,
-            recovery,
-            fixes: protocol.proposed_fixes(),
             elects_by_logs,
             keeps_last_known_elr: elects_by_logs && may_leave_elr,
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
@@ -351,22 +343,13 @@ impl System for Partition {
         };
         let me = actor as Node;
         let (mut state, mut out) = (Cow::Borrowed(local), Out::new());
-        if event == Event::Restart
-            && self.recovery.crash_is_clean
-            && let NodeState::Broker(broker) = state.to_mut()
-            && broker.life == ProcessState::Crashed
-        {
-            // Rule Y1: a crash loses no write, so the broker registers as after a clean shutdown.
-            broker.life = ProcessState::Stopped;
-        }
-        let mut actor = Cow::Borrowed(&self.actor);
-        self.fixes.iter().for_each(|fix| fix.amend(&mut actor, local, &event));
+        let actor = &self.actor;
         if let (1.., Event::Fence { .. } | Event::ShutDown { .. }) = (src, &event)
             && let NodeState::Controller(view) = state.to_mut()
         {
-            controller::on_event_in_order(&actor, view, Order(src), event, &mut out);
+            controller::on_event_in_order(actor, view, Order(src), event, &mut out);
         } else if self.bounds.has_two_producers() {
-            let producers = TwoProducers { actor: &actor, batches: self.bounds.records };
+            let producers = TwoProducers { actor, batches: self.bounds.records };
             producers.on_event(me, state.to_mut(), src, event, &mut out);
         } else {
             actor.on_msg(id(me), &mut state, id(src), event, &mut out);

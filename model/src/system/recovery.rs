@@ -12,7 +12,8 @@ use levelwise::system::Step;
 
 use super::Partition;
 use crate::open::protocol::node::Event;
-use crate::open::protocol::recovery::{self, Holding, Standing};
+use crate::open::protocol::rules::ControllerFacts;
+use crate::open::protocol::rules::recovery::{self, Holding, Standing};
 use crate::open::system::state::{State, StateExt as _};
 
 impl Partition {
@@ -21,8 +22,10 @@ impl Partition {
     #[inline]
     pub(super) fn can_recover(&self, state: &State<'_>) -> bool {
         let image = &state.controller().image;
-        let is_missing =
-            |n: &Node| !reports(state, *n) && (self.recovery.awaits)(standing(state, *n));
+        let is_missing = |n: &Node| {
+            !reports(state, *n)
+                && self.actor.rules.awaits_log(standing(state, *n), ControllerFacts::of(image))
+        };
         self.elects_by_logs
             && image.has_no_candidate()
             && !image.assigned().replicas.iter().any(is_missing)
@@ -35,7 +38,12 @@ impl Partition {
             step.told.order.sorted(state.controller().image.assigned().replicas).into_iter();
         let holding = |n| Holding::of(n, standing(state, n), state.broker(n));
         let logs: Vec<_> = replicas.filter(|n| reports(state, *n)).map(holding).collect();
-        if let Some(to) = (self.recovery.elects)(&logs).filter(|_| self.can_recover(state)) {
+        if let Some(to) = self
+            .actor
+            .rules
+            .leader_by_logs(&logs, ControllerFacts::of(&state.controller().image))
+            .filter(|_| self.can_recover(state))
+        {
             self.react_controller(step, Event::Move { to });
         }
     }

@@ -7,8 +7,9 @@ use klog_trace::open::view::{Policy, ProcessState, Role};
 use klog_trace::open::{Acks, Action, BrokerView, ControllerView, Ghost, Image, World};
 use levelwise::system::Step;
 
-use crate::open::protocol::broker::isr;
-use crate::open::protocol::node::{Client, NodeActor, NodeState};
+use crate::open::protocol::broker::leo;
+use crate::open::protocol::node::{Client, NodeState};
+use crate::open::protocol::rules::BrokerFacts;
 use crate::open::system::Partition;
 use crate::open::system::network;
 
@@ -122,9 +123,6 @@ pub trait StateExt<'a> {
     /// Whether the node's process runs.
     fn is_reachable(&self, n: Node) -> bool;
 
-    /// Whether a lag check would make this leader propose a shrink.
-    fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool;
-
     /// Whether the broker has applied metadata since it started.
     fn has_metadata(&self, n: Node) -> bool;
 
@@ -169,10 +167,6 @@ impl<'a> StateExt<'a> for State<'a> {
     #[inline]
     fn is_reachable(&self, n: Node) -> bool {
         n == klog_trace::open::action::CONTROLLER || self.broker(n).life == ProcessState::Up
-    }
-
-    fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool {
-        isr::can_shrink(actor, self.broker(n))
     }
 
     #[inline]
@@ -228,21 +222,17 @@ impl World for StateView<'_, '_> {
         self.partition.always_recovers
     }
     fn readable(&self, broker: Node) -> u8 {
-        let BrokerView { hw, log, .. } = self.row.broker(broker);
-        self.partition.actor.rules.readable(*hw, log.len() as u8)
+        let view = self.row.broker(broker);
+        self.partition.actor.rules.readable(view.hw, leo(view), view.leads().is_some())
     }
     fn told_end(&self, broker: Node) -> Option<u8> {
-        let BrokerView { hw, role, .. } = self.row.broker(broker);
-        match *role {
-            Role::Leader { epoch_start, .. } => {
-                self.partition.actor.rules.reported_end_offset(*hw, epoch_start)
-            }
-            _ => None,
-        }
+        let view = self.row.broker(broker);
+        let Role::Leader { epoch_start, .. } = view.role else { return None };
+        self.partition.actor.rules.reported_end_offset(view.hw, epoch_start, BrokerFacts::of(view))
     }
     fn loaded(&self, broker: Node) -> Option<u8> {
         let view = self.row.broker(broker);
-        view.leads()
-            .and_then(|_| self.partition.actor.rules.loaded_offset(view.hw, view.log.len() as u8))
+        view.leads()?;
+        self.partition.actor.rules.loaded_offset(view.hw, leo(view), BrokerFacts::of(view))
     }
 }

@@ -10,10 +10,11 @@ use klog_trace::open::{Action, BrokerView, Envelope, Ghost, World as _};
 use levelwise::system::{Effect, Reaction, Step};
 
 use super::{LocalEvent, Partition, footprint};
-use crate::open::protocol::broker::isr;
+use crate::open::protocol::broker::{isr, leader};
 use crate::open::protocol::controller;
 use crate::open::protocol::node::{Event, LastImage};
 use crate::open::protocol::producers;
+use crate::open::protocol::rules::BrokerFacts;
 use crate::open::system::network::{self, InFlight, QueueItem};
 use crate::open::system::state::{Budgets, State, StateExt};
 
@@ -93,7 +94,8 @@ impl Partition {
             match self.bounds.clock {
                 Clock::Exact => each(Action::Tick { broker: n }),
                 Clock::Slow
-                    if budgets.has(Budget::LagChecks) && isr::can_shrink(&self.actor, broker) =>
+                    if budgets.has(Budget::LagChecks)
+                        && isr::shrunk_isr(&self.actor, broker).is_some() =>
                 {
                     each(Action::LagCheck { broker: n });
                 }
@@ -106,7 +108,8 @@ impl Partition {
             if budgets.has(Budget::Deletions)
                 && (self.bounds.sends == 0 || self.bounds.has_two_producers())
             {
-                let may_delete = |to: &u8| self.actor.rules.may_delete(*to, broker.hw);
+                let may_delete =
+                    |to: &u8| self.actor.rules.may_delete(*to, broker.hw, BrokerFacts::of(broker));
                 // A record is not deleted while its produce is delayed.
                 let end = broker.waiting.first().map_or(broker.log.len() as u8, |w| w.offset);
                 let ends = (broker.log_start + 1..=end).filter(may_delete);
@@ -116,11 +119,8 @@ impl Partition {
                 each(Action::Resend { broker: n });
             }
         }
-        let ready = broker
-            .waiting
-            .iter()
-            .filter(|w| self.actor.rules.can_complete(**w, broker.leads(), broker.hw));
-        let ready = ready.count();
+        let is_ready = leader::readiness(&self.actor, broker);
+        let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
         if ready > 0 {
             each(Action::Verdict { broker: n });
         }

@@ -34,12 +34,12 @@ use crate::open::system::{LocalEvent, Partition};
 const REPLACEABLE: &[&str] = &[
     "admits",
     "waits",
-    "decides",
-    "verdict",
-    "ends_with_reign",
+    "can_complete",
+    "completion_error",
+    "fails_with_leader_epoch",
     "readable",
-    "told_end",
-    "loads",
+    "reported_end_offset",
+    "loaded_offset",
     "is_retry",
     "retry_waits",
     "in_sequence",
@@ -50,24 +50,29 @@ const REPLACEABLE: &[&str] = &[
     "begin_epoch",
     "hw_at_start",
     "hw_at_restart",
-    "asks_first",
-    "cut_on_following",
+    "truncates_before_fetch",
+    "truncation_on_following",
     "last_epoch",
-    "answer_is_mine",
-    "diverging_is_mine",
+    "response_is_current",
+    "diverging_is_current",
     "on_diverging",
-    "cut_on_diverging",
-    "cut_is_durable",
+    "truncation_on_diverging",
+    "truncation_is_durable",
     "flushed",
-    "cut_cache",
-    "takes",
+    "truncate_cache",
+    "records_to_append",
     "follower_hw",
-    "begins_anew",
+    "full_truncation_offset",
     "joins",
-    "has_forgotten",
+    "reached_log_start",
     "is_clean",
-    "member_lives",
+    "member_epoch_is_current",
     "elr_after_min_isr",
+    "truncation_without_leader",
+    "crash_is_clean",
+    "elects_by_logs",
+    "awaits_log",
+    "leader_by_logs",
 ];
 
 impl Protocol {
@@ -353,7 +358,7 @@ mod tests {
 
     #[test]
     fn only_replaceable_rules_keep_the_symmetry() {
-        assert!(REPLACEABLE.iter().all(|rule| Rules::NAMES.contains(rule)));
+        assert!(REPLACEABLE.iter().all(|rule| Rules::names().any(|name| name == *rule)));
         let obstacle = |fault| Protocol::klog_with(&[fault]).asymmetric_rule();
         assert_eq!(obstacle(Fault::TruncateToHw), None);
         assert_eq!(obstacle(Fault::KeepFollowerLeoOnReElection), Some("progress_at_start"));

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::bfs::Bfs;
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::search::scenario;
@@ -27,12 +27,9 @@ impl FaultSearch {
     /// Creates a search for this fault, using the scenario in which the suite detects it. For an
     /// undetected fault, uses the first scenario that the suite tries.
     pub fn of(fault: Fault) -> Self {
-        let (other, scenario) = match fault.info().caught {
-            Detection::By(scenario, ..) => (None, scenario),
-            Detection::With(other, scenario, ..) => (Some(other), scenario),
-            Detection::Never(tried, _) => (None, tried.first().copied().unwrap_or("one-crash")),
-        };
-        Self { faults: [fault].into_iter().chain(other).collect(), scenario }
+        let caught = fault.info().caught;
+        let faults = [fault].into_iter().chain(caught.partner()).collect();
+        Self { faults, scenario: caught.scenario() }
     }
 
     /// The faulty model, with one more record than the scenario allows: a loss becomes visible when

@@ -11,7 +11,7 @@ use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, Part
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
-use klog_model::open::protocol::recovery::Recovery;
+use klog_model::open::protocol::rules::Rules;
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds;
@@ -146,10 +146,10 @@ pub fn recover(
 }
 
 fn actor_of(state: &State, is_new: bool, window: &Window) -> NodeActor {
-    let mut actor = NodeActor { policy: policy(&state.shows, is_new), ..window.actor() };
-    if state.election.is_some() {
-        Recovery::CORRECT.takes_over(&mut actor);
-    }
+    let mut actor = window.actor();
+    actor.policy = policy(&state.shows, is_new);
+    let elects_by_logs = state.election.is_some();
+    actor.rules.elects_by_logs = Arc::new(move || elects_by_logs);
     actor
 }
 
@@ -229,7 +229,7 @@ fn is_enabled(
     match input {
         ControllerInput::Register { .. } => {
             let old: Session = view.image.registered(from).state;
-            (klog_model::open::protocol::rules::Rules::correct().may_register)(old)
+            Rules::correct().may_register(old)
         }
         ControllerInput::SessionExpired { broker } => session(broker) != BrokerState::Fenced,
         ControllerInput::Unfence { broker, epoch } => is(broker, epoch, BrokerState::Fenced),

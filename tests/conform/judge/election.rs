@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klog::controller::LogReport;
 use klog::replica::io::{BrokerState, MetadataImage};
 use klog::types::{BrokerId, Offset};
-use klog_model::open::protocol::recovery::{self, Holding, Standing};
+use klog_model::open::protocol::rules::recovery::{self, Holding, Standing};
 use klog_trace::open::Image;
 
 use super::window::Window;

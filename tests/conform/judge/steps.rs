@@ -11,7 +11,8 @@ use klog::types::{BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::line::{Offsets, Role};
 use klog_model::open::protocol::broker::follower::restarts_at;
 use klog_model::open::protocol::node::Event;
-use klog_model::open::protocol::rules::{OFFSET_OUT_OF_RANGE, Rules};
+use klog_model::open::protocol::rules::OFFSET_OUT_OF_RANGE;
+use klog_model::open::protocol::rules::leader::{reported_end_offset, shows_caught_up};
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::view::{self, FollowerState};
 use klog_trace::open::{Acks, ClientResponse, Message, Record};
@@ -300,14 +301,14 @@ impl Stepper<'_> {
         if let Some(Effect::AnswerFetch { error: ErrorCode::None, diverging: None, .. }) =
             effects.last()
         {
-            self.stamp(fetch, &reaction.actor.rules);
+            self.stamp(fetch);
         }
         effects
     }
 
     /// Updates a follower's timestamps (rule U2). The model's rule decides whether the follower
     /// counts as caught up now, as of its previous fetch, or not at all.
-    fn stamp(&mut self, fetch: &FetchRequest, rules: &Rules) {
+    fn stamp(&mut self, fetch: &FetchRequest) {
         let State { followers, log, now_ms, .. } = &mut *self.state;
         let Some(follower) = followers.iter_mut().find(|it| Some(it.id) == fetch.replica_id) else {
             return;
@@ -315,9 +316,9 @@ impl Stepper<'_> {
         let real = [Some(fetch.offset), Some(log.offsets.leo), follower.leader_leo_at_fetch];
         let rank = |it: Offset| real.iter().flatten().filter(|other| **other < it).count() as u8;
         let (offset, leo) = (rank(fetch.offset), rank(log.offsets.leo));
-        if rules.shows_caught_up(offset, leo, None) {
+        if shows_caught_up(offset, leo, None) {
             follower.last_caught_up_ms = Some(*now_ms);
-        } else if rules.shows_caught_up(offset, leo, follower.leader_leo_at_fetch.map(rank)) {
+        } else if shows_caught_up(offset, leo, follower.leader_leo_at_fetch.map(rank)) {
             follower.last_caught_up_ms = follower.last_caught_up_ms.max(follower.last_fetch_ms);
         }
         follower.leader_leo_at_fetch = Some(log.offsets.leo);
@@ -329,9 +330,10 @@ impl Stepper<'_> {
     fn look(&self, request: RequestId, fetch: &FetchRequest) -> Effect {
         let mut reaction = self.state.before(|window| fetch_event(fetch, window));
         let (rules, broker) = (&mut reaction.actor.rules, reaction.from);
-        (rules.counts_as_progress, rules.from_older_life) = (|_| false, |_, _| false);
+        rules.counts_as_progress = Arc::new(|_, _| false);
+        rules.is_stale_broker_epoch = Arc::new(|_, _, _| false);
         if fetch.current_epoch.is_none() {
-            rules.fence = |_, _| None;
+            rules.fence = Arc::new(|_, _| None);
         }
         if let (None, view::Role::Leader { followers, .. }) =
             (follower_in(fetch), &mut reaction.view.role)
@@ -354,7 +356,7 @@ impl Stepper<'_> {
             (CONTROLLER, Event::Peer(Arc::new(message)))
         });
         if current.is_none() {
-            reaction.actor.rules.fence = |_, _| None;
+            reaction.actor.rules.fence = Arc::new(|_, _| None);
         }
         let Some((_, Event::Peer(response))) = reaction.run().next() else {
             unreachable!("a lookup has a response")
@@ -373,13 +375,13 @@ impl Stepper<'_> {
         current: Option<Epoch>,
         wanted: OffsetSpec,
     ) -> Effect {
-        let (Reaction { window, actor, view, .. }, error, _) = self.epoch_end(current, Epoch(0));
+        let (Reaction { window, view, .. }, error, _) = self.epoch_end(current, Epoch(0));
         let log = &self.state.log;
         let found = match (view.role, wanted) {
             (view::Role::Leader { epoch_start, .. }, OffsetSpec::Latest)
                 if error == ErrorCode::None =>
             {
-                let end = actor.rules.reported_end_offset(view.hw, epoch_start);
+                let end = reported_end_offset(view.hw, epoch_start);
                 let end = end.map(|it| (window.offsets.real(it), self.state.standing.role.epoch()));
                 end.ok_or(ErrorCode::OffsetNotAvailable)
             }
@@ -501,7 +503,11 @@ fn fetch_response(
         unreachable!("a fetch causes no {message:?}")
     };
     let end = of_offset + records.len() as u8;
-    let end = if consumes { end.min(actor.rules.readable(view.hw, end)) } else { end };
+    let end = if consumes {
+        end.min(actor.rules.readable(view.hw, end, view.leads().is_some()))
+    } else {
+        end
+    };
     let real = |offset| window.offsets.real(offset);
     let leads = matches!(error, 0 | OFFSET_OUT_OF_RANGE);
     Effect::AnswerFetch {

@@ -115,8 +115,11 @@ impl Window {
 
     /// The model's actor under the correct rules. Time does not pass between its steps.
     pub fn actor(&self) -> NodeActor {
-        let (brokers, policy) = (self.brokers.0.len() as Node, Bounds::NOTHING.policy());
-        NodeActor { rules: Rules::correct(), min_isr: 1, policy, clock: Clock::Exact, brokers }
+        let brokers = self.brokers.0.len() as Node;
+        NodeActor::new(
+            Rules::correct(),
+            &Bounds { brokers, clock: Clock::Exact, ..Bounds::NOTHING },
+        )
     }
 
     // ---- To the model ----

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::broker::isr::maybe_advance_hw;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::node::NodeActor;
 use klog_model::open::protocol::rules::{Rules, Trigger};
+use klog_model::open::protocol::{KAFKA_RECOVERY, Protocol};
 use klog_model::open::system::System;
 use klog_trace::open::bounds::{Bounds, Unclean};
 use klog_trace::open::property::Property;
@@ -42,9 +42,7 @@ impl Finding {
         match self {
             Self::Violated(property) => property.check(state).is_some(),
             Self::Stalled => state.nodes().filter(|n| state.leads_now(*n)).any(|leader| {
-                let &Bounds { brokers, min_isr, clock, .. } = bounds;
-                let (rules, policy) = (Rules::correct(), state.policy);
-                let actor = NodeActor { rules, min_isr, policy, clock, brokers };
+                let actor = NodeActor::new(Rules::correct(), bounds);
                 let mut tried = state.broker(leader).clone();
                 maybe_advance_hw(&actor, leader, &mut tried, Trigger::Append);
                 tried.waiting.iter().any(|it| (state.hw(leader)..tried.hw).contains(&it.offset))
@@ -117,12 +115,12 @@ pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
             }
         }
     }
-    let mut faults = kafka.protocol.faults.clone();
+    let mut faults = kafka.protocol.keeping(|fault| !fault.is_of_recovery()).faults;
     faults.sort_by_key(|fault| gap_of(*fault).is_none());
     for fault in faults.repeat(2) {
         let fewer: Vec<Fault> = faults.iter().copied().filter(|it| *it != fault).collect();
         let system =
-            || System::new(Protocol { faults: fewer.clone(), ..Protocol::kafka() }, bounds.clone());
+            || System::new(Protocol::klog_with(&fewer).with_faults(KAFKA_RECOVERY), bounds.clone());
         if fewer != faults && path_to_finding(&system(), &steps).is_some() {
             faults = fewer;
         }

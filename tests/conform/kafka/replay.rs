@@ -165,11 +165,8 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
     };
     let mut faults = protocol.faults.clone();
     let keeps_trace = |faults: &[Fault]| {
-        diverges_at(
-            trace,
-            &under(Protocol { faults: faults.to_vec(), ..protocol.clone() }, trace, step),
-        )
-        .is_none_or(|at| at > step)
+        let protocol = protocol.keeping(|_| false).with_faults(faults);
+        diverges_at(trace, &under(protocol, trace, step)).is_none_or(|at| at > step)
     };
     if !keeps_trace(&faults) {
         return None;

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::open::protocol::Protocol;
 use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
 use klog_model::open::search::text::{self, counted};
 use klog_model::open::system::System;
@@ -69,8 +68,7 @@ pub fn causes<'a>(runs: impl IntoIterator<Item = &'a Report>) -> Option<String> 
 
 /// Returns the faults and custom rules that were added to a Kafka release or to `klog`.
 pub fn changes(run: &Report) -> &[String] {
-    let inherited = Protocol::by_name(&run.protocol).map_or(0, |version| version.faults.len());
-    run.faults.get(inherited..).unwrap_or_default()
+    &run.added
 }
 
 fn violation(run: &Report, row: &Row) -> Vec<String> {

@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::protocol::recovery::RecoveryFault;
-use klog_model::open::protocol::rules::Rules;
+use klog_model::open::protocol::rules::{RuleInfo, Rules};
 use klog_model::open::protocol::{LADDER, Protocol};
 use klog_model::open::search::scenario::{self, Scenario, Suite};
 use klog_model::open::search::text;
@@ -23,11 +22,8 @@ use crate::rule::forms::{Form, ONLY_IN_RUST};
 pub fn list(command: &List) -> CommandResult {
     let entries = match command.topic {
         Topic::Protocols => protocols(),
-        Topic::Faults => {
-            let of_recovery = RecoveryFault::ALL.iter().copied().map(recovery_fault);
-            Fault::ALL.iter().copied().map(fault).chain(of_recovery).collect()
-        }
-        Topic::Rules => (0..Rules::NAMES.len()).map(rule).collect(),
+        Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
+        Topic::Rules => Rules::TABLE.iter().map(rule).collect(),
         Topic::Properties => properties(),
         Topic::Actions => actions(),
         Topic::Scenarios => scenario::scenarios().iter().map(scenario).collect(),
@@ -70,9 +66,7 @@ impl Entry {
 
 /// Lists each protocol, and how its faults differ from those of the next newer one.
 fn protocols() -> Vec<Entry> {
-    let faults = |name| {
-        Protocol::by_name(name).expect("a protocol of the ladder").based_on_klog().fault_names()
-    };
+    let faults = |name| Protocol::by_name(name).expect("a protocol of the ladder").fault_names();
     let difference = |one, other| {
         let (mut one, other) = (faults(one), faults(other));
         one.retain(|fault| !other.contains(fault));
@@ -100,6 +94,7 @@ fn fault(fault: Fault) -> Entry {
             format!("{property} in {scenario}, {steps} steps, together with {other}")
         }
         Detection::Never(scenarios, why) => format!("nothing in {}: {why}", scenarios.join(", ")),
+        other => other.scenario().to_owned(),
     };
     Entry::new(info.name, info.sentence)
         .with("rule", info.rule)
@@ -107,23 +102,11 @@ fn fault(fault: Fault) -> Entry {
         .with("caught by", &caught)
 }
 
-fn recovery_fault(fault: RecoveryFault) -> Entry {
-    let info = fault.info();
-    let caught = match info.steps {
-        Some(steps) => format!("one-copy-suffices in {}, {steps} steps", info.scenario),
-        None => format!("nothing in {}: the election by logs prevents a loss", info.scenario),
-    };
-    Entry::new(info.name, info.sentence)
-        .with("rule", info.rule)
-        .with("source", info.report)
-        .with("caught by", &caught)
-}
-
-fn rule(index: usize) -> Entry {
-    let (name, field) = (Rules::PLAIN_NAMES[index], Rules::NAMES[index]);
-    let entry = Entry::new(name, Rules::DOCS[index])
-        .with("function", Rules::FUNCTIONS[index])
-        .with("alias and Rust field", if field == name { "" } else { field });
+fn rule(info: &RuleInfo) -> Entry {
+    let name = info.name;
+    let entry = Entry::new(name, info.doc)
+        .with("function", info.function)
+        .with("alias", if info.alias == name { "" } else { info.alias });
     let Some(form) = Form::of(name) else { return entry.with("note", ONLY_IN_RUST) };
     let fact = |&(name, gives, meaning): &Definition| match gives {
         Gives::Word(_) => format!("{name}: {meaning}, {}", gives.describe()),
@@ -132,6 +115,7 @@ fn rule(index: usize) -> Entry {
     let gives = format!("{}: {}", form.gives.describe(), form.meaning);
     entry
         .with("facts", &form.facts().map(fact).collect::<Vec<_>>().join("\n"))
+        .with("further facts", &form.further_facts().map(fact).collect::<Vec<_>>().join("\n"))
         .with("gives", gives.trim_end_matches(": "))
         .with("correct", &format!("--rule '{name}: {}'", form.correct))
         .with("example", &format!("--rule '{name}: {}'", form.example))

@@ -188,7 +188,7 @@ fn uses_symmetry(command: &args::Run, job: &Job) -> Result<bool, UsageError> {
     } else {
         let unsound =
             |rule| format!("symmetry reduction may be unsound with another rule `{rule}`");
-        job.protocol.asymmetric_rule().map(crate::names::plain_rule).map(unsound)
+        job.protocol.asymmetric_rule().map(unsound)
     };
     match obstacle {
         Some(obstacle) if command.symmetry => Err(format!("{obstacle}; remove --symmetry")),

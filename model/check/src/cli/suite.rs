@@ -30,7 +30,6 @@ use super::run::{evaluate, goal, limits};
 use super::{CommandResult, UsageError, overview};
 use crate::names::arguments::respell;
 use crate::parallel::{parallel_map, threads};
-use crate::rule::SLOTS;
 use crate::{refusal, sweep};
 
 const MAX_FILE_BYTES: usize = 1 << 20;
@@ -74,8 +73,8 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
         let (job, depth) = (row.job(), [limits.depth, row.levels].into_iter().flatten().min());
         let task = reporter.start(&job.scenario, 1);
         let limits = Limits { depth, watch: task.watch(), ..limits.clone() };
-        let report = run(&job, &limits, &Files::default()).expect("only files can fail");
-        let report = Report { levels: row.levels, ..report };
+        let mut report = run(&job, &limits, &Files::default()).expect("only files can fail");
+        report.levels = row.levels;
         reporter.clear_line();
         // The suite takes long, so report each result as it arrives.
         print_error(&format!("check: {}", text::brief(&report)));
@@ -87,14 +86,9 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
 /// Runs the suite in a file, for `check suite`.
 pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let rows = read(&command.file)?;
-    // Only a few custom versions of a rule can exist at once (see `rule::SLOTS`), so a job is built
-    // only when it runs.
     let job = |at| job(&rows[at], ModelArgs::resolve_quietly).expect("the row was validated");
-    let mut options = command.options.clone();
-    if rows.iter().filter(|row| row.flags().concat().contains(':')).count() > SLOTS {
-        options.threads = Some(threads(options.threads).min(SLOTS) as u16);
-    }
-    let reports = run_all(&job, &vec![1; rows.len()], &options, &limits(&options, interrupted));
+    let options = &command.options;
+    let reports = run_all(&job, &vec![1; rows.len()], options, &limits(options, interrupted));
     let reports = (1..).zip(&rows).zip(reports).map(|((number, row), mut report)| {
         if let Some(sentence) = refusal::take(&mut report) {
             print_error(&format!("check: {}: row {number}: {sentence}", command.file.display()));

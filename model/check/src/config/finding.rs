@@ -120,8 +120,7 @@ impl Path {
         let mut gaps: Vec<_> = needed.faults.iter().copied().filter_map(gap).collect();
         gaps.sort_unstable();
         gaps.dedup();
-        let of_recovery = needed.recovery_faults().into_iter().map(|it| it.info().name);
-        let others = needed.faults.iter().map(|it| it.info().name).chain(of_recovery);
+        let others = needed.faults.iter().map(|it| it.info().name);
         if gaps.is_empty() { others.collect() } else { gaps }
     }
 }

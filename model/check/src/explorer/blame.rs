@@ -3,7 +3,6 @@
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::recovery::RecoveryFault;
 use klog_model::open::search::record::split_enabled;
 use klog_model::open::system::System;
 use klog_show::harm::Harm;
@@ -32,7 +31,6 @@ pub struct Culprits {
     /// The user's own rules.
     pub lines: Vec<String>,
     pub faults: Vec<Fault>,
-    pub of_recovery: Vec<RecoveryFault>,
     /// Faults that the replay needs, but that are not the cause. Such a fault only enables a step,
     /// such as a restart before fencing, or lets a high watermark pass an existing divergence.
     pub enablers: Vec<Fault>,
@@ -71,9 +69,8 @@ impl Blame {
     /// not cover.
     pub fn name(&self) -> String {
         match self {
-            Self::Rules(Culprits { lines, faults, of_recovery, .. }) => {
+            Self::Rules(Culprits { lines, faults, .. }) => {
                 let faults = faults.iter().map(|fault| fault.info().name);
-                let faults = faults.chain(of_recovery.iter().map(|fault| fault.info().name));
                 lines.iter().map(String::as_str).chain(faults).collect::<Vec<_>>().join(", ")
             }
             Self::Beyond(cause) => cause.name().to_owned(),
@@ -97,9 +94,11 @@ impl Culprits {
         let protocol = &system.protocol;
         let skipped = |system: &System| split_enabled(system, actions).1.len();
         let is_minor = |fault: &Fault| {
-            let mut fewer = protocol.clone();
-            fewer.faults.retain(|it| it != fault);
-            let fewer = System::new(fewer, system.bounds.clone());
+            if fault.is_of_recovery() {
+                return false;
+            }
+            let fewer =
+                System::new(protocol.keeping(|other| other != fault), system.bounds.clone());
             skipped(&fewer) > skipped(system) || harm.logs_differ(&ending(&fewer, actions).0)
         };
         let (mut enablers, mut faults): (Vec<_>, Vec<_>) =
@@ -111,16 +110,9 @@ impl Culprits {
         }
         let names = protocol.fault_names();
         let lines = names.iter().filter_map(|it| names::line_of(it)).map(str::to_owned).collect();
-        let mut first = Protocol { faults: faults.clone(), ..protocol.clone() };
+        let mut first = protocol.keeping(|fault| faults.contains(fault) && !fault.is_of_recovery());
         first.own.truncate(1);
         first.faults.truncate(1 - first.own.len());
-        Self {
-            lines,
-            faults,
-            of_recovery: protocol.recovery_faults(),
-            enablers,
-            rules: first.replaced_rules().into_iter().map(names::plain_rule).collect(),
-            under_klog: None,
-        }
+        Self { lines, faults, enablers, rules: first.replaced_rules(), under_klog: None }
     }
 }

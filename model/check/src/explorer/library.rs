@@ -7,7 +7,6 @@ use klog_trace::open::Trace;
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};
 use super::stories::Gap;
-use crate::rule::SLOTS;
 
 /// The content that the Explorer serves. Errors are messages for the user.
 pub trait Library: Send + Sync {
@@ -65,10 +64,6 @@ type Opened = (String, String, Arc<dyn Navigator>);
 
 const MAX_NAVIGATORS: usize = 64;
 
-/// The maximum number of cached navigators with custom rules. Only [`SLOTS`] custom versions of a
-/// rule can exist at once, and half are left for requests in progress.
-const MAX_WITH_LINES: usize = SLOTS / 2;
-
 impl NavigatorCache {
     pub fn get_or_open<S: Side + 'static>(
         &self,
@@ -84,8 +79,6 @@ impl NavigatorCache {
         };
         cache.insert(0, (scenario.to_owned(), rules.to_owned(), Arc::clone(&navigator)));
         cache.truncate(MAX_NAVIGATORS);
-        let mut room = 0..MAX_WITH_LINES;
-        cache.retain(|it| !it.1.contains(':') || room.next().is_some());
         Ok(navigator)
     }
 }

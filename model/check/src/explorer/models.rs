@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::recovery::RecoveryFault;
 use klog_model::open::protocol::{LADDER, Protocol};
 use klog_model::open::search::record::{Purpose, record, start_of, step_of};
 use klog_model::open::search::scenario::scenarios;
@@ -143,11 +142,6 @@ impl Models {
             let info = fault.info();
             item(&format!("klog+{}", info.name), info.sentence)
         }));
-        rules.extend(
-            RecoveryFault::ALL
-                .iter()
-                .map(|fault| item(&format!("klog+{}", fault.info().name), fault.info().sentence)),
-        );
         let scenarios = all.iter().map(|s| item(s.name, s.sentence)).collect();
         let (imports, opened) = (Mutex::default(), NavigatorCache::default());
         Self { scenarios, bounds, rules, stories: all_stories, imports, opened }
@@ -225,23 +219,23 @@ impl Library for Models {
 /// Formats a protocol as links and commands spell it: `NAME+FAULT+own:(RULE)`; see
 /// [`names::protocol`].
 pub fn protocol_spec(protocol: &Protocol) -> String {
-    let own = Protocol::by_name(&protocol.name).map_or(0, |version| version.faults.len());
-    let added = protocol.fault_names().into_iter().skip(own).map(|name| format!("+{name}"));
+    let added = protocol.added().into_iter().map(|name| format!("+{name}"));
     std::iter::once(protocol.name.clone()).chain(added).collect()
 }
 
 /// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
-    let added = header.faults.iter().map(|name| format!("+{name}"));
+    let implied = Protocol::implied_by(trace).iter().map(|fault| fault.info().name.to_owned());
+    let listed: Vec<String> = header.faults.iter().cloned().chain(implied).collect();
     // Use the faults that the header lists, because the named protocol may have gained faults since
     // the trace was recorded.
     let version = names::protocol(&header.protocol)?;
-    let is_subset = version.fault_names().iter().all(|name| header.faults.contains(name));
-    let inherited = [version.recovery_faults(), Protocol::klog_for(trace).recovery_faults()];
+    let is_subset = version.inherited.iter().all(|name| listed.contains(name));
     let base = if is_subset { version } else { Protocol::klog() };
-    let text: String = std::iter::once(base.name).chain(added).collect();
-    Ok(protocol_spec(&names::protocol(&text)?.with_recovery_faults(&inherited.concat())))
+    let added = listed.iter().filter(|name| !base.inherited.contains(name));
+    let parts: Vec<&str> = [&base.name].into_iter().chain(added).map(String::as_str).collect();
+    Ok(protocol_spec(&names::protocol(&parts.join("+"))?))
 }
 
 /// Returns a navigator with the trace's protocol and bounds. Fails if the protocol is unknown.

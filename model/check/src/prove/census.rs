@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::protocol::recovery::RecoveryFault;
 use klog_model::open::search::report::run;
 use klog_model::open::search::scenario::{Scenario, by_name};
 use klog_model::open::search::{Checks, Files, Limits};
@@ -72,10 +71,8 @@ fn count<T: Sync>(all: &[T], judge: impl Fn(&T) -> (String, String) + Sync) {
 #[test]
 #[ignore = "long"]
 fn faults() {
-    let plain = Fault::ALL.iter().map(|it| Protocol::klog_with(&[*it]));
-    let recovery =
-        RecoveryFault::ALL.iter().map(|it| Protocol::klog().with_recovery_faults(&[*it]));
-    count(&plain.chain(recovery).collect::<Vec<_>>(), |protocol| {
+    let all: Vec<_> = Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault])).collect();
+    count(&all, |protocol| {
         let Change { name, lines, is_read } = changes(protocol).remove(0);
         (name, verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), 4_000_000))
     });
@@ -123,7 +120,7 @@ fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync,
     all.retain(|it| reason(&it.name).is_some() == survive && !it.is_equivalent());
     count(&all, |mutant| {
         let rules = mutant.rules();
-        let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
+        let protocol = Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules));
         let line = line_of(mutant).map(|it| [it]);
         let lines = line.as_ref().map(|it| &it[..]);
         (mutant.name.clone(), verdict(&protocol, lines, scenarios(&protocol), states))

@@ -1,7 +1,7 @@
 //! Checks the fix that each report in docs/findings/ proposes, on top of Kafka's other rules.
 
 use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::proposed::ProposedFix;
 use klog_model::open::search::report::{Job, Report, run};
 use klog_model::open::search::scenario::by_name;
@@ -51,7 +51,7 @@ pub const GAPS: [Gap; 8] = [
 pub fn kafka_without_gaps() -> Protocol {
     let mut faults = Protocol::kafka().faults;
     faults.retain(|it| GAPS.iter().all(|gap| !gap.faults.contains(it)));
-    faults.retain(|it| *it != Fault::StaleFetchCountsWhileFenced);
+    faults.retain(|it| *it != Fault::StaleFetchCountsWhileFenced && !it.is_of_recovery());
     Protocol::klog_with(&faults)
 }
 
@@ -88,9 +88,7 @@ impl Gap {
 }
 
 fn detection(fault: Fault) -> (&'static str, Goal, Option<Fault>) {
-    match fault.info().caught {
-        Detection::By(scenario, goal, _) => (scenario, goal, None),
-        Detection::With(partner, scenario, goal, _) => (scenario, goal, Some(partner)),
-        Detection::Never(..) => unreachable!("every gap has a counterexample"),
-    }
+    let caught = fault.info().caught;
+    let (goal, _) = caught.hit().expect("every gap has a counterexample");
+    (caught.scenario(), goal, caught.partner())
 }

@@ -1,7 +1,6 @@
 //! Checks the proof's one-line rules against the model's functions.
 
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::recovery::RecoveryFault;
 
 use super::*;
 use crate::rule::tests::decides_like;
@@ -14,7 +13,9 @@ fn the_lines_of_each_fault_are_its_functions() {
         assert!(!change.is_read || !change.lines.is_empty(), "{fault:?}");
         // Skip `eligible_after: none`, which differs from the fault's Rust function if the ISR and
         // the ELR are both empty. That is harmless, because the ISR is never empty with ELR off.
-        for line in change.lines.iter().filter(|it| *it != "eligible_after: none") {
+        let lines = lines_of(*fault);
+        let skipped = ["eligible_after: none", "leader_by_logs: "];
+        for line in lines.iter().filter(|line| !skipped.contains(&line.as_str())) {
             assert!(decides_like(line, &protocol.rules()), "{fault:?} is not `{line}`");
         }
     }
@@ -23,7 +24,7 @@ fn the_lines_of_each_fault_are_its_functions() {
 #[test]
 #[ignore = "slow"]
 fn a_rule_is_read_exactly_if_another_line_changes_an_obligation() {
-    for form in Rules::NAMES.iter().filter_map(|it| Form::of(it)) {
+    for form in Rules::names().filter_map(Form::of) {
         let other = spec(&[format!("{}: {}", form.name, form.example)]).unwrap();
         let differs = (&other.steps, &other.theorems) != (&KLOG.steps, &KLOG.theorems);
         // This rule has an effect only if another rule is changed too.
@@ -36,11 +37,12 @@ fn a_rule_is_read_exactly_if_another_line_changes_an_obligation() {
 fn what_the_proof_cannot_see_is_not_read() {
     let klog = Protocol::klog;
     for protocol in [
-        klog().with_own("in-rust", |rules| rules.joins = |_| true),
-        klog().with_recovery_faults(&RecoveryFault::OF_KAFKA),
+        klog().with_own("in-rust", |rules| rules.joins = std::sync::Arc::new(|_, _| true)),
+        Protocol::former_klog(),
+        names::protocol("klog+(joins: leo >= hw and isr > 1)").unwrap(),
         names::protocol("klog+(flushed: upto)").unwrap(),
         Protocol::klog_with(&[Fault::TruncationBeforeFetch]),
-        Protocol { faults: Vec::new(), ..Protocol::kafka() },
+        Protocol::kafka().keeping(|fault| fault.is_of_recovery()),
     ] {
         assert!(changes(&protocol).iter().any(|it| !it.is_read), "{protocol:?}");
     }

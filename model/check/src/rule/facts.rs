@@ -1,7 +1,9 @@
 //! The vocabulary of one-line rules: *facts* (the variables that a rule can read), error codes and
 //! result types.
 
-use klog_model::open::protocol::rules::{self, FetchCheck, LastResponse};
+use klog_model::open::protocol::rules::{
+    self, BrokerFacts, ControllerFacts, FetchCheck, LastResponse, Standing,
+};
 use klog_show::predicate::{Type, Value};
 use klog_trace::open::Acks;
 use klog_trace::open::view::Session;
@@ -69,6 +71,7 @@ pub const ERRORS: &[(&str, i16)] = &[
 
 const STATES: [&str; 3] = ["active", "fenced", "shutting-down"];
 const CHECKS: [&str; 4] = ["good", "diverging", "out-of-range", "refused"];
+const STANDINGS: [&str; 3] = ["last-leader", "last-known-elr", "outside"];
 const RESPONSES: [&str; 3] = ["nothing", "changed", "empty"];
 
 /// The name, type and meaning of a variable that a one-line rule can read.
@@ -87,6 +90,7 @@ pub const FACTS: &[Definition] = &[
     ("checked", Word(&CHECKS), "the result of validating the fetch"),
     ("checkpoint", Number, "the checkpointed high watermark"),
     ("eligible", Truth, "state = active and broker_epoch = registered"),
+    ("elr", Number, "the size of the ELR"),
     ("end_epoch", Optional, "the epoch that the leader's look-up reports"),
     ("end_offset", Optional, "where end_epoch ends in the leader's log"),
     ("epoch", Optional, "the deciding broker's leader epoch"),
@@ -97,6 +101,7 @@ pub const FACTS: &[Definition] = &[
     ("floor", Optional, "the largest cached epoch not above the requested one"),
     ("follower_start", Number, "the follower's log start"),
     ("has_added", Truth, "the ISR has the replicas that are being added"),
+    ("has_leader", Truth, "the partition has a leader, as far as the deciding node knows"),
     ("has_target", Truth, "the ISR has every replica of the reassignment's target"),
     ("hw", Number, "the deciding broker's high watermark"),
     ("image", Number, "the partition epoch in the metadata"),
@@ -105,6 +110,7 @@ pub const FACTS: &[Definition] = &[
     ("in_maximal", Truth, "the replica is in the maximal ISR"),
     ("in_target", Truth, "the replica is in the new ISR"),
     ("is_active", Truth, "the replica is neither fenced nor shutting down"),
+    ("is_leader", Truth, "the deciding broker believes that it is the leader"),
     ("is_open", Truth, "a proposal is pending"),
     ("is_same_life", Truth, "this fetch and the last have the same broker epoch"),
     ("is_under_way", Truth, "an AlterPartition request is in flight"),
@@ -117,6 +123,8 @@ pub const FACTS: &[Definition] = &[
     ("leader_start", Number, "the leader's log start"),
     ("leads", Optional, "the epoch in which the broker leads"),
     ("leo", Number, "the log end of the replica that the rule is about"),
+    ("log_end", Number, "the deciding broker's own log end"),
+    ("log_start", Number, "the deciding broker's own log start"),
     ("made", Number, "the partition epoch in the proposal"),
     ("marker", Optional, "the broker epoch in the clean shutdown marker"),
     ("maximal", Number, "the size of the maximal ISR"),
@@ -135,13 +143,16 @@ pub const FACTS: &[Definition] = &[
     ("recent", Truth, "a fetch within the lag limit caught up; never with a slow clock"),
     ("record_epoch", Number, "the leader epoch in which the record was appended"),
     ("registered", Number, "the registered broker epoch, as the deciding node knows it"),
+    ("replicas", Number, "the number of replicas"),
     ("sender_is_member", Truth, "the sender is in the proposed ISR"),
     ("sender_leads", Truth, "the sender is the leader"),
     ("sender_lives", Truth, "the sender's broker epoch is the registered one"),
     ("sequence", Number, "the sequence of the batch, from 0"),
     ("shrinks", Truth, "the proposal or reassignment removes more replicas than it adds"),
+    ("skipped_epochs", Number, "how many leader epochs lie between the broker's last and this one"),
+    ("standing", Word(&STANDINGS), "where the replica stood when it was last eligible"),
     ("state", Word(&STATES), "the broker's registration state"),
-    ("target", Number, "the size of the new ISR"),
+    ("target", Number, "the size of the new or the proposed ISR"),
     ("to", Number, "the offset of the deletion or truncation"),
     ("unclean", Truth, "the broker registers after an unclean shutdown"),
     ("uncut", Number, "the lowest log end since the flush began"),
@@ -153,6 +164,46 @@ pub const FACTS: &[Definition] = &[
 /// A rule's argument that can be converted into a value of the expression language.
 pub(super) trait Fact {
     fn value(&self) -> Value;
+
+    /// The facts that an argument of this name provides.
+    fn names(argument: &'static str) -> Vec<&'static str>
+    where
+        Self: Sized,
+    {
+        vec![argument]
+    }
+
+    /// The value of the fact `name`, if an argument of this name provides it.
+    fn find(&self, argument: &str, name: &str) -> Option<Value> {
+        (argument == name).then(|| self.value())
+    }
+}
+
+/// Makes each listed field of a record a fact of the same name.
+macro_rules! records {
+    ($($record:ty: $($field:ident)*;)*) => {
+        $(impl Fact for $record {
+            fn value(&self) -> Value {
+                Value::List(vec![$(self.$field.value()),*])
+            }
+
+            fn names(_: &'static str) -> Vec<&'static str> {
+                vec![$(stringify!($field)),*]
+            }
+
+            fn find(&self, _: &str, name: &str) -> Option<Value> {
+                match name {
+                    $(stringify!($field) => Some(self.$field.value()),)*
+                    _ => None,
+                }
+            }
+        })*
+    };
+}
+
+records! {
+    BrokerFacts: is_leader has_leader log_start log_end hw checkpoint isr min_isr replicas;
+    ControllerFacts: has_leader isr elr min_isr replicas;
 }
 
 macro_rules! facts {
@@ -172,6 +223,7 @@ facts! {
     i16: |it| Value::Number(it.into());
     usize: |it| Value::Number(it as i64);
     Session: |it| Value::Word(STATES[it as usize].into());
+    Standing: |it| Value::Word(STANDINGS[it as usize].into());
     LastResponse: |it| Value::Word(RESPONSES[it as usize].into());
     Acks: |it| Value::Number(match it {
         Acks::None => 0,

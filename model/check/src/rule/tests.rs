@@ -1,7 +1,8 @@
 //! Compares one-line rules with the Rust functions, for every combination of small arguments.
 
 use klog_model::open::protocol::rules::{
-    Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog, ProposalFacts, leader,
+    BrokerFacts, Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog,
+    ProposalFacts, Rules, Standing, leader,
 };
 use klog_trace::open::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
@@ -74,7 +75,8 @@ small! { |o|
     FetchRecency = Self { caught_up: o.pick(), previous: None };
     FollowerState = Self { broker: 2, leo: o.pick(), broker_epoch: o.pick(), heard: o.pick() };
     &Proposal = Box::leak(Box::new(Proposal { isr: o.pick(), outcome: Outcome::Open }));
-    LeaderLog<'_> = Self { cache: o.pick(), leo: o.pick(), epoch_end: leader::epoch_end };
+    LeaderLog<'_> = Self::new(o.pick(), o.pick(), &leader::epoch_end);
+    Standing = [Self::LastLeader, Self::LastKnownElr, Self::Outside][o.below(3)];
     Join = Self { follower: o.pick(), known: o.pick(), hw: o.pick(), epoch_start: o.pick() };
     HwFacts<'_> =
         Self { follower: o.pick(), maximal: o.pick(), known: o.pick(), caught_up: o.pick() };
@@ -109,10 +111,6 @@ fn with(line: &str) -> Result<Protocol, String> {
     Line::parse(line)?.add_to(Protocol::klog())
 }
 
-/// Serializes the tests that replace the rule `flushed`, since one of them occupies all of that
-/// rule's slots.
-static FLUSHED: Mutex<()> = Mutex::new(());
-
 fn is_correct(form: &Form, expression: &str) -> bool {
     let line = format!("{}: {expression}", form.name);
     with(&line).expect(expression);
@@ -135,53 +133,59 @@ pub fn decides_like(line: &str, other: &Rules) -> bool {
 
 #[test]
 fn each_correct_expression_is_its_function_and_no_example_is() {
-    let _alone = FLUSHED.lock();
-    for form in Rules::NAMES.iter().filter_map(|name| Form::of(name)) {
+    for form in Form::all() {
         assert!(is_correct(form, form.correct), "{}", form.name);
         assert!(!is_correct(form, form.example), "{}", form.name);
     }
     for (name, ..) in facts::FACTS {
-        assert!(FORMS.iter().flat_map(Form::facts).any(|fact| fact.0 == *name), "{name}");
+        let mut used = Form::all().flat_map(|form| form.facts().chain(form.further_facts()));
+        assert!(used.any(|fact| fact.0 == *name), "{name}");
     }
 }
 
 /// `check list rules` prints the descriptions, so users will copy names from them into `--rule`.
 #[test]
 fn a_description_uses_only_names_that_its_rule_accepts() {
-    for (name, description) in Rules::NAMES.iter().zip(Rules::DOCS) {
+    for (name, description) in Rules::TABLE.iter().map(|rule| (rule.name, rule.doc)) {
         let Some(form) = Form::of(name) else { continue };
         for word in description.split('`').skip(1).step_by(2) {
-            let is_known = form.facts().any(|fact| fact.0 == word)
+            let is_known = form.facts().chain(form.further_facts()).any(|fact| fact.0 == word)
                 || [form.correct, form.example].contains(&word)
-                || Rules::PLAIN_NAMES.contains(&word);
+                || Rules::names().any(|rule| rule == word);
             assert!(is_known, "{name}: {word}");
         }
     }
 }
 
 #[test]
-fn lines_for_one_rule_live_side_by_side_and_give_their_slots_back() {
-    let _alone = FLUSHED.lock();
-    let plus = |n: usize| with(&format!("flushed: upto + {n}"));
-    let mut all: Vec<_> = (0..SLOTS).map(|n| (n, plus(n).expect("a free slot"))).collect();
-    assert!(plus(0).is_ok() && plus(99).is_err_and(|error| error.contains("are in use")));
-    for n in SLOTS..3 * SLOTS {
-        all.remove(0);
-        all.push((n, plus(n).expect("the freed slot")));
-        assert!(all.iter().all(|(n, it)| usize::from((it.rules().flushed)(1, 0)) == n + 1));
-    }
+fn any_number_of_lines_for_one_rule_live_side_by_side() {
+    let plus = |n: u8| with(&format!("flushed: upto + {n}")).expect("a line").rules();
+    let all: Vec<_> = (0..100).map(plus).collect();
+    let at = BrokerFacts::default();
+    assert!((1..).zip(&all).all(|(expected, rules)| rules.flushed(1, 0, at) == expected));
+}
+
+#[test]
+fn a_line_reads_the_facts_of_the_node_that_decides() {
+    let rules = with("may_propose: target >= min_isr").expect("a line").rules();
+    let mut at = BrokerFacts::default();
+    at.min_isr = Some(2);
+    assert_eq!([1, 2].map(|target| rules.may_propose(false, false, target, at)), [false, true]);
+    let further = |line| Line::parse(line).expect(line).further_facts().count();
+    assert_eq!(["joins: leo >= hw", "joins: isr < min_isr"].map(further), [0, 2]);
 }
 
 /// `--rule`, suite files, links and the headers of traces all go through [`Line::parse`].
 #[test]
-fn a_field_name_is_an_alias_of_its_rule() {
-    for (&field, &name) in Rules::NAMES.iter().zip(Rules::PLAIN_NAMES).filter(|it| it.0 != it.1) {
+fn an_alias_means_its_rule() {
+    for rule in Rules::TABLE.iter().filter(|rule| rule.alias != rule.name) {
+        let (field, name) = (rule.alias, rule.name);
         let form = Form::of(field).expect(field);
         assert_eq!((caveat(field), names::decides(field)), (caveat(name), names::decides(name)));
         let stored = [field, name].map(|it| format!("own:({it}: {})", form.example));
         for text in &stored {
             let protocol = names::protocol(&format!("klog+{text}")).expect(text);
-            assert_eq!(protocol.replaced_rules(), [field]);
+            assert_eq!(protocol.replaced_rules(), [name]);
             assert_eq!(protocol.fault_names(), [text.as_str()]);
         }
         let both = names::protocol(&format!("klog+{}", stored.join("+")));
@@ -201,15 +205,19 @@ fn operators_bind_as_usual() {
         ("if hw + none < 9 then 1 else max(1, leo, hw)", 5),
     ] {
         let protocol = with(&format!("HW at start : {expression}")).expect(expression);
-        assert_eq!((protocol.rules().hw_at_start)(2, 5), value, "{expression}");
+        assert_eq!(
+            protocol.rules().hw_at_start(2, 5, BrokerFacts::default()),
+            value,
+            "{expression}"
+        );
     }
 }
 
 #[test]
 fn a_line_turns_symmetry_off_like_any_other_rule() {
     let asymmetric = |line| with(line).expect(line).asymmetric_rule();
-    assert_eq!(asymmetric("settles: image > 1"), Some("settles"));
-    assert_eq!(asymmetric("tries_hw_on_tick: false"), Some("tries_hw_on_tick"));
+    assert_eq!(asymmetric("settles: image > 1"), Some("overwrites_isr"));
+    assert_eq!(asymmetric("tries_hw_on_tick: false"), Some("recomputes_hw_on_tick"));
     assert_eq!(asymmetric("joins: eligible"), None);
 }
 

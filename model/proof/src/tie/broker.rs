@@ -1,8 +1,8 @@
 //! Maps a step of a broker in the model to steps of the specification.
 
-use klog_model::open::protocol::broker::follower::restarts_at;
-use klog_model::open::protocol::broker::leo;
+use klog_model::open::protocol::broker::follower::{divergence_offset, restarts_at};
 use klog_model::open::protocol::node::Event;
+use klog_model::open::protocol::rules::BrokerFacts;
 use klog_model::open::system::network::{image_of, unread};
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::action::Node;
@@ -111,7 +111,7 @@ impl Twin<'_> {
                 take!(self, replicate, restarts = restarts, next_hw = new.hw)
             }
             Message::FetchAnswer { diverging: Some(end), .. } if new.log_start <= old.log_start => {
-                let to = self.actor.rules.truncation_on_diverging(&old.epochs, leo(old), end);
+                let to = divergence_offset(&self.actor, old, end);
                 take!(self, truncate, upto = self.up_to(n, end.epoch.into()), to = to)
             }
             _ => take!(self, restart_log),
@@ -190,10 +190,9 @@ impl Twin<'_> {
 
     fn choose_sizes(&mut self, broker: &BrokerView) {
         if let Role::Leader { isr, pending, .. } = &broker.role {
-            choose!(
-                self,
-                maximal = self.actor.rules.maximal_isr(isr, pending.as_ref()).len() as i32
-            );
+            let at = BrokerFacts::of(broker);
+            let maximal = self.actor.rules.maximal_isr(isr, pending.as_ref(), at);
+            choose!(self, maximal = maximal.len() as i32);
             choose!(self, minimum = or_none(broker.known_min_isr(self.system.bounds.brokers)));
         }
     }

@@ -1,7 +1,7 @@
 //! Maps a step of the controller in the model to steps of the specification.
 
-use klog_model::open::protocol::recovery::last_known_elr;
-use klog_model::open::protocol::rules::NEW_LEADER_ELECTED;
+use klog_model::open::protocol::rules::recovery::last_known_elr;
+use klog_model::open::protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::bounds::Unclean;
 use klog_trace::open::{Action, Envelope, Image, Message};
@@ -83,9 +83,10 @@ impl Twin<'_> {
             unreachable!("the controller gets nothing else")
         };
         let (rules, of) = (&self.actor.rules, |n| image.registered(n));
+        let at = ControllerFacts::of(image);
         let is_member = isr.iter().any(|it| it.0 == *from);
-        let all_active = isr.iter().all(|it| rules.member_is_active(of(it.0).state));
-        let all_live = isr.iter().all(|it| rules.member_epoch_is_current(it.1, of(it.0).epoch));
+        let all_active = isr.iter().all(|it| rules.member_is_active(of(it.0).state, at));
+        let all_live = isr.iter().all(|it| rules.member_epoch_is_current(it.1, of(it.0).epoch, at));
         choose!(self, p = self.proposal(*leader_epoch, *partition_epoch, isr));
         choose!(self, sender_lives = of(*from).epoch == *broker_epoch, all_active = all_active);
         choose!(self, sender_leads = image.leader == Some(*from), all_live = all_live);

@@ -1,5 +1,6 @@
 //! Maps the model's messages to the specification's. Fields are in the order of state.spec.
 
+use klog_model::open::protocol::rules::BrokerFacts;
 use klog_model::open::protocol::rules::OFFSET_OUT_OF_RANGE;
 use klog_model::open::system::network::{delivered, messages};
 use klog_model::open::system::state::{State, StateExt as _};
@@ -37,7 +38,7 @@ impl Twin<'_> {
         let (old, new) = edge.broker(response.from);
         follower(old, response.to).is_some_and(|it| {
             follower(new, response.to) == Some(it)
-                && self.actor.rules.after_failed_fetch(it.leo) == it.leo
+                && self.actor.rules.after_failed_fetch(it.leo, BrokerFacts::of(old)) == it.leo
         })
     }
 

@@ -116,14 +116,14 @@ pub struct Twin<'a> {
 
 impl<'a> Twin<'a> {
     pub fn new(spec: &'a Spec, names: &'a Names, system: &'a System) -> Self {
-        let (bounds, rules) = (&system.bounds, system.protocol.rules());
-        let Bounds { brokers, min_isr, clock, records, sends, .. } = *bounds;
+        let bounds = &system.bounds;
+        let Bounds { brokers, records, sends, .. } = *bounds;
         let machine = Machine::new(spec, brokers, records + sends + 1);
         Self {
             here: Position { world: machine.blank(), records: Vec::new(), deleted: 0 },
             taken: vec![0; spec.steps.len()],
             first_choice: spec.symbols.partition_point(|it| it.kind != Kind::Choice),
-            actor: NodeActor { rules, min_isr, policy: bounds.policy(), clock, brokers },
+            actor: NodeActor::new(system.protocol.rules(), bounds),
             spec,
             names,
             system,

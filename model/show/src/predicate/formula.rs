@@ -79,6 +79,18 @@ impl Formula {
 }
 
 impl Term {
+    /// Whether the term reads the fact with this index.
+    pub fn reads(&self, fact: usize) -> bool {
+        let parts: &[Self] = match self {
+            Self::Value(_) => &[],
+            Self::Fact(index) => return *index == fact,
+            Self::If(parts) => &**parts,
+            Self::Compare(_, parts) | Self::Compute(_, parts) | Self::Pair(parts) => &**parts,
+            Self::Set(parts) => parts,
+        };
+        parts.iter().any(|part| part.reads(fact))
+    }
+
     fn value(&self, fact: &dyn Fn(usize) -> Value) -> Value {
         match self {
             Self::Value(value) => value.clone(),

@@ -8,7 +8,7 @@ use super::{append, assign, delete, leo, truncate, truncate_fully};
 use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
 use crate::open::protocol::rules::follower::doubts;
 use crate::open::protocol::rules::{
-    DivergenceAction, FENCED_LEADER_EPOCH, LastResponse, OFFSET_OUT_OF_RANGE, Rules,
+    BrokerFacts, DivergenceAction, FENCED_LEADER_EPOCH, LastResponse, OFFSET_OUT_OF_RANGE, Rules,
 };
 
 /// A fetch response, borrowed from its message.
@@ -48,21 +48,24 @@ impl<'a> FetchResponse<'a> {
 
 /// Makes the broker a follower in the image's epoch, and restarts its fetcher (rules M1 to M4).
 pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &mut Outbox) {
-    let same = |leader| image.leader.is_some() && image.leader == leader;
-    let continues = matches!(broker.role, Role::Follower { leader, .. } if same(leader));
-    if continues && !actor.rules.restarts_fetcher() {
+    let rules = &actor.rules;
+    let has_same_leader = matches!(broker.role,
+        Role::Follower { leader: Some(leader), .. } if image.leader == Some(leader));
+    if has_same_leader && !rules.restarts_fetcher() {
         return;
     }
-    let (epoch, leader) = (image.leader_epoch, image.leader);
-    broker.role = Role::Follower { epoch, leader, truncating: false };
+    broker.role =
+        Role::Follower { epoch: image.leader_epoch, leader: image.leader, truncating: false };
     broker.diverged = None;
-    if image.leader.is_some() {
-        let to = actor.rules.truncation_on_following(leo(broker), broker.hw);
-        if to < leo(broker) {
-            truncate(actor, broker, to);
-        }
-        set_truncating(broker, actor.rules.truncates_before_fetch());
+    let at = BrokerFacts::of(broker);
+    let to = match image.leader {
+        Some(_) => rules.truncation_on_following(leo(broker), broker.hw, at),
+        None => rules.truncation_without_leader(leo(broker), broker.hw, at),
+    };
+    if to < leo(broker) {
+        truncate(actor, broker, to);
     }
+    set_truncating(broker, image.leader.is_some() && rules.truncates_before_fetch());
     send_request(actor, broker, LastResponse::None, out);
 }
 
@@ -95,7 +98,7 @@ pub fn on_fetch_response(
     }
     let mut taken = LastResponse::None;
     if let Some(end) = diverging {
-        match rules.on_diverging(broker.hw, response.hw, leo(broker)) {
+        match rules.on_diverging(broker.hw, response.hw, leo(broker), BrokerFacts::of(broker)) {
             DivergenceAction::CutAtOnce => match restart_offset(actor, broker, response) {
                 Some(start) => truncate_fully(broker, start),
                 None => truncate_divergent(actor, broker, end),
@@ -135,12 +138,15 @@ fn restart_offset(
     broker: &BrokerView,
     response: &FetchResponse<'_>,
 ) -> Option<u8> {
-    let last = broker.epochs.last().filter(|_| response.error == 0 && minds_log_start(actor))?;
+    let last = broker.epochs.last().filter(|_| response.error == 0)?;
+    if !minds_log_start(actor, broker) {
+        return None;
+    }
     let end = if let Some(end) = response.diverging {
         // Rule T10: even an empty log can diverge, because its cached epoch may come from records
         // that were never committed. The follower does not truncate below its log start, because
         // all offsets below it are committed.
-        let to = actor.rules.truncation_on_diverging(&broker.epochs, leo(broker), end);
+        let to = divergence_offset(actor, broker, end);
         if is_empty(broker) && to < broker.log_start {
             return Some(broker.log_start);
         }
@@ -156,17 +162,18 @@ fn restart_offset(
 /// If a follower discards its log after OFFSET_OUT_OF_RANGE, returns the new log start offset
 /// (rule OOR). An empty log has nothing to lose, so it may also move to a lower offset (rule T10).
 fn restart_out_of_range(actor: &NodeActor, broker: &BrokerView, leader_start: u8) -> Option<u8> {
-    let is_ahead = is_empty(broker) && leader_start < leo(broker) && minds_log_start(actor);
-    actor
-        .rules
-        .full_truncation_offset(leo(broker), leader_start)
-        .or(is_ahead.then_some(leader_start))
+    let at = BrokerFacts::of(broker);
+    if let Some(start) = actor.rules.full_truncation_offset(leo(broker), leader_start, at) {
+        return Some(start);
+    }
+    let is_ahead = is_empty(broker) && leader_start < leo(broker);
+    (is_ahead && minds_log_start(actor, broker)).then_some(leader_start)
 }
 
 /// Whether rules T9 and T10 apply. They are part of the fix for gap X7, so they are off in a
 /// protocol that, like Kafka, lets a follower join the ISR with any log start.
-fn minds_log_start(actor: &NodeActor) -> bool {
-    !actor.rules.reached_log_start(0, 1)
+fn minds_log_start(actor: &NodeActor, broker: &BrokerView) -> bool {
+    !actor.rules.reached_log_start(0, 1, BrokerFacts::of(broker))
 }
 
 fn is_empty(broker: &BrokerView) -> bool {
@@ -218,8 +225,12 @@ pub fn reconcile(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
 
 /// Truncates the suffix that the response proves divergent (rules T3 to T5).
 fn truncate_divergent(actor: &NodeActor, broker: &mut BrokerView, end: EpochStart) {
-    let to = actor.rules.truncation_on_diverging(&broker.epochs, leo(broker), end);
-    truncate(actor, broker, to);
+    truncate(actor, broker, divergence_offset(actor, broker, end));
+}
+
+/// The offset to which a follower truncates if the leader says that this epoch ends there.
+pub fn divergence_offset(actor: &NodeActor, broker: &BrokerView, end: EpochStart) -> u8 {
+    actor.rules.truncation_on_diverging(&broker.epochs, leo(broker), end, BrokerFacts::of(broker))
 }
 
 /// Appends the fetched records, then updates the high watermark and the log start (rule Q4). The
@@ -236,11 +247,11 @@ fn append_fetched(
         // Keep the follower's last epoch in the cache, at the new log start, as a deletion would.
         assign(&mut broker.epochs, last.epoch, start);
     }
-    let taken = actor.rules.records_to_append(response.records, epoch);
+    let taken = actor.rules.records_to_append(response.records, epoch, BrokerFacts::of(broker));
     append(broker, &response.records[..taken]);
     // A new leader's high watermark may be below the log start that its predecessor set.
     let leader_hw = response.hw.max(broker.log_start);
-    broker.hw = actor.rules.follower_hw(broker.hw, leader_hw, leo(broker));
+    broker.hw = actor.rules.follower_hw(broker.hw, leader_hw, leo(broker), BrokerFacts::of(broker));
     let start = response.log_start.min(broker.hw);
     if start > broker.log_start {
         delete(broker, start);
@@ -258,7 +269,7 @@ pub fn send_request(actor: &NodeActor, broker: &BrokerView, after: LastResponse,
         _ => Message::Fetch {
             epoch,
             offset: leo(broker),
-            last_epoch: actor.rules.last_epoch(&broker.epochs, after),
+            last_epoch: actor.rules.last_epoch(&broker.epochs, after, BrokerFacts::of(broker)),
             broker_epoch: broker.broker_epoch,
             log_start: broker.log_start,
         },

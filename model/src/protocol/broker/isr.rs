@@ -8,7 +8,7 @@ use klog_trace::open::{BrokerView, Message};
 
 use super::leo;
 use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
-use crate::open::protocol::rules::{HwFacts, Join, ProposalStatus, Trigger};
+use crate::open::protocol::rules::{BrokerFacts, HwFacts, Join, ProposalStatus, Trigger};
 
 /// Proposes to add a follower that qualifies, which puts it into the maximal ISR (rules E1, E2).
 pub fn maybe_expand(
@@ -18,22 +18,31 @@ pub fn maybe_expand(
     follower: FollowerState,
     out: &mut Outbox,
 ) {
-    let hw = broker.hw;
     let Role::Leader { epoch_start, isr, known, .. } = &broker.role else {
         return;
     };
-    if !may_propose(actor, broker) || isr.contains(&follower.broker) {
+    if isr.contains(&follower.broker) || !may_propose(actor, broker, isr.len() + 1) {
         return;
     }
-    let known = known[usize::from(follower.broker) - 1];
-    let caught_up = actor.rules.caught_up(follower.leo, leo(broker), follower.heard);
-    let previous = follower.heard.and_then(|heard| heard.previous);
-    let follower = FollowerState { heard: Some(FetchRecency { caught_up, previous }), ..follower };
-    if actor.rules.joins(Join { follower, known, hw, epoch_start: *epoch_start }) {
+    let heard = FetchRecency {
+        caught_up: is_caught_up(actor, broker, &follower),
+        previous: follower.heard.and_then(|heard| heard.previous),
+    };
+    let join = Join {
+        follower: FollowerState { heard: Some(heard), ..follower },
+        known: known[usize::from(follower.broker) - 1],
+        hw: broker.hw,
+        epoch_start: *epoch_start,
+    };
+    if actor.rules.joins(join, BrokerFacts::of(broker)) {
         let mut target = isr.clone();
         target.push(follower.broker);
         propose(me, broker, &target, out);
     }
+}
+
+fn is_caught_up(actor: &NodeActor, broker: &BrokerView, follower: &FollowerState) -> bool {
+    actor.rules.caught_up(follower.leo, leo(broker), follower.heard, BrokerFacts::of(broker))
 }
 
 /// Returns the ISR members that are not caught up (rule S1).
@@ -41,45 +50,50 @@ pub fn laggards(actor: &NodeActor, broker: &BrokerView) -> Vec<Node> {
     let Role::Leader { isr, followers, .. } = &broker.role else {
         return Vec::new();
     };
-    let caught_up = |f: &FollowerState| actor.rules.caught_up(f.leo, leo(broker), f.heard);
-    let lags = |f: &&FollowerState| isr.contains(&f.broker) && !caught_up(f);
-    followers.iter().filter(lags).map(|f| f.broker).collect()
+    followers
+        .iter()
+        .filter(|follower| isr.contains(&follower.broker))
+        .filter(|follower| !is_caught_up(actor, broker, follower))
+        .map(|follower| follower.broker)
+        .collect()
 }
 
 /// Updates which fetches count as recent after the clock jumps or is set back. `stays(was_recent)`
 /// returns whether a fetch counts as recent afterwards.
-pub fn age(broker: &mut BrokerView, stays: fn(bool) -> bool) {
+pub fn age(broker: &mut BrokerView, stays: impl Fn(bool) -> bool) {
     let Role::Leader { followers, .. } = &mut broker.role else {
         return;
     };
-    for heard in followers.iter_mut().filter_map(|f| f.heard.as_mut()) {
+    for heard in followers.iter_mut().filter_map(|follower| follower.heard.as_mut()) {
         heard.caught_up = stays(heard.caught_up);
         heard.previous = heard.previous.filter(|_| stays(true));
     }
 }
 
-/// Whether this broker leads, and may propose a change of its ISR (rule S3).
-pub fn may_propose(actor: &NodeActor, broker: &BrokerView) -> bool {
+/// Whether this broker leads, and may propose an ISR with `target` members (rule S3).
+pub fn may_propose(actor: &NodeActor, broker: &BrokerView, target: usize) -> bool {
     let Role::Leader { pending, .. } = &broker.role else { return false };
-    actor.rules.may_propose(pending.is_some(), broker.proposed_at.is_some())
+    let is_in_flight = broker.proposed_at.is_some();
+    actor.rules.may_propose(pending.is_some(), is_in_flight, target, BrokerFacts::of(broker))
 }
 
-/// Whether a lag check would make this broker propose a shrink.
-pub(crate) fn can_shrink(actor: &NodeActor, broker: &BrokerView) -> bool {
-    may_propose(actor, broker) && !laggards(actor, broker).is_empty()
+/// Returns the smaller ISR that a lag check would make this broker propose, if there is one.
+pub(crate) fn shrunk_isr(actor: &NodeActor, broker: &BrokerView) -> Option<Vec<Node>> {
+    let Role::Leader { isr, .. } = &broker.role else { return None };
+    let laggards = laggards(actor, broker);
+    if laggards.is_empty() {
+        return None;
+    }
+    let mut target = isr.clone();
+    target.retain(|member| !laggards.contains(member));
+    may_propose(actor, broker, target.len()).then_some(target)
 }
 
 /// Proposes to remove the lagging followers from the ISR. They count as members until the
 /// controller confirms the change (rules S1, S2).
 pub fn shrink(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Outbox) {
-    let out_of_sync = laggards(actor, broker);
-    let Role::Leader { isr, .. } = &broker.role else {
-        return;
-    };
-    if may_propose(actor, broker) && !out_of_sync.is_empty() {
-        let stays = isr.iter().copied().filter(|b| !out_of_sync.contains(b));
-        let stays: Vec<Node> = stays.collect();
-        propose(me, broker, &stays, out);
+    if let Some(target) = shrunk_isr(actor, broker) {
+        propose(me, broker, &target, out);
     }
 }
 
@@ -88,13 +102,13 @@ fn members(me: Node, broker: &BrokerView, target: &[Node]) -> Vec<Member> {
     let Role::Leader { followers, .. } = &broker.role else {
         return Vec::new();
     };
-    let epoch_of_member = |b: Node| {
-        if b == me {
+    let epoch_of = |member: Node| {
+        if member == me {
             return Some(broker.broker_epoch);
         }
-        followers.iter().find(|f| f.broker == b).and_then(|f| f.broker_epoch)
+        followers.iter().find(|follower| follower.broker == member)?.broker_epoch
     };
-    let mut members: Vec<Member> = target.iter().map(|b| (*b, epoch_of_member(*b))).collect();
+    let mut members: Vec<Member> = target.iter().map(|id| (*id, epoch_of(*id))).collect();
     members.sort_unstable();
     members
 }
@@ -126,13 +140,23 @@ fn send_proposal(broker: &mut BrokerView, out: &mut Outbox) {
 
 /// Handles a broken connection to the controller: no response to the proposal will arrive.
 pub fn lose_proposal(actor: &NodeActor, broker: &mut BrokerView) {
-    if broker.proposed_at.take().is_none() {
+    if broker.proposed_at.is_none() {
         return;
     }
+    end_request(actor, broker, None);
     if let Role::Leader { pending, .. } = &mut broker.role
         && actor.rules.status_after_lost_response() == ProposalStatus::Void
     {
         *pending = None;
+    }
+}
+
+/// Makes room for the next request once the one in flight has ended (rule S3). `error` is `None` if
+/// its response was lost.
+fn end_request(actor: &NodeActor, broker: &mut BrokerView, error: Option<i16>) {
+    let is_open = matches!(broker.role, Role::Leader { pending: Some(_), .. });
+    if actor.rules.releases_request(error, is_open, BrokerFacts::of(broker)) {
+        broker.proposed_at = None;
     }
 }
 
@@ -155,8 +179,9 @@ pub fn resend(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Ou
     let made = proposal.isr.clone();
     let target: Vec<Node> = made.iter().map(|member| member.0).collect();
     let now = members(me, broker, &target);
+    let retried = actor.rules.retried_members(made, now, BrokerFacts::of(broker));
     if let Role::Leader { pending: Some(proposal), .. } = &mut broker.role {
-        proposal.isr = actor.rules.retried_members(made, now);
+        proposal.isr = retried;
     }
     send_proposal(broker, out);
 }
@@ -173,18 +198,19 @@ pub fn on_alter_partition_response(
     new_isr: &[Node],
 ) {
     if broker.proposed_at == Some(of) {
-        broker.proposed_at = None;
+        end_request(actor, broker, Some(error));
     }
+    let at = BrokerFacts::of(broker);
     let Role::Leader { epoch, isr, pending, .. } = &mut broker.role else {
         return;
     };
     let Some(proposal) = pending else {
         return;
     };
-    if !actor.rules.response_matches_proposal(of, (*epoch, broker.partition_epoch)) {
+    if !actor.rules.response_matches_proposal(of, (*epoch, broker.partition_epoch), at) {
         return;
     }
-    let trigger = match (error, actor.rules.status_after_error(error)) {
+    let trigger = match (error, actor.rules.status_after_error(error, at)) {
         (0, _) => {
             *isr = new_isr.to_vec();
             *pending = None;
@@ -209,13 +235,10 @@ pub fn on_alter_partition_response(
 /// wait for (rules H1 to H5).
 pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, trigger: Trigger) {
     let rules = &actor.rules;
-    let min_isr = broker.known_min_isr(actor.brokers);
-    let (Role::Leader { isr, pending, followers, known, .. }, Some(min_isr)) =
-        (&broker.role, min_isr)
-    else {
-        return;
-    };
-    let maximal = rules.maximal_isr(isr, pending.as_ref());
+    let Role::Leader { isr, pending, followers, known, .. } = &broker.role else { return };
+    let Some(min_isr) = broker.known_min_isr(actor.brokers) else { return };
+    let at = BrokerFacts::of(broker);
+    let maximal = rules.maximal_isr(isr, pending.as_ref(), at);
     let tries = match trigger {
         Trigger::Append | Trigger::Progress | Trigger::Registration => true,
         Trigger::Accepted => rules.recomputes_hw_on_accept(),
@@ -223,21 +246,20 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
         Trigger::Brokers => rules.recomputes_hw_on_brokers(),
         Trigger::Tick => rules.recomputes_hw_on_tick(),
     };
-    if !tries || !rules.hw_may_move(isr.len(), maximal.len(), min_isr) {
+    if !tries || !rules.hw_may_move(isr.len(), maximal.len(), min_isr, at) {
         return;
     }
     let mut candidate = leo(broker);
-    for &follower in followers.iter().filter(|f| f.broker != me) {
+    for &follower in followers.iter().filter(|follower| follower.broker != me) {
         let index = usize::from(follower.broker).checked_sub(1);
         let known = index.and_then(|index| known.get(index)).copied();
-        let caught_up = rules.caught_up(follower.leo, leo(broker), follower.heard);
-        if rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }) {
-            match follower.leo {
-                Some(leo) => candidate = candidate.min(leo),
-                // Rule H4: the high watermark waits until this follower has fetched in this epoch.
-                None => return,
-            }
+        let caught_up = is_caught_up(actor, broker, &follower);
+        if !rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }, at) {
+            continue;
         }
+        // Rule H4: the high watermark waits until this follower has fetched in this epoch.
+        let Some(leo) = follower.leo else { return };
+        candidate = candidate.min(leo);
     }
-    broker.hw = rules.advanced_hw(broker.hw, candidate);
+    broker.hw = rules.advanced_hw(broker.hw, candidate, at);
 }

@@ -9,7 +9,7 @@ use super::isr::{maybe_advance_hw, maybe_expand};
 use super::{append, delete, leo};
 use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
 use crate::open::protocol::rules::{
-    Admission, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
+    Admission, BrokerFacts, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
     OUT_OF_ORDER_SEQUENCE_NUMBER, REQUEST_TIMED_OUT, Trigger, UNKNOWN_LEADER_EPOCH,
 };
 
@@ -36,25 +36,13 @@ pub(super) fn continues(actor: &NodeActor, broker: &BrokerView) -> bool {
 /// Makes the broker the leader of a new epoch. The epoch starts at the log end, and is cached
 /// before its first record (rules L3 to L5).
 pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
-    let (rules, start) = (&actor.rules, leo(broker));
-    let unknown = |broker| FollowerState { broker, leo: None, broker_epoch: None, heard: None };
-    let known = |n: Node| match &broker.role {
-        Role::Leader { followers, .. } => followers.iter().find(|f| f.broker == n).copied(),
-        _ => None,
-    };
-    let kept =
-        |known: FollowerState| rules.progress_at_start(known, image.isr.contains(&known.broker));
-    let others = (1..=image.brokers.len() as Node).filter(|b| *b != me && image.is_replica(*b));
-    // An ISR member starts as caught up, which gives it the full `replica.lag.time.max.ms` to send
-    // its first fetch.
-    let previous = |n| (continues(actor, broker) && image.isr.contains(&n)).then_some(start);
-    let heard = |n| FetchRecency { caught_up: image.isr.contains(&n), previous: previous(n) };
-    let heard = |n| (actor.clock == Clock::Exact).then(|| heard(n));
-    let begins = |n| FollowerState { heard: heard(n), ..known(n).map_or(unknown(n), kept) };
-    let followers = others.map(begins).collect();
+    let at = BrokerFacts::of(broker);
+    let start = leo(broker);
+    let others = (1..=image.brokers.len() as Node).filter(|id| *id != me && image.is_replica(*id));
+    let followers = others.map(|id| progress_at_start(actor, broker, image, id)).collect();
     let epochs = std::mem::take(&mut broker.epochs);
-    broker.epochs = rules.begin_epoch(epochs, image.leader_epoch, start);
-    broker.hw = rules.hw_at_start(broker.hw, start);
+    broker.epochs = actor.rules.begin_epoch(epochs, image.leader_epoch, start, at);
+    broker.hw = actor.rules.hw_at_start(broker.hw, start, at);
     broker.diverged = None;
     broker.role = Role::Leader {
         epoch: image.leader_epoch,
@@ -65,6 +53,30 @@ pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image
         min_isr: image.min_isr,
         known: Vec::new(),
     };
+}
+
+/// Returns what a broker knows of a follower when it starts to lead in the image's epoch (rule L3).
+fn progress_at_start(
+    actor: &NodeActor,
+    broker: &BrokerView,
+    image: &Image,
+    id: Node,
+) -> FollowerState {
+    let in_isr = image.isr.contains(&id);
+    let mut progress = FollowerState { broker: id, leo: None, broker_epoch: None, heard: None };
+    if let Role::Leader { epoch, followers, .. } = &broker.role
+        && let Some(before) = followers.iter().find(|follower| follower.broker == id)
+    {
+        let skipped_epochs = image.leader_epoch.saturating_sub(*epoch).saturating_sub(1);
+        let at = BrokerFacts::of(broker);
+        progress = actor.rules.progress_at_start(*before, in_isr, skipped_epochs, at);
+    }
+    // An ISR member starts as caught up, which gives it the full `replica.lag.time.max.ms` to send
+    // its first fetch.
+    let previous = (in_isr && continues(actor, broker)).then_some(leo(broker));
+    let heard = FetchRecency { caught_up: in_isr, previous };
+    progress.heard = (actor.clock == Clock::Exact).then_some(heard);
+    progress
 }
 
 /// Rules L2, L4: metadata of the same leader epoch overwrites the ISR and clears the pending
@@ -82,12 +94,12 @@ pub(super) fn apply_replicas(actor: &NodeActor, me: Node, broker: &mut BrokerVie
     let Role::Leader { followers, .. } = &mut broker.role else { return };
     let heard =
         (actor.clock == Clock::Exact).then_some(FetchRecency { caught_up: false, previous: None });
-    let state = |n| {
-        let known = followers.iter().find(|f| f.broker == n).copied();
-        known.unwrap_or(FollowerState { broker: n, leo: None, broker_epoch: None, heard })
+    let progress = |id| {
+        let known = followers.iter().find(|follower| follower.broker == id).copied();
+        known.unwrap_or(FollowerState { broker: id, leo: None, broker_epoch: None, heard })
     };
-    *followers =
-        (1..=actor.brokers).filter(|n| *n != me && image.is_replica(*n)).map(state).collect();
+    let others = (1..=actor.brokers).filter(|id| *id != me && image.is_replica(*id));
+    *followers = others.map(progress).collect();
 }
 
 /// Applies the broker states and the min ISR. Returns whether any broker state changed.
@@ -99,7 +111,8 @@ pub fn apply_broker_states(broker: &mut BrokerView, image: &Image) -> bool {
 
 /// Fails the delayed produces, because their leader epoch has ended (rule V1).
 pub fn resign(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let ends = |w: &DelayedProduce| actor.rules.fails_with_leader_epoch(*w);
+    let at = BrokerFacts::of(broker);
+    let ends = |produce: &DelayedProduce| actor.rules.fails_with_leader_epoch(*produce, at);
     respond_to_delayed(actor, broker, ends, NOT_LEADER_OR_FOLLOWER, out);
 }
 
@@ -112,6 +125,7 @@ pub fn produce(
     value: u8,
     out: &mut Outbox,
 ) {
+    let at = BrokerFacts::of(broker);
     let offset = leo(broker);
     let client = id(actor.brokers + 1);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
@@ -121,7 +135,7 @@ pub fn produce(
         return;
     };
     let admission = match acks {
-        Acks::All => actor.rules.admits(isr.len(), min_isr),
+        Acks::All => actor.rules.admits(isr.len(), min_isr, at),
         Acks::None | Acks::Leader => Admission::Append,
     };
     if let Admission::Refuse(error) = admission {
@@ -133,7 +147,7 @@ pub fn produce(
     match (admission, acks) {
         (Admission::AppendAndRefuse(error), _) => out.send(client, response(error, Some(offset))),
         (_, Acks::None) => {}
-        (_, acks) if actor.rules.waits(acks) => {
+        (_, acks) if actor.rules.waits(acks, at) => {
             broker.waiting.push(DelayedProduce { offset, value, epoch });
         }
         _ => out.send(client, response(0, Some(offset))),
@@ -155,50 +169,61 @@ pub(crate) fn send_among(
     (value, batches): (u8, u8),
     out: &mut Outbox,
 ) {
-    let own = || broker.log.iter().map(|it| it.value).filter(|it| (1..=batches).contains(it));
-    let (rules, next) = (&actor.rules, own().next_back().unwrap_or(0));
-    let highest = own().max().unwrap_or(0);
+    let rules = &actor.rules;
+    let at = BrokerFacts::of(broker);
+    let values = broker.log.iter().map(|record| record.value);
+    let own = values.filter(|value| (1..=batches).contains(value));
+    let next = own.clone().next_back().unwrap_or(0);
+    let highest = own.max().unwrap_or(0);
     let admitted = match (&broker.role, broker.known_min_isr(actor.brokers)) {
         (Role::Leader { epoch, isr, .. }, Some(min_isr)) => {
-            (rules.admits(isr.len(), min_isr) == Admission::Append).then_some(*epoch)
+            (rules.admits(isr.len(), min_isr, at) == Admission::Append).then_some(*epoch)
         }
         _ => None,
     };
-    let first = broker.log.iter().rposition(|record| record.value == value);
-    let first = first.filter(|_| rules.is_retry(value - 1, highest)).map(|at| at as u8);
+    let first_copy = broker.log.iter().rposition(|record| record.value == value);
+    let retried = first_copy.filter(|_| rules.is_retry(value - 1, highest, at));
+    let client = id(actor.brokers + 1);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
-    match (admitted, first) {
+    match (admitted, retried.map(|offset| offset as u8)) {
         (Some(epoch), Some(offset)) if rules.retry_waits() => {
             broker.waiting.push(DelayedProduce { offset, value, epoch });
         }
-        (Some(_), Some(offset)) => out.send(id(actor.brokers + 1), response(0, Some(offset))),
-        (Some(_), None) if !rules.in_sequence(value - 1, next) => {
-            out.send(id(actor.brokers + 1), response(OUT_OF_ORDER_SEQUENCE_NUMBER, None));
+        (Some(_), Some(offset)) => out.send(client, response(0, Some(offset))),
+        (Some(_), None) if !rules.in_sequence(value - 1, next, at) => {
+            out.send(client, response(OUT_OF_ORDER_SEQUENCE_NUMBER, None));
         }
         _ => produce(actor, me, broker, Acks::All, value, out),
     }
 }
 
+/// Returns a test for whether one of the broker's delayed produces is ready (rules V1, V2).
+pub(crate) fn readiness<'a>(
+    actor: &'a NodeActor,
+    broker: &BrokerView,
+) -> impl Fn(&DelayedProduce) -> bool + use<'a> {
+    let at = BrokerFacts::of(broker);
+    let leads = broker.leads();
+    move |produce| actor.rules.can_complete(*produce, leads, at.hw, at)
+}
+
 /// Completes the delayed produces that are ready (rules V1 to V3).
 pub fn complete_delayed_produces(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let min_isr = broker.known_min_isr(actor.brokers);
-    let error = match (&broker.role, min_isr) {
+    let at = BrokerFacts::of(broker);
+    let error = match (&broker.role, broker.known_min_isr(actor.brokers)) {
         (Role::Leader { isr, pending, .. }, Some(min_isr)) => {
-            let maximal = actor.rules.maximal_isr(isr, pending.as_ref()).len();
-            actor.rules.completion_error(maximal, min_isr)
+            let maximal = actor.rules.maximal_isr(isr, pending.as_ref(), at);
+            actor.rules.completion_error(maximal.len(), min_isr, at)
         }
         _ => 0,
     };
-    let (leads, hw) = (broker.leads(), broker.hw);
-    let ready = |w: &DelayedProduce| actor.rules.can_complete(*w, leads, hw);
-    respond_to_delayed(actor, broker, ready, error, out);
+    respond_to_delayed(actor, broker, readiness(actor, broker), error, out);
 }
 
 /// Expires the delayed produces that are not ready (rule V4).
 pub fn time_out(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let (leads, hw) = (broker.leads(), broker.hw);
-    let not_ready = |w: &DelayedProduce| !actor.rules.can_complete(*w, leads, hw);
-    respond_to_delayed(actor, broker, not_ready, REQUEST_TIMED_OUT, out);
+    let is_ready = readiness(actor, broker);
+    respond_to_delayed(actor, broker, |produce| !is_ready(produce), REQUEST_TIMED_OUT, out);
 }
 
 /// Responds to the selected delayed produces, oldest first.
@@ -222,7 +247,7 @@ fn respond_to_delayed(
 
 /// Deletes the records below an offset, if allowed (rule G5).
 pub fn delete_records(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
-    if to > broker.log_start && actor.rules.may_delete(to, broker.hw) {
+    if to > broker.log_start && actor.rules.may_delete(to, broker.hw, BrokerFacts::of(broker)) {
         delete(broker, to);
     }
 }
@@ -238,7 +263,7 @@ pub fn fetch(
 ) -> Message {
     let checked = check_fetch(actor, broker, src, fetch);
     let old_hw = broker.hw;
-    if actor.rules.counts_as_progress(checked) {
+    if actor.rules.counts_as_progress(checked, BrokerFacts::of(broker)) {
         update_progress(actor, me, broker, src, fetch, out);
     } else if matches!(checked, FetchCheck::OutOfRange | FetchCheck::Refused(_)) {
         on_failed_fetch(actor, broker, src);
@@ -274,13 +299,14 @@ pub fn epoch_end(actor: &NodeActor, broker: &BrokerView, epoch: u8, requested: u
 /// Validates a fetch against rules F1, F2, F3, F5, F7 and U1.
 fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) -> FetchCheck {
     let rules = &actor.rules;
+    let at = BrokerFacts::of(broker);
     if let Some(error) = rules.fence(fetch.epoch, broker.role.epoch()) {
         return FetchCheck::Refused(error);
     }
     let Role::Leader { known, followers, .. } = &broker.role else {
         return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     };
-    if !followers.iter().any(|f| f.broker == src) {
+    if !followers.iter().any(|follower| follower.broker == src) {
         return FetchCheck::Refused(UNKNOWN_LEADER_EPOCH);
     }
     // Divergence is not reported below the log start (KAFKA-12996).
@@ -288,9 +314,8 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
         return FetchCheck::OutOfRange;
     }
     if let Some(last_epoch) = fetch.last_epoch {
-        let (cache, epoch_end) = (&broker.epochs[..], rules.epoch_end);
-        let log = LeaderLog { cache, leo: leo(broker), epoch_end };
-        match rules.diverging(log, fetch.offset, last_epoch) {
+        let log = LeaderLog::new(&broker.epochs, leo(broker), &*rules.epoch_end);
+        match rules.diverging(log, fetch.offset, last_epoch, at) {
             Ok(None) => {}
             Ok(Some(end)) => return FetchCheck::Diverging(end),
             Err(OFFSET_OUT_OF_RANGE) => return FetchCheck::OutOfRange,
@@ -301,8 +326,8 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
         return FetchCheck::OutOfRange;
     }
     let known = known[usize::from(src) - 1];
-    if rules.is_stale_broker_epoch(fetch.broker_epoch, known.epoch)
-        && rules.checks_broker_epoch(known.state)
+    if rules.is_stale_broker_epoch(fetch.broker_epoch, known.epoch, at)
+        && rules.checks_broker_epoch(known.state, at)
     {
         return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     }
@@ -311,9 +336,10 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
 
 /// Decides what the leader remembers of a follower's LEO after a failed fetch (rule F6).
 fn on_failed_fetch(actor: &NodeActor, broker: &mut BrokerView, src: Node) {
+    let at = BrokerFacts::of(broker);
     let Role::Leader { followers, .. } = &mut broker.role else { return };
-    for follower in followers.iter_mut().filter(|f| f.broker == src) {
-        follower.leo = actor.rules.after_failed_fetch(follower.leo);
+    for follower in followers.iter_mut().filter(|follower| follower.broker == src) {
+        follower.leo = actor.rules.after_failed_fetch(follower.leo, at);
     }
 }
 
@@ -327,23 +353,26 @@ fn update_progress(
     fetch: Fetch,
     out: &mut Outbox,
 ) {
-    let leader_leo = leo(broker);
+    let at = BrokerFacts::of(broker);
     let Role::Leader { followers, .. } = &mut broker.role else {
         return;
     };
-    let Some(follower) = followers.iter_mut().find(|f| f.broker == src) else { return };
+    let Some(follower) = followers.iter_mut().find(|follower| follower.broker == src) else {
+        return;
+    };
     let changes = follower.leo != Some(fetch.offset);
     let before = *follower;
     follower.leo = Some(fetch.offset);
     follower.broker_epoch = Some(fetch.broker_epoch);
     if let Some(heard) = &mut follower.heard {
-        heard.caught_up |= actor.rules.shows_caught_up(fetch.offset, leader_leo, heard.previous);
-        heard.previous = Some(leader_leo);
+        heard.caught_up |=
+            actor.rules.shows_caught_up(fetch.offset, at.log_end, heard.previous, at);
+        heard.previous = Some(at.log_end);
     }
     let same_incarnation = before.broker_epoch == follower.broker_epoch;
-    let leo = actor.rules.leo_for_expansion(before.leo, follower.leo, same_incarnation);
+    let leo = actor.rules.leo_for_expansion(before.leo, follower.leo, same_incarnation, at);
     let candidate = FollowerState { leo, ..*follower };
-    if actor.rules.reached_log_start(fetch.log_start, broker.log_start) {
+    if actor.rules.reached_log_start(fetch.log_start, broker.log_start, at) {
         maybe_expand(actor, me, broker, candidate, out);
     }
     if changes {

@@ -119,7 +119,7 @@ pub fn eligible_after(change: IsrChange<'_>) -> Option<Vec<Node>> {
         return Some(Vec::new());
     }
     let mut elr: Vec<Node> = change.isr.iter().chain(change.elr).copied().collect();
-    elr.retain(|b| !change.target.contains(b) && !change.unclean.contains(b));
+    elr.retain(|broker| !change.target.contains(broker) && !change.unclean.contains(broker));
     elr.sort_unstable();
     elr.dedup();
     Some(elr)

@@ -50,7 +50,7 @@ pub fn truncation_on_following(leo: u8, _hw: u8) -> u8 {
 /// Rule Q1 (KIP-595), rule Q5 (KAFKA-15510): a fetch carries the latest cached epoch, whatever the
 /// last response was.
 pub fn last_epoch(cache: &[EpochStart], _: LastResponse) -> Option<u8> {
-    cache.last().map(|e| e.epoch)
+    cache.last().map(|entry| entry.epoch)
 }
 
 /// Rule Q2 (KAFKA-18991): the response must match both the current leader epoch and the LEO.
@@ -87,14 +87,14 @@ pub fn flushed(_upto: u8, intact: u8) -> u8 {
 /// Rule T6 (KAFKA-10706): a truncation drops the epoch cache entries at or past its offset, even if
 /// it removes no record.
 pub fn truncate_cache(mut cache: Vec<EpochStart>, to: u8, _leo: u8) -> Vec<EpochStart> {
-    cache.retain(|e| e.offset < to);
+    cache.retain(|entry| entry.offset < to);
     cache
 }
 
 /// Rule Q4b (KAFKA-18723): a follower stops appending at the first record from an epoch newer than
 /// the request's.
 pub fn records_to_append(records: &[Record], epoch: u8) -> usize {
-    records.iter().take_while(|r| r.epoch <= epoch).count()
+    records.iter().take_while(|record| record.epoch <= epoch).count()
 }
 
 /// Rule Q4c (departs from Kafka): a response only raises the high watermark, and never past the

@@ -133,6 +133,11 @@ pub fn may_propose(is_open: bool, is_in_flight: bool) -> bool {
     !is_open && !is_in_flight
 }
 
+/// Rule S3: a request that has ended, in whatever way, makes room for the next proposal.
+pub fn releases_request() -> bool {
+    true
+}
+
 /// Rule R0: a response belongs to the pending proposal only if both the leader epoch and the
 /// partition epoch match.
 pub fn response_matches_proposal(of: (u8, u8), mine: (u8, u8)) -> bool {
@@ -158,7 +163,7 @@ pub fn status_after_lost_response() -> ProposalStatus {
 /// or not the proposal succeeds.
 pub fn maximal_isr(isr: &[Node], pending: Option<&Proposal>) -> Vec<Node> {
     let mut maximal = isr.to_vec();
-    maximal.extend(pending.iter().flat_map(|p| p.isr.iter().map(|member| member.0)));
+    maximal.extend(pending.iter().flat_map(|proposal| &proposal.isr).map(|(member, _)| member));
     maximal.sort_unstable();
     maximal.dedup();
     maximal

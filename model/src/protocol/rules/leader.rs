@@ -34,14 +34,25 @@ pub enum FetchCheck {
 }
 
 /// The leader's log, as input of [`super::Rules::diverging()`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
+#[non_exhaustive]
 pub struct LeaderLog<'a> {
     /// The leader epoch cache, oldest entry first.
     pub cache: &'a [EpochStart],
     /// The offset of the next record.
     pub leo: u8,
     /// The protocol's [`super::Rules::epoch_end()`].
-    pub epoch_end: fn(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart>,
+    pub epoch_end: &'a EpochEnd,
+}
+
+/// A function that looks up the end of an epoch, as [`epoch_end`] does.
+pub type EpochEnd = dyn Fn(&[EpochStart], u8, u8) -> Option<EpochStart>;
+
+impl<'a> LeaderLog<'a> {
+    /// Describes a log by its epoch cache and its end, and says how an epoch is looked up.
+    pub fn new(cache: &'a [EpochStart], leo: u8, epoch_end: &'a EpochEnd) -> Self {
+        Self { cache, leo, epoch_end }
+    }
 }
 
 /// Rule A3: with a committed ISR below the min ISR, acks=all is rejected before the append.
@@ -116,7 +127,7 @@ pub fn epoch_end(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochSt
     if requested >= latest {
         return (requested == latest).then_some(EpochStart { epoch: requested, offset: leo });
     }
-    let next = cache.iter().position(|e| e.epoch > requested)?;
+    let next = cache.iter().position(|entry| entry.epoch > requested)?;
     let epoch = if next == 0 { requested } else { cache[next - 1].epoch };
     Some(EpochStart { epoch, offset: cache[next].offset })
 }

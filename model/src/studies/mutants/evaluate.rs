@@ -4,6 +4,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use klog_trace::open::property::Property;
 use klog_trace::open::witness::Witness;
 use levelwise::Bound;
 
@@ -180,15 +181,15 @@ fn first_difference(mutant: &Mutant, scenario: &Scenario, limits: &Limits) -> Op
 }
 
 fn explore(rules: &Rules, scenario: &Scenario, checks: Checks, limits: &Limits) -> SearchResult {
-    let rules = *rules;
-    let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
+    let rules = rules.clone();
+    let protocol = Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules));
     let system = Arc::new(System::new(protocol, scenario.bounds.clone()));
     let found = search_with(&system, None, checks, limits, &Files::default());
     found.expect("a search without files always starts")
 }
 
 /// Checks the mutated rules in a scenario, and returns the first failure: safety first, then
-/// witnesses, then progress. An error means that a limit ended the search before anything was
+/// witnesses, progress and the last copy. An error means that a limit ended the search before anything was
 /// found.
 fn find_kill(rules: &Rules, scenario: &Scenario, limits: &Limits) -> Result<Option<Kill>, Bound> {
     let found = explore(rules, scenario, Checks::Safety, limits);
@@ -209,7 +210,9 @@ fn find_kill(rules: &Rules, scenario: &Scenario, limits: &Limits) -> Result<Opti
         return Ok(Some(Kill::Unseen(*witness)));
     }
     let found = explore(rules, scenario, Checks::Progress, limits);
-    Ok(shortest_violation(&found, |goal| matches!(goal, Goal::Lose(_))))
+    let stalls = shortest_violation(&found, |goal| matches!(goal, Goal::Lose(_)));
+    let gives_up = |goal| goal == Goal::Violate(Property::OneCopySuffices);
+    Ok(stalls.or_else(|| shortest_violation(&found, gives_up)))
 }
 
 /// The shortest counterexample among the selected goals.

@@ -9,10 +9,10 @@ use klog_trace::open::view::{
 };
 use klog_trace::open::{EpochStart, Record};
 
-use crate::open::protocol::rules::leader::epoch_end;
+use crate::open::protocol::rules::leader::{EpochEnd, epoch_end};
 use crate::open::protocol::rules::{
-    Admission, Candidate, DivergenceAction, FetchCheck, HwFacts, IsrChange, Join, LastResponse,
-    LeaderLog, ProposalFacts, ProposalStatus,
+    Admission, Candidate, DivergenceAction, FetchCheck, Holding, HwFacts, IsrChange, Join,
+    LastResponse, LeaderLog, ProposalFacts, ProposalStatus, Standing,
 };
 
 /// A type with a fixed, numbered set of mutations.
@@ -278,8 +278,7 @@ impl<T: SmallLists> Mutate for &[T] {
     }
 
     fn changed(self, mutation: usize) -> Self {
-        let but_one = self.len().saturating_sub(1);
-        [&[][..], &self[self.len().min(1)..], &self[..but_one]][mutation]
+        shortened(self, mutation)
     }
 
     fn small() -> Vec<Self> {
@@ -289,6 +288,11 @@ impl<T: SmallLists> Mutate for &[T] {
     fn owned(&self) -> Option<Box<dyn Any>> {
         Some(Box::new(self.to_vec()))
     }
+}
+
+fn shortened<T>(list: &[T], mutation: usize) -> &[T] {
+    let but_one = list.len().saturating_sub(1);
+    [&[][..], &list[list.len().min(1)..], &list[..but_one]][mutation]
 }
 
 impl<T: SmallLists> Mutate for Vec<T> {
@@ -435,7 +439,7 @@ fields! {
     }
 }
 fields! { Candidate { in_isr: bool, in_elr: bool, isr_is_empty: bool, is_active: bool, } }
-fields! { LeaderLog<'a> { cache: &'a [EpochStart], leo: u8, epoch_end: EpochEnd, } }
+fields! { LeaderLog<'a> { cache: &'a [EpochStart], leo: u8, epoch_end: &'a EpochEnd, } }
 
 variants! {
     Session {
@@ -468,7 +472,41 @@ variants! {
     ProposalStatus { "void" = Self::Void, "unknown" = Self::Unknown, "again" = Self::Again, }
 }
 
-type EpochEnd = fn(cache: &[EpochStart], leo: u8, asked: u8) -> Option<EpochStart>;
+variants! {
+    Standing {
+        "last-leader" = Self::LastLeader, "last-known-elr" = Self::LastKnownElr,
+        "outside" = Self::Outside,
+    }
+}
+
+/// The last leader's log and one other, in either order. One of the two is longer.
+static ELECTIONS: LazyLock<Vec<[Holding; 2]>> = LazyLock::new(|| {
+    let log = |replica, standing, records| Holding::new(replica, standing, vec![Some(0); records]);
+    let mut elections = Vec::new();
+    for standing in [Standing::LastKnownElr, Standing::Outside] {
+        for records in [0, 2] {
+            elections.push([log(1, Standing::LastLeader, 1), log(2, standing, records)]);
+            elections.push([log(1, standing, records), log(2, Standing::LastLeader, 1)]);
+        }
+    }
+    elections
+});
+
+impl Mutate for &[Holding] {
+    const COUNT: usize = <&[u8]>::COUNT;
+
+    fn names() -> Vec<String> {
+        <&[u8]>::names()
+    }
+
+    fn changed(self, mutation: usize) -> Self {
+        shortened(self, mutation)
+    }
+
+    fn small() -> Vec<Self> {
+        ELECTIONS.iter().map(|logs| &logs[..]).collect()
+    }
+}
 
 static PROPOSALS: LazyLock<Vec<Proposal>> = LazyLock::new(|| {
     let of = |isr| Proposal { isr, outcome: Outcome::Open };
@@ -476,6 +514,6 @@ static PROPOSALS: LazyLock<Vec<Proposal>> = LazyLock::new(|| {
 });
 
 // `epoch_end` is a separate rule, and is mutated separately.
-unchanged! { EpochEnd: vec![epoch_end] }
+unchanged! { &EpochEnd: vec![&epoch_end] }
 // A proposal is not mutated, only the `Option` that holds it.
 unchanged! { &Proposal: PROPOSALS.iter().collect() }

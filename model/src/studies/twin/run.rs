@@ -85,10 +85,12 @@ impl Spec {
     }
 
     fn subject(&self) -> Subject {
+        let faults = Vec::from_iter(self.without().map(|guard| format!("without-{guard}")));
         Subject {
             scenario: "twin".to_owned(),
             protocol: self.name().to_owned(),
-            faults: self.without().map(|guard| format!("without-{guard}")).into_iter().collect(),
+            added: faults.clone(),
+            faults,
             bounds: RunBounds::Twin(self.constants()),
         }
     }

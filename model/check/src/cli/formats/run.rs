@@ -176,7 +176,7 @@ fn known(name: &str, runs: &[Report]) -> Option<String> {
         Detection::With(other, ..) if !runs[0].faults.iter().any(|it| it == other.info().name) => {
             Some(format!("{name} is caught together with --fault {}.", other.info().name))
         }
-        Detection::By(..) | Detection::With(..) => None,
+        _ => None,
     }
 }
 

@@ -28,8 +28,7 @@ pub fn list(spec: &Spec) -> String {
     let row = |name: &str, sentence| wrap(&format!("  {name:27}"), sentence);
     let steps: String = spec.steps.iter().map(|it| row(it.name, &it.sentence)).collect();
     let clauses: String = spec.clauses.iter().map(|it| row(it.name, &it.sentence)).collect();
-    let unread: Vec<_> =
-        Rules::PLAIN_NAMES.iter().copied().filter(|it| !spec.rules.contains(it)).collect();
+    let unread: Vec<_> = Rules::names().filter(|it| !spec.rules.contains(it)).collect();
     let (read, unread) = (spec.rules.len(), unread.join(", "));
     let rules =
         format!("The proof covers {read} rules. It does not cover recovery faults, or {unread}.");

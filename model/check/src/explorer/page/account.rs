@@ -105,12 +105,9 @@ fn other_loss(page: &PageState, scene: &Scene, harm: Harm) -> Markup {
 fn why(blame: &Blame) -> Markup {
     html! {
         @match blame {
-            Blame::Rules(Culprits { lines, faults, of_recovery, enablers, .. }) => {
+            Blame::Rules(Culprits { lines, faults, enablers, .. }) => {
                 @for line in lines { "Your rule " code { (line) } ". " }
                 @for fault in faults.iter().map(|fault| fault.info()) {
-                    (sentence(fault.sentence)) " " span.quiet { "(" (fault.name) ") " }
-                }
-                @for fault in of_recovery.iter().map(|fault| fault.info()) {
                     (sentence(fault.sentence)) " " span.quiet { "(" (fault.name) ") " }
                 }
                 @for (number, fault) in enablers.iter().map(|fault| fault.info()).enumerate() {

@@ -72,7 +72,7 @@ pub fn rule_field(text: &str) -> Markup {
         input name="rule" type="search" list="correct-rules" value=(text)
             placeholder=(RULE_EXAMPLE);
         datalist #correct-rules {
-            @for form in Rules::NAMES.iter().filter_map(|name| Form::of(name)) {
+            @for form in Rules::names().filter_map(Form::of) {
                 option value={ (form.name) ": " (form.correct) } {}
             }
         }

@@ -39,7 +39,7 @@ pub fn refused(library: &dyn Library, page: &PageState, scenario: &str) -> Marku
             section {
                 h2 { "The correct rules" }
                 dl.rules {
-                    @for form in Rules::NAMES.iter().filter_map(|name| Form::of(name)) {
+                    @for form in Rules::names().filter_map(Form::of) {
                         div {
                             dt { code { (form.name) ": " (form.correct) } }
                             dd { (decides(form.name)) }

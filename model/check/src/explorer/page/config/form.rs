@@ -142,7 +142,7 @@ fn line(label: &str, name: &str, value: &str, hint: &str) -> Markup {
 
 fn versions(chosen: &str) -> Markup {
     html! {
-        @for (name, sentence, _) in LADDER {
+        @for &(name, sentence, _) in LADDER {
             option title=(sentence) selected[name == chosen] { (name) }
         }
     }

@@ -1,52 +1,20 @@
 //! Recovery after replicas may have lost records: which of them stay eligible, and how the
 //! controller elects a leader by comparing their logs.
-//!
-//! These decisions and their faults are kept apart from [`Rules`](crate::open::protocol::rules::Rules) and
-//! [`Fault`](crate::open::protocol::fault::Fault), because users' code may match on those types exhaustively.
 
-mod fault;
+use std::cmp::Reverse;
 
 use klog_trace::open::action::Node;
 use klog_trace::open::assignment::BrokerSet;
-use klog_trace::open::bounds::{Elr, Unclean};
-use klog_trace::open::view::Session;
 use klog_trace::open::{BrokerView, Image};
 
-use crate::open::protocol::node::NodeActor;
-pub use fault::{RecoveryFault, RecoveryFaultInfo};
-
-/// The decisions of a protocol about replicas that may have lost records.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Recovery {
-    /// Whether a crash without a power loss counts as a clean shutdown (rule Y1).
-    pub crash_is_clean: bool,
-    /// Whether the controller compares logs once ISR and ELR are empty (rule Y3). Otherwise it
-    /// elects the last known leader (rule O2).
-    pub is_by_logs: bool,
-    /// Whether the election waits for a replica's log, given its [`Standing`] (rule Y4).
-    pub awaits: fn(Standing) -> bool,
-    /// Chooses the leader (rules Y5 to Y7). The logs are given in the order of the assignment.
-    pub elects: fn(&[Holding]) -> Option<Node>,
+/// Rule Y1: a crash loses no write, so the broker registers as after a clean shutdown.
+pub fn crash_is_clean() -> bool {
+    true
 }
 
-impl Recovery {
-    /// The decisions of `klog`.
-    pub const CORRECT: Self = Self { crash_is_clean: true, is_by_logs: true, awaits, elects };
-
-    /// Returns whether the controller elects a leader by comparing logs (rule Y3). If so, also
-    /// disables the election of the last known leader in `actor`. Comparing logs requires that the
-    /// ELR is on, unclean elections are off, and no fault lets rule O2 elect an inactive broker.
-    pub fn takes_over(&self, actor: &mut NodeActor) -> bool {
-        let inactive = [Session::Fenced, Session::ShuttingDown];
-        let takes_over = self.is_by_logs
-            && (actor.policy.elr, actor.policy.unclean) == (Elr::On, Unclean::Forbidden)
-            && !inactive.into_iter().any(actor.rules.last_leader_may);
-        if takes_over {
-            actor.rules.last_leader_may = |_| false;
-        }
-        takes_over
-    }
+/// Rule Y3: the last known leader may have lost records that another replica still has.
+pub fn elects_by_logs() -> bool {
+    true
 }
 
 /// Returns the replicas that have left both the ISR and the ELR since the ISR last met the min ISR
@@ -109,7 +77,18 @@ impl Holding {
         Self::new(replica, standing, epochs)
     }
 
-    fn last_epoch(&self) -> Option<i32> {
+    /// The replica's standing in the election.
+    pub fn standing(&self) -> Standing {
+        self.standing
+    }
+
+    /// The log end offset.
+    pub fn end(&self) -> usize {
+        self.epochs.len()
+    }
+
+    /// The leader epoch of the last record, unless the log has none.
+    pub fn last_epoch(&self) -> Option<i32> {
         self.epochs.last().copied().flatten()
     }
 
@@ -146,17 +125,22 @@ pub fn awaits(_: Standing) -> bool {
 /// one, so no leader is elected. The same applies if a longer log cannot be compared with the base,
 /// because the base has deleted all its records.
 pub fn elects(logs: &[Holding]) -> Option<Node> {
-    let last = logs.iter().find(|it| it.standing == Standing::LastLeader)?;
-    let known = logs.iter().filter(|it| it.standing == Standing::LastKnownElr);
-    let base = longest(last, known.filter(|it| it.continues(last)));
-    let mut others =
-        logs.iter().filter(|it| it.standing == Standing::Outside && it.continues(base));
+    let with = |standing| logs.iter().filter(move |log| log.standing == standing);
+    let last = with(Standing::LastLeader).next()?;
+    let base = longest(last, with(Standing::LastKnownElr).filter(|log| log.continues(last)));
+    let mut others = with(Standing::Outside).filter(|log| log.continues(base));
     let best = longest(base, others.clone());
-    let is_covered = |it: &Holding| it.epochs.len() == base.epochs.len() || best.continues(it);
-    (others.all(is_covered) && !best.may_diverge_from(base)).then_some(best.replica)
+    let is_covered = |log: &Holding| log.end() == base.end() || best.continues(log);
+    let is_decided = others.all(is_covered) && !best.may_diverge_from(base);
+    is_decided.then_some(best.replica)
 }
 
 /// Returns the longest log. The first wins a tie.
 fn longest<'a>(first: &'a Holding, others: impl Iterator<Item = &'a Holding>) -> &'a Holding {
-    others.fold(first, |best, it| if it.epochs.len() > best.epochs.len() { it } else { best })
+    others.fold(first, |best, log| if log.end() > best.end() { log } else { best })
+}
+
+/// Returns the replica whose log has the highest key. The first wins a tie.
+pub fn highest<K: Ord>(logs: &[Holding], key: impl Fn(&Holding) -> K) -> Option<Node> {
+    logs.iter().min_by_key(|log| Reverse(key(log))).map(|log| log.replica)
 }

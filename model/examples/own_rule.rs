@@ -22,15 +22,7 @@ fn bounds() -> Bounds {
 
 /// Checks the scenario under a protocol, and prints the result.
 fn search(protocol: Protocol, limits: &Limits) -> Report {
-    let job = Job {
-        scenario: "one-laggard".into(),
-        protocol,
-        bounds: bounds(),
-        only: None,
-        asked: Checks::Safety,
-        symmetry: false,
-        expected: None,
-    };
+    let job = Job::new("one-laggard", protocol, bounds());
     let report =
         run(&job, limits, &Files::default()).expect("a search without files always starts");
     println!("{} under {}", report.scenario, text::protocol(&report));

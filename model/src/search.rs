@@ -507,7 +507,7 @@ impl Channels {
     fn names(self) -> Vec<String> {
         let pairs = (0..self.pairs()).map(|pair| (pair / self.nodes, pair % self.nodes));
         let named = |kind| pairs.clone().map(move |(one, other)| format!("{kind} {one} {other}"));
-        Action::KINDS.into_iter().flat_map(named).collect()
+        Action::KINDS.iter().flat_map(named).collect()
     }
 
     /// Every channel of these action kinds.

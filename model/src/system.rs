@@ -2,16 +2,24 @@
 //!
 //! [`Partition`] defines states and steps for the search engine. [`System`] takes the same steps
 //! one at a time, dropping stale messages and merging steps as a search does. [`Walk`] does
-//! neither.
+//! neither. A step passes through these files in order:
+//!
+//! | file | job |
+//! |---|---|
+//! | `enabled.rs` | lists the actions that are enabled |
+//! | `step.rs` | turns an action into an event for an actor |
+//! | `transport.rs` | delivers it, and puts the actor's output into the [`network`] |
+//! | `reduce.rs`, `symmetry.rs` | drop what cannot matter |
 
+mod enabled;
 mod footprint;
 pub mod network;
 mod partition;
-mod recovery;
 mod reduce;
 pub mod state;
 mod step;
 pub(crate) mod symmetry;
+mod transport;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -30,6 +38,8 @@ use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 
 pub use partition::{LocalEvent, Partition, StepOutput};
 
+type PartitionStep<'b, 'a> = levelwise::system::Step<'b, 'a, Partition>;
+
 /// A protocol together with the bounds within which it is checked.
 #[expect(missing_docs, reason = "the names say it")]
 pub struct System {
@@ -42,6 +52,7 @@ pub struct System {
 }
 
 /// The next state and the observable output of one step.
+#[non_exhaustive]
 pub struct Outcome<'a> {
     /// The state after the step.
     pub row: State<'a>,
@@ -106,10 +117,9 @@ impl System {
     /// state is valid in all of them.
     #[must_use]
     pub fn for_thread(&self) -> Self {
-        let (protocol, bounds) = (self.protocol.clone(), self.bounds.clone());
         Self {
-            protocol,
-            bounds,
+            protocol: self.protocol.clone(),
+            bounds: self.bounds.clone(),
             space: self.shared_space(),
             worker: Mutex::new(self.space.worker()),
             former: OnceLock::new(),
@@ -183,7 +193,9 @@ impl System {
     ) -> Outcome<'_> {
         self.step_by(before, |partition, step| {
             partition.step_keeping_stale(step, action);
-            step.retain(|flight| flight.message().message().is_none_or(|m| !discarded.contains(m)));
+            step.retain(|flight| {
+                flight.message().message().is_none_or(|message| !discarded.contains(message))
+            });
         })
     }
 
@@ -207,7 +219,7 @@ impl System {
     fn step_by(
         &self,
         before: &State<'_>,
-        by: impl FnOnce(&Partition, &mut levelwise::system::Step<'_, '_, Partition>),
+        by: impl FnOnce(&Partition, &mut PartitionStep<'_, '_>),
     ) -> Outcome<'_> {
         // Poisoning is harmless: a rule that panics leaves no partial memo entry.
         let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
@@ -243,7 +255,8 @@ pub struct Walk<'a> {
 }
 
 /// What a step of a [`Walk`] sent.
-#[derive(Debug)]
+#[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct WalkOutput<'a> {
     /// Messages newly sent, in order, including those that will never be delivered.
     pub sent: SmallVec<[&'a Envelope; 4]>,
@@ -279,7 +292,7 @@ impl<'a> Walk<'a> {
             | Action::DeliverFetchAnswer { .. }
             | Action::DeliverAlterPartition { .. }
             | Action::DeliverAlterPartitionAnswer { .. } => {
-                found = step::deliveries(&self.here).any(|one| one == action);
+                found = enabled::deliveries(&self.here).any(|one| one == action);
             }
             _ => self.space.system().enabled(&self.here, &mut |one| found |= one == action),
         }
@@ -295,10 +308,9 @@ impl<'a> Walk<'a> {
 
     /// Computes the next state for an enabled action, without moving there; see [`Self::go`].
     pub fn try_step(&mut self, action: Action) -> WalkOutput<'a> {
-        let (partition, space) = (self.space.system(), self.space);
         self.next.clone_from(&self.here);
-        let mut step = space.step(&mut self.worker, &self.here, &mut self.next);
-        partition.act(&mut step, action);
+        let mut step = self.space.step(&mut self.worker, &self.here, &mut self.next);
+        self.space.system().act(&mut step, action);
         if matches!(
             action,
             Action::ApplyMetadata { .. }
@@ -307,10 +319,13 @@ impl<'a> Walk<'a> {
                 | Action::Stop { .. }
         ) {
             network::take_all(&mut step, |state, flight| {
-                flight.message().message().is_some_and(|m| reduce::is_abandoned(state, m))
+                flight
+                    .message()
+                    .message()
+                    .is_some_and(|message| reduce::is_abandoned(state, message))
             });
         }
-        self.budgets.with_last_known_elr(step.state.budgets().last_known_elr()).store(&mut step);
+        self.budgets.store(&mut step);
         let output = std::mem::take(&mut step.told);
         let envelope = |number: &u32| {
             let message = self.here.message_of(*number).message();

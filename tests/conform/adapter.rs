@@ -236,7 +236,7 @@ impl<D: Storage> Cluster<D> {
             Action::ApplyMetadata { broker, records } => {
                 self.apply_metadata(broker, records, output)
             }
-            Action::RECOVER => self.recover(),
+            Action::ElectByLogs => self.recover(),
             Action::LagCheck { broker } | Action::Tick { broker } => {
                 self.time.check(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)
@@ -279,6 +279,7 @@ impl<D: Storage> Cluster<D> {
             Action::Move { to } => self.move_leader(to),
             Action::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
             Action::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
+            _ => Err(AdapterError::Internal(format!("{action}: the adapter has no such step"))),
         }
     }
 

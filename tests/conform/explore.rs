@@ -3,7 +3,6 @@
 //! The model decides which actions are enabled. The real code executes them, and everything shown
 //! is observed on the real code.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klog::disk::MemDisk;
@@ -52,7 +51,7 @@ impl Side for CodeSide {
                 .collect::<Result<_, AdapterError>>()?;
             let controller = cluster.observe_controller()?;
             let in_flight = cluster.in_flight().cloned().collect();
-            Ok((cluster, Start { brokers, controller, in_flight }))
+            Ok((cluster, Start::new(brokers, controller, in_flight)))
         };
         let (cluster, start) = begin().expect("a new cluster can be observed");
         let (row, view) = (self.0.start().0, ClusterView::at(&start, bounds.policy()));
@@ -67,7 +66,7 @@ impl Side for CodeSide {
         &self,
         state: &LockstepState,
         action: Action,
-        step: usize,
+        number: usize,
     ) -> Result<(LockstepState, Step), String> {
         let system = self.0.system();
         let outcome = system.step(&system.state(&state.row), action);
@@ -76,27 +75,21 @@ impl Side for CodeSide {
         let run = |cluster: &mut Cluster<MemDisk>| -> Result<Step, AdapterError> {
             let observed = cluster.step(action, Some(outcome.idle.is_some()))?;
             cluster.discard(&discarded)?;
-            let mut brokers = BTreeMap::new();
+            let mut step = Step::new(number, action);
             for (id, old) in (1..).zip(&state.view.brokers) {
                 let now = cluster.observe(id)?;
                 if now != *old {
-                    brokers.insert(id, now);
+                    step.brokers.insert(id, now);
                 }
             }
             let controller = cluster.observe_controller()?;
-            let controller = Some(controller).filter(|now| *now != state.view.controller);
-            Ok(Step {
-                step,
-                action,
-                brokers,
-                controller,
-                sent: observed.sent,
-                discarded: discarded.clone(),
-                idle: observed.idle,
-                published_to: observed.published_to,
-                answers: observed.answers,
-                committed: Vec::new(),
-            })
+            step.controller = Some(controller).filter(|now| *now != state.view.controller);
+            step.sent = observed.sent;
+            step.discarded.clone_from(&discarded);
+            step.idle = observed.idle;
+            step.published_to = observed.published_to;
+            step.answers = observed.answers;
+            Ok(step)
         };
         let mut step = run(&mut cluster).map_err(|fault| fault.to_string())?;
         let view = state.view.after(&step);

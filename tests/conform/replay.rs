@@ -6,6 +6,8 @@
 
 mod report;
 
+use klog_model::open::protocol::controller::update_last_known_elr;
+use klog_trace::open::trace::LAST_KNOWN_ELR_VERSION;
 use klog_trace::open::action::Node as Id;
 use klog_trace::open::bounds::Elr;
 use klog_trace::open::diff::{Difference, diff};
@@ -143,7 +145,7 @@ struct Run<'t, D: Storage> {
     cluster: Cluster<D>,
     /// The current state of each broker according to the trace.
     expected: Vec<&'t BrokerView>,
-    expected_controller: &'t ControllerView,
+    expected_controller: ControllerView,
     observed: ClusterView,
     steps: usize,
     stale_rechecks: usize,
@@ -161,7 +163,7 @@ impl<'t, D: Storage> Run<'t, D> {
             trace,
             cluster,
             expected: trace.start.brokers.values().collect(),
-            expected_controller: &trace.start.controller,
+            expected_controller: trace.start.controller.clone(),
             observed: ClusterView::new(brokers, controller, bounds.policy()),
             steps: 0,
             stale_rechecks: 0,
@@ -197,10 +199,20 @@ impl<'t, D: Storage> Run<'t, D> {
             self.expected[usize::from(id) - 1] = view;
         }
         if let Some(view) = &step.controller {
-            self.expected_controller = view;
+            self.expect_controller(view);
         }
         self.steps = step.step;
         Ok(output)
+    }
+
+    /// A trace before format 3 lacks the last known ELR. The model's rule derives it from the
+    /// trace's images, so that the code's is compared in every replay.
+    fn expect_controller(&mut self, view: &ControllerView) {
+        let before = std::mem::replace(&mut self.expected_controller, view.clone());
+        if self.trace.header.version < LAST_KNOWN_ELR_VERSION && self.cluster.elects_by_logs() {
+            self.expected_controller.last_known_elr = before.last_known_elr;
+            update_last_known_elr(&mut self.expected_controller, &before.image);
+        }
     }
 
     /// Refreshes the views of the brokers that the last step may have changed.
@@ -221,7 +233,7 @@ impl<'t, D: Storage> Run<'t, D> {
             compare_field("", id, *expected, found, &mut differences);
         }
         let controller = &self.observed.controller;
-        compare_field("", 0, self.expected_controller, controller, &mut differences);
+        compare_field("", 0, &self.expected_controller, controller, &mut differences);
         differences
     }
 

@@ -70,6 +70,7 @@ pub enum Connection {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Action {
     /// A Produce request with the next value reaches a broker that believes it is the leader
@@ -136,10 +137,12 @@ pub enum Action {
     /// The follower truncates its log at the diverging epoch that it has received (rules T3 to T6).
     /// This action exists only in protocols where truncation is a separate step.
     Truncate { broker: Node },
-    /// A periodic task runs without time passing. On a broker, under the exact clock, this is the
-    /// leader's shrink task: it proposes to remove followers that were not caught up recently
-    /// (rule S1), and tries to advance the high watermark (gap X5). On node 0, under any clock, the
-    /// controller elects a leader by comparing the replicas' logs.
+    /// The replicas report their logs, and the controller compares them to elect a leader if it can
+    /// (rules Y3 to Y7).
+    ElectByLogs,
+    /// Under the exact clock, the leader's shrink task runs without time passing. It proposes to
+    /// remove followers that were not caught up recently (rule S1), and tries to advance the high
+    /// watermark (gap X5).
     Tick { broker: Node },
     /// The clock of all brokers jumps by more than `replica.lag.time.max.ms`.
     ClockJump,
@@ -166,12 +169,8 @@ pub enum Action {
 }
 
 impl Action {
-    /// The replicas report their logs, and the controller compares them to elect a leader if it can
-    /// (rules Y3 to Y7).
-    pub const RECOVER: Self = Self::Tick { broker: CONTROLLER };
-
     /// The name of each kind of action.
-    pub const KINDS: [&'static str; 33] = [
+    pub const KINDS: &'static [&'static str] = &[
         "produce",
         "deliver-fetch",
         "deliver-fetch-answer",
@@ -205,6 +204,7 @@ impl Action {
         "flush",
         "reassign",
         "send",
+        "elect-by-logs",
     ];
 
     /// Index of this action's kind in [`Action::KINDS`].
@@ -244,24 +244,45 @@ impl Action {
             Self::Flush { .. } => 30,
             Self::Reassign { .. } => 31,
             Self::Send { .. } => 32,
+            Self::ElectByLogs => 33,
         }
     }
 
     /// The nodes that the action names, if any. A single node is returned twice.
     #[inline]
-    pub fn nodes(self) -> Option<[Node; 2]> {
-        Some(match self {
-            Self::Reset { one, other } => [one, other],
+    pub fn nodes(mut self) -> Option<[Node; 2]> {
+        let [one, other] = self.nodes_mut().map(|node| node.copied());
+        Some([one?, other.or(one)?])
+    }
+
+    /// Returns the same action for other brokers. `rename` must leave the controller's id alone.
+    #[must_use]
+    pub fn renamed(mut self, rename: impl Fn(Node) -> Node) -> Self {
+        for node in self.nodes_mut().into_iter().flatten() {
+            *node = rename(*node);
+        }
+        match self {
+            Self::Reset { one, other } => {
+                Self::Reset { one: one.min(other), other: one.max(other) }
+            }
+            Self::Reassign { to } => Self::Reassign { to: to.nodes().map(rename).collect() },
+            renamed => renamed,
+        }
+    }
+
+    #[inline]
+    fn nodes_mut(&mut self) -> [Option<&mut Node>; 2] {
+        match self {
             Self::ChangeMinIsr { .. }
             | Self::Reassign { .. }
             | Self::ClockJump
             | Self::ClockSetback
             | Self::ControllerFailover
-            | Self::RECOVER
-            | Self::StepDown => return None,
-            Self::DeliverFetch { from, to, .. } | Self::DeliverFetchAnswer { from, to } => {
-                [from, to]
-            }
+            | Self::ElectByLogs
+            | Self::StepDown => [None, None],
+            Self::Reset { one, other }
+            | Self::DeliverFetch { from: one, to: other, .. }
+            | Self::DeliverFetchAnswer { from: one, to: other } => [Some(one), Some(other)],
             Self::DeliverAlterPartition { from: one, .. }
             | Self::DeliverAlterPartitionAnswer { to: one }
             | Self::AskOldController { from: one }
@@ -285,8 +306,8 @@ impl Action {
             | Self::Truncate { broker: one }
             | Self::Tick { broker: one }
             | Self::DeleteRecords { broker: one, .. }
-            | Self::Flush { broker: one } => [one, one],
-        })
+            | Self::Flush { broker: one } => [Some(one), None],
+        }
     }
 
     /// The kind's name, as in the `kind` field of a trace.
@@ -347,7 +368,7 @@ impl fmt::Display for Action {
             Self::ChangeMinIsr { to } => write!(f, "min.insync.replicas is set to {to}"),
             Self::TimeOut { broker } => write!(f, "b{broker}'s delayed produces time out"),
             Self::Truncate { broker } => write!(f, "b{broker} truncates its log"),
-            &Self::RECOVER => write!(f, "the controller elects by the replicas' logs"),
+            Self::ElectByLogs => write!(f, "the controller elects by the replicas' logs"),
             Self::Tick { broker } => write!(f, "b{broker}'s shrink task runs"),
             Self::ClockJump => write!(f, "more than the lag limit passes"),
             Self::ClockSetback => write!(f, "the clock is set back"),

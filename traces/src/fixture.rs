@@ -55,7 +55,7 @@ pub fn healthy() -> ClusterView {
         brokers,
         assignment: None,
     };
-    let controller = ControllerView { image, last_broker_epoch: 2, old: None };
+    let controller = ControllerView::new(image, 2);
     let policy = Policy { elr: Elr::On, unclean: Unclean::Forbidden };
     let mut cluster = ClusterView::new(vec![leader, follower], controller, policy);
     cluster.ghost.committed = vec![Some(1), Some(2)];

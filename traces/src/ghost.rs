@@ -191,7 +191,7 @@ impl Ghost {
         }
         ghost.epoch_shared |= shares;
         ghost.unclean |= match new.leader.filter(|_| elects) {
-            Some(leader) if action == Action::RECOVER => {
+            Some(leader) if action == Action::ElectByLogs => {
                 // A former leader that a reassignment has removed may still commit records, but the
                 // controller does not see that broker's log. So the election also counts as unclean
                 // if a removed replica still has records.

@@ -53,7 +53,7 @@ pub enum Requirement {
 }
 
 /// Message deliveries and the brokers' background tasks.
-const DELIVERIES: [&str; 8] = [
+const DELIVERIES: [&str; 9] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -62,10 +62,11 @@ const DELIVERIES: [&str; 8] = [
     "resend",
     "truncate",
     "tick",
+    "elect-by-logs",
 ];
 
 /// [`DELIVERIES`] and the steps that recover from a disruption.
-const RECOVERY: [&str; 14] = [
+const RECOVERY: [&str; 15] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -79,6 +80,7 @@ const RECOVERY: [&str; 14] = [
     "unfence",
     "stop",
     "tick",
+    "elect-by-logs",
     "step-down",
 ];
 

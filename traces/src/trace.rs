@@ -1,6 +1,7 @@
 //! The trace file and its validation: JSON Lines with a header, the initial state, then one step
 //! per line.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -20,9 +21,15 @@ pub const FORMAT: &str = "klog-trace";
 /// The format version of a trace that does not depend on the recovery rules (docs/recovery.md), or
 /// that was recorded with Kafka's recovery rules.
 pub const VERSION: u32 = 1;
-/// The format version of a trace that depends on klog's recovery rules, and the newest version that
-/// this crate reads. Its fields are the same as in [`VERSION`].
+/// The format version of a trace that depends on klog's recovery rules. Its fields are the same as
+/// in [`VERSION`].
 pub const RECOVERY_VERSION: u32 = 2;
+/// The format version of a trace in which the controller has a last known ELR, and the newest
+/// version that this crate reads.
+pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
+
+/// How formats 1 and 2 write [`Action::ElectByLogs`].
+const FORMER_ELECTION: Action = Action::Tick { broker: CONTROLLER };
 
 /// Where a correct implementation must diverge from a trace of a faulty protocol. It is predicted
 /// by running the model's correct and faulty rules on the same actions.
@@ -55,10 +62,12 @@ pub enum Expect {
 /// Line 1 of a trace: where it comes from and what it shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
-    /// The format version: 2 if the trace depends on klog's recovery rules, and otherwise 1.
+    /// The format version: 3 if the controller ever has a last known ELR, or else 2 if the trace
+    /// depends on klog's recovery rules, and otherwise 1.
     pub version: u32,
     /// The protocol that the model ran, as in `check list protocols`.
     pub protocol: String,
@@ -85,9 +94,31 @@ pub struct Header {
     pub fingerprint: String,
 }
 
+impl Header {
+    /// The header of a conforming trace under `klog`, which shows nothing yet. [`Trace::new`] fills
+    /// in the fields that depend on the steps.
+    pub fn new(scenario: &str, bounds: Bounds) -> Self {
+        Self {
+            format: FORMAT.into(),
+            version: VERSION,
+            protocol: "klog".into(),
+            faults: Vec::new(),
+            scenario: scenario.into(),
+            bounds,
+            property: Property::CommittedSurvives.id().into(),
+            verdict: "holds".into(),
+            expect: Expect::Conform,
+            skipped: Vec::new(),
+            steps: 0,
+            fingerprint: String::new(),
+        }
+    }
+}
+
 /// Line 2 of a trace: the initial state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Start {
     /// The state of every broker, by id.
     pub brokers: BTreeMap<Node, BrokerView>,
@@ -95,6 +126,17 @@ pub struct Start {
     pub controller: ControllerView,
     /// The messages already sent, oldest first.
     pub in_flight: Vec<Envelope>,
+}
+
+impl Start {
+    /// Collects the state of every node, and the messages in flight.
+    pub fn new(
+        brokers: BTreeMap<Node, BrokerView>,
+        controller: ControllerView,
+        in_flight: Vec<Envelope>,
+    ) -> Self {
+        Self { brokers, controller, in_flight }
+    }
 }
 
 /// A stale message, dropped in this step because its receiver would ignore it in every later state.
@@ -114,6 +156,7 @@ pub type CommittedRecord = (u8, u8);
 /// Line 3 onwards: one action and all its observable effects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Step {
     /// The step's number, from 1.
     pub step: usize,
@@ -144,8 +187,27 @@ pub struct Step {
     pub committed: Vec<CommittedRecord>,
 }
 
+impl Step {
+    /// The step with this number and action, without any effect yet.
+    pub fn new(step: usize, action: Action) -> Self {
+        Self {
+            step,
+            action,
+            brokers: BTreeMap::new(),
+            controller: None,
+            sent: Vec::new(),
+            discarded: Vec::new(),
+            idle: None,
+            published_to: Vec::new(),
+            answers: Vec::new(),
+            committed: Vec::new(),
+        }
+    }
+}
+
 /// A parsed trace file.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Trace {
     pub header: Header,
@@ -180,6 +242,15 @@ const RECORD_AGAIN: &str = "record it again with `check record`";
 const FIX_LINE: &str = "fix the line, or record the trace again";
 
 impl Trace {
+    /// Assembles a trace, and sets its header's version, number of steps and fingerprint.
+    pub fn new(header: Header, start: Start, steps: Vec<Step>) -> Self {
+        let mut trace = Self { header, start, steps };
+        trace.header.steps = trace.steps.len();
+        trace.header.version = trace.needed_version();
+        trace.header.fingerprint = trace.fingerprint();
+        trace
+    }
+
     /// Decodes a file as UTF-8 or UTF-16, and parses it with [`Trace::parse`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, TraceError> {
         let text = crate::open::usage::plain_text(bytes).map_err(|line| {
@@ -215,7 +286,10 @@ impl Trace {
             let what = format!("{} steps, but the header says {}", steps.len(), header.steps);
             return Err(fail(steps.len() + 2, what, truncated));
         }
-        let trace = Self { header, start, steps };
+        let mut trace = Self { header, start, steps };
+        if trace.header.version < LAST_KNOWN_ELR_VERSION {
+            trace.replace_action(FORMER_ELECTION, Action::ElectByLogs);
+        }
         trace.check_shape()?;
         trace.check_names()?;
         Ok(trace)
@@ -224,6 +298,9 @@ impl Trace {
     /// Returns the format version in which to record this trace. The trace depends on the recovery
     /// rules if the ISR and ELR are ever both empty, or if an ELR member restarts after a crash.
     pub fn needed_version(&self) -> u32 {
+        if self.has_last_known_elr() {
+            return LAST_KNOWN_ELR_VERSION;
+        }
         let (mut image, mut lives) = (&self.start.controller.image, BTreeMap::new());
         let meets_recovery = self.steps.iter().any(|step| {
             let restarts = |n: &Node| step.action == Action::Restart { broker: *n };
@@ -238,10 +315,15 @@ impl Trace {
         if meets_recovery { RECOVERY_VERSION } else { VERSION }
     }
 
+    fn has_last_known_elr(&self) -> bool {
+        let later = self.steps.iter().filter_map(|step| step.controller.as_ref());
+        later.chain([&self.start.controller]).any(|view| !view.last_known_elr.is_empty())
+    }
+
     /// Whether this is a version 1 trace that depends on the recovery rules. In such a trace, klog
     /// recovers as Kafka does.
     pub fn has_former_rules(&self) -> bool {
-        self.header.version < self.needed_version()
+        self.header.version == VERSION && self.needed_version() == RECOVERY_VERSION
     }
 
     /// Checks that the trace has steps, and that its initial state and actions name exactly the
@@ -254,6 +336,9 @@ impl Trace {
         let Bounds { brokers, min_isr, .. } = self.header.bounds;
         if brokers == 0 || min_isr == 0 {
             return fail(1, "a partition needs a broker and a min ISR of at least 1".to_owned());
+        }
+        if self.header.version < LAST_KNOWN_ELR_VERSION && self.has_last_known_elr() {
+            return fail(1, format!("a last known ELR needs version {LAST_KNOWN_ELR_VERSION}"));
         }
         if self.header.bounds.spares >= brokers {
             return fail(1, "a partition needs a broker that is not a spare".to_owned());
@@ -306,23 +391,37 @@ impl Trace {
     /// FNV-1a of the whole text with an empty `fingerprint` in its header, as 16 hexadecimal
     /// digits.
     pub fn fingerprint(&self) -> String {
-        let header = Header { fingerprint: String::new(), ..self.header.clone() };
-        let mut text = line(&header);
-        self.write_body(&mut text);
-        format!("{:016x}", fnv1a(&text))
+        let written = self.as_written();
+        let header = Header { fingerprint: String::new(), ..written.header.clone() };
+        format!("{:016x}", fnv1a(&written.text_under(&header)))
     }
 
-    /// Serializes the trace. Equal traces give equal bytes.
+    /// Serializes the trace, in the format that its header names. Equal traces give equal bytes.
     pub fn to_text(&self) -> String {
-        let mut text = line(&self.header);
-        self.write_body(&mut text);
+        let written = self.as_written();
+        written.text_under(&written.header)
+    }
+
+    fn text_under(&self, header: &Header) -> String {
+        let mut text = line(header) + &line(&self.start);
+        text.extend(self.steps.iter().map(line));
         text
     }
 
-    fn write_body(&self, text: &mut String) {
-        *text += &line(&self.start);
-        for step in &self.steps {
-            *text += &line(step);
+    fn as_written(&self) -> Cow<'_, Self> {
+        let mut actions = self.steps.iter().map(|step| &step.action).chain(&self.header.skipped);
+        let is_former = self.header.version < LAST_KNOWN_ELR_VERSION;
+        let mut written = Cow::Borrowed(self);
+        if is_former && actions.any(|action| *action == Action::ElectByLogs) {
+            written.to_mut().replace_action(Action::ElectByLogs, FORMER_ELECTION);
+        }
+        written
+    }
+
+    fn replace_action(&mut self, old: Action, new: Action) {
+        let taken = self.steps.iter_mut().map(|step| &mut step.action);
+        for action in taken.chain(&mut self.header.skipped).filter(|action| **action == old) {
+            *action = new;
         }
     }
 }
@@ -345,9 +444,9 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
             let what = format!("format `{}`, expected `{FORMAT}`", label.format);
             return fail(what, "name a trace written by `check record`");
         }
-        if !(VERSION..=RECOVERY_VERSION).contains(&label.version) {
+        if !(VERSION..=LAST_KNOWN_ELR_VERSION).contains(&label.version) {
             let what = format!(
-                "version {}, this program reads versions {VERSION} and {RECOVERY_VERSION}",
+                "version {}, this program reads versions {VERSION} to {LAST_KNOWN_ELR_VERSION}",
                 label.version
             );
             return fail(what, "use the program that wrote it, or record it again");
@@ -404,6 +503,7 @@ fn check_broker(bounds: &Bounds, view: &BrokerView) -> Result<(), String> {
 }
 
 fn check_controller(bounds: &Bounds, view: &ControllerView) -> Result<(), String> {
+    check_ids(bounds, view.last_known_elr.iter().copied())?;
     std::iter::once(&view.image).chain(&view.old).try_for_each(|image| {
         let Image { leader, last_leader, isr, elr, brokers, .. } = image;
         check_ids(bounds, leader.iter().chain(last_leader).chain(isr).chain(elr).copied())?;
@@ -439,8 +539,9 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
             "the fingerprint of this text is {fingerprint}, so it was changed after it was recorded"
         ));
     }
-    if header.version > trace.needed_version() {
-        return fail(format!("these steps need version {VERSION}, not {}", header.version));
+    let needed = trace.needed_version();
+    if header.version > needed {
+        return fail(format!("these steps need version {needed}, not {}", header.version));
     }
     let id = header.property.as_str();
     let verdict = match (Property::by_id(id), Witness::by_id(id)) {

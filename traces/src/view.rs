@@ -315,6 +315,7 @@ impl From<EpochStart> for (u8, u8) {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct ControllerView {
     /// The image after the latest metadata record.
     pub image: Image,
@@ -323,6 +324,18 @@ pub struct ControllerView {
     /// The image of the previous controller, until that one notices that it was replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old: Option<Image>,
+    /// The last known ELR, ascending: the replicas that have left both the ISR and the ELR since
+    /// the ISR last met the min ISR (rule Y2). It is kept only for elections by logs, and traces
+    /// before format 3 lack it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_known_elr: Vec<Node>,
+}
+
+impl ControllerView {
+    /// A controller that has no stale predecessor, and whose last known ELR is empty.
+    pub fn new(image: Image, last_broker_epoch: u8) -> Self {
+        Self { image, last_broker_epoch, old: None, last_known_elr: Vec::new() }
+    }
 }
 
 /// A broker's registration with the controller.

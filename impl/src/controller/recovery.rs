@@ -121,6 +121,15 @@ impl Controller {
         self
     }
 
+    /// The replicas that have left both the ISR and the ELR since the ISR last had min ISR members
+    /// (rule Y2). Returns `None` unless the controller elects by logs.
+    pub fn last_known_elr(&self) -> Option<impl Iterator<Item = BrokerId>> {
+        let recovery = self.recovery.as_ref().filter(|_| self.waits_for_logs())?;
+        let has_left =
+            |id: &BrokerId| !self.partition.isr.contains(id) && !self.partition.elr.contains(id);
+        Some(recovery.members.iter().copied().filter(has_left))
+    }
+
     /// Handles a log report or a forced election. Returns false if the input was ignored, in which
     /// case nothing has changed.
     pub fn recover(&mut self, input: RecoveryInput, effects: &mut Vec<ControllerEffect>) -> bool {

@@ -8,7 +8,7 @@ pub mod arguments;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::Rules;
 use klog_model::open::protocol::{KAFKA, LADDER, Protocol};
-use klog_model::open::search::scenario::{self, Scenario, Suite};
+use klog_model::open::search::scenario::{self, Scenario};
 use klog_model::open::studies::cases::{Coverage, cases};
 use klog_show::predicate::{any_of, suggestions};
 use klog_trace::open::Acks;
@@ -114,13 +114,8 @@ pub fn described(fault: &str) -> Option<(&'static str, &'static str)> {
 /// Finds a scenario by its name, or by the bug report id of a fault that the scenario detects.
 pub fn scenario(typed: &str) -> Result<Scenario, String> {
     if spelled(typed, [CUSTOM]).is_some() {
-        return Ok(Scenario {
-            name: CUSTOM,
-            sentence: "only the failures that you specify",
-            bounds: Bounds { records: 2, acks: vec![Acks::All], ..Bounds::NOTHING },
-            witnesses: Vec::new(),
-            suite: Suite::None,
-        });
+        let bounds = Bounds { records: 2, acks: vec![Acks::All], ..Bounds::NOTHING };
+        return Ok(Scenario::new(CUSTOM, "only the failures that you specify", bounds));
     }
     let catching = |fault: &Fault| fault.info().caught.scenario();
     let name = match only("scenario", typed, reported(typed).iter().map(catching).collect())? {

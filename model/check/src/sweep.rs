@@ -156,15 +156,10 @@ impl Sweep {
             Some(id) => Goal::needs_graph(Goal::of(id), Checks::Safety),
             None => asked == Checks::Progress,
         };
-        Job {
-            scenario: scenario.name.to_owned(),
-            protocol: self.protocol.clone(),
-            bounds: scenario.bounds.clone(),
-            only: self.only,
-            asked,
-            symmetry: self.symmetry && !needs_graph && self.protocol.asymmetric_rule().is_none(),
-            expected: None,
-        }
+        Job::new(scenario.name, self.protocol.clone(), scenario.bounds.clone())
+            .only(self.only)
+            .asked(asked)
+            .symmetry(self.symmetry && !needs_graph && self.protocol.asymmetric_rule().is_none())
     }
 
     fn ends_with(&self, run: &Report) -> bool {
@@ -191,7 +186,9 @@ fn is_unreachable_unchanged(
 ) -> Result<bool, ResumeError> {
     let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::klog());
     let symmetry = protocol.asymmetric_rule().is_none();
-    let job = Job { protocol, only: Some(witness), symmetry, ..job.clone() };
+    let job = Job::new(&job.scenario, protocol, job.bounds.clone())
+        .only(Some(witness))
+        .symmetry(symmetry);
     let limits = Limits { watch: Observer::default(), ..limits.clone() };
     let unchanged = report::run(&job, &limits, &Files::default())?;
     Ok(unchanged.exhausted() && !hits(&unchanged, witness))

@@ -214,17 +214,7 @@ fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
         | Action::DeleteRecords { broker, .. }
         | Action::Flush { broker }
         | Action::Checkpoint { broker } => (broker, None),
-        Action::Fence { .. }
-        | Action::FenceRunning { .. }
-        | Action::ShutDown { .. }
-        | Action::Unfence { .. }
-        | Action::ChangeMinIsr { .. }
-        | Action::Reassign { .. }
-        | Action::ClockJump
-        | Action::ClockSetback
-        | Action::ControllerFailover
-        | Action::StepDown
-        | Action::Move { .. } => (CONTROLLER, None),
+        _ => (CONTROLLER, None),
     }
 }
 

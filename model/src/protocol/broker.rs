@@ -1,10 +1,11 @@
 //! A broker's log and epoch cache, and the dispatch of events to its leader or follower role.
 
+use crate::open::protocol::controller;
 use klog_trace::open::action::Node;
 use klog_trace::open::view::{PendingFlush, ProcessState, Role};
 use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
-use crate::open::protocol::node::{Event, LastImage, NodeActor, Outbox, id};
+use crate::open::protocol::node::{Event, LastImage, LogReport, NodeActor, Outbox, id};
 use crate::open::protocol::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
 pub mod follower;
@@ -14,16 +15,6 @@ pub mod leader;
 /// Returns a broker's initial state, after the first metadata record. Broker 1 leads in epoch 0,
 /// and every other broker has sent its first fetch. This state is the same under every protocol.
 pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
-    initial_with(actor, me, &crate::open::protocol::controller::initial(actor).image, out)
-}
-
-/// Like [`initial`], with `image` as the first metadata record.
-pub(crate) fn initial_with(
-    actor: &NodeActor,
-    me: Node,
-    image: &Image,
-    out: &mut Outbox,
-) -> BrokerView {
     let mut broker = BrokerView {
         life: ProcessState::Up,
         broker_epoch: me,
@@ -41,7 +32,7 @@ pub(crate) fn initial_with(
         flushing: None,
     };
     let correct = NodeActor { rules: Rules::correct(), ..actor.clone() };
-    apply_metadata(&correct, me, &mut broker, image, None, out);
+    apply_metadata(&correct, me, &mut broker, &controller::initial(actor).image, None, out);
     broker
 }
 
@@ -254,6 +245,19 @@ fn stop_replica(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: 
     truncate_fully(broker, 0);
 }
 
+/// Returns the broker's leader epoch, if the broker knows that this epoch has no leader.
+pub(crate) fn leaderless_epoch(broker: &BrokerView) -> Option<u8> {
+    if let Role::Follower { epoch, leader: None, .. } = broker.role { Some(epoch) } else { None }
+}
+
+/// Describes the log for an election, once the broker knows that there is no leader (rule Y4).
+pub fn log_report(me: Node, broker: &BrokerView) -> Option<LogReport> {
+    let leader_epoch = leaderless_epoch(broker)?;
+    let mut epochs = vec![None; broker.log_start.into()];
+    epochs.extend(broker.records().map(|(_, record)| Some(i32::from(record.epoch))));
+    Some(LogReport { replica: me, leader_epoch, epochs })
+}
+
 /// The log end offset.
 pub fn leo(broker: &BrokerView) -> u8 {
     broker.log.len() as u8
@@ -398,8 +402,9 @@ mod tests {
 
     /// A fetch from an empty log.
     fn fetch(epoch: u8, broker_epoch: u8) -> Event {
-        let (offset, last_epoch, log_start) = (0, None, 0);
-        Event::Peer(Arc::new(Message::Fetch { epoch, offset, last_epoch, broker_epoch, log_start }))
+        let fetch =
+            Message::Fetch { epoch, offset: 0, last_epoch: None, broker_epoch, log_start: 0 };
+        Event::Peer(Arc::new(fetch))
     }
 
     fn broker(state: &NodeState) -> &BrokerView {
@@ -415,7 +420,7 @@ mod tests {
     #[test]
     fn stale_metadata_changes_nothing() {
         let (actor, mut state) = leader_of_three();
-        let image = crate::open::protocol::controller::initial(&actor).image;
+        let image = super::controller::initial(&actor).image;
         let produce = Event::Produce { to: 1, acks: Acks::All, value: 1 };
         react(&actor, &mut state, 4, produce);
         react(&actor, &mut state, 1, Event::LagCheck);
@@ -449,7 +454,7 @@ mod tests {
     #[test]
     fn a_cleared_proposal_holds_the_slot_until_its_response() {
         let (actor, mut state) = leader_of_three();
-        let image = crate::open::protocol::controller::initial(&actor).image;
+        let image = super::controller::initial(&actor).image;
         react(&actor, &mut state, 4, Event::Produce { to: 1, acks: Acks::Leader, value: 1 });
         react(&actor, &mut state, 1, Event::LagCheck);
         assert_eq!(broker(&state).proposed_at, Some((0, 0)));

@@ -9,8 +9,8 @@ use klog_trace::open::message::Member;
 use klog_trace::open::view::{BrokerState, Session};
 use klog_trace::open::{ControllerView, Image, Message};
 
-use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
-use crate::open::protocol::order::Order;
+use crate::open::protocol::node::{Event, LogReport, NodeActor, Outbox, id};
+use crate::open::protocol::rules::recovery::{self, Holding, Standing};
 use crate::open::protocol::rules::{
     Candidate, ControllerFacts, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
 };
@@ -18,31 +18,38 @@ use crate::open::protocol::rules::{
 /// Returns the initial state: every broker is registered, active and in sync, and broker 1 leads in
 /// epoch 0.
 pub fn initial(actor: &NodeActor) -> ControllerView {
-    initial_with(actor, actor.brokers)
-}
-
-/// Like [`initial`], but only brokers 1 to `replicas` have a replica.
-pub(crate) fn initial_with(actor: &NodeActor, replicas: Node) -> ControllerView {
-    let all = 1..=actor.brokers;
-    ControllerView {
-        image: Image {
-            leader: Some(1),
-            leader_epoch: 0,
-            partition_epoch: 0,
-            isr: (1..=replicas).collect(),
-            elr: Vec::new(),
-            last_leader: None,
-            min_isr: actor.min_isr,
-            brokers: all.map(|epoch| BrokerState { epoch, state: Session::Active }).collect(),
-            assignment: Assignment::of((1..=replicas).collect()).unless_all(actor.brokers),
-        },
-        last_broker_epoch: actor.brokers,
-        old: None,
-    }
+    let replicas: Vec<Node> = (1..=actor.replicas).collect();
+    let active = |epoch| BrokerState { epoch, state: Session::Active };
+    let image = Image {
+        leader: Some(1),
+        leader_epoch: 0,
+        partition_epoch: 0,
+        isr: replicas.clone(),
+        elr: Vec::new(),
+        last_leader: None,
+        min_isr: actor.min_isr,
+        brokers: (1..=actor.brokers).map(active).collect(),
+        assignment: Assignment::of(replicas).unless_all(actor.brokers),
+    };
+    ControllerView::new(image, actor.brokers)
 }
 
 /// Handles one event, and publishes any change as one metadata record.
 pub fn on_event(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    src: Node,
+    event: Event,
+    out: &mut Outbox,
+) {
+    let before = controller.image.clone();
+    dispatch(actor, controller, src, event, out);
+    if actor.elects_by_logs() {
+        update_last_known_elr(controller, &before);
+    }
+}
+
+fn dispatch(
     actor: &NodeActor,
     controller: &mut ControllerView,
     src: Node,
@@ -78,11 +85,8 @@ pub fn on_event(
             }
             publish(controller, out);
         }
-        Event::Move { to } => {
-            let isr = controller.image.isr.clone();
-            change(actor, controller, isr, &[], Election::This(to));
-            publish(controller, out);
-        }
+        Event::Move { to } => elect(actor, controller, to, out),
+        Event::ElectByLogs(reports) => elect_by_logs(actor, controller, &reports, out),
         Event::ChangeMinIsr { to } => {
             change_min_isr(actor, controller, to);
             publish(controller, out);
@@ -99,19 +103,65 @@ pub fn on_event(
     }
 }
 
-/// Handles a fence or a shutdown like [`on_event`], but an election ranks the brokers by `order`.
-/// Every broker must be a replica.
-pub(crate) fn on_event_in_order(
+/// Makes this broker the leader. The caller knows it to be eligible.
+fn elect(actor: &NodeActor, controller: &mut ControllerView, leader: Node, out: &mut Outbox) {
+    let isr = controller.image.isr.clone();
+    change(actor, controller, isr, &[], Election::This(leader));
+    publish(controller, out);
+}
+
+/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7).
+fn elect_by_logs(
     actor: &NodeActor,
     controller: &mut ControllerView,
-    order: Order,
-    event: Event,
+    reports: &[LogReport],
     out: &mut Outbox,
 ) {
-    controller.image.assignment = Some(Assignment::of(order.sorted((1..=actor.brokers).collect())));
-    on_event(actor, controller, 0, event, &mut Outbox::new());
-    controller.image.assignment = None;
-    publish(controller, out);
+    let Some(logs) = awaited_logs(actor, controller, reports) else { return };
+    let at = ControllerFacts::of(&controller.image);
+    if let Some(leader) = actor.rules.leader_by_logs(&logs, at) {
+        elect(actor, controller, leader, out);
+    }
+}
+
+/// Returns the logs to compare, if the controller must elect by logs and has every report that it
+/// waits for (rules Y3, Y4). A report counts if its sender is active and knows the current epoch.
+pub fn awaited_logs(
+    actor: &NodeActor,
+    controller: &ControllerView,
+    reports: &[LogReport],
+) -> Option<Vec<Holding>> {
+    let image = &controller.image;
+    if !image.has_no_candidate() || !actor.elects_by_logs() {
+        return None;
+    }
+    let mut logs = Vec::new();
+    for replica in preferred_replicas(actor, image) {
+        let standing = Standing::of(replica, controller);
+        let report = reports
+            .iter()
+            .find(|report| report.replica == replica && report.leader_epoch == image.leader_epoch)
+            .filter(|_| image.is_active(replica));
+        match report {
+            Some(report) => logs.push(Holding::new(replica, standing, report.epochs.clone())),
+            None if actor.rules.awaits_log(standing, ControllerFacts::of(image)) => return None,
+            None => {}
+        }
+    }
+    Some(logs)
+}
+
+/// Applies rule Y2 to the change from `before` to the controller's image.
+pub fn update_last_known_elr(controller: &mut ControllerView, before: &Image) {
+    let known = std::mem::take(&mut controller.last_known_elr);
+    let mut known: Vec<Node> = recovery::last_known_elr(known, before, &controller.image).collect();
+    known.sort_unstable();
+    known.dedup();
+    controller.last_known_elr = known;
+}
+
+fn preferred_replicas(actor: &NodeActor, image: &Image) -> Vec<Node> {
+    actor.preference.sorted(image.assigned().replicas)
 }
 
 fn publish(controller: &ControllerView, out: &mut Outbox) {
@@ -262,7 +312,7 @@ fn change_to(
 /// 3. The last known leader, if the ISR and the ELR are both empty, and logs are not compared.
 /// 4. Any active replica, if unclean elections are allowed.
 fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
-    let replicas = image.assigned().replicas;
+    let replicas = preferred_replicas(actor, image);
     let mut preferred = image.leader.iter().chain(&replicas).copied();
     if let Some(leader) = preferred.find(|broker| may_lead(actor, image, *broker)) {
         return Some(leader);
@@ -424,7 +474,7 @@ fn alter_partition_at_deposed(
     proposal: &Proposal<'_>,
 ) -> Message {
     let known = controller.old.take().expect("there is an old controller");
-    let mut old = ControllerView { image: known.clone(), old: None, ..*controller };
+    let mut old = ControllerView::new(known.clone(), controller.last_broker_epoch);
     let response = alter_partition(actor, &mut old, src, proposal);
     let Message::AlterPartitionAnswer { error, .. } = response else {
         unreachable!("`alter_partition` returns a response")

@@ -6,6 +6,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use crate::open::protocol::order::Order;
+use crate::open::protocol::producers::TwoProducers;
 use klog_trace::open::action::{Acks, Node};
 use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds::{Bounds, Clock, Elr, Unclean};
@@ -19,7 +21,8 @@ use crate::open::protocol::{broker, controller};
 
 /// An actor's input: a message from a peer, or an event of the environment.
 #[expect(missing_docs, reason = "each variant's doc covers its fields")]
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub enum Event {
     /// A message between nodes.
     Peer(Arc<Message>),
@@ -76,8 +79,6 @@ pub enum Event {
     ClockJump,
     /// Broker: its clock was set back.
     ClockSetback,
-    /// Symmetry reduction only: canonicalize the state, with partition epochs relative to `oldest`.
-    CountFrom { oldest: u8 },
     /// Controller: a new controller takes over, while the old one still believes that it is active.
     TakeOver,
     /// Controller: a request reaches the deposed controller.
@@ -90,10 +91,24 @@ pub enum Event {
     Reassign { to: BrokerSet },
     /// Broker: handle an idempotent producer's batch with this value, which may be a retry.
     Send { value: u8 },
+    /// Controller: compare these logs, and elect a leader if they determine one.
+    ElectByLogs(Vec<LogReport>),
+}
+
+/// What a broker that knows of no leader tells the controller about its log (rule Y4).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct LogReport {
+    /// The broker that reports.
+    pub replica: Node,
+    /// The leader epoch that has no leader.
+    pub leader_epoch: u8,
+    /// The leader epoch of the record at each offset, or `None` below the log start.
+    pub epochs: Vec<Option<i32>>,
 }
 
 /// The fields of a broker's last applied metadata image that its state does not retain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LastImage {
     /// The image's partition epoch. A leader may know a newer one from an AlterPartition response.
     pub partition_epoch: u8,
@@ -122,13 +137,28 @@ pub struct NodeActor {
     pub clock: Clock,
     /// The number of brokers. Node 0 is the controller, the brokers follow, and the client is last.
     pub brokers: Node,
+    /// How many of the brokers have a replica at the start.
+    pub replicas: Node,
+    /// If a second producer writes beside the idempotent one, the number of the latter's batches.
+    pub batches: Option<u8>,
+    /// The order in which elections prefer the replicas. Only a symmetry reduction changes it.
+    pub(crate) preference: Order,
 }
 
 impl NodeActor {
     /// Configures the actors for these bounds.
     pub fn new(rules: Rules, bounds: &Bounds) -> Self {
         let &Bounds { brokers, min_isr, clock, .. } = bounds;
-        Self { rules, min_isr, policy: bounds.policy(), clock, brokers }
+        Self {
+            rules,
+            min_isr,
+            policy: bounds.policy(),
+            clock,
+            brokers,
+            replicas: bounds.replicas(),
+            batches: bounds.has_two_producers().then_some(bounds.records),
+            preference: Order::default(),
+        }
     }
 
     /// Whether the controller compares logs once ISR and ELR are empty (rule Y3).
@@ -141,11 +171,25 @@ impl NodeActor {
 
 /// An actor's state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum NodeState {
     Controller(ControllerView),
+    #[non_exhaustive]
     Broker(BrokerView),
     Client(Client),
+}
+
+impl NodeState {
+    /// The state of the broker, if the node is one.
+    pub fn broker(&self) -> Option<&BrokerView> {
+        if let Self::Broker(broker) = self { Some(broker) } else { None }
+    }
+
+    /// The state of the controller, if the node is the controller.
+    pub fn controller(&self) -> Option<&ControllerView> {
+        if let Self::Controller(controller) = self { Some(controller) } else { None }
+    }
 }
 
 /// Messages an actor sends in one reaction, in order.
@@ -184,10 +228,19 @@ impl Actor for NodeActor {
         event: Event,
         out: &mut Outbox,
     ) {
-        match state.to_mut() {
-            NodeState::Controller(k) => controller::on_event(self, k, node(src), event, out),
-            NodeState::Broker(b) => broker::on_event(self, node(me), b, node(src), event, out),
-            NodeState::Client(c) => c.on_event(&event, out),
+        let src = node(src);
+        match (state.to_mut(), self.batches) {
+            (NodeState::Controller(view), _) => controller::on_event(self, view, src, event, out),
+            (NodeState::Broker(view), None) => {
+                broker::on_event(self, node(me), view, src, event, out);
+            }
+            (NodeState::Broker(view), Some(batches)) => {
+                TwoProducers { actor: self, batches }.at_broker(node(me), view, src, event, out);
+            }
+            (NodeState::Client(client), None) => client.on_event(&event, out),
+            (NodeState::Client(client), Some(batches)) => {
+                TwoProducers { actor: self, batches }.at_client(client, &event, out);
+            }
         }
     }
 }

@@ -30,7 +30,7 @@ const PLACES: [[Node; NODES]; ORDERS] = {
 };
 
 /// An election order, as an index into [`PLACES`]. The default is by ascending broker id.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Order(pub u8);
 
 impl Order {
@@ -47,47 +47,8 @@ impl Order {
     }
 
     /// Renames each broker in the action to its position in this order.
-    pub fn rename(self, mut action: Action) -> Action {
-        match &mut action {
-            Action::DeliverFetch { from, to, .. } | Action::DeliverFetchAnswer { from, to } => {
-                (*from, *to) = (self.place(*from), self.place(*to));
-            }
-            Action::Reset { one, other } => {
-                let (a, b) = (self.place(*one), self.place(*other));
-                (*one, *other) = (a.min(b), a.max(b));
-            }
-            Action::Produce { broker, .. }
-            | Action::Verdict { broker }
-            | Action::ApplyMetadata { broker, .. }
-            | Action::LagCheck { broker }
-            | Action::DeliverAlterPartition { from: broker, .. }
-            | Action::DeliverAlterPartitionAnswer { to: broker }
-            | Action::Crash { broker }
-            | Action::PowerLoss { broker, .. }
-            | Action::Restart { broker }
-            | Action::Fence { broker }
-            | Action::FenceRunning { broker }
-            | Action::Unfence { broker }
-            | Action::Move { to: broker }
-            | Action::Checkpoint { broker }
-            | Action::ShutDown { broker }
-            | Action::Stop { broker }
-            | Action::Resend { broker }
-            | Action::TimeOut { broker }
-            | Action::Truncate { broker }
-            | Action::Tick { broker }
-            | Action::DeleteRecords { broker, .. }
-            | Action::AskOldController { from: broker }
-            | Action::Flush { broker }
-            | Action::Send { broker, .. } => *broker = self.place(*broker),
-            Action::ChangeMinIsr { .. }
-            | Action::ClockJump
-            | Action::ClockSetback
-            | Action::ControllerFailover
-            | Action::StepDown => {}
-            Action::Reassign { .. } => unreachable!("a reassignment sets an order of its own"),
-        }
-        action
+    pub fn rename(self, action: Action) -> Action {
+        action.renamed(|node| self.place(node))
     }
 }
 
@@ -108,8 +69,8 @@ impl Orders {
     pub fn renamed(self, by: Order) -> Self {
         let was_in = |new: &Order| {
             let old = array::from_fn(|node| new.place(by.place(node as Node)));
-            self.iter().any(|it| PLACES[usize::from(it.0)] == old)
+            self.iter().any(|order| PLACES[usize::from(order.0)] == old)
         };
-        Self(Self::all(MAX_BROKERS).iter().filter(was_in).map(|it| 1 << it.0).sum())
+        Self(Self::all(MAX_BROKERS).iter().filter(was_in).map(|order| 1 << order.0).sum())
     }
 }

@@ -8,10 +8,11 @@ use klog_trace::open::action::Node;
 use klog_trace::open::{BrokerView, ClientResponse};
 
 use crate::open::protocol::broker::{self, follower, leader};
-use crate::open::protocol::controller;
-use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox};
+use crate::open::protocol::node::{Client, Event, NodeActor, Outbox};
 
-/// The actors of a scenario with [two producers](klog_trace::open::bounds::Bounds::has_two_producers).
+/// The actors of a scenario with [two producers].
+///
+/// [two producers]: klog_trace::open::bounds::Bounds::has_two_producers
 pub(crate) struct TwoProducers<'a> {
     pub actor: &'a NodeActor,
     /// The idempotent producer writes the values 1 to `batches`. The non-idempotent producer writes
@@ -20,35 +21,35 @@ pub(crate) struct TwoProducers<'a> {
 }
 
 impl TwoProducers<'_> {
-    pub fn on_event(
+    /// The client is the plain producer, so it ignores the responses to the idempotent one.
+    pub fn at_client(&self, client: &mut Client, event: &Event, out: &mut Outbox) {
+        let Event::Answer(response) = *event else { return client.on_event(event, out) };
+        if response.value > self.batches {
+            let value = response.value - self.batches;
+            client.on_event(&Event::Answer(ClientResponse { value, ..response }), out);
+        }
+    }
+
+    pub fn at_broker(
         &self,
         me: Node,
-        state: &mut NodeState,
+        view: &mut BrokerView,
         src: Node,
         event: Event,
         out: &mut Outbox,
     ) {
         let Self { actor, batches } = *self;
-        match (state, event) {
-            (NodeState::Controller(it), event) => controller::on_event(actor, it, src, event, out),
-            (NodeState::Client(client), Event::Answer(response)) => {
-                if response.value > batches {
-                    let value = response.value - batches;
-                    client.on_event(&Event::Answer(ClientResponse { value, ..response }), out);
-                }
+        match event {
+            Event::Produce { acks, value, .. } => {
+                leader::produce(actor, me, view, acks, batches + value, out);
             }
-            (NodeState::Client(client), event) => client.on_event(&event, out),
-            (NodeState::Broker(it), Event::Produce { acks, value, .. }) => {
-                leader::produce(actor, me, it, acks, batches + value, out);
-            }
-            (NodeState::Broker(it), Event::Send { value }) => {
-                leader::send_among(actor, me, it, (value, batches), out);
-            }
-            (NodeState::Broker(it), event) => {
-                let (before, restart) = (it.clone(), follower::restarts_at(actor, it, &event));
-                broker::on_event(actor, me, it, src, event, out);
+            Event::Send { value } => leader::send_among(actor, me, view, (value, batches), out),
+            event => {
+                let before = view.clone();
+                let restart = follower::restarts_at(actor, view, &event);
+                broker::on_event(actor, me, view, src, event, out);
                 if restart.is_none() {
-                    self.take_snapshot(&before, it);
+                    self.take_snapshot(&before, view);
                 }
             }
         }

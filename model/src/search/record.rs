@@ -2,13 +2,9 @@
 //!
 //! For a faulty protocol it also predicts the step and field at which correct code must diverge.
 
-use std::collections::BTreeMap;
-
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::diff::{Difference, diff};
-use klog_trace::open::trace::{
-    DiscardedMessage, Divergence, Expect, FORMAT, Header, Start, VERSION,
-};
+use klog_trace::open::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
 use klog_trace::open::{Action, Step, Trace};
 
 use crate::open::protocol::Protocol;
@@ -80,33 +76,20 @@ fn assemble(
     start: Start,
     steps: Vec<Step>,
 ) -> Trace {
-    let header = Header {
-        format: FORMAT.into(),
-        version: VERSION,
-        protocol: system.protocol.name.clone(),
-        faults: system.protocol.fault_names(),
-        scenario: purpose.scenario.into(),
-        bounds: system.bounds.clone(),
-        property: purpose.property.into(),
-        verdict: purpose.verdict.into(),
-        expect,
-        skipped: Vec::new(),
-        steps: steps.len(),
-        fingerprint: String::new(),
-    };
-    let mut trace = Trace { header, start, steps };
-    trace.header.version = trace.needed_version();
-    trace.header.fingerprint = trace.fingerprint();
-    trace
+    let mut header = Header::new(purpose.scenario, system.bounds.clone());
+    header.protocol.clone_from(&system.protocol.name);
+    header.faults = system.protocol.fault_names();
+    header.property = purpose.property.into();
+    header.verdict = purpose.verdict.into();
+    header.expect = expect;
+    Trace::new(header, start, steps)
 }
 
 /// Builds the start of a trace: every node's state, and the messages in flight.
 pub fn start_of(system: &System, state: &State<'_>) -> Start {
-    Start {
-        brokers: brokers(system).map(|n| (n, state.broker(n).clone())).collect(),
-        controller: state.controller().clone(),
-        in_flight: network::messages(state).map(|m| m.envelope.clone()).collect(),
-    }
+    let views = brokers(system).map(|n| (n, state.broker(n).clone()));
+    let in_flight = network::messages(state).map(|message| message.envelope.clone());
+    Start::new(views.collect(), state.controller().clone(), in_flight.collect())
 }
 
 fn brokers(system: &System) -> std::ops::RangeInclusive<Node> {
@@ -116,29 +99,28 @@ fn brokers(system: &System) -> std::ops::RangeInclusive<Node> {
 /// Builds one step of a trace: the nodes that changed, and the step's output.
 pub fn step_of(
     system: &System,
-    step: usize,
+    number: usize,
     before: &State<'_>,
     action: Action,
     after: &Outcome<'_>,
 ) -> Step {
     let state = &after.row;
     let changed = brokers(system).filter(|n| before.broker(*n) != state.broker(*n));
-    Step {
-        step,
-        action,
-        brokers: changed.map(|n| (n, state.broker(n).clone())).collect::<BTreeMap<_, _>>(),
-        controller: (before.controller() != state.controller()).then(|| state.controller().clone()),
-        sent: after.sent.clone(),
-        discarded: after
-            .discarded
-            .iter()
-            .map(|m| DiscardedMessage { connection: m.connection, envelope: m.envelope.clone() })
-            .collect(),
-        idle: after.idle,
-        published_to: after.published_to.clone(),
-        answers: after.answers.clone(),
-        committed: state.ghost().committed_since(before.ghost()),
-    }
+    let discarded = after.discarded.iter().map(|message| DiscardedMessage {
+        connection: message.connection,
+        envelope: message.envelope.clone(),
+    });
+    let mut step = Step::new(number, action);
+    step.brokers = changed.map(|n| (n, state.broker(n).clone())).collect();
+    step.controller =
+        (before.controller() != state.controller()).then(|| state.controller().clone());
+    step.sent.clone_from(&after.sent);
+    step.discarded = discarded.collect();
+    step.idle = after.idle;
+    step.published_to.clone_from(&after.published_to);
+    step.answers.clone_from(&after.answers);
+    step.committed = state.ghost().committed_since(before.ghost());
+    step
 }
 
 /// Runs `path` under both the protocol of `system` and the correct one. Returns the first step at
@@ -173,8 +155,13 @@ fn first_difference(
     }
     let broker = brokers(system)
         .find_map(|n| first(faulty.row.broker(n), right.row.broker(n)).map(|d| (n, d)));
-    let controller =
-        || first(faulty.row.controller(), right.row.controller()).map(|d| (CONTROLLER, d));
+    let controller = || {
+        // The last known ELR follows from the images, so it differs first only if the faulty
+        // protocol keeps none. Its trace then does not say what the code must have there.
+        let mut expected = right.row.controller().clone();
+        expected.last_known_elr.clone_from(&faulty.row.controller().last_known_elr);
+        first(faulty.row.controller(), &expected).map(|difference| (CONTROLLER, difference))
+    };
     let sent = || {
         let named = |mut d: Difference| {
             d.field = format!("sent{}", d.field);

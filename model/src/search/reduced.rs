@@ -146,7 +146,7 @@ fn has_choice(leader: Option<Node>, action: Action) -> bool {
         Action::Fence { broker }
         | Action::FenceRunning { broker }
         | Action::ShutDown { broker } => leader == Some(broker),
-        _ => action == Action::RECOVER,
+        _ => action == Action::ElectByLogs,
     }
 }
 
@@ -179,7 +179,7 @@ impl<'a> Reduced<'a> {
         };
         // An election that compares logs also depends on the brokers' states, so it cannot be
         // cached.
-        if action == Action::RECOVER {
+        if action == Action::ElectByLogs {
             return elect();
         }
         let key = (before.local_number(CONTROLLER.into()), action);

@@ -22,6 +22,7 @@ use crate::open::system::{Partition, System};
 
 /// What to run.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Job {
     /// The scenario's name, for the report.
@@ -39,6 +40,43 @@ pub struct Job {
 }
 
 impl Job {
+    /// A search for every safety property and witness, without reductions or expectations.
+    pub fn new(scenario: impl Into<String>, protocol: Protocol, bounds: Bounds) -> Self {
+        Self {
+            scenario: scenario.into(),
+            protocol,
+            bounds,
+            only: None,
+            asked: Checks::Safety,
+            symmetry: false,
+            expected: None,
+        }
+    }
+
+    /// Sets the only goal.
+    #[must_use]
+    pub fn only(self, only: Option<&'static str>) -> Self {
+        Self { only, ..self }
+    }
+
+    /// Sets whether progress is checked.
+    #[must_use]
+    pub fn asked(self, asked: Checks) -> Self {
+        Self { asked, ..self }
+    }
+
+    /// Sets whether symmetry reduction applies.
+    #[must_use]
+    pub fn symmetry(self, symmetry: bool) -> Self {
+        Self { symmetry, ..self }
+    }
+
+    /// Sets the expected results.
+    #[must_use]
+    pub fn expected(self, expected: Option<Expectation>) -> Self {
+        Self { expected, ..self }
+    }
+
     fn subject(&self) -> Subject {
         Subject {
             scenario: self.scenario.clone(),
@@ -66,8 +104,9 @@ impl Job {
     }
 }
 
-/// What a run must show.
-#[derive(Clone, Debug)]
+/// What a run must show. By default, every property holds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Expectation {
     /// The properties that must be violated, each with the length of its shortest counterexample.
     pub violated: Vec<(Goal, usize)>,
@@ -132,6 +171,7 @@ impl Outcome {
 /// One row of a report.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Row {
     /// Property or witness id.
     pub id: &'static str,
@@ -433,7 +473,7 @@ fn run_once(
         found.unled.extend(second.unled);
     }
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
-    let names = (&Action::KINDS[..], &Partition::guard_names()[..]);
+    let names = (Action::KINDS, &Partition::guard_names()[..]);
     let report = Report::new(job.subject(), found.figures, names, properties, started);
     Ok(Report { outside_claim: found.outside_claim, symmetry: job.symmetry, ..report })
 }

@@ -13,6 +13,7 @@ use klog_trace::open::witness::Witness::{
 
 /// Named bounds that target one kind of failure.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Scenario {
     /// The name on the command line.
     pub name: &'static str,
@@ -45,6 +46,13 @@ const PLAIN: Bounds = {
     bounds.records = 2;
     bounds
 };
+
+impl Scenario {
+    /// A scenario that no suite runs, and that expects no witness.
+    pub fn new(name: &'static str, sentence: &'static str, bounds: Bounds) -> Self {
+        Self { name, sentence, bounds, witnesses: Vec::new(), suite: Suite::None }
+    }
+}
 
 /// The witnesses that a search is expected to find in nearly every scenario.
 const USUAL: [Witness; 9] = [

@@ -11,6 +11,7 @@ use crate::open::studies::suite::{SuiteRun, suite};
 
 /// A bug that a replicated log had, or may have.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Case {
     /// `B` and a number for a public report, or `X` and a number for a bug that this project found.
     pub code: &'static str,
@@ -24,6 +25,7 @@ pub struct Case {
 
 /// How this project covers a case.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum Coverage {
     /// This fault of the model reproduces it.
     Fault(Fault),
@@ -42,6 +44,7 @@ pub enum Coverage {
 
 /// Cases that belong together.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Category {
     /// What the cases have in common.
     pub title: &'static str,
@@ -58,7 +61,7 @@ a BookKeeper proposal. Kip320FirstTry.tla is a TLA+ module in hachikuji/kafka-sp
 Any other source is an issue or pull request in that project's GitHub repository.";
 
 /// The table of cases.
-pub const CATEGORIES: [Category; 10] = [
+pub const CATEGORIES: &[Category] = &[
     Category { title: "Truncation, epochs, fencing", cases: TRUNCATION },
     Category { title: "Changes of the ISR", cases: ISR_CHANGES },
     Category { title: "Broker restarts", cases: RESTARTS },
@@ -170,7 +173,7 @@ pub fn markdown() -> String {
     for Category { title, cases } in CATEGORIES {
         let _ = writeln!(page, "\n## {title}\n\n| code | what goes wrong | report | here |");
         page.push_str("|---|---|---|---|\n");
-        for case in cases {
+        for case in *cases {
             page.push_str(&case.row());
             page.push('\n');
         }

@@ -22,6 +22,7 @@ use crate::open::system::System;
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Entry {
     /// The trace's file name without its extension. For the corresponding trace under the correct
@@ -36,6 +37,7 @@ pub struct Entry {
 
 /// A recorded trace with its file name.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct TraceFile {
     /// The file's path, relative to the folder of traces.
@@ -45,6 +47,7 @@ pub struct TraceFile {
 
 /// Where a path comes from.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum PathSource {
     /// The shortest path that a search of the scenario finds.
     Search,

@@ -82,7 +82,7 @@ fn undecidable(copied: u8) -> Vec<Action> {
         Action::Restart { broker: 3 },
     ]);
     steps.extend((1..=3).flat_map(|broker| [apply(broker, 1), Action::Unfence { broker }]));
-    steps.push(Action::RECOVER);
+    steps.push(Action::ElectByLogs);
     steps
 }
 
@@ -100,7 +100,7 @@ fn reassigned_to_lost_copy() -> Vec<Action> {
         Action::Restart { broker: 1 },
         apply(1, 1),
         Action::Unfence { broker: 1 },
-        Action::RECOVER,
+        Action::ElectByLogs,
         apply(1, 1),
     ]
 }

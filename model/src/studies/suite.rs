@@ -12,6 +12,7 @@ use crate::open::search::{Checks, Goal};
 /// One run of a suite, with its expected violations. Every other property that the run checks must
 /// hold in the whole state space, or up to the depth limit if `levels` is set.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct SuiteRun {
     pub scenario: &'static str,

@@ -5,6 +5,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use crate::open::protocol::broker::leaderless_epoch;
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::bounds::Budget;
 use klog_trace::open::view::Role;
@@ -13,7 +14,6 @@ use levelwise::fingerprint::of_value;
 use levelwise::system::{Footprint, Summary};
 
 use super::Partition;
-use super::recovery::idle_in;
 use crate::open::protocol::node::NodeState;
 use crate::open::system::network;
 use crate::open::system::state::Budgets;
@@ -33,11 +33,14 @@ fn touching(node: Node) -> u64 {
 }
 
 impl Partition {
+    /// Returns `None` for an action that is never memoized. That is always sound, only slower.
     #[inline]
-    pub(super) fn footprint_of(&self, action: Action) -> Footprint {
+    pub(super) fn footprint_of(&self, action: Action) -> Option<Footprint> {
         let node = |n: Node| 1 << n;
-        let (controller, publishing) = (node(CONTROLLER), touching(CONTROLLER));
-        let (mut consumes, mut peers) = (None, 0);
+        let controller = node(CONTROLLER);
+        let publishing = touching(CONTROLLER);
+        let mut consumes = None;
+        let mut peers = 0;
         let (actors, queues) = match action {
             // If the response only makes the follower fetch again, it may be delivered within this
             // step, so the step also reads the follower's state.
@@ -90,24 +93,26 @@ impl Partition {
             Action::ClockJump | Action::ClockSetback => {
                 ((1..=self.bounds.brokers).map(node).sum(), 0)
             }
+            _ => return None,
         };
         // A step of the controller also reads the brokers and the tails of their metadata queues.
         // These decide whether a new metadata record is queued for a broker.
         let others = actors & controller != 0;
         let tails = if queues & publishing == publishing { RECORDS } else { 0 };
-        let words = Budget::of(action).is_some() || others && self.keeps_last_known_elr;
-        Footprint { choice: pack(action), actors, peers, others, queues, tails, consumes, words }
+        let words = Budget::of(action).is_some();
+        let choice = pack(action);
+        Some(Footprint { choice, actors, peers, others, queues, tails, consumes, words })
     }
 
     pub(super) fn summary_of(&self, node: &NodeState) -> Summary {
         match node {
-            NodeState::Controller(ControllerView { image, old, .. }) => {
+            NodeState::Controller(ControllerView { image, old, last_known_elr, .. }) => {
                 let targets = (self.bounds.moves > 0).then_some(&image.isr);
                 let read = (&image.brokers, image.leader, targets, image.min_isr, old.is_some());
                 let requests =
                     (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));
                 let exposed = of_value(image, 0);
-                let waits = image.has_no_candidate().then_some(exposed);
+                let waits = image.has_no_candidate().then_some((exposed, last_known_elr));
                 let enabling = of_value(&(read, requests, waits), 0);
                 let wide = of_value(&image.assignment, 0);
                 Summary { enabling, wide, exposed, ..Summary::default() }
@@ -116,19 +121,23 @@ impl Partition {
                 let enabling = (client.produced < self.bounds.plain_records()).into();
                 Summary { enabling, ..Summary::default() }
             }
-            NodeState::Broker(b) => {
-                let (up, epoch, mut own) = (b.life == ProcessState::Up, b.role.epoch(), Vec::new());
-                self.enabled_locally(Budgets::of(&self.bounds), 1, b, &mut |it| own.push(pack(it)));
-                let enabling = (own, up, b.leads().is_some(), epoch.is_some(), b.broker_epoch);
-                let min_isr = b.known_min_isr(self.bounds.brokers);
-                let wide = of_value(&(&b.log, &b.waiting), 0);
-                Summary {
-                    enabling: of_value(&(enabling, idle_in(&b.role)), 0),
-                    narrow: u64::from(up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),
-                    wide,
-                    exposed: of_value(&(without_isr(b.clone()), min_isr), 0),
-                }
-            }
+            NodeState::Broker(broker) => self.summary_of_broker(broker),
+        }
+    }
+
+    fn summary_of_broker(&self, broker: &BrokerView) -> Summary {
+        let is_up = broker.life == ProcessState::Up;
+        let epoch = broker.role.epoch();
+        let mut own = Vec::new();
+        let budgets = Budgets::of(&self.bounds);
+        self.enabled_locally(budgets, 1, broker, &mut |action| own.push(pack(action)));
+        let enabling = (own, is_up, broker.leads().is_some(), epoch.is_some(), broker.broker_epoch);
+        let min_isr = broker.known_min_isr(self.bounds.brokers);
+        Summary {
+            enabling: of_value(&(enabling, leaderless_epoch(broker)), 0),
+            narrow: u64::from(is_up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),
+            wide: of_value(&(&broker.log, &broker.waiting), 0),
+            exposed: of_value(&(without_isr(broker.clone()), min_isr), 0),
         }
     }
 }
@@ -137,7 +146,10 @@ impl Partition {
 /// progress properties, and to witnesses that are evaluated on steps.
 pub(super) fn judged(mut node: NodeState) -> u64 {
     match &mut node {
-        NodeState::Controller(controller) => controller.image.partition_epoch = 0,
+        NodeState::Controller(controller) => {
+            controller.image.partition_epoch = 0;
+            controller.last_known_elr.clear();
+        }
         NodeState::Broker(broker) => {
             (broker.partition_epoch, broker.proposed_at, broker.waiting) = Default::default();
             if let Role::Leader { pending, followers, known, .. } = &mut broker.role {
@@ -145,7 +157,9 @@ pub(super) fn judged(mut node: NodeState) -> u64 {
                 for follower in followers {
                     follower.broker_epoch = None;
                 }
-                pending.iter_mut().flat_map(|it| &mut it.isr).for_each(|it| it.1 = None);
+                for (_, broker_epoch) in pending.iter_mut().flat_map(|proposal| &mut proposal.isr) {
+                    *broker_epoch = None;
+                }
             }
         }
         NodeState::Client(_) => {}
@@ -269,7 +283,7 @@ mod tests {
         let start = (fast.initial().row(), slow.initial().row());
         // `Bfs` keeps its states in a tree, which is slow for millions of them.
         let (mut seen, first) = (HashTable::new(), one.fingerprint(&start.0));
-        seen.insert_unique(first, first, |it| *it);
+        seen.insert_unique(first, first, |known| *known);
         let mut queue = VecDeque::from([start]);
         for number in 0..=max_states {
             let Some(rows) = queue.pop_front() else { break };
@@ -287,12 +301,12 @@ mod tests {
             let open = open & one.system().summarized_goals();
             let mut summarized = Emitted { open, ..Emitted::default() };
             one.visit(&mut workers.0, &rows.0, &mut summarized);
-            plain.events.retain(|it| it.0 != "state goal" || open >> it.1 & 1 != 0);
+            plain.events.retain(|(event, goal)| *event != "state goal" || open >> goal & 1 != 0);
             assert_eq!(summarized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
             for ((fingerprint, row), (_, twin)) in memoized.rows.into_iter().zip(plain.rows) {
                 assert_eq!(one.fingerprint(&row), fingerprint, "the edits give that state");
-                if seen.find(fingerprint, |it| *it == fingerprint).is_none() {
-                    seen.insert_unique(fingerprint, fingerprint, |it| *it);
+                if seen.find(fingerprint, |known| *known == fingerprint).is_none() {
+                    seen.insert_unique(fingerprint, fingerprint, |known| *known);
                     queue.push_back((row, twin));
                 }
             }

@@ -139,7 +139,8 @@ pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> 
         }
         _ => return None,
     };
-    heads(state).find(|it| (it.envelope.from, it.envelope.to, it.connection, it.kind()) == wanted)
+    let (from, to, connection, kind) = wanted;
+    heads(state).find(|head| head.channel() == channel(from, to, connection, kind))
 }
 
 /// Removes and returns the oldest message of a connection.
@@ -171,12 +172,12 @@ pub fn take_all(
 /// (bug B08). The response is unchanged if its sender has died since. It is also unchanged if the
 /// log start has moved past its offset, because deleted records are still in the segment file.
 pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
-    let QueueItem::Message(m) = flight.message() else { return flight };
-    let Envelope { from, to, ref message } = m.envelope;
+    let QueueItem::Message(in_flight) = flight.message() else { return flight };
+    let Envelope { from, to, ref message } = in_flight.envelope;
     let mut response = Message::clone(message);
     let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return flight };
     let sender = step.state.broker(from);
-    if records.is_empty() || m.is_out || *of_offset < sender.log_start {
+    if records.is_empty() || in_flight.is_out || *of_offset < sender.log_start {
         return flight;
     }
     let now = sender.log.iter().skip((*of_offset).into());
@@ -192,13 +193,15 @@ pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) ->
 pub fn freeze_responses(step: &mut Step<'_, '_, Partition>, broker: Node) {
     let is_its_response = |flight: Flight<'_>| {
         let message = flight.message().message();
-        message.is_some_and(|m| {
-            m.envelope.from == broker && m.kind() == Kind::FetchAnswer && !m.is_out
+        message.is_some_and(|in_flight| {
+            in_flight.envelope.from == broker
+                && in_flight.kind() == Kind::FetchAnswer
+                && !in_flight.is_out
         })
     };
     replace_all(step, FROZEN, is_its_response, |item| {
-        let m = item.message().expect("a response is a message").clone();
-        QueueItem::Message(InFlight { is_out: true, ..m })
+        let in_flight = item.message().expect("a response is a message").clone();
+        QueueItem::Message(InFlight { is_out: true, ..in_flight })
     });
 }
 
@@ -234,18 +237,18 @@ pub fn disconnect(
 ) {
     let mut orphaned = Vec::new();
     step.retain(|flight| {
-        let QueueItem::Message(m) = flight.message() else {
+        let QueueItem::Message(in_flight) = flight.message() else {
             return flight.key() != records_of(broker) && flight.key() != applied_by(broker);
         };
-        let Envelope { from, to, .. } = m.envelope;
-        let open = m.connection == Connection::Open;
-        if from == broker && open && m.kind().is_request() {
+        let Envelope { from, to, .. } = in_flight.envelope;
+        let open = in_flight.connection == Connection::Open;
+        if from == broker && open && in_flight.kind().is_request() {
             if reaches(to) {
                 orphaned.push(flight.number());
             }
             return false;
         }
-        to != broker || open && m.kind() == Kind::Fetch
+        to != broker || open && in_flight.kind() == Kind::Fetch
     });
     put_broken(step, orphaned);
 }
@@ -255,12 +258,12 @@ pub fn disconnect(
 pub fn reset(step: &mut Step<'_, '_, Partition>, one: Node, other: Node) {
     let mut orphaned = Vec::new();
     step.retain(|flight| {
-        let QueueItem::Message(m) = flight.message() else { return true };
-        let open = m.connection == Connection::Open;
-        if !open || !between(m, one, other) {
+        let QueueItem::Message(in_flight) = flight.message() else { return true };
+        let open = in_flight.connection == Connection::Open;
+        if !open || !between(in_flight, one, other) {
             return true;
         }
-        if m.kind().is_request() {
+        if in_flight.kind().is_request() {
             orphaned.push(flight.number());
         }
         false
@@ -270,7 +273,8 @@ pub fn reset(step: &mut Step<'_, '_, Partition>, one: Node, other: Node) {
 
 /// Whether a message is in flight on an open connection between two nodes.
 pub fn is_busy(state: &State<'_>, one: Node, other: Node) -> bool {
-    messages(state).any(|m| m.connection == Connection::Open && between(m, one, other))
+    messages(state)
+        .any(|in_flight| in_flight.connection == Connection::Open && between(in_flight, one, other))
 }
 
 /// Whether a fetch of this follower, or its response, is in flight.
@@ -280,8 +284,8 @@ pub(crate) fn is_fetching(state: &State<'_>, follower: Node, leader: Node) -> bo
     state.in_flight().iter().any(|flight| flight.key() == requests || flight.key() == responses)
 }
 
-fn between(m: &InFlight, one: Node, other: Node) -> bool {
-    let Envelope { from, to, .. } = m.envelope;
+fn between(in_flight: &InFlight, one: Node, other: Node) -> bool {
+    let Envelope { from, to, .. } = in_flight.envelope;
     (from, to) == (one, other) || (to, from) == (one, other)
 }
 
@@ -289,8 +293,8 @@ fn between(m: &InFlight, one: Node, other: Node) -> bool {
 fn put_broken(step: &mut Step<'_, '_, Partition>, orphaned: Vec<u32>) {
     for number in orphaned {
         let broken = step.map_message(number, BROKEN, |item| {
-            let m = item.message().expect("only messages have a connection").clone();
-            QueueItem::Message(InFlight { connection: Connection::Broken, ..m })
+            let in_flight = item.message().expect("only messages have a connection").clone();
+            QueueItem::Message(InFlight { connection: Connection::Broken, ..in_flight })
         });
         step.send(broken);
     }

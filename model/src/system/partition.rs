@@ -17,22 +17,16 @@ use stateright::actor::{Actor, Command, Out};
 
 use super::{footprint, symmetry};
 use crate::open::protocol::Protocol;
-use crate::open::protocol::node::{Client, Event, NodeActor, NodeState, Outbox, id, node};
+use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
-use crate::open::protocol::producers::TwoProducers;
-use crate::open::protocol::{broker, controller};
 use crate::open::system::network::{self, InFlight, QueueItem};
 use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Partition {
     pub(crate) bounds: Bounds,
     pub(crate) actor: NodeActor,
-    pub(super) elects_by_logs: bool,
-    /// False if the last known ELR always stays empty, which can save a word in each state.
-    pub(super) keeps_last_known_elr: bool,
     /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
     /// Whether each step canonicalizes its result.
@@ -46,17 +40,37 @@ pub struct Partition {
     progress_goals: u64,
 }
 
-/// An event that is delivered immediately, without passing through the network.
+/// An input that reaches a node at once, without passing through the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct LocalEvent {
-    /// The sender of an incoming event, or the receiver of an outgoing one.
-    pub peer: Node,
-    pub event: Event,
+#[non_exhaustive]
+pub enum LocalEvent {
+    /// An event for the node's actor, or from it.
+    #[non_exhaustive]
+    Protocol {
+        /// The sender of an incoming event, or the receiver of an outgoing one.
+        peer: Node,
+        /// The event.
+        event: Event,
+        /// The order in which an election prefers the brokers.
+        order: Order,
+    },
+    /// Symmetry reduction canonicalizes the node's state.
+    #[non_exhaustive]
+    Rebase {
+        /// The partition epoch that becomes 0.
+        oldest: u8,
+    },
+}
+
+impl LocalEvent {
+    pub(crate) fn new(peer: Node, event: Event) -> Self {
+        Self::Protocol { peer, event, order: Order::default() }
+    }
 }
 
 /// The observable output of a step, with messages as interned numbers.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct StepOutput {
     /// Messages newly sent, in order.
     pub sent: SmallVec<[u32; 4]>,
@@ -109,9 +123,6 @@ impl Partition {
         let &Bounds { brokers, min_isr, .. } = bounds;
         let actor = NodeActor::new(protocol.rules(), bounds);
         let elects_by_logs = actor.elects_by_logs();
-        let may_leave_elr = bounds.power_losses > 0
-            || bounds.min_isr_changes > 0
-            || bounds.crashes > 0 && !actor.rules.crash_is_clean();
         // An election that compares logs can fail (rule Y7) only if at least two replicas are
         // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
@@ -120,8 +131,6 @@ impl Partition {
         let partition = Self {
             bounds: bounds.clone(),
             actor,
-            elects_by_logs,
-            keeps_last_known_elr: elects_by_logs && may_leave_elr,
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
@@ -207,7 +216,7 @@ impl Partition {
                     let records = brokers.map(|n| QueueItem::Record(n, image.clone()));
                     effects.extend(records.map(Effect::Send));
                 }
-                event => effects.push(Effect::Event(LocalEvent { peer: node(to), event })),
+                event => effects.push(Effect::Event(LocalEvent::new(node(to), event))),
             }
         }
     }
@@ -291,19 +300,18 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        Budgets::WORDS - usize::from(self.bounds.sends == 0 && !self.keeps_last_known_elr)
+        // The last word holds only the budget of sends.
+        Budgets::WORDS - usize::from(self.bounds.sends == 0)
     }
 
     fn start(&self) -> Start<Self> {
-        let first = controller::initial_with(&self.actor, self.bounds.replicas());
-        let (mut locals, mut effects) = (vec![NodeState::Controller(first.clone())], Vec::new());
-        for n in 1..=self.bounds.brokers {
+        let mut locals = Vec::new();
+        let mut effects = Vec::new();
+        for me in 0..self.actors() as Node {
             let mut out = Out::new();
-            let view = broker::initial_with(&self.actor, n, &first.image, &mut out);
-            locals.push(NodeState::Broker(view));
-            self.push_effects(n, out, &mut effects);
+            locals.push(self.actor.on_start(id(me), &None, &mut out));
+            self.push_effects(me, out, &mut effects);
         }
-        locals.push(NodeState::Client(Client::default()));
         let messages = effects.into_iter().filter_map(|effect| match effect {
             Effect::Send(item @ QueueItem::Message(_)) => Some(item),
             _ => None,
@@ -327,33 +335,28 @@ impl System for Partition {
         stimulus: Stimulus<'_, Self>,
         effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
     ) -> LocalUpdate<NodeState> {
-        if let Stimulus::Event(&LocalEvent { event: Event::CountFrom { oldest }, .. }) = stimulus {
-            return LocalUpdate {
-                local: Some(symmetry::canonical_local(local, oldest)),
-                flag: false,
-            };
-        }
+        let me = actor as Node;
+        let mut actor = Cow::Borrowed(&self.actor);
         let (src, event) = match stimulus {
-            Stimulus::Message(QueueItem::Message(InFlight { envelope: e, .. })) => {
-                (e.from, Event::Peer(e.message.clone()))
+            Stimulus::Message(QueueItem::Message(InFlight { envelope, .. })) => {
+                (envelope.from, Event::Peer(envelope.message.clone()))
             }
             Stimulus::Message(QueueItem::Record(_, image)) => (0, Event::Metadata(image.clone())),
             Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
-            Stimulus::Event(LocalEvent { peer, event }) => (*peer, event.clone()),
+            Stimulus::Event(LocalEvent::Protocol { peer, event, order }) => {
+                if *order != actor.preference {
+                    actor.to_mut().preference = *order;
+                }
+                (*peer, event.clone())
+            }
+            Stimulus::Event(LocalEvent::Rebase { oldest }) => {
+                let local = Some(symmetry::canonical_local(local, *oldest));
+                return LocalUpdate { local, flag: false };
+            }
         };
-        let me = actor as Node;
-        let (mut state, mut out) = (Cow::Borrowed(local), Out::new());
-        let actor = &self.actor;
-        if let (1.., Event::Fence { .. } | Event::ShutDown { .. }) = (src, &event)
-            && let NodeState::Controller(view) = state.to_mut()
-        {
-            controller::on_event_in_order(actor, view, Order(src), event, &mut out);
-        } else if self.bounds.has_two_producers() {
-            let producers = TwoProducers { actor, batches: self.bounds.records };
-            producers.on_event(me, state.to_mut(), src, event, &mut out);
-        } else {
-            actor.on_msg(id(me), &mut state, id(src), event, &mut out);
-        }
+        let mut state = Cow::Borrowed(local);
+        let mut out = Out::new();
+        actor.on_msg(id(me), &mut state, id(src), event, &mut out);
         self.push_effects(me, out, effects);
         let local = match state {
             Cow::Owned(state) => Some(state),
@@ -379,7 +382,7 @@ impl System for Partition {
 
     #[inline]
     fn footprint(&self, action: Action) -> Option<Footprint> {
-        (action != Action::RECOVER).then(|| self.footprint_of(action))
+        self.footprint_of(action)
     }
 
     #[inline]
@@ -439,7 +442,7 @@ impl System for Partition {
     }
 
     fn kinds(&self) -> Vec<String> {
-        Action::KINDS.map(String::from).to_vec()
+        Action::KINDS.iter().map(ToString::to_string).collect()
     }
 
     #[inline]

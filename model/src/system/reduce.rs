@@ -6,29 +6,55 @@
 use klog_trace::open::action::{Connection, Node};
 use klog_trace::open::bounds::Interleaving;
 use klog_trace::open::message::Kind;
-use klog_trace::open::{Envelope, EpochStart, Image, Message, ProcessState};
-use levelwise::system::Step;
+use klog_trace::open::{Action, Envelope, EpochStart, Image, Message, ProcessState};
 
 use crate::open::protocol::rules::Rules;
-use crate::open::system::Partition;
-use crate::open::system::network::InFlight;
+use crate::open::system::network::{self, InFlight};
 use crate::open::system::state::{State, StateExt, newer_than};
+use crate::open::system::{Partition, PartitionStep};
 
 impl Partition {
+    /// Takes an enabled action, then drops stale messages.
+    pub(super) fn take_step(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
+        self.step_keeping_stale(step, action);
+        // A newer leader epoch can make any of the broker's messages stale.
+        if let Action::ApplyMetadata { broker, .. } = action
+            && step.state.broker(broker).role.epoch() != step.before.broker(broker).role.epoch()
+            && step.defer_discards()
+        {
+            return;
+        }
+        let stale = network::take_all(step, |state, flight| {
+            flight.message().message().is_some_and(|message| self.is_stale(state, message))
+        });
+        step.told.discarded.extend(stale);
+    }
+
+    /// Takes an enabled action and updates the history variables, but keeps stale messages.
+    pub(super) fn step_keeping_stale(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
+        self.act(step, action);
+        if self.bounds.interleaving == Interleaving::Merged
+            && let Action::DeliverFetch { from: follower, to: leader, .. } = action
+        {
+            self.deliver_idle_response(step, leader, follower);
+        }
+        self.update_ghost(step, action);
+    }
+
     /// Delivers the leader's response within the same step, if it only makes the follower fetch
     /// again. This loses no behaviour: the follower waits only for this response, and the new fetch
     /// can still be delayed arbitrarily.
-    pub(crate) fn deliver_idle_response(
+    fn deliver_idle_response(
         &self,
-        step: &mut Step<'_, '_, Self>,
+        step: &mut PartitionStep<'_, '_>,
         leader: Node,
         follower: Node,
     ) {
         let flights = step.state.in_flight().iter().enumerate();
         let mut responses = flights.filter(|(_, flight)| {
-            flight.message().message().is_some_and(|m| {
-                let Envelope { from, to, .. } = m.envelope;
-                (from, to) == (leader, follower) && m.kind() == Kind::FetchAnswer
+            flight.message().message().is_some_and(|in_flight| {
+                let Envelope { from, to, .. } = in_flight.envelope;
+                (from, to) == (leader, follower) && in_flight.kind() == Kind::FetchAnswer
             })
         });
         let (Some((at, &response)), None) = (responses.next(), responses.next()) else { return };
@@ -43,7 +69,7 @@ impl Partition {
     /// Whether a metadata record must be queued for a broker. A record is queued if it is the
     /// broker's first, starts a leader epoch, adds or removes the broker, or names the broker as
     /// leader. A follower does not act on other records.
-    pub(crate) fn concerns(&self, step: &Step<'_, '_, Self>, n: Node, image: &Image) -> bool {
+    pub(crate) fn concerns(&self, step: &PartitionStep<'_, '_>, n: Node, image: &Image) -> bool {
         self.bounds.interleaving == Interleaving::Full
             || image.leader == Some(n)
             || step.state.last_published(n) != Some(image.leader_epoch)
@@ -52,15 +78,16 @@ impl Partition {
 
     /// Whether the message is stale: neither it nor its response can have an effect in any later
     /// state. The answer depends on the rules in force, since a fault may remove an epoch check.
-    pub(crate) fn is_stale(&self, state: &State<'_>, m: &InFlight) -> bool {
+    pub(crate) fn is_stale(&self, state: &State<'_>, in_flight: &InFlight) -> bool {
         let rules = &self.actor.rules;
-        let Envelope { from, to, ref message } = m.envelope;
+        let Envelope { from, to, ref message } = in_flight.envelope;
         match **message {
             Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
                 let newer = |n: Node| newer_than(state.broker(n), epoch);
                 let fenced = |mine| rules.fence(epoch, Some(mine)).is_some();
-                let response_ignored = m.connection == Connection::Broken || newer(from).is_some();
-                is_abandoned(state, m) || response_ignored && newer(to).is_some_and(fenced)
+                let response_ignored =
+                    in_flight.connection == Connection::Broken || newer(from).is_some();
+                is_abandoned(state, in_flight) || response_ignored && newer(to).is_some_and(fenced)
             }
             Message::FetchAnswer { of_epoch, of_offset, diverging, .. } => {
                 let of = EpochStart { epoch: of_epoch, offset: of_offset };
@@ -78,7 +105,7 @@ impl Partition {
             // response before it can propose again (rule S3).
             Message::AlterPartition { partition_epoch, .. } => {
                 let void = partition_epoch < state.controller().image.partition_epoch;
-                m.connection == Connection::Broken && void
+                in_flight.connection == Connection::Broken && void
             }
             Message::AlterPartitionAnswer { .. } => false,
         }
@@ -87,8 +114,8 @@ impl Partition {
 
 /// Whether this is a fetch to a dead leader that the follower, now in a newer epoch, will not
 /// retry.
-pub(crate) fn is_abandoned(state: &State<'_>, m: &InFlight) -> bool {
-    let Envelope { from, to, ref message } = m.envelope;
+pub(crate) fn is_abandoned(state: &State<'_>, in_flight: &InFlight) -> bool {
+    let Envelope { from, to, ref message } = in_flight.envelope;
     match **message {
         Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
             state.broker(to).life != ProcessState::Up

@@ -1,7 +1,6 @@
 //! The global state of the model, and its accessors.
 
 use klog_trace::open::action::Node;
-use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds::{Bounds, Budget};
 use klog_trace::open::view::{Policy, ProcessState, Role};
 use klog_trace::open::{Acks, Action, BrokerView, ControllerView, Ghost, Image, World};
@@ -18,8 +17,7 @@ use crate::open::system::network;
 /// as a *row* of `u32` words.
 pub type State<'a> = levelwise::system::State<'a, Partition>;
 
-/// How many disruptions of each kind may still happen. The last byte holds the controller's last
-/// known ELR, which is not part of the controller's view in a trace.
+/// How many disruptions of each kind may still happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets([u8; Budgets::BYTES]);
 
@@ -77,16 +75,6 @@ impl Budgets {
             bytes.copy_from_slice(&words(n).to_le_bytes());
         }
         Self(left)
-    }
-
-    pub(crate) fn last_known_elr(self) -> BrokerSet {
-        (1..=8).filter(|n| self.0[Self::BYTES - 1] >> (n - 1) & 1 == 1).collect()
-    }
-
-    pub(crate) fn with_last_known_elr(mut self, known: BrokerSet) -> Self {
-        const { assert!(Budget::ALL.len() < Self::BYTES, "the last byte is no budget") };
-        self.0[Self::BYTES - 1] = known.nodes().map(|n| 1 << (n - 1)).sum();
-        self
     }
 
     /// Writes the budgets into the state after a step.

@@ -20,7 +20,7 @@ use klog_trace::open::{BrokerView, ControllerView, Ghost, Message};
 use levelwise::system::{CanonicalForm, Component, Step};
 
 use crate::open::protocol::Protocol;
-use crate::open::protocol::node::{Event, NodeState};
+use crate::open::protocol::node::NodeState;
 use crate::open::system::network::{self, Flight, InFlight, QueueItem};
 use crate::open::system::state::{Budgets, State, StateExt as _};
 use crate::open::system::{LocalEvent, Partition};
@@ -114,7 +114,7 @@ pub(crate) fn flags(component: &Component<'_, Partition>) -> u64 {
 }
 
 fn count_from(step: &mut Step<'_, '_, Partition>, actor: usize, oldest: u8) {
-    let event = |_: &_| LocalEvent { peer: actor as Node, event: Event::CountFrom { oldest } };
+    let event = |_: &_| LocalEvent::Rebase { oldest };
     step.react_to_own_event(actor, oldest.into(), event);
 }
 
@@ -202,9 +202,12 @@ fn oldest_held(node: &NodeState) -> Option<u8> {
 
 /// The receiver, sender and broker epoch of a fetch on a broken connection.
 fn broken_fetch(item: &QueueItem) -> Option<(Node, Node, u8)> {
-    let m = item.message().filter(|m| m.connection == Connection::Broken)?;
-    match *m.envelope.message {
-        Message::Fetch { broker_epoch, .. } => Some((m.envelope.to, m.envelope.from, broker_epoch)),
+    let in_flight =
+        item.message().filter(|in_flight| in_flight.connection == Connection::Broken)?;
+    match *in_flight.envelope.message {
+        Message::Fetch { broker_epoch, .. } => {
+            Some((in_flight.envelope.to, in_flight.envelope.from, broker_epoch))
+        }
         _ => None,
     }
 }
@@ -229,7 +232,7 @@ fn partition_epoch_of(item: &QueueItem) -> Option<u8> {
     match item {
         QueueItem::Record(_, image) => Some(image.partition_epoch),
         QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
-        QueueItem::Message(m) => match *m.envelope.message {
+        QueueItem::Message(in_flight) => match *in_flight.envelope.message {
             Message::AlterPartition { partition_epoch, .. } => Some(partition_epoch),
             Message::AlterPartitionAnswer { of_partition_epoch, .. } => Some(of_partition_epoch),
             Message::Fetch { .. }
@@ -248,8 +251,8 @@ fn rebase_item(item: &QueueItem, oldest: u8) -> QueueItem {
             image.partition_epoch -= oldest;
             QueueItem::Record(*n, image.into())
         }
-        QueueItem::Message(m) => {
-            let mut message = Message::clone(&m.envelope.message);
+        QueueItem::Message(in_flight) => {
+            let mut message = Message::clone(&in_flight.envelope.message);
             match &mut message {
                 Message::AlterPartition { partition_epoch, .. } => *partition_epoch -= oldest,
                 Message::AlterPartitionAnswer {
@@ -264,9 +267,9 @@ fn rebase_item(item: &QueueItem, oldest: u8) -> QueueItem {
                 }
                 _ => {}
             }
-            let mut m = InFlight::clone(m);
-            m.envelope.message = message.into();
-            QueueItem::Message(m)
+            let mut in_flight = InFlight::clone(in_flight);
+            in_flight.envelope.message = message.into();
+            QueueItem::Message(in_flight)
         }
     }
 }
@@ -295,8 +298,9 @@ fn canonicalize_broker(broker: &mut BrokerView, oldest: u8) {
         return;
     };
     broker.partition_epoch -= oldest;
-    let proposed = |n| pending.iter().flat_map(|p| &p.isr).any(|member| member.0 == n);
-    for follower in followers.iter_mut().filter(|f| f.heard.is_none()) {
+    let proposed =
+        |n| pending.iter().flat_map(|proposal| &proposal.isr).any(|member| member.0 == n);
+    for follower in followers.iter_mut().filter(|follower| follower.heard.is_none()) {
         if !isr.contains(&follower.broker) && !proposed(follower.broker) {
             (follower.leo, follower.broker_epoch) = (None, None);
         }

@@ -26,7 +26,11 @@ fn job(protocol: Protocol) -> Job {
     let only = Some(Goal::Violate(CommittedSurvives).row().0);
     let asked = Checks::Safety;
     let symmetry = false;
-    Job { scenario: "isr-race".into(), protocol, bounds, only, asked, symmetry, expected }
+    Job::new("isr-race", protocol, bounds)
+        .only(only)
+        .asked(asked)
+        .symmetry(symmetry)
+        .expected(expected)
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn bounds(brokers: u8) -> Bounds {
 fn job(version: &str, bounds: Bounds, only: Option<&'static str>) -> Job {
     let protocol = Protocol::by_name(version).expect("a version");
     let (scenario, asked) = (String::new(), Checks::Safety);
-    Job { scenario, protocol, bounds, only, asked, symmetry: true, expected: None }
+    Job::new(scenario, protocol, bounds).only(only).asked(asked).symmetry(true)
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn a_reduced_search_reports_shortest_paths_of_the_protocol() {
         let limits = |threads| Limits { threads, depth: Some(depth), ..Limits::default() };
         let search =
             |job, threads| run(job, &limits(threads), &Files::default()).expect("no files");
-        let unreduced = Job { symmetry: false, ..job.clone() };
+        let unreduced = job.clone().symmetry(false);
         let (plain, one, two) = (search(&unreduced, 1), search(&job, 1), search(&job, 2));
         assert!(one.unique == two.unique && one.unique < plain.unique / 2);
         let system = System::new(job.protocol.clone(), job.bounds.clone());

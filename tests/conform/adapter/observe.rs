@@ -53,6 +53,11 @@ impl<D: Storage> Cluster<D> {
         self.controller_view().map(Cow::into_owned)
     }
 
+    /// Whether the controller compares logs once ISR and ELR are empty.
+    pub(crate) fn elects_by_logs(&self) -> bool {
+        self.controller.controller().last_known_elr().is_some()
+    }
+
     /// Like [`Self::observe_controller`], but borrows a cached view.
     pub(crate) fn controller_view(&self) -> Result<Cow<'_, ControllerView>, AdapterError> {
         let old = self.old_controller.as_deref();
@@ -336,11 +341,12 @@ fn controller_view(
     old: Option<&ControllerNode>,
 ) -> Result<ControllerView, AdapterError> {
     let controller = node.controller();
-    Ok(ControllerView {
-        image: controller_image(controller)?,
-        last_broker_epoch: broker_epoch_of(controller.last_broker_epoch())?,
-        old: old.map(|old| controller_image(old.controller())).transpose()?,
-    })
+    let last_broker_epoch = broker_epoch_of(controller.last_broker_epoch())?;
+    let mut view = ControllerView::new(controller_image(controller)?, last_broker_epoch);
+    view.old = old.map(|old| controller_image(old.controller())).transpose()?;
+    let last_known_elr = controller.last_known_elr().into_iter().flatten();
+    view.last_known_elr = last_known_elr.map(broker).collect::<Result<_, _>>()?;
+    Ok(view)
 }
 
 fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {

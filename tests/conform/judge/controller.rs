@@ -173,7 +173,7 @@ fn view_of(State { shows: state, in_progress, .. }: &State, window: &mut Window)
     window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));
     window.broker_epochs.small(BrokerEpoch(state.last_broker_epoch.0.saturating_add(1)));
     let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
-    ControllerView { image: window.image(&state.image, in_progress), last_broker_epoch, old: None }
+    ControllerView::new(window.image(&state.image, in_progress), last_broker_epoch)
 }
 
 fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event)> {

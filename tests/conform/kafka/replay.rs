@@ -198,7 +198,7 @@ pub fn rules_of(action: Action) -> &'static str {
         A::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
         A::DeliverFetchAnswer { .. } | A::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
         A::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
-        A::RECOVER => "Y2 to Y7",
+        A::ElectByLogs => "Y2 to Y7",
         A::LagCheck { .. } | A::Tick { .. } => "S1 to S3, C1",
         A::ClockJump | A::ClockSetback => "C1",
         A::DeliverAlterPartition { .. } | A::AskOldController { .. } => "18, K1, Z1, Z2",
@@ -215,6 +215,7 @@ pub fn rules_of(action: Action) -> &'static str {
         A::ChangeMinIsr { .. } => "Z4, Z5",
         A::Reassign { .. } => "J1 to J6",
         A::Send { .. } => "A8, A9",
+        _ => "not listed for this kind of step",
     }
 }
 

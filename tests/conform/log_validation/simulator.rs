@@ -470,9 +470,7 @@ impl Simulation {
             Action::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
             Action::ControllerFailover => EventKind::TakeOver,
             Action::StepDown => EventKind::StepDown,
-            Action::Truncate { .. } | Action::Reassign { .. } | Action::Send { .. } => {
-                return Err(AdapterError::Internal(format!("{action}: no step")));
-            }
+            _ => return Err(AdapterError::Internal(format!("{action}: no step"))),
         })
     }
 }

@@ -376,7 +376,8 @@ impl<'a> Validator<'a> {
     /// Checks that every process starts in the model's initial state.
     fn check_start(&mut self, run: &Run, cursor: &mut Cursor) -> Result<(), (Node, Attempt)> {
         let sent = self.walk.in_flight().map(|m| &m.envelope).collect();
-        let shown = WalkOutput { sent, answers: Vec::new() };
+        let mut shown = WalkOutput::default();
+        shown.sent = sent;
         for node in 0..run.logs.len() as Node {
             self.compare(run, (node, 0), EventKind::Start, &shown).map_err(|why| (node, why))?;
         }

@@ -340,9 +340,7 @@ fn inputs<'a>(
         }
         Action::Verdict { broker } => one(broker, Input::AnswerProduces),
         Action::TimeOut { broker } => one(broker, Input::TimeOut),
-        Action::LagCheck { broker } | Action::Tick { broker: broker @ 1.. } => {
-            one(broker, Input::CheckLag)
-        }
+        Action::LagCheck { broker } | Action::Tick { broker } => one(broker, Input::CheckLag),
         Action::Resend { broker } => one(broker, Input::Resend),
         Action::Reset { one, other } => {
             let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
@@ -360,9 +358,6 @@ fn inputs<'a>(
             let broker_epoch = after.controller().image.registered(broker).epoch;
             one(broker, Input::Restart { broker_epoch })
         }
-        // Truncation is a separate step only in faulty protocols, and `Input` has no variant for
-        // the batch of an idempotent producer.
-        Action::Truncate { .. } | Action::Send { .. } => None,
         Action::DeliverAlterPartition { .. }
         | Action::Fence { .. }
         | Action::Unfence { .. }
@@ -373,8 +368,11 @@ fn inputs<'a>(
         | Action::Reassign { .. }
         | Action::ControllerFailover
         | Action::AskOldController { .. }
-        | Action::RECOVER
+        | Action::ElectByLogs
         | Action::StepDown => Some(Vec::new()),
+        // `Input` has no variant for the other actions, such as a truncation in a step of its own,
+        // or the batch of an idempotent producer.
+        _ => None,
     }
 }
 

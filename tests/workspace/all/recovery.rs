@@ -269,7 +269,7 @@ fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
                 let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
                 state = system.step(&state, action).row;
                 elections += u32::from(
-                    action == Action::RECOVER && state.controller().image.leader.is_some(),
+                    action == Action::ElectByLogs && state.controller().image.leader.is_some(),
                 );
                 path.push(action);
             }

@@ -151,15 +151,8 @@ mod tests {
         let scenario = scenario::by_name("fast-failover").expect("a scenario");
         let expected =
             Expectation { violated: Vec::new(), only: None, witnesses: witnesses.to_vec() };
-        let job = Job {
-            scenario: scenario.name.to_owned(),
-            protocol: Protocol::klog(),
-            bounds: scenario.bounds,
-            only: None,
-            asked: Checks::Safety,
-            symmetry: false,
-            expected: Some(expected),
-        };
+        let job =
+            Job::new(scenario.name, Protocol::klog(), scenario.bounds).expected(Some(expected));
         run(&job, limits, &Files::default()).expect("only files can fail")
     }
 

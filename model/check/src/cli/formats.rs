@@ -282,16 +282,12 @@ mod tests {
 
     fn loss() -> Report {
         let scenario = scenario::by_name("one-crash").expect("a scenario");
-        let job = Job {
-            scenario: scenario.name.to_owned(),
-            protocol: klog_model::open::protocol::Protocol::by_name("kafka-0.10")
-                .expect("a protocol"),
-            bounds: scenario.bounds,
-            only: Some("committed-survives"),
-            asked: Checks::Safety,
-            symmetry: false,
-            expected: None,
-        };
+        let job = Job::new(
+            scenario.name,
+            klog_model::open::protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
+            scenario.bounds,
+        )
+        .only(Some("committed-survives"));
         run(&job, &Limits::default(), &Files::default()).expect("only files can fail")
     }
 

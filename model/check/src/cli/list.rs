@@ -173,7 +173,7 @@ fn actions() -> Vec<Entry> {
         let variant = variants.iter().find(|it| it["properties"]["kind"]["const"] == kind);
         Entry::new(kind, variant.and_then(|it| it["description"].as_str()).unwrap_or_default())
     };
-    Action::KINDS.into_iter().map(entry).collect()
+    Action::KINDS.iter().copied().map(entry).collect()
 }
 
 fn scenario(scenario: &Scenario) -> Entry {

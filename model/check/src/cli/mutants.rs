@@ -76,6 +76,7 @@ fn document(verdicts: &[Verdict], code: u8) -> String {
             Outcome::Same => ("same", None, None),
             Outcome::NeverAsked => ("never-asked", None, None),
             Outcome::Survives { differs, .. } => ("survives", Some(&differs.0), None),
+            other => unreachable!("the schema has no result for {other:?}"),
         };
         let by = by.map(ToString::to_string);
         let reason = reason(&v.name);

@@ -30,8 +30,7 @@ use crate::screen::wrap;
 pub fn question(limits: &Limits) -> String {
     let bounds = scenario::by_name(SCENARIO).expect("a standard scenario").bounds;
     let search = |protocol: Protocol, only| {
-        let (scenario, bounds, asked) = (SCENARIO.into(), bounds.clone(), Checks::Safety);
-        let job = Job { scenario, protocol, bounds, only, asked, symmetry: false, expected: None };
+        let job = Job::new(SCENARIO, protocol, bounds.clone()).only(only).asked(Checks::Safety);
         run(&job, limits, &Files::default()).expect("only files can fail")
     };
     let without = search(question::without_epochs(), Some(CommittedSurvives.id()));

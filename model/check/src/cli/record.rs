@@ -29,7 +29,7 @@ pub fn record_catalogue(command: &Record) -> CommandResult {
     let mut known = Vec::new();
     let search = |entry: &Entry| entry.record().ok_or_else(|| no_path(entry));
     for recorded in catalogue().iter().map(search) {
-        for TraceFile { file, trace } in recorded? {
+        for TraceFile { file, trace, .. } in recorded? {
             let file = command.to.join(file);
             let new = trace.to_text();
             let state = match fs::read(&file) {

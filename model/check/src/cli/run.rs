@@ -36,8 +36,9 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     validate_progress(command, only, asked)?;
     let expected = klog_model::open::studies::suite::expectation(scenario.name, &protocol, &bounds);
     let scenario = scenario.name.to_owned();
-    let job = Job { scenario, protocol, bounds, only, asked, symmetry: false, expected };
-    let job = Job { symmetry: uses_symmetry(command, &job)?, ..job };
+    let job = Job::new(scenario, protocol, bounds).only(only).asked(asked).expected(expected);
+    let symmetry = uses_symmetry(command, &job)?;
+    let job = job.symmetry(symmetry);
     let identity = job.identity();
     let files = search_files(&command.files, &command.options, &identity)?;
     if let Some(folder) = &command.record {

@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 use clap::{CommandFactory as _, Parser};
 use klog_model::open::search::report::{Job, Outcome, Report, run, run_twice};
 use klog_model::open::search::text;
-use klog_model::open::search::{Checks, Files, Limits};
+use klog_model::open::search::{Files, Limits};
 use klog_model::open::studies::suite;
 use klog_trace::open::property::Kind;
 use klog_trace::open::usage::{one_line, plain_text, print_error, spelled};
@@ -158,15 +158,7 @@ fn job(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Job, Usage
     let is_sound =
         protocol.asymmetric_rule().is_none() && goal.is_none_or(|it| it.1 != Kind::Progress);
     let symmetry = is_sound && !protocol.own.is_empty();
-    Ok(Job {
-        scenario: scenario.name.to_owned(),
-        protocol,
-        bounds,
-        only: goal.map(|(id, _)| id),
-        asked: Checks::Safety,
-        symmetry,
-        expected: None,
-    })
+    Ok(Job::new(scenario.name, protocol, bounds).only(goal.map(|(id, _)| id)).symmetry(symmetry))
 }
 
 /// The input of `check suite FILE`: runs and their expected results. An expected violation passes;

@@ -40,7 +40,11 @@ impl StepCode {
             (type_name::<view::FollowerState>(), "Progress"),
             (type_name::<view::DelayedProduce>(), "Waiting"),
         ];
-        let mut text = format!("{:?} {:?}", view.brokers, view.controller);
+        let controller = &view.controller;
+        let mut text = format!(
+            "{:?} ControllerView {{ image: {:?}, last_broker_epoch: {}, old: {:?} }}",
+            view.brokers, controller.image, controller.last_broker_epoch, controller.old
+        );
         for (path, frozen) in frozen_names {
             if let Some(name) = path.rsplit(':').next().filter(|name| *name != frozen) {
                 text = text.replace(&format!("{name} {{"), &format!("{frozen} {{"));
@@ -159,6 +163,9 @@ fn link_key(action: Action) -> String {
         Action::Flush { broker } => format!("b{broker} begins to flush its log"),
         Action::Reassign { to } => format!("reassign {to}"),
         Action::Send { broker, value } => format!("send {value} to b{broker}"),
+        // Saved links have this text from format 2.
+        Action::ElectByLogs => "b0's shrink task runs".into(),
+        newer => serde_json::to_string(&newer).expect("an action is plain data"),
     }
 }
 

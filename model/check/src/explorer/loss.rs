@@ -22,15 +22,9 @@ const MAX_STATES: u64 = 3_000_000;
 /// any other loss, then any violation. Fails if a custom rule aborts the search first.
 pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<SearchResult, String> {
     let search = |only, states| {
-        let job = Job {
-            scenario: String::new(),
-            protocol: system.protocol.clone(),
-            bounds: system.bounds.clone(),
-            only,
-            asked: Checks::Safety,
-            symmetry: symmetry && system.protocol.asymmetric_rule().is_none(),
-            expected: None,
-        };
+        let job = Job::new(String::new(), system.protocol.clone(), system.bounds.clone())
+            .only(only)
+            .symmetry(symmetry && system.protocol.asymmetric_rule().is_none());
         run(&job, &limits(states), &Files::default()).expect("only files can fail")
     };
     // Search only for a lost record first. That is usually quick, because most losses need few
@@ -191,7 +185,7 @@ mod tests {
         let bounds = by_name("fast-failover").expect("a scenario").bounds;
         let (scenario, protocol) = ("fast-failover".to_owned(), Protocol::klog());
         let (only, asked, expected) = (None, Checks::Safety, None);
-        let job = Job { scenario, protocol, bounds, only, asked, symmetry: false, expected };
+        let job = Job::new(scenario, protocol, bounds).only(only).asked(asked).expected(expected);
         let runs = [MAX_STATES, MAX_STATES, 10]
             .map(|states| run(&job, &limits(states), &Files::default()).expect("it starts"));
         assert!(without_violation(&runs[..2]).starts_with("All 2 scenarios are exhausted"));

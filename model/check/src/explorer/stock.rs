@@ -179,8 +179,7 @@ mod tests {
         let mut found: Vec<&str> =
             model.checker().spawn_bfs().join().discoveries().into_keys().collect();
         let (scenario, asked) = (String::new(), Checks::Safety);
-        let job =
-            Job { scenario, protocol, bounds, only: None, asked, symmetry: false, expected: None };
+        let job = Job::new(scenario, protocol, bounds).asked(asked);
         let report = run(&job, &Limits::default(), &Files::default()).expect("it starts");
         let mut expected: Vec<&str> = report.violated().map(|row| row.id).collect();
         found.sort_unstable();

@@ -78,8 +78,7 @@ impl Gap {
         let search = |name: &str| {
             let (bounds, protocol) = (by_name(name).expect("a scenario").bounds, protocol.clone());
             let (scenario, asked) = (name.to_owned(), Checks::Safety);
-            let job =
-                Job { scenario, protocol, bounds, only, asked, symmetry: false, expected: None };
+            let job = Job::new(scenario, protocol, bounds).only(only).asked(asked);
             run(&job, limits, &Files::default()).expect("only files can fail")
         };
         let more = self.scenarios.iter().copied().filter(|_| is_fixed);

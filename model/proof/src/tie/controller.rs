@@ -32,7 +32,7 @@ impl Twin<'_> {
                 }
             }
             _ if !is_recorded => self.change_sessions(old, new),
-            Action::RECOVER => self.elect_by_logs(old, new),
+            Action::ElectByLogs => self.elect_by_logs(old, new),
             _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
             action => {
                 self.choose_record(old, new);

@@ -198,11 +198,12 @@ fn registration(BrokerState { epoch, state }: BrokerState) -> Value {
     json!({ "epoch": int(epoch), "state": state })
 }
 
-fn controller(ControllerView { image: now, last_broker_epoch, old }: &ControllerView) -> Value {
+fn controller(view: &ControllerView) -> Value {
     json!({
-        "image": image(now),
-        "last_broker_epoch": int(*last_broker_epoch),
-        "old": set(old.as_ref().map(image)),
+        "image": image(&view.image),
+        "last_broker_epoch": int(view.last_broker_epoch),
+        "old": set(view.old.as_ref().map(image)),
+        "last_known_elr": set(view.last_known_elr.iter().copied().map(int)),
     })
 }
 

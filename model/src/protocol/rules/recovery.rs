@@ -4,8 +4,7 @@
 use std::cmp::Reverse;
 
 use klog_trace::open::action::Node;
-use klog_trace::open::assignment::BrokerSet;
-use klog_trace::open::{BrokerView, Image};
+use klog_trace::open::{ControllerView, Image};
 
 /// Rule Y1: a crash loses no write, so the broker registers as after a clean shutdown.
 pub fn crash_is_clean() -> bool {
@@ -44,11 +43,10 @@ pub enum Standing {
 }
 
 impl Standing {
-    /// Classifies a replica by this image and the last known ELR.
-    pub(crate) fn of(replica: Node, image: &Image, last_known_elr: BrokerSet) -> Self {
-        if image.last_leader == Some(replica) {
+    pub(crate) fn of(replica: Node, controller: &ControllerView) -> Self {
+        if controller.image.last_leader == Some(replica) {
             Self::LastLeader
-        } else if last_known_elr.nodes().any(|n| n == replica) {
+        } else if controller.last_known_elr.contains(&replica) {
             Self::LastKnownElr
         } else {
             Self::Outside
@@ -69,12 +67,6 @@ impl Holding {
     /// start.
     pub fn new(replica: Node, standing: Standing, epochs: Vec<Option<i32>>) -> Self {
         Self { replica, standing, epochs }
-    }
-
-    pub(crate) fn of(replica: Node, standing: Standing, broker: &BrokerView) -> Self {
-        let mut epochs = vec![None; broker.log_start.into()];
-        epochs.extend(broker.records().map(|(_, record)| Some(i32::from(record.epoch))));
-        Self::new(replica, standing, epochs)
     }
 
     /// The replica's standing in the election.

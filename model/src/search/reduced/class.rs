@@ -8,7 +8,6 @@ use std::array;
 use std::collections::BTreeMap;
 
 use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::assignment::BrokerSet;
 use levelwise::Space as _;
 use levelwise::fingerprint::{mix, of_words};
 use levelwise::system::{Actors, System as _};
@@ -94,8 +93,8 @@ pub struct Classes {
     nodes: Vec<Table<Standing>>,
     ghosts: Table<()>,
     items: Table<Queued>,
-    /// Maps an encoded `Tag` and a last known ELR to the index of their hashes.
-    tags: BTreeMap<(u32, BrokerSet), u32>,
+    /// Maps an encoded `Tag` to the index of its hashes.
+    tags: BTreeMap<u32, u32>,
 }
 
 impl Classes {
@@ -156,21 +155,18 @@ impl Classes {
         if leader.is_some_and(|n| nodes[usize::from(n)].is_up) && !may_depose(budgets) {
             tag.orders = hashes.renamings;
         }
-        let at = self.tag(tag, budgets.last_known_elr());
+        let at = self.tag(tag);
         self.hashes.add_to(&mut sums, at, 0);
         // Sum in 128 bits, because adding equal hashes would shift bits out of a 64-bit sum.
         let all: u128 = sums.iter().map(|sum| u128::from(mix(*sum))).sum();
-        let words = budgets.with_last_known_elr(BrokerSet::EMPTY).words();
+        let words = budgets.words();
         mix(all as u64 ^ of_words(&words, space.seed() ^ (all >> 64) as u64))
     }
 
-    fn tag(&mut self, tag: Tag, last_known_elr: BrokerSet) -> u32 {
+    fn tag(&mut self, tag: Tag) -> u32 {
         let hashes = &mut self.hashes;
-        *self.tags.entry((tag.word(), last_known_elr)).or_insert_with(|| {
-            let at = hashes.add(|it| {
-                it.names(tag.turn);
-                it.names(last_known_elr.nodes());
-            });
+        *self.tags.entry(tag.word()).or_insert_with(|| {
+            let at = hashes.add(|traits| traits.names(tag.turn));
             for (hash, by) in hashes.all[at as usize..].iter_mut().zip(hashes.renamings.iter()) {
                 *hash = mix(*hash ^ u64::from(tag.orders.renamed(by).0));
             }

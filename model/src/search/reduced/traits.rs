@@ -88,6 +88,7 @@ impl Traits {
         match node {
             NodeState::Controller(controller) => {
                 self.rest(&("controller", controller.last_broker_epoch));
+                self.names(controller.last_known_elr.iter().copied());
                 self.image(controller.image.clone());
                 controller.old.iter().for_each(|old| self.image(old.clone()));
             }

@@ -129,6 +129,7 @@ const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
     ("flush", "a running broker with records and no flush in progress", Some(Budget::Flushes)),
     ("reassignment", "another set of brokers to move to", Some(Budget::Reassignments)),
     ("idempotent send", "a running broker that believes it leads", Some(Budget::Sends)),
+    ("election by logs", "an empty ISR and ELR, and a report from every replica", None),
 ];
 
 #[cfg(test)]

@@ -1,0 +1,266 @@
+//! The guards: which actions are enabled in a state.
+//!
+//! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
+
+use klog_trace::open::action::{Connection, Node};
+use klog_trace::open::bounds::{Budget, Clock, Flush, Metadata};
+use klog_trace::open::message::Kind;
+use klog_trace::open::view::{ProcessState, Session};
+use klog_trace::open::{Action, BrokerView, Envelope};
+
+use super::Partition;
+use super::network::{self, InFlight};
+use super::state::{Budgets, State, StateExt as _};
+use crate::open::protocol::broker::{isr, leader, leo, log_report};
+use crate::open::protocol::node::LogReport;
+use crate::open::protocol::rules::BrokerFacts;
+use crate::open::protocol::{controller, producers};
+
+impl Partition {
+    /// Every enabled action, in a fixed order.
+    pub(super) fn enabled(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+        let budgets = state.budgets();
+        deliveries(state).for_each(&mut *each);
+        if state.controller().old.is_some() {
+            // A proposal may reach the deposed controller. That controller can only respond, so
+            // skip the proposals on broken connections, whose responses would be lost.
+            for message in network::heads(state) {
+                if message.kind() == Kind::AlterPartition && message.connection == Connection::Open
+                {
+                    each(Action::AskOldController { from: message.envelope.from });
+                }
+            }
+        }
+        for n in 1..=self.bounds.brokers {
+            let broker = state.broker(n);
+            if broker.life == ProcessState::Up {
+                self.enabled_up(state, budgets, n, broker, each);
+            } else {
+                let registered = state.controller().image.registered(n).state;
+                if self.actor.rules.may_register(registered) {
+                    each(Action::Restart { broker: n });
+                }
+                self.enabled_locally(budgets, n, broker, each);
+            }
+        }
+        self.enabled_controller(state, each);
+    }
+
+    fn enabled_up(
+        &self,
+        state: &State<'_>,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        each: &mut impl FnMut(Action),
+    ) {
+        let unread = network::unread(state, n).count() as u8;
+        let unread = match self.bounds.metadata {
+            Metadata::Coalesced => unread,
+            Metadata::OneByOne => unread.min(1),
+        };
+        (1..=unread).for_each(|records| each(Action::ApplyMetadata { broker: n, records }));
+        let has_more = state.client().produced < self.bounds.plain_records();
+        if broker.leads().is_some() && has_more {
+            self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
+        }
+        self.enabled_locally(budgets, n, broker, each);
+        if budgets.has(Budget::Resets) {
+            let others = (0..n).filter(|other| state.is_reachable(*other));
+            let busy = others.filter(|other| network::is_busy(state, *other, n));
+            busy.for_each(|other| each(Action::Reset { one: other, other: n }));
+        }
+    }
+
+    /// The actions that depend on nothing but this broker and the budgets.
+    pub(super) fn enabled_locally(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        each: &mut impl FnMut(Action),
+    ) {
+        if broker.life != ProcessState::Up {
+            // The machine can still lose power after the process has exited. Flushed records
+            // survive.
+            if let Some(flushed) = flushed_after(broker) {
+                self.enabled_power_losses(budgets, n, broker, flushed, each);
+            }
+            return;
+        }
+        if broker.leads().is_some() {
+            self.enabled_leader(budgets, n, broker, each);
+        }
+        let is_ready = leader::readiness(&self.actor, broker);
+        let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
+        if ready > 0 {
+            each(Action::Verdict { broker: n });
+        }
+        if budgets.has(Budget::Timeouts) && ready < broker.waiting.len() {
+            each(Action::TimeOut { broker: n });
+        }
+        if broker.diverged.is_some() {
+            each(Action::Truncate { broker: n });
+        }
+        if budgets.has(Budget::Checkpoints) && broker.hw != broker.hw_checkpoint {
+            each(Action::Checkpoint { broker: n });
+        }
+        if budgets.has(Budget::Flushes) && broker.flushing.is_none() && !broker.log.is_empty() {
+            each(Action::Flush { broker: n });
+        }
+        if budgets.has(Budget::Crashes) {
+            each(Action::Crash { broker: n });
+        }
+        self.enabled_power_losses(budgets, n, broker, 0, each);
+    }
+
+    fn enabled_leader(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        each: &mut impl FnMut(Action),
+    ) {
+        if self.bounds.clock == Clock::Exact {
+            each(Action::Tick { broker: n });
+        } else if budgets.has(Budget::LagChecks) && isr::shrunk_isr(&self.actor, broker).is_some() {
+            each(Action::LagCheck { broker: n });
+        }
+        if budgets.has(Budget::Sends) {
+            let last = producers::last_to_send(broker, self.bounds.records);
+            (1..=last).for_each(|value| each(Action::Send { broker: n, value }));
+        }
+        let may_delete = self.bounds.sends == 0 || self.bounds.has_two_producers();
+        if budgets.has(Budget::Deletions) && may_delete {
+            // A record is not deleted while its produce is delayed.
+            let end = broker.waiting.first().map_or(leo(broker), |produce| produce.offset);
+            for to in broker.log_start + 1..=end {
+                if self.actor.rules.may_delete(to, broker.hw, BrokerFacts::of(broker)) {
+                    each(Action::DeleteRecords { broker: n, to });
+                }
+            }
+        }
+        if isr::lost_its_proposal(broker) {
+            each(Action::Resend { broker: n });
+        }
+    }
+
+    fn enabled_controller(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+        let image = &state.controller().image;
+        let budgets = state.budgets();
+        for n in 1..=self.bounds.brokers {
+            let broker = state.broker(n);
+            let registered = image.registered(n);
+            let up = broker.life == ProcessState::Up;
+            let in_session = registered.state != Session::Fenced;
+            let active = registered.state == Session::Active;
+            if in_session && !up {
+                each(Action::Fence { broker: n });
+            }
+            if in_session && up && budgets.has(Budget::Fences) {
+                each(Action::FenceRunning { broker: n });
+            }
+            if !in_session && up && state.has_metadata(n) && registered.epoch == broker.broker_epoch
+            {
+                each(Action::Unfence { broker: n });
+            }
+            if active && up && budgets.has(Budget::Shutdowns) {
+                each(Action::ShutDown { broker: n });
+            }
+            let leads = image.leader == Some(n) || broker.leads().is_some();
+            if registered.state == Session::ShuttingDown && up && !leads {
+                each(Action::Stop { broker: n });
+            }
+            let movable =
+                active && image.isr.contains(&n) && image.leader.is_some_and(|leader| leader != n);
+            if budgets.has(Budget::Moves) && movable {
+                each(Action::Move { to: n });
+            }
+        }
+        if image.has_no_candidate()
+            && controller::awaited_logs(&self.actor, state.controller(), &self.log_reports(state))
+                .is_some()
+        {
+            each(Action::ElectByLogs);
+        }
+        if budgets.has(Budget::MinIsrChanges) {
+            let others = (1..=self.bounds.brokers).filter(|to| *to != image.min_isr);
+            others.for_each(|to| each(Action::ChangeMinIsr { to }));
+        }
+        if budgets.has(Budget::Reassignments) {
+            controller::reassignments(image).for_each(|to| each(Action::Reassign { to }));
+        }
+        match state.controller().old {
+            Some(_) => each(Action::StepDown),
+            None if budgets.has(Budget::ControllerFailovers) => each(Action::ControllerFailover),
+            None => {}
+        }
+        if self.bounds.clock == Clock::Exact {
+            if budgets.has(Budget::ClockJumps) {
+                each(Action::ClockJump);
+            }
+            if budgets.has(Budget::ClockSetbacks) {
+                each(Action::ClockSetback);
+            }
+        }
+    }
+
+    /// The reports that the brokers would send now.
+    ///
+    /// The reports and the election are a single step. This loses no behaviour, for three reasons.
+    /// A replica's log does not change once it knows that there is no leader. A report counts only
+    /// while its sender's session lasts. A failure that the controller has not noticed commutes
+    /// with the election.
+    pub(super) fn log_reports(&self, state: &State<'_>) -> Vec<LogReport> {
+        (1..=self.bounds.brokers).filter_map(|n| log_report(n, state.broker(n))).collect()
+    }
+
+    /// Enables one power loss for each log prefix that may survive. At least `least` records
+    /// survive.
+    #[inline]
+    fn enabled_power_losses(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        least: u8,
+        each: &mut impl FnMut(Action),
+    ) {
+        if !budgets.has(Budget::PowerLosses) {
+            return;
+        }
+        let all = leo(broker);
+        for keep in least..=all {
+            if self.bounds.flush == Flush::Any || keep == least || keep == all {
+                each(Action::PowerLoss { broker: n, keep });
+            }
+        }
+    }
+}
+
+/// Returns how many records of a dead broker are durable, or `None` if a power loss cannot destroy
+/// any. The result is `None` after a clean shutdown (rule D3), unless the broker wrongly skipped
+/// its final flush.
+fn flushed_after(broker: &BrokerView) -> Option<u8> {
+    match broker.life {
+        ProcessState::Crashed => Some(0),
+        ProcessState::Stopped => broker.flushing.map(|flush| flush.uncut),
+        ProcessState::Up | ProcessState::PowerLost => None,
+    }
+}
+
+/// The enabled message deliveries.
+pub(super) fn deliveries(state: &State<'_>) -> impl Iterator<Item = Action> {
+    network::heads(state).filter(|message| state.is_reachable(message.envelope.to)).map(delivery)
+}
+
+fn delivery(message: &InFlight) -> Action {
+    let Envelope { from, to, .. } = message.envelope;
+    let connection = message.connection;
+    match message.kind() {
+        Kind::Fetch => Action::DeliverFetch { from, to, connection },
+        Kind::FetchAnswer => Action::DeliverFetchAnswer { from, to },
+        Kind::AlterPartition => Action::DeliverAlterPartition { from, connection },
+        Kind::AlterPartitionAnswer => Action::DeliverAlterPartitionAnswer { to },
+    }
+}

@@ -2,16 +2,19 @@
 //!
 //! Run it with `cargo run --example own_rule`; docs/extending.md explains the output.
 
+use std::sync::Arc;
+
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::rules::isr::{Join, joins};
+use klog_model::open::protocol::rules::{BrokerFacts, Rules};
 use klog_model::open::search::report::{Job, Report, run};
 use klog_model::open::search::text;
-use klog_model::open::search::{Checks, Files, Limits};
+use klog_model::open::search::{Files, Limits};
 use klog_trace::open::Acks;
 use klog_trace::open::bounds::Bounds;
 
 /// The rule: a follower that lacks one committed record is close enough to join the ISR.
-fn joins_within_one(join: Join) -> bool {
+fn joins_within_one(join: Join, _: BrokerFacts) -> bool {
     joins(Join { hw: join.hw.saturating_sub(1), ..join })
 }
 
@@ -32,7 +35,8 @@ fn search(protocol: Protocol, limits: &Limits) -> Report {
 }
 
 fn main() {
-    let own = || Protocol::klog().with_own("joins-within-one", |r| r.joins = joins_within_one);
+    let replace = |rules: &mut Rules| rules.joins = Arc::new(joins_within_one);
+    let own = || Protocol::klog().with_own("joins-within-one", replace);
     let everything = Limits::default();
     search(Protocol::klog(), &everything);
     search(own(), &Limits { states: Some(50), ..everything.clone() });

@@ -7,12 +7,12 @@
 mod report;
 
 use klog_model::open::protocol::controller::update_last_known_elr;
-use klog_trace::open::trace::LAST_KNOWN_ELR_VERSION;
 use klog_trace::open::action::Node as Id;
 use klog_trace::open::bounds::Elr;
 use klog_trace::open::diff::{Difference, diff};
 use klog_trace::open::property::Property;
 use klog_trace::open::property::violations;
+use klog_trace::open::trace::LAST_KNOWN_ELR_VERSION;
 use klog_trace::open::trace::{CommittedRecord, Divergence};
 use klog_trace::open::{
     Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Step, Trace, TraceError,

@@ -275,7 +275,8 @@ mod tests {
         for (name, trace) in committed() {
             let mut in_flight = InFlight::at_start(&trace);
             for step in &trace.steps {
-                let without_discards = Step { discarded: Vec::new(), ..step.clone() };
+                let mut without_discards = step.clone();
+                without_discards.discarded.clear();
                 in_flight.advance(&without_discards);
                 for discarded in &step.discarded {
                     let before = in_flight.messages.len();

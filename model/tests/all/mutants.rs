@@ -25,9 +25,9 @@ fn every_rule_has_mutants_and_every_mutant_a_name_of_its_own() {
     let mutants = Mutant::all();
     let names: BTreeSet<&str> = mutants.iter().map(|mutant| &mutant.name[..]).collect();
     assert_eq!(names.len(), mutants.len());
-    for rule in Rules::NAMES {
-        let others = mutants.iter().filter(|m| m.rule == *rule && !m.is_equivalent());
-        assert!(others.count() >= 1, "{rule}");
+    for rule in Rules::TABLE {
+        let others = mutants.iter().filter(|m| m.rule == rule.alias && !m.is_equivalent());
+        assert!(others.count() >= 1, "{}", rule.name);
     }
     for name in ["joins/join.follower.leo/none", "readable/result/leo", "refused/result/void"] {
         assert!(names.contains(name), "{name}");
@@ -56,7 +56,7 @@ fn every_listed_survivor_exists_and_is_listed_once() {
 
 #[test]
 fn a_survivor_without_a_reason_and_a_reason_without_a_survivor_are_unexpected() {
-    let verdict = |name: &str, fate| Verdict { rule: "rule", name: name.to_owned(), fate };
+    let verdict = |name: &str, fate| Verdict::new("rule", name, fate);
     let survives = || Outcome::Survives { differs: ("lag", 3), cut: Vec::new() };
     let killed = || Outcome::Noticed("lag", Kill::Panicked("no".into(), 1));
     let listed = SURVIVORS[0].0[0];
@@ -84,7 +84,7 @@ fn the_quick_scenarios_kill_hundreds_of_mutants_and_no_listed_survivor() {
             // A larger scenario may still kill this mutant.
             Outcome::Survives { .. } => continue,
             Outcome::Noticed(_, kill) => kills.push((name, kill)),
-            Outcome::Same | Outcome::NeverAsked => {}
+            _ => {}
         }
         assert!(!verdict.is_unexpected(), "listed as a survivor: {verdict:?}");
     }
@@ -113,7 +113,7 @@ fn known_mutants_violate_the_property_that_guards_their_rule() {
         ("begins_epoch/was/one-more", "fast-failover", "one-leader-per-epoch"),
     ] {
         let rules = mutants.iter().find(|m| m.name == name).expect("a mutant").rules();
-        let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules);
+        let protocol = Protocol::klog().with_own("mutant", move |own| *own = rules.clone());
         let system = System::new(protocol, by_name(scenario).expect("a scenario").bounds);
         let goal = Goal::of(property).expect("a property");
         let found = search(&system.into(), Some(goal), &limits());

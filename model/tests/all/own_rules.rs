@@ -1,12 +1,14 @@
 //! A user's own rules are searched and recorded like the built-in ones.
 
+use std::sync::Arc;
+
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules;
 use klog_model::open::protocol::rules::isr::{Join, joins};
+use klog_model::open::protocol::rules::{BrokerFacts, Rules};
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::search::report::{Job, run};
-use klog_model::open::search::{Checks, Files, Goal, Limits};
+use klog_model::open::search::{Files, Goal, Limits};
 use klog_model::open::search::{scenario, text};
 use klog_model::open::studies::suite;
 use klog_model::open::system::System;
@@ -15,8 +17,8 @@ use klog_trace::open::trace::Expect;
 
 /// A follower joins at any offset, as under the fault `join-isr-by-lag-time-only`.
 fn join_anywhere(protocol: Protocol) -> Protocol {
-    protocol.with_own("join-anywhere", |r| {
-        r.joins = |join| joins(Join { hw: 0, epoch_start: 0, ..join });
+    protocol.with_own("join-anywhere", |rules| {
+        rules.joins = Arc::new(|join, _| joins(Join { hw: 0, epoch_start: 0, ..join }));
     })
 }
 
@@ -24,13 +26,7 @@ fn job(protocol: Protocol) -> Job {
     let bounds = scenario::by_name("isr-race").expect("a scenario").bounds;
     let expected = suite::expectation("isr-race", &protocol, &bounds);
     let only = Some(Goal::Violate(CommittedSurvives).row().0);
-    let asked = Checks::Safety;
-    let symmetry = false;
-    Job::new("isr-race", protocol, bounds)
-        .only(only)
-        .asked(asked)
-        .symmetry(symmetry)
-        .expected(expected)
+    Job::new("isr-race", protocol, bounds).only(only).symmetry(false).expected(expected)
 }
 
 #[test]
@@ -68,9 +64,11 @@ fn custom_rules_are_applied_and_listed_after_the_faults() {
     assert_eq!(text::protocol(&report), "kafka-4.x+own:join-anywhere");
 
     let min_isr = Protocol::klog_with(&[Fault::HwUnderMinIsr]);
-    assert!(min_isr.rules().hw_may_move(0, 0, 1));
-    let repaired = min_isr.with_own("repaired", |r| r.hw_may_move = rules::isr::hw_may_move);
-    assert!(!repaired.rules().hw_may_move(0, 0, 1));
+    assert!(min_isr.rules().hw_may_move(0, 0, 1, BrokerFacts::default()));
+    let repaired = min_isr.with_own("repaired", |rules| {
+        rules.hw_may_move = Rules::correct().hw_may_move;
+    });
+    assert!(!repaired.rules().hw_may_move(0, 0, 1, BrokerFacts::default()));
 }
 
 #[test]

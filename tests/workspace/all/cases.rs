@@ -6,7 +6,7 @@ use klog_model::open::protocol::fault::{Detection, Fault};
 use klog_model::open::studies::cases::{self, Case, Coverage, cases};
 use klog_model::open::studies::scripts::scripts;
 
-use crate::support::{files, read, root};
+use crate::support::{edited, files, read, root};
 
 const LONGEST_TITLE: usize = 90;
 
@@ -51,7 +51,7 @@ fn is_script(name: &str) -> bool {
 
 /// Returns a message for each defect of a case.
 fn wrong_with(case: &Case) -> Vec<String> {
-    let Case { code, title, report, how } = case;
+    let Case { code, title, report, how, .. } = case;
     let mut found = Vec::new();
     let mut check = |good: bool, what: &str| {
         if !good {
@@ -106,7 +106,8 @@ fn every_name_in_the_table_exists_and_every_absence_has_a_reason() {
 
 #[test]
 fn a_case_that_says_nothing_true_is_found() {
-    let case = |how| Case { code: "X0", title: "a title", report: "KAFKA-0", how };
+    let any = cases().next().expect("a case");
+    let case = |how| edited(any, |case: &mut Case| case.how = how);
     let test = "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset";
     let good = [
         Coverage::Fault(Fault::TruncateToHw),
@@ -132,8 +133,10 @@ fn a_case_that_says_nothing_true_is_found() {
     for how in bad {
         assert_eq!(wrong_with(&case(how)).len(), 1, "{how:?}");
     }
-    let (code, title, report) = ("B1", "x".repeat(LONGEST_TITLE + 1), "a|b");
-    let case = Case { code, title: title.leak(), report, how: good[0] };
+    let mut case = case(good[0]);
+    case.code = "B1";
+    case.title = "x".repeat(LONGEST_TITLE + 1).leak();
+    case.report = "a|b";
     assert_eq!(wrong_with(&case).len(), 3);
     let source = "#[test]\nfn one() {}\nfn two() {}\non_both_disks! {\n    three\n    four\n}\n\
                   fn three<D>() {}\n";

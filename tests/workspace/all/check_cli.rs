@@ -503,10 +503,7 @@ fn one_property_alone_is_checked_as_among_all() {
 #[test]
 fn the_lists_name_what_there_is() {
     for (what, count) in [
-        (
-            "faults",
-            Fault::ALL.len() + klog_model::open::protocol::recovery::RecoveryFault::ALL.len(),
-        ),
+        ("faults", Fault::ALL.len()),
         ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
         ("cases", klog_model::open::studies::cases::cases().count()),
         ("scenarios", scenarios().len()),

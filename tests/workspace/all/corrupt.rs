@@ -10,7 +10,7 @@ use klog_trace::open::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::support::{NamedTrace, committed, conforming, run};
+use crate::support::{NamedTrace, committed, conforming, edited, run};
 
 /// Returns corrupted copies of `value`, each with a single change.
 fn one_place_off<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Vec<T> {
@@ -73,7 +73,7 @@ fn anything_else_in_a_broker_is_refused() {
 fn anything_else_in_the_controller_is_refused() {
     over_all_traces(|step| {
         let views = step.controller.iter().flat_map(one_place_off);
-        let with = |view| Step { controller: Some(view), ..step.clone() };
+        let with = |view| edited(step, |step| step.controller = Some(view));
         views.map(with).collect()
     });
 }
@@ -82,7 +82,7 @@ fn anything_else_in_the_controller_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_a_message_is_refused() {
     over_all_traces(|step| {
-        let with = |sent| Step { sent, ..step.clone() };
+        let with = |sent| edited(step, |step| step.sent = sent);
         one_place_off(&step.sent).into_iter().map(with).collect()
     });
 }
@@ -91,7 +91,7 @@ fn anything_else_in_a_message_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_an_answer_is_refused() {
     over_all_traces(|step| {
-        let with = |answers| Step { answers, ..step.clone() };
+        let with = |answers| edited(step, |step| step.answers = answers);
         one_place_off(&step.answers).into_iter().map(with).collect()
     });
 }
@@ -100,7 +100,7 @@ fn anything_else_in_an_answer_is_refused() {
 #[ignore = "slow"]
 fn anything_else_in_a_commit_is_refused() {
     over_all_traces(|step| {
-        let with = |committed| Step { committed, ..step.clone() };
+        let with = |committed| edited(step, |step| step.committed = committed);
         one_place_off(&step.committed).into_iter().map(with).collect()
     });
 }
@@ -156,7 +156,7 @@ fn a_trace_that_names_what_is_not_there_is_refused_and_nothing_panics() {
     let mut refused = 0;
     for NamedTrace { name, trace } in conforming().step_by(7) {
         let starts = one_place_off(&trace.start);
-        let starts = starts.into_iter().map(|start| Trace { start, ..trace.clone() });
+        let starts = starts.into_iter().map(|start| edited(&trace, |trace| trace.start = start));
         let steps = (0..trace.steps.len()).flat_map(|at| {
             let with = |step| {
                 let mut changed = trace.clone();
@@ -194,7 +194,7 @@ fn a_start_with_anything_else_is_refused_before_any_step() {
             if sorted(&start) == sorted(&trace.start) {
                 continue;
             }
-            let changed = Trace { start, ..trace.clone() };
+            let changed = edited(&trace, |trace| trace.start = start);
             let failure = refused(&changed);
             assert_eq!((failure.step, failure.line), (0, 2), "{name}");
         }
@@ -323,19 +323,7 @@ fn a_step_that_does_nothing_is_refused() {
     trace.header.bounds.lag_checks = 1;
     trace.header.bounds.checkpoints = 1;
     for action in does_nothing {
-        let step = Step {
-            step: 1,
-            action,
-            brokers: std::collections::BTreeMap::new(),
-            controller: None,
-            sent: Vec::new(),
-            discarded: Vec::new(),
-            idle: None,
-            published_to: Vec::new(),
-            answers: Vec::new(),
-            committed: Vec::new(),
-        };
-        trace.steps = vec![step];
+        trace.steps = vec![Step::new(1, action)];
         let failure = failure_of(&trace);
         assert_eq!((failure.step, failure.exit_code()), (1, 18), "{action}");
     }

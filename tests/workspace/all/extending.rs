@@ -11,8 +11,8 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::broker;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox, node};
-use klog_model::open::protocol::rules::Rules;
 use klog_model::open::protocol::rules::isr::{Join, joins};
+use klog_model::open::protocol::rules::{BrokerFacts, Rules};
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::search::scenario;
 use klog_model::open::search::{Goal, Limits, search};
@@ -34,8 +34,8 @@ fn the_example_of_a_rule_finds_its_loss() {
 
 #[test]
 fn the_real_code_diverges_from_a_rule_of_ones_own_where_its_trace_says() {
-    let protocol = Protocol::klog().with_own("joins-within-one", |r| {
-        r.joins = |join| joins(Join { hw: join.hw.saturating_sub(1), ..join });
+    let protocol = Protocol::klog().with_own("joins-within-one", |rules| {
+        rules.joins = Arc::new(|join, _| joins(Join { hw: join.hw.saturating_sub(1), ..join }));
     });
     let one = Bounds { records: 1, acks: vec![Acks::All], ..Bounds::NOTHING };
     let bounds = Bounds { lag_checks: 1, moves: 1, ..one };
@@ -97,8 +97,9 @@ impl Broker for Actor {
     fn consumers(&self) -> Option<ConsumerOffsets> {
         let (rules, end) = (&self.rules.rules, self.is.log.len() as u8);
         let Role::Leader { epoch_start, .. } = self.is.role else { return None };
-        let reported = rules.reported_end_offset(self.is.hw, epoch_start);
-        Some(ConsumerOffsets { readable: rules.readable(self.is.hw, end), end: reported })
+        let reported =
+            rules.reported_end_offset(self.is.hw, epoch_start, BrokerFacts::of(&self.is));
+        Some(ConsumerOffsets { readable: rules.readable(self.is.hw, end, true), end: reported })
     }
 }
 
@@ -131,9 +132,7 @@ fn events(me: Node, input: Input<'_>, clock: Clock) -> Vec<(Node, Event)> {
 
 /// Returns an actor that follows klog's rules with these faults.
 fn actor(bounds: &Bounds, faults: &[Fault]) -> NodeActor {
-    let &Bounds { brokers, min_isr, clock, .. } = bounds;
-    let (rules, policy) = (Protocol::klog_with(faults).rules(), bounds.policy());
-    NodeActor { rules, min_isr, policy, clock, brokers }
+    NodeActor::new(Protocol::klog_with(faults).rules(), bounds)
 }
 
 /// Checks brokers that follow klog's rules with these faults.

@@ -156,7 +156,8 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     assert!(walk(7) == walk(7) && walk(7) != walk(41));
     let steps = (0..68).flat_map(|seed| actions(&walk(seed)));
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
-    let missing: Vec<&str> = Action::KINDS.into_iter().filter(|it| !taken.contains(it)).collect();
+    let mut missing = Action::KINDS.to_vec();
+    missing.retain(|kind| !taken.contains(kind));
     assert_eq!(missing, ["truncate", "reassign", "send"]);
 }
 

@@ -1,6 +1,7 @@
 //! One-line rules: on the command line, in suite files, traces, checkpoints and the Explorer.
 
 use std::fs;
+use std::sync::Arc;
 
 use klog_check::cli::exit::Criterion;
 use klog_check::cli::formats::{Format, Results};
@@ -9,7 +10,7 @@ use klog_check::explorer::page::document;
 use klog_check::explorer::query::{PageState, Query};
 use klog_check::names;
 use klog_check::refusal::is_endless;
-use klog_check::rule::{SLOTS, samples};
+use klog_check::rule::samples;
 use klog_model::open::protocol::fault::Detection;
 use klog_model::open::search::{Files, Limits};
 use klog_trace::open::bounds::Bounds;
@@ -101,7 +102,7 @@ fn a_suite_has_any_number_of_lines_for_one_rule() {
         json!({"rules": [rule], "bounds": {"moves": 1}, "property": "consistent-read",
             "expect": expect})
     };
-    let (folder, rows) = (tempdir().expect("a folder"), (0..3 * SLOTS).map(row));
+    let (folder, rows) = (tempdir().expect("a folder"), (0..48).map(row));
     let text = json!({"rows": rows.collect::<Vec<_>>()}).to_string();
     fs::write(folder.path().join("suite"), text).expect("a file");
     let ran = run_in(folder.path(), "check", &["suite", "suite", "--threads", "32"]);
@@ -116,7 +117,7 @@ fn the_explorer_takes_one_line_after_another() {
         serde_json::from_value(query).expect("a query")
     };
     let mut rules = "KLOG".to_owned();
-    for n in (1..3 * SLOTS).rev() {
+    for n in (1..48).rev() {
         let line = format!("joins: leo + {n} >= hw and eligible");
         rules = PageState::resolve(&models, &query(&rules, &line)).expect("a page").rules;
         assert_eq!(rules, format!("klog+own:({line})"));
@@ -146,7 +147,9 @@ fn a_silly_rule_gets_a_sentence() {
 #[test]
 fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
     let mut job = klog_model::open::studies::suite::suite()[0].job();
-    job.protocol = job.protocol.with_own("bug", |rules| rules.waits = |_| panic!("a bug"));
+    job.protocol = job.protocol.with_own("bug", |rules| {
+        rules.waits = Arc::new(|_, _| panic!("a bug"));
+    });
     let report = klog_model::open::search::report::run(&job, &Limits::default(), &Files::default());
     let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
     let results = Results { runs: &runs, criterion, exit: criterion.exit(&runs), verbose: false };

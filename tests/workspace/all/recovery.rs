@@ -8,7 +8,9 @@ use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
 use klog_conform::rng::XorShift;
 use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::recovery::{Holding, RecoveryFault, Standing, elects};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::rules::recovery::{Holding, Standing, elects};
+use klog_model::open::studies::suite::{SuiteRun, suite};
 use klog_model::open::system::System;
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::bounds::{Bounds, Budget};
@@ -23,20 +25,19 @@ fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)
 }
 
-/// This test trusts the committed traces. Other tests replay them, and check that they are the
-/// shortest counterexamples.
+#[test]
+fn the_suite_has_every_fault_of_recovery() {
+    let faults = Fault::ALL.iter().filter(|fault| fault.is_of_recovery());
+    assert_eq!(faults.clone().count(), 6);
+    let jobs: Vec<_> = suite().iter().map(SuiteRun::job).collect();
+    for fault in faults {
+        assert!(jobs.iter().any(|job| job.protocol.faults == [*fault]), "{fault:?}");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
-fn each_fault_loses_a_record_in_as_many_steps_as_it_says_and_is_blamed() {
-    for info in RecoveryFault::ALL.iter().map(|it| it.info()) {
-        let Some(steps) = info.steps else {
-            let result = run("check", &["run", "--fault", info.name, "--scenario", info.scenario]);
-            assert_eq!(result.code, Some(0), "{}", result.out);
-            continue;
-        };
-        let lost = trace(&format!("traces/diverge/{}.jsonl", info.name));
-        assert_eq!((lost.steps.len(), OneCopySuffices.verdict(&lost)), (steps, "violated"));
-    }
+fn a_fault_of_recovery_is_blamed() {
     let result = run("check", &["run", "--fault", "elect-longest-log"]);
     assert!(
         result.code == Some(12) && result.out.contains("Cause: the fault elect-longest-log"),

@@ -235,3 +235,10 @@ pub fn golden(file: &str, text: &str) {
         "{file} is not what the code writes; look at the difference after `{UPDATE}=1 cargo test`"
     );
 }
+
+/// Returns a changed copy of a record whose type can grow.
+pub fn edited<T: Clone>(original: &T, edit: impl FnOnce(&mut T)) -> T {
+    let mut copy = original.clone();
+    edit(&mut copy);
+    copy
+}

@@ -145,13 +145,11 @@ fn a_harmless_rule_exhausts_every_scenario() {
 #[ignore = "slow"]
 fn every_fault_that_the_suite_catches_is_caught_by_a_sweep() {
     for &fault in Fault::ALL {
-        let (faults, catching, goal) = match fault.info().caught {
-            Detection::By(scenario, goal, _) => (vec![fault], scenario, goal),
-            Detection::With(other, scenario, goal, _) => (vec![fault, other], scenario, goal),
-            Detection::Never(..) => continue,
-        };
+        let caught = fault.info().caught;
+        let Some((goal, _)) = caught.hit() else { continue };
+        let faults: Vec<_> = [fault].into_iter().chain(caught.partner()).collect();
         let runs = sweep(&faults).run(&Limits::default(), &mut |job, limits| {
-            let states = if job.scenario == catching { limits.states } else { Some(1) };
+            let states = if job.scenario == caught.scenario() { limits.states } else { Some(1) };
             report::run(job, &Limits { states, ..limits.clone() }, &Files::default())
         });
         let is_caught = runs.expect("it starts").iter().any(|run| hits(run, goal.row().0));

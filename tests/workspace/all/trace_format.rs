@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use klog_trace::open::bounds::{Bounds, Interleaving};
-use klog_trace::open::trace::{DiscardedMessage, Expect, FORMAT, Header, Start, Step, VERSION};
+use klog_trace::open::trace::{DiscardedMessage, Header, Start, Step};
 use klog_trace::open::view::{BrokerState, Role, Session};
 use klog_trace::open::{
     Acks, Action, BrokerView, ClientResponse, Connection, ControllerView, Envelope, Image, Message,
     ProcessState, Trace,
 };
+
+use crate::support::edited;
 
 fn sample() -> Trace {
     let view = BrokerView {
@@ -42,53 +44,35 @@ fn sample() -> Trace {
     let proposal =
         Message::AlterPartition { broker_epoch: 1, leader_epoch: 0, partition_epoch: 0, isr };
     let envelope = Envelope { from: 1, to: 0, message: proposal.into() };
-    let step = Step {
-        step: 1,
-        action: Action::Produce { broker: 1, acks: Acks::All },
-        brokers: BTreeMap::from([(1, view.clone())]),
-        controller: None,
-        sent: vec![envelope.clone()],
-        discarded: vec![DiscardedMessage {
-            connection: Connection::Broken,
-            envelope: envelope.clone(),
-        }],
-        idle: Some(1),
-        published_to: vec![1],
-        answers: vec![ClientResponse { value: 1, error: 19, offset: None }],
-        committed: vec![(0, 1)],
-    };
-    Trace {
-        header: header(),
-        start: Start {
-            brokers: BTreeMap::from([(1, view)]),
-            controller: ControllerView { image, last_broker_epoch: 1, old: None },
-            in_flight: vec![envelope],
-        },
-        steps: vec![step.clone(), Step { step: 2, ..step }],
-    }
+    let mut step = Step::new(1, Action::Produce { broker: 1, acks: Acks::All });
+    step.brokers.insert(1, view.clone());
+    step.sent.push(envelope.clone());
+    step.discarded
+        .push(DiscardedMessage { connection: Connection::Broken, envelope: envelope.clone() });
+    step.idle = Some(1);
+    step.published_to.push(1);
+    step.answers.push(ClientResponse { value: 1, error: 19, offset: None });
+    step.committed.push((0, 1));
+    let second = edited(&step, |step| step.step = 2);
+    let brokers = BTreeMap::from([(1, view)]);
+    let start = Start::new(brokers, ControllerView::new(image, 1), vec![envelope]);
+    let mut trace = Trace::new(header(), start, vec![step, second]);
+    trace.header.fingerprint = "0".into();
+    trace
 }
 
 fn header() -> Header {
-    Header {
-        format: FORMAT.into(),
-        version: VERSION,
-        protocol: "klog".into(),
-        faults: vec![],
-        scenario: "sample".into(),
-        bounds: Bounds {
-            brokers: 1,
-            records: 1,
-            acks: vec![Acks::All],
-            interleaving: Interleaving::Full,
-            ..Bounds::NOTHING
-        },
-        property: "error-19".into(),
-        verdict: "witnessed".into(),
-        expect: Expect::Conform,
-        skipped: vec![],
-        steps: 2,
-        fingerprint: "0".into(),
-    }
+    let bounds = Bounds {
+        brokers: 1,
+        records: 1,
+        acks: vec![Acks::All],
+        interleaving: Interleaving::Full,
+        ..Bounds::NOTHING
+    };
+    let mut header = Header::new("sample", bounds);
+    header.property = "error-19".into();
+    header.verdict = "witnessed".into();
+    header
 }
 
 fn error(text: &str) -> String {

@@ -206,18 +206,7 @@ mod tests {
 
     #[test]
     fn quiet_steps_are_folded_and_numbers_stay() {
-        let step = |step| Step {
-            step,
-            action: Action::ClockJump,
-            brokers: std::collections::BTreeMap::new(),
-            controller: None,
-            sent: Vec::new(),
-            discarded: Vec::new(),
-            idle: None,
-            published_to: Vec::new(),
-            answers: Vec::new(),
-            committed: Vec::new(),
-        };
+        let step = |number| Step::new(number, Action::ClockJump);
         let steps = [step(3), step(4), step(5)];
         let mut all: Vec<&Step> = steps.iter().collect();
         let what = "steps that change no log, high watermark, leader or ISR";

@@ -140,7 +140,7 @@ mod tests {
     use klog_model::open::protocol::Protocol;
     use klog_model::open::search::report::{Expectation, Job, run};
     use klog_model::open::search::scenario;
-    use klog_model::open::search::{Checks, Files, Limits};
+    use klog_model::open::search::{Files, Limits};
     use klog_trace::open::witness::Witness;
 
     use super::*;
@@ -149,8 +149,8 @@ mod tests {
     /// produces `NOT_ENOUGH_REPLICAS`.
     fn report(witnesses: &[Witness], limits: &Limits) -> Report {
         let scenario = scenario::by_name("fast-failover").expect("a scenario");
-        let expected =
-            Expectation { violated: Vec::new(), only: None, witnesses: witnesses.to_vec() };
+        let mut expected = Expectation::default();
+        expected.witnesses = witnesses.to_vec();
         let job =
             Job::new(scenario.name, Protocol::klog(), scenario.bounds).expected(Some(expected));
         run(&job, limits, &Files::default()).expect("only files can fail")

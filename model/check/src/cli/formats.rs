@@ -276,7 +276,7 @@ pub(super) fn verdict(row: &Row) -> String {
 mod tests {
     use klog_model::open::search::report::{Job, run};
     use klog_model::open::search::scenario;
-    use klog_model::open::search::{Checks, Files, Limits};
+    use klog_model::open::search::{Files, Limits};
 
     use super::*;
 

@@ -106,7 +106,7 @@ fn truncation_removes_exactly_the_divergent_suffix() {
             let lead = [cache_of(&leader), vec![current]].concat();
             let own = cache_of(&mine);
             let Some(last) = last_epoch(&own, LastResponse::None) else { break };
-            let log = LeaderLog { cache: &lead, leo: leader.len() as u8, epoch_end };
+            let log = LeaderLog { cache: &lead, leo: leader.len() as u8, epoch_end: &epoch_end };
             let Ok(Some(end)) = diverging(log, mine.len() as u8, last) else { break };
             let truncated = truncation_on_diverging(&own, mine.len() as u8, end);
             assert!(
@@ -301,26 +301,25 @@ fn truncation_drops_every_cache_entry_at_or_past_its_offset() {
 
 #[test]
 fn a_method_calls_the_function_in_its_field() {
-    assert!(!Rules::correct().reached_log_start(0, 1));
-    assert!(Rules { has_forgotten: |_, _| true, ..Rules::correct() }.reached_log_start(0, 1));
+    let mut rules = Rules::correct();
+    assert!(!rules.reached_log_start(0, 1, BrokerFacts::default()));
+    rules.reached_log_start = Arc::new(|_, _, _| true);
+    assert!(rules.reached_log_start(0, 1, BrokerFacts::default()));
+    assert_eq!(rules.replaced(), ["reached_log_start"]);
 }
 
 #[test]
-fn rule_names_are_unique() {
-    for (field, plain) in Rules::NAMES.iter().zip(Rules::PLAIN_NAMES) {
-        assert!(field == plain || !Rules::NAMES.contains(plain), "{plain} names two rules");
+fn no_name_or_alias_stands_for_two_rules() {
+    for rule in Rules::TABLE {
+        for name in [rule.name, rule.alias] {
+            assert_eq!(Rules::info(name).map(|found| found.name), Some(rule.name));
+        }
     }
-    let mut names = Rules::PLAIN_NAMES.to_vec();
-    names.sort_unstable();
-    names.dedup();
-    assert_eq!(names.len(), Rules::NAMES.len());
-    assert!(names.contains(&"fence") && names.len() > 40, "{names:?}");
 }
 
 #[test]
 fn every_rule_has_a_one_line_doc_that_starts_with_its_code() {
-    assert_eq!(Rules::DOCS.len(), Rules::NAMES.len());
-    for (name, doc) in Rules::NAMES.iter().zip(Rules::DOCS) {
+    for RuleInfo { name, doc, .. } in Rules::TABLE {
         let (code, text) = doc.split_once(": ").unwrap_or_else(|| panic!("{name}: no code"));
         assert!(code.len() < 30 && !code.starts_with(' '), "{name}: {doc}");
         assert!(text.ends_with('.') && !text.contains(['\n', '[']), "{name}: {doc}");

@@ -110,7 +110,7 @@ fn compare_distances(version: &str, bounds: &Bounds) -> (usize, usize) {
     let (promise, graph) = (by.loss.expect("a loss"), Graph::of(system.space()));
     let distances = graph.distances(|row| {
         let state = system.state(row);
-        goal.is_hit(&system.view(&state), state.client().produced, &bounds.acks)
+        Property::DataLoss.check(&system.view(&state)).is_some()
     });
     let mut nearest: Vec<usize> = (0..distances.len()).collect();
     nearest.sort_by_key(|n| distances[*n]);

@@ -120,6 +120,11 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// Pairs a mutant of a rule with its outcome.
+    pub fn new(rule: &'static str, name: &str, fate: Outcome) -> Self {
+        Self { rule, name: name.to_owned(), fate }
+    }
+
     /// Whether the outcome contradicts the list of survivors: an unlisted mutant survives, or a
     /// listed mutant is killed or equivalent.
     pub fn is_unexpected(&self) -> bool {

@@ -155,7 +155,7 @@ impl<D: Storage> Cluster<D> {
             brokers: Vec::new(),
             controller: Shared::new(ControllerNode::new(controller, TOPIC_ID, PARTITION)),
             old_controller: None,
-            budget: Budget::of(bounds),
+            budget: Budget::spent_by(bounds),
             interleaving,
             has_former_rules,
             network: Network::default(),

@@ -66,7 +66,8 @@ impl ClassifiedPath {
                 .any(|a| matches!(a, Action::Produce { acks: requested, .. } if requested == *acks))
         };
         let acks = self.bounds.acks.iter().copied().filter(requested).collect();
-        let used = |budget| actions().filter(|a| Budget::of(*a) == Some(budget)).count() as u8;
+        let used =
+            |budget| actions().filter(|a| Budget::spent_by(*a) == Some(budget)).count() as u8;
         let system = System::new(Protocol::klog(), with_budgets(&self.bounds, records, acks, used));
         with_fingerprint(TraceBuilder::new(&system, NAME).build(actions(), |_, _, _| {}))
     }

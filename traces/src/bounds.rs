@@ -347,7 +347,7 @@ impl Budget {
     }
 
     /// The budget that an action consumes; `None` if the action is not a disruption.
-    pub fn of(action: Action) -> Option<Self> {
+    pub fn spent_by(action: Action) -> Option<Self> {
         Some(match action {
             Action::Move { .. } => Self::Moves,
             Action::Crash { .. } => Self::Crashes,

@@ -40,3 +40,7 @@ pub mod open {
         *value == T::default()
     }
 }
+
+mod compat;
+
+pub use compat::*;

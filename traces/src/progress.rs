@@ -86,8 +86,13 @@ const RECOVERY: [&str; 15] = [
 
 impl Progress {
     /// The id used on the command line and in files.
-    pub fn id(self) -> &'static str {
+    pub const fn id(self) -> &'static str {
         PROGRESS[self as usize].1
+    }
+
+    /// Describes the property in one sentence.
+    pub const fn sentence(self) -> &'static str {
+        PROGRESS[self as usize].2
     }
 
     /// The inverse of [`Progress::id`].

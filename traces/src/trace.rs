@@ -545,12 +545,7 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
     }
     let id = header.property.as_str();
     let verdict = match (Property::by_id(id), Witness::by_id(id)) {
-        (Some(property), _) => match (property.kind(), violated(trace, property)) {
-            (Kind::Witness, true) => "witnessed",
-            (Kind::Witness, false) => "not shown",
-            (_, true) => "violated",
-            (_, false) => "holds",
-        },
+        (Some(property), _) => verdict(trace, property),
         (None, Some(witness)) if witnessed(trace, witness) => "witnessed",
         (None, Some(_)) => "not shown",
         // A single trace cannot prove or refute a progress property. So assume that the property is
@@ -565,8 +560,15 @@ pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
     fail(format!("the header says `{id}` {}, but the steps say {verdict}", header.verdict))
 }
 
-fn violated(trace: &Trace, property: Property) -> bool {
-    any_step(trace, |transition| property.check(transition.after).is_some())
+/// Checks a property along a trace, and returns the verdict that the header must state.
+pub fn verdict(trace: &Trace, property: Property) -> &'static str {
+    let is_hit = any_step(trace, |transition| property.check(transition.after).is_some());
+    match (property.kind(), is_hit) {
+        (Kind::Witness, true) => "witnessed",
+        (Kind::Witness, false) => "not shown",
+        (_, true) => "violated",
+        (_, false) => "holds",
+    }
 }
 
 fn witnessed(trace: &Trace, witness: Witness) -> bool {

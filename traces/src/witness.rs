@@ -431,7 +431,7 @@ witnesses! {
 
 impl Witness {
     /// The id used on the command line and in files.
-    pub fn id(self) -> &'static str {
+    pub const fn id(self) -> &'static str {
         WITNESSES[self as usize].1
     }
 
@@ -441,7 +441,7 @@ impl Witness {
     }
 
     /// The situation, in one sentence.
-    pub fn sentence(self) -> &'static str {
+    pub const fn sentence(self) -> &'static str {
         WITNESSES[self as usize].2
     }
 }

@@ -90,8 +90,8 @@ pub fn is_endless(protocol: &Protocol, bounds: &Bounds) -> bool {
                 let next = system.step(&state, action).row;
                 let (epoch, row) = (next.controller().image.partition_epoch, next.row());
                 if system.admits(&row) && seen.insert(system.space().fingerprint(&row)) {
-                    let spends =
-                        Budget::of(action).is_some() || matches!(action, Action::Produce { .. });
+                    let spends = Budget::spent_by(action).is_some()
+                        || matches!(action, Action::Produce { .. });
                     queue.push((
                         Reverse(spent + u32::from(spends)),
                         epoch,

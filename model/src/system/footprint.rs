@@ -99,7 +99,7 @@ impl Partition {
         // These decide whether a new metadata record is queued for a broker.
         let others = actors & controller != 0;
         let tails = if queues & publishing == publishing { RECORDS } else { 0 };
-        let words = Budget::of(action).is_some();
+        let words = Budget::spent_by(action).is_some();
         let choice = pack(action);
         Some(Footprint { choice, actors, peers, others, queues, tails, consumes, words })
     }

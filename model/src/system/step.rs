@@ -78,7 +78,7 @@ impl Partition {
 
     /// Charges a disruption to its budget.
     fn spend(step: &mut PartitionStep<'_, '_>, action: Action) {
-        if Budget::of(action).is_none() {
+        if Budget::spent_by(action).is_none() {
             return;
         }
         let mut budgets: Budgets = step.state.budgets();

@@ -116,7 +116,7 @@ fn weight(action: Action) -> usize {
     match action {
         Action::Produce { .. } | LagCheck { .. } | Action::Tick { .. } => 12,
         Crash { .. } | PowerLoss { .. } | Action::ShutDown { .. } | Action::ClockSetback => 1,
-        _ if Budget::of(action).is_some() => 4,
+        _ if Budget::spent_by(action).is_some() => 4,
         _ => 32,
     }
 }
@@ -126,7 +126,7 @@ pub fn scripted() -> Vec<(&'static str, Trace)> {
     let trace = |&(name, brokers, min_isr, clock, steps): &Script| {
         let steps = steps.concat();
         let used =
-            |budget| steps.iter().filter(|it| Budget::of(**it) == Some(budget)).count() as u8;
+            |budget| steps.iter().filter(|it| Budget::spent_by(**it) == Some(budget)).count() as u8;
         let cluster = Bounds { brokers, min_isr, clock, ..Bounds::NOTHING };
         (name, stored("script", &with_budgets(&cluster, 2, vec![Acks::All], used), &steps))
     };

@@ -101,7 +101,7 @@ impl Simulation {
 
     /// Whether the action's budget, if it has one, is not used up.
     pub fn can_afford(&self, action: Action) -> bool {
-        Budget::of(action).is_none_or(|budget| self.left[budget as usize] > 0)
+        Budget::spent_by(action).is_none_or(|budget| self.left[budget as usize] > 0)
     }
 
     /// The logs of all processes.
@@ -293,7 +293,7 @@ impl Simulation {
 
     /// The remaining budget of an action; 0 if it needs none.
     fn remaining(&self, action: Action) -> usize {
-        match (action, Budget::of(action)) {
+        match (action, Budget::spent_by(action)) {
             (Action::Produce { .. }, _) => (self.bounds.records - self.produced).into(),
             (_, Some(budget)) => self.left[budget as usize].into(),
             _ => 0,
@@ -307,7 +307,7 @@ impl Simulation {
         if let Action::Restart { broker } = action {
             self.cluster.drop_abandoned_fetches(broker)?;
         }
-        if let Some(budget) = Budget::of(action) {
+        if let Some(budget) = Budget::spent_by(action) {
             self.left[budget as usize] -= 1;
         }
         let effects = match self.cluster.step(action, Some(false)) {

@@ -102,7 +102,7 @@ fn a_suite_has_any_number_of_lines_for_one_rule() {
         json!({"rules": [rule], "bounds": {"moves": 1}, "property": "consistent-read",
             "expect": expect})
     };
-    let (folder, rows) = (tempdir().expect("a folder"), (0..48).map(row));
+    let (folder, rows) = (tempdir().expect("a folder"), (0..48_usize).map(row));
     let text = json!({"rows": rows.collect::<Vec<_>>()}).to_string();
     fs::write(folder.path().join("suite"), text).expect("a file");
     let ran = run_in(folder.path(), "check", &["suite", "suite", "--threads", "32"]);

@@ -63,8 +63,9 @@ pub fn walk(system: &System, rng: &mut XorShift) -> (Vec<Action>, usize) {
     while path.len() < 150 {
         let mut enabled = Vec::new();
         system.enabled(&state, &mut enabled);
-        let weight =
-            |action| if Budget::of(action).is_some_and(|it| it != Budget::Sends) { 1 } else { 25 };
+        let weight = |action| {
+            if Budget::spent_by(action).is_some_and(|it| it != Budget::Sends) { 1 } else { 25 }
+        };
         let lots: Vec<Action> = enabled.into_iter().flat_map(|it| vec![it; weight(it)]).collect();
         let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
         let may_complete = state.controller().image.is_reassigning()

@@ -262,7 +262,7 @@ fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
                 let weight = |action| match action {
                     Action::PowerLoss { .. } => usize::from(step % 60 > 55) * 100,
                     Action::Produce { .. } => 4,
-                    _ if Budget::of(action).is_some() => 1,
+                    _ if Budget::spent_by(action).is_some() => 1,
                     _ => 30,
                 };
                 let lots: Vec<_> =

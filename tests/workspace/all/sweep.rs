@@ -2,7 +2,7 @@
 
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
 use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::{Checks, Files, Limits};
 use klog_model::open::search::{report, scenario};
 use serde_json::Value;

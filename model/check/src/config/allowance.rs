@@ -136,7 +136,7 @@ fn victim(kind: Failure, action: Action, settings: Settings) -> Option<Node> {
         | Action::PowerLoss { broker, .. } => broker,
         _ => return None,
     };
-    (Budget::of(action) == Some(budget_of(kind, settings))).then_some(broker)
+    (Budget::spent_by(action) == Some(budget_of(kind, settings))).then_some(broker)
 }
 
 /// Whether a broker in this state is affected when its zone fails.

@@ -97,7 +97,7 @@ impl<'a> Run<'a> {
             Action::DeliverFetch { from, .. } => (!is_held(from)).then_some(2),
             Action::LagCheck { .. } => self.checks_lag.then_some(3),
             Action::Produce { .. } => None,
-            _ => (Budget::of(action).is_none() && !is_recovery(action)).then_some(1),
+            _ => (Budget::spent_by(action).is_none() && !is_recovery(action)).then_some(1),
         }
     }
 }

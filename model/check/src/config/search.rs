@@ -45,7 +45,7 @@ impl Confinement for Trial {
     }
 
     fn reads_names(&self, word: u32, action: Action) -> bool {
-        let may_be_of_zone = Budget::of(action).is_some() && self.failures.has_zone();
+        let may_be_of_zone = Budget::spent_by(action).is_some() && self.failures.has_zone();
         may_be_of_zone
             || Allowance::of_word(word).is_zone_failing()
             || self.settings.out_of_sync != 0

@@ -274,7 +274,7 @@ impl<S: Side> CachingNavigator<S> {
         });
         let mut witnesses = before.witnesses.clone();
         let (state, view, replayed) = if let Some((action, state, step)) = taken {
-            if let Some(budget) = Budget::of(action) {
+            if let Some(budget) = Budget::spent_by(action) {
                 spent[budget as usize] += 1;
             }
             let view = before.view.after(&step);

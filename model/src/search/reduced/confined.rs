@@ -178,7 +178,7 @@ impl Space for Confined<'_> {
         for at in 0..worker.actions.len() {
             let action = worker.actions[at];
             for (word, orders) in self.words_after(&before, (word, tag.orders), action) {
-                let capped = Budget::of(action).map(|it| self.capped(&before, it, word));
+                let capped = Budget::spent_by(action).map(|it| self.capped(&before, it, word));
                 let states = (capped.as_ref().unwrap_or(&before), &mut after);
                 let sink = &mut WithWord { sink, word, row: next };
                 self.reduced.execute_each(worker, states, (action, orders), sink);

@@ -171,7 +171,8 @@ fn the_distance_to_a_loss_stays_in_every_state() {
 fn compare_full_isr(version: &str, brokers: Node, failures: &str, at_once: u32) -> (usize, usize) {
     let system = System::new(protocol(version), bounds(brokers, brokers, failures));
     let space = system.space();
-    let is_failure = |it: &Action| Budget::of(*it).is_some_and(|it| safe::DEPOSING.contains(&it));
+    let is_failure =
+        |it: &Action| Budget::spent_by(*it).is_some_and(|it| safe::DEPOSING.contains(&it));
     let graph = Graph::overriding(space, |row, graph| {
         let state = system.state(row);
         let is_failing = (1..at_once).contains(&safe::depositions_left(state.budgets()));

@@ -153,7 +153,7 @@ mod tests {
                     seen[action.kind_index()] = true;
                     assert_eq!(
                         PRECONDITIONS[action.kind_index()].2,
-                        Budget::of(action),
+                        Budget::spent_by(action),
                         "{action}"
                     );
                 }

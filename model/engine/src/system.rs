@@ -356,6 +356,11 @@ impl<S: System> Actors<S> {
         State::start(&self.system, &self.store)
     }
 
+    /// Builds the state that has these components.
+    pub fn assemble(&self, parts: Start<S>) -> State<'_, S> {
+        State::from_components(&self.system, &self.store, parts)
+    }
+
     /// Decodes a row.
     pub fn state(&self, row: &[u32]) -> State<'_, S> {
         State::from_row(&self.system, &self.store, row)

@@ -135,7 +135,7 @@ impl<'a, S: System> State<'a, S> {
         Self::from_components(system, store, parts)
     }
 
-    fn from_components(system: &S, store: &'a Store<S>, parts: Start<S>) -> Self {
+    pub(super) fn from_components(system: &S, store: &'a Store<S>, parts: Start<S>) -> Self {
         let Start { locals, world, words, messages } = parts;
         let locals = store.locals.iter().zip(locals);
         let mut state = Self {

@@ -361,6 +361,13 @@ impl<'b, 'a, S: System> Step<'b, 'a, S> {
         self.state.set_word(n, word);
     }
 
+    /// Replaces the whole state, without memoization.
+    pub fn assign(&mut self, parts: super::Start<S>) {
+        self.note(|record| record.uncacheable = true);
+        *self.state = State::from_components(self.system, self.state.store(), parts);
+        self.state.changed = true;
+    }
+
     /// Replaces the world, without memoization.
     pub fn set_world(&mut self, world: S::World) {
         self.note(|record| record.uncacheable = true);

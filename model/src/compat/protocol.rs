@@ -1,0 +1,292 @@
+//! The closed protocol. Its custom rules also hold the faults of recovery, and a name that starts
+//! with `kafka` implies two of those.
+
+use std::fmt;
+use std::hint::black_box;
+use std::sync::Arc;
+
+use klog_trace::{Released, Trace, all_open};
+
+use super::fault::Fault;
+use super::proposed::ProposedFix;
+use super::recovery::{Recovery, RecoveryFault};
+use super::rules::Rules;
+pub use super::{broker, controller, fault, node, proposed, recovery, rules};
+use crate::open::protocol as open;
+pub use crate::open::protocol::KAFKA;
+use crate::open::system::symmetry::is_replaceable;
+pub use {CustomRules as Own, Version as Rung};
+
+#[derive(Clone, Debug)]
+pub struct Protocol {
+    pub name: String,
+    pub faults: Vec<Fault>,
+    pub own: Vec<CustomRules>,
+}
+
+#[derive(Clone)]
+pub struct CustomRules {
+    name: String,
+    change: Change,
+}
+
+#[derive(Clone)]
+enum Change {
+    Rules(Arc<dyn Fn(&mut Rules) + Send + Sync>),
+    Recovery(RecoveryFault),
+    Fix(ProposedFix),
+}
+
+impl fmt::Debug for CustomRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CustomRules({})", self.name.trim_start_matches("own:"))
+    }
+}
+
+pub type Version = (&'static str, &'static str, &'static [Fault]);
+
+const fn version(at: usize, faults: &'static [Fault]) -> Version {
+    (open::LADDER[at].0, open::LADDER[at].1, faults)
+}
+
+pub const LADDER: [Version; 8] = [
+    version(0, &[Fault::TruncateToHw]),
+    version(1, &[Fault::EpochLookupExact]),
+    version(2, &[Fault::UnfencedFetch, Fault::ResumeEpochAfterRestart]),
+    version(3, &[Fault::RevertOnLostAnswer, Fault::TruncationBeforeFetch]),
+    version(4, &[Fault::JoinWhileFenced, Fault::StaleBrokerEpochRejoins]),
+    version(5, &[Fault::LastReplicaStanding, Fault::HwUnderMinIsr, Fault::UnfencedFetchReply]),
+    version(
+        6,
+        &[
+            Fault::KeepFollowerLeoOnReElection,
+            Fault::EqualPartitionEpochCancels,
+            Fault::MinIsrChangeWithoutEpoch,
+            Fault::RefusalWithoutEpoch,
+            Fault::JoinBeforeForgetting,
+            Fault::NoHwAfterRevert,
+            Fault::NoHwOnEligibilityChange,
+        ],
+    ),
+    version(7, &[]),
+];
+
+pub const KAFKA_ALONE: &[Fault] = &[
+    Fault::NoHwOnMinIsrChange,
+    Fault::HwBeforeMinIsrRises,
+    Fault::MinIsrChangeForgetsLastLeader,
+    Fault::StaleFetchCountsWhileFenced,
+    Fault::ReElectionContinuesLeadership,
+    Fault::MetadataAsDelta,
+    Fault::AnswerHwBeforeProgress,
+    Fault::FollowerHwFalls,
+    Fault::FencedFetcherStops,
+    Fault::UnknownPartitionBeforeMetadata,
+    Fault::ClockRegressionCountsAsFresh,
+];
+
+impl Released for Protocol {
+    type Open = open::Protocol;
+
+    #[inline]
+    fn to_open(&self) -> open::Protocol {
+        let implied = if self.is_kafka() { open::KAFKA_RECOVERY } else { &[] };
+        let unknown = || open::Protocol::klog_with(implied).named(&self.name);
+        let mut protocol = open::Protocol::by_name(&self.name).unwrap_or_else(unknown);
+        protocol.faults = all_open(&self.faults);
+        protocol = protocol.with_faults(&all_open(&self.recovery_faults()));
+
+        // A closed rule may call the one that it replaces, so they are all applied here.
+        let before = self.with_faults(black_box(Rules::correct()));
+        let after = self.with_custom_rules(before);
+        let last = self.own.iter().rposition(|own| matches!(own.change, Change::Rules(_)));
+        for (at, own) in self.own.iter().enumerate() {
+            protocol = match own.change {
+                Change::Rules(_) if Some(at) == last => protocol
+                    .with_custom(own.name.clone(), move |rules| after.install(&before, rules)),
+                Change::Rules(_) => protocol.with_custom(own.name.clone(), |_| ()),
+                Change::Fix(fix) => protocol.with_proposed_fix(fix),
+                Change::Recovery(_) => protocol,
+            };
+        }
+        protocol
+    }
+
+    #[inline]
+    fn from_open(open: &open::Protocol) -> Self {
+        Self::with_names(&open.name, &open.fault_names()).expect("only faults of the release")
+    }
+}
+
+impl Protocol {
+    #[inline]
+    pub fn by_name(name: &str) -> Option<Self> {
+        LADDER.iter().find(|version| version.0 == name)?;
+        let faults = open::Protocol::by_name(name)?.faults.into_iter().filter_map(Fault::of);
+        Some(Self { name: name.into(), faults: faults.collect(), own: Vec::new() })
+    }
+
+    #[inline]
+    pub fn kafka() -> Self {
+        Self::by_name(KAFKA).expect("a version in the ladder")
+    }
+
+    #[inline]
+    pub fn klog() -> Self {
+        Self::klog_with(&[])
+    }
+
+    #[inline]
+    pub fn klog_with(faults: &[Fault]) -> Self {
+        Self { name: "klog".into(), faults: faults.to_vec(), own: Vec::new() }
+    }
+
+    pub(super) fn can_express(open: &open::Protocol) -> bool {
+        Self::with_names(&open.name, &open.fault_names()).is_some()
+    }
+
+    /// Returns the protocol with these faults, if the release had all of them.
+    pub(super) fn with_names(name: &str, faults: &[String]) -> Option<Self> {
+        let mut protocol = Self { name: name.into(), ..Self::klog() };
+        for name in faults {
+            match RecoveryFault::by_name(name) {
+                Some(fault) => protocol = protocol.with_recovery_faults(&[fault]),
+                None => protocol.faults.push(Fault::by_name(name)?),
+            }
+        }
+        Some(protocol)
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn with_own(
+        self,
+        name: &str,
+        replace: impl Fn(&mut Rules) + Send + Sync + 'static,
+    ) -> Self {
+        let checked = open::Protocol::klog().with_own(name, |_| ()).fault_names();
+        self.with_change(&checked[0], Change::Rules(Arc::new(replace)))
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn with_own_text(
+        self,
+        text: &str,
+        replace: impl Fn(&mut Rules) + Send + Sync + 'static,
+    ) -> Self {
+        self.with_change(&format!("own:({text})"), Change::Rules(Arc::new(replace)))
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn with_proposed_fix(self, fix: ProposedFix) -> Self {
+        self.with_change(fix.name(), Change::Fix(fix))
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn with_recovery_faults(mut self, faults: &[RecoveryFault]) -> Self {
+        for &fault in faults {
+            if !self.recovery_faults().contains(&fault) {
+                self = self.with_change(fault.info().name, Change::Recovery(fault));
+            }
+        }
+        self
+    }
+
+    fn with_change(mut self, name: &str, change: Change) -> Self {
+        self.own.push(CustomRules { name: name.into(), change });
+        self
+    }
+
+    #[inline]
+    pub fn recovery_faults(&self) -> Vec<RecoveryFault> {
+        let inherited = RecoveryFault::OF_KAFKA.into_iter().filter(|_| self.is_kafka());
+        let added = self.own.iter().filter_map(|own| match own.change {
+            Change::Recovery(fault) => Some(fault),
+            Change::Rules(_) | Change::Fix(_) => None,
+        });
+        inherited.chain(added).collect()
+    }
+
+    #[inline]
+    pub fn recovery(&self) -> Recovery {
+        self.recovery_faults().into_iter().fold(Recovery::CORRECT, Recovery::with)
+    }
+
+    #[inline]
+    pub fn is_kafka(&self) -> bool {
+        self.name.starts_with("kafka")
+    }
+
+    #[must_use]
+    #[inline]
+    pub fn based_on_klog(&self) -> Self {
+        Self { name: "klog".into(), ..self.clone() }.with_recovery_faults(&self.recovery_faults())
+    }
+
+    #[inline]
+    pub fn former_klog() -> Self {
+        Self::klog().with_recovery_faults(&RecoveryFault::OF_KAFKA)
+    }
+
+    #[inline]
+    pub fn klog_for(trace: &Trace) -> Self {
+        if trace.has_former_rules() { Self::former_klog() } else { Self::klog() }
+    }
+
+    #[inline]
+    pub fn of_trace(trace: &Trace) -> Option<Self> {
+        let names = [Self::klog_for(trace).fault_names(), trace.header.faults.clone()].concat();
+        Self::with_names(&trace.header.protocol, &names)
+    }
+
+    #[inline]
+    pub fn is_correct(&self) -> bool {
+        self.faults.is_empty() && self.own.is_empty() && !self.is_kafka()
+    }
+
+    #[inline]
+    pub fn rules(&self) -> Rules {
+        self.with_custom_rules(self.with_faults(Rules::correct()))
+    }
+
+    #[inline]
+    pub fn replaced_rules(&self) -> Vec<&'static str> {
+        // `black_box` keeps the optimizer from giving one function two addresses.
+        let correct = black_box(Rules::correct());
+        self.with_custom_rules(self.with_faults(correct)).replaced_since(&correct)
+    }
+
+    #[inline]
+    pub fn asymmetric_rule(&self) -> Option<&'static str> {
+        let is_asymmetric = |rule: &&str| {
+            open::rules::Rules::info(rule).is_some_and(|info| !is_replaceable(info.name))
+        };
+        self.replaced_rules().into_iter().find(is_asymmetric)
+    }
+
+    #[inline]
+    fn with_faults(&self, mut rules: Rules) -> Rules {
+        for fault in &self.faults {
+            (fault.info().replace)(&mut rules);
+        }
+        rules
+    }
+
+    fn with_custom_rules(&self, mut rules: Rules) -> Rules {
+        for own in &self.own {
+            if let Change::Rules(replace) = &own.change {
+                replace(&mut rules);
+            }
+        }
+        rules
+    }
+
+    #[inline]
+    pub fn fault_names(&self) -> Vec<String> {
+        let faults = self.faults.iter().map(|fault| fault.to_open().info().name.to_owned());
+        faults.chain(self.own.iter().map(|own| own.name.clone())).collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! The network's functions for a closed state.
+
+use klog_trace::action::Node;
+use klog_trace::message::Kind;
+use klog_trace::{Action, Connection, Released as _};
+use levelwise::system::Step;
+use smallvec::SmallVec;
+
+use super::state::{State, StateExt as _};
+use super::system::Partition;
+use crate::open::system::network as open;
+pub use crate::open::system::network::{Flight, InFlight, QueueItem, image_of};
+pub use {
+    QueueItem as Flying, disconnect as cut_off, freeze_responses as send_out,
+    replace_all as make_anew,
+};
+
+#[inline]
+pub fn messages<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
+    open::messages(state)
+}
+
+#[inline]
+pub fn heads<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
+    open::heads(state)
+}
+
+#[inline]
+pub fn take<'a>(
+    step: &mut Step<'_, 'a, Partition>,
+    from: Node,
+    to: Node,
+    on: Connection,
+    kind: Kind,
+) -> Option<Flight<'a>> {
+    open::take(step, from, to, on, kind)
+}
+
+#[inline]
+pub fn take_all(
+    step: &mut Step<'_, '_, Partition>,
+    selected: impl Fn(&State<'_>, Flight<'_>) -> bool,
+) -> SmallVec<[u32; 4]> {
+    open::take_all(step, selected)
+}
+
+#[inline]
+pub fn freeze_responses(step: &mut Step<'_, '_, Partition>, broker: Node) {
+    open::freeze_responses(step, broker);
+}
+
+#[inline]
+pub fn replace_all(
+    step: &mut Step<'_, '_, Partition>,
+    tag: u64,
+    selected: impl Fn(Flight<'_>) -> bool,
+    make: impl Fn(&QueueItem) -> QueueItem,
+) {
+    open::replace_all(step, tag, selected, make);
+}
+
+#[inline]
+pub fn disconnect(
+    step: &mut Step<'_, '_, Partition>,
+    broker: Node,
+    reaches: impl Fn(Node) -> bool,
+) {
+    open::disconnect(step, broker, reaches);
+}
+
+#[inline]
+pub fn reset(step: &mut Step<'_, '_, Partition>, one: Node, other: Node) {
+    open::reset(step, one, other);
+}
+
+#[inline]
+pub fn is_busy(state: &State<'_>, one: Node, other: Node) -> bool {
+    open::is_busy(state, one, other)
+}
+
+#[inline]
+pub fn unread<'a>(state: &State<'a>, broker: Node) -> impl DoubleEndedIterator<Item = Flight<'a>> {
+    open::unread(state, broker)
+}
+
+#[inline]
+pub fn read<'a>(
+    step: &mut Step<'_, 'a, Partition>,
+    broker: Node,
+    records: u8,
+) -> Option<Flight<'a>> {
+    open::read(step, broker, records)
+}
+
+#[inline]
+pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> {
+    open::delivered(state, action.to_open())
+}
+
+#[inline]
+pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
+    let state = step.state.clone();
+    open::read_again(step, flight, |broker| state.broker(broker))
+}

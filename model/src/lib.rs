@@ -23,6 +23,10 @@ pub mod open {
     pub mod system;
 }
 
+mod compat;
+
+pub use compat::*;
+
 /// The allocator that `check` uses, which makes the tests' searches faster too.
 #[cfg(test)]
 #[global_allocator]

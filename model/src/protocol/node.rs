@@ -237,7 +237,7 @@ impl Actor for NodeActor {
             (NodeState::Broker(view), Some(batches)) => {
                 TwoProducers { actor: self, batches }.at_broker(node(me), view, src, event, out);
             }
-            (NodeState::Client(client), None) => client.on_event(&event, out),
+            (NodeState::Client(client), None) => client.react(&event, out),
             (NodeState::Client(client), Some(batches)) => {
                 TwoProducers { actor: self, batches }.at_client(client, &event, out);
             }
@@ -258,7 +258,7 @@ pub struct Client {
 
 impl Client {
     /// Issues the next produce, or handles a response.
-    pub fn on_event(&mut self, event: &Event, out: &mut Outbox) {
+    pub fn react(&mut self, event: &Event, out: &mut Outbox) {
         match *event {
             Event::Produce { to, acks, .. } => {
                 self.produced += 1;

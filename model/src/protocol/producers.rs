@@ -23,10 +23,10 @@ pub(crate) struct TwoProducers<'a> {
 impl TwoProducers<'_> {
     /// The client is the plain producer, so it ignores the responses to the idempotent one.
     pub fn at_client(&self, client: &mut Client, event: &Event, out: &mut Outbox) {
-        let Event::Answer(response) = *event else { return client.on_event(event, out) };
+        let Event::Answer(response) = *event else { return client.react(event, out) };
         if response.value > self.batches {
             let value = response.value - self.batches;
-            client.on_event(&Event::Answer(ClientResponse { value, ..response }), out);
+            client.react(&Event::Answer(ClientResponse { value, ..response }), out);
         }
     }
 

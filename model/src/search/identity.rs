@@ -16,7 +16,7 @@ const SEPARATOR: &str = "; ";
 
 impl Identity {
     /// The identity of a search for one property, or for all of them.
-    pub fn new(subject: &Subject, property: Option<&str>, symmetry: bool) -> Self {
+    pub fn of(subject: &Subject, property: Option<&str>, symmetry: bool) -> Self {
         let bounds = serde_json::to_value(&subject.bounds).expect("bounds are plain data");
         let bounds = bounds.as_object().into_iter().flatten();
         let faults = subject.faults.join(", ");
@@ -81,7 +81,7 @@ mod tests {
             added: Vec::new(),
             bounds: RunBounds::Scenario(bounds),
         };
-        Identity::new(&subject, None, false)
+        Identity::of(&subject, None, false)
     }
 
     fn differing(there: &str) -> (String, String, String) {

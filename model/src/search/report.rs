@@ -100,7 +100,7 @@ impl Job {
 
     /// Identifies the search, so that checkpoints and peers of a different one are rejected.
     pub fn identity(&self) -> Identity {
-        Identity::new(&self.subject(), self.only, self.symmetry)
+        Identity::of(&self.subject(), self.only, self.symmetry)
     }
 }
 

@@ -7,14 +7,12 @@ use std::sync::Arc;
 
 use klog_trace::open::action::{CONTROLLER, Connection, Node};
 use klog_trace::open::message::Kind;
-use klog_trace::open::{Action, Envelope, Image, Message};
-use levelwise::system::{self, Step};
+use klog_trace::open::{Action, BrokerView, Envelope, Image, Message};
+use levelwise::system::{self, State, Step, System};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::open::protocol::node::LastImage;
-use crate::open::system::Partition;
-use crate::open::system::state::{State, StateExt};
 
 /// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -43,6 +41,11 @@ pub enum QueueItem {
 
 /// A queued item, with its interned number and its queue's key.
 pub type Flight<'a> = system::MessageRef<'a, QueueItem>;
+
+/// A system that has this network.
+pub trait Networked: System<Message = QueueItem> {}
+
+impl<S: System<Message = QueueItem>> Networked for S {}
 
 impl InFlight {
     /// A message on an open connection.
@@ -112,12 +115,12 @@ impl QueueItem {
 }
 
 /// Every message in flight, ordered by connection, then oldest first.
-pub fn messages<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
+pub fn messages<'a, S: Networked>(state: &State<'a, S>) -> impl Iterator<Item = &'a InFlight> {
     state.in_flight().iter().filter_map(|flight| flight.message().message())
 }
 
 /// The oldest message of each connection.
-pub fn heads<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
+pub fn heads<'a, S: Networked>(state: &State<'a, S>) -> impl Iterator<Item = &'a InFlight> {
     let flights = state.in_flight();
     let first = |at: usize| at == 0 || flights[at - 1].key() != flights[at].key();
     let heads = flights.iter().enumerate().filter(move |(at, _)| first(*at));
@@ -125,7 +128,7 @@ pub fn heads<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
 }
 
 /// The message that this action delivers, if any.
-pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> {
+pub fn delivered<'a, S: Networked>(state: &State<'a, S>, action: Action) -> Option<&'a InFlight> {
     let open = Connection::Open;
     let wanted = match action {
         Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
@@ -144,8 +147,8 @@ pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> 
 }
 
 /// Removes and returns the oldest message of a connection.
-pub fn take<'a>(
-    step: &mut Step<'_, 'a, Partition>,
+pub fn take<'a, S: Networked>(
+    step: &mut Step<'_, 'a, S>,
     from: Node,
     to: Node,
     on: Connection,
@@ -157,9 +160,9 @@ pub fn take<'a>(
 }
 
 /// Removes the selected items, and returns their interned numbers.
-pub fn take_all(
-    step: &mut Step<'_, '_, Partition>,
-    selected: impl Fn(&State<'_>, Flight<'_>) -> bool,
+pub fn take_all<S: Networked>(
+    step: &mut Step<'_, '_, S>,
+    selected: impl Fn(&State<'_, S>, Flight<'_>) -> bool,
 ) -> SmallVec<[u32; 4]> {
     let flights = step.state.in_flight().iter().enumerate();
     let indices = flights.filter(|(_, flight)| selected(step.state, **flight)).map(|(at, _)| at);
@@ -171,12 +174,16 @@ pub fn take_all(
 /// Re-reads the records of a fetch response from the sender's current log, just before delivery
 /// (bug B08). The response is unchanged if its sender has died since. It is also unchanged if the
 /// log start has moved past its offset, because deleted records are still in the segment file.
-pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
+pub fn read_again<'a, S: Networked>(
+    step: &mut Step<'_, 'a, S>,
+    flight: Flight<'a>,
+    broker: impl Fn(Node) -> &'a BrokerView,
+) -> Flight<'a> {
     let QueueItem::Message(in_flight) = flight.message() else { return flight };
     let Envelope { from, to, ref message } = in_flight.envelope;
     let mut response = Message::clone(message);
     let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return flight };
-    let sender = step.state.broker(from);
+    let sender = broker(from);
     if records.is_empty() || in_flight.is_out || *of_offset < sender.log_start {
         return flight;
     }
@@ -190,7 +197,7 @@ pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) ->
 
 /// Marks a dying broker's responses as sent, so that its next incarnation cannot alter them
 /// (bug B08).
-pub fn freeze_responses(step: &mut Step<'_, '_, Partition>, broker: Node) {
+pub fn freeze_responses<S: Networked>(step: &mut Step<'_, '_, S>, broker: Node) {
     let is_its_response = |flight: Flight<'_>| {
         let message = flight.message().message();
         message.is_some_and(|in_flight| {
@@ -207,8 +214,8 @@ pub fn freeze_responses(step: &mut Step<'_, '_, Partition>, broker: Node) {
 
 /// Replaces each selected item with `make(item)`, at the back of its queue. The result is memoized
 /// by item and `tag`.
-pub fn replace_all(
-    step: &mut Step<'_, '_, Partition>,
+pub fn replace_all<S: Networked>(
+    step: &mut Step<'_, '_, S>,
     tag: u64,
     selected: impl Fn(Flight<'_>) -> bool,
     make: impl Fn(&QueueItem) -> QueueItem,
@@ -230,8 +237,8 @@ pub fn replace_all(
 /// Messages to the broker are dropped, except fetches, which followers keep retrying. The broker's
 /// own messages can still be delivered, but any response to them is lost. Its requests to a node
 /// that is down (`reaches` returns false) are dropped.
-pub fn disconnect(
-    step: &mut Step<'_, '_, Partition>,
+pub fn disconnect<S: Networked>(
+    step: &mut Step<'_, '_, S>,
     broker: Node,
     reaches: impl Fn(Node) -> bool,
 ) {
@@ -255,7 +262,7 @@ pub fn disconnect(
 
 /// Breaks the connections between two running nodes. Undelivered responses are lost. A request may
 /// still be handled at any later time, but its response is lost.
-pub fn reset(step: &mut Step<'_, '_, Partition>, one: Node, other: Node) {
+pub fn reset<S: Networked>(step: &mut Step<'_, '_, S>, one: Node, other: Node) {
     let mut orphaned = Vec::new();
     step.retain(|flight| {
         let QueueItem::Message(in_flight) = flight.message() else { return true };
@@ -272,13 +279,17 @@ pub fn reset(step: &mut Step<'_, '_, Partition>, one: Node, other: Node) {
 }
 
 /// Whether a message is in flight on an open connection between two nodes.
-pub fn is_busy(state: &State<'_>, one: Node, other: Node) -> bool {
+pub fn is_busy<S: Networked>(state: &State<'_, S>, one: Node, other: Node) -> bool {
     messages(state)
         .any(|in_flight| in_flight.connection == Connection::Open && between(in_flight, one, other))
 }
 
 /// Whether a fetch of this follower, or its response, is in flight.
-pub(crate) fn is_fetching(state: &State<'_>, follower: Node, leader: Node) -> bool {
+pub(crate) fn is_fetching<S: Networked>(
+    state: &State<'_, S>,
+    follower: Node,
+    leader: Node,
+) -> bool {
     let requests = channel(follower, leader, Connection::Open, Kind::Fetch);
     let responses = channel(leader, follower, Connection::Open, Kind::FetchAnswer);
     state.in_flight().iter().any(|flight| flight.key() == requests || flight.key() == responses)
@@ -290,7 +301,7 @@ fn between(in_flight: &InFlight, one: Node, other: Node) -> bool {
 }
 
 /// Moves messages to the broken connection's queue, behind those of earlier incarnations.
-fn put_broken(step: &mut Step<'_, '_, Partition>, orphaned: Vec<u32>) {
+fn put_broken<S: Networked>(step: &mut Step<'_, '_, S>, orphaned: Vec<u32>) {
     for number in orphaned {
         let broken = step.map_message(number, BROKEN, |item| {
             let in_flight = item.message().expect("only messages have a connection").clone();
@@ -301,7 +312,10 @@ fn put_broken(step: &mut Step<'_, '_, Partition>, orphaned: Vec<u32>) {
 }
 
 /// The metadata records that this broker has not applied, oldest first.
-pub fn unread<'a>(state: &State<'a>, broker: Node) -> impl DoubleEndedIterator<Item = Flight<'a>> {
+pub fn unread<'a, S: Networked>(
+    state: &State<'a, S>,
+    broker: Node,
+) -> impl DoubleEndedIterator<Item = Flight<'a>> {
     let mine = records_of(broker);
     state.in_flight().iter().copied().filter(move |flight| flight.key() == mine)
 }
@@ -315,8 +329,8 @@ pub fn image_of(record: Flight<'_>) -> &Image {
 }
 
 /// Removes the broker's oldest `records` unread metadata records, and returns the newest of them.
-pub fn read<'a>(
-    step: &mut Step<'_, 'a, Partition>,
+pub fn read<'a, S: Networked>(
+    step: &mut Step<'_, 'a, S>,
     broker: Node,
     records: u8,
 ) -> Option<Flight<'a>> {
@@ -331,8 +345,8 @@ pub fn read<'a>(
 }
 
 /// Stores `now` as the broker's last applied image, and returns the previous one.
-pub(crate) fn replace_applied(
-    step: &mut Step<'_, '_, Partition>,
+pub(crate) fn replace_applied<S: Networked>(
+    step: &mut Step<'_, '_, S>,
     broker: Node,
     at_start: LastImage,
     now: LastImage,

@@ -19,7 +19,7 @@ use super::{footprint, symmetry};
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
-use crate::open::system::network::{self, InFlight, QueueItem};
+use crate::open::system::network::{self, InFlight, Networked, QueueItem};
 use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
@@ -138,7 +138,10 @@ impl Partition {
             step_goals: 0,
             progress_goals: 0,
         };
-        let is_on_request = |goal: &Goal| matches!(goal, Goal::Violate(property) if matches!(property.checked(), Checked::OnRequest));
+        let is_on_request = |goal: &Goal| match goal {
+            Goal::Violate(property) => matches!(property.checked(), Checked::OnRequest),
+            Goal::Witness(_) | Goal::Lose(_) => false,
+        };
         Goal::all().filter(|goal| !is_on_request(goal)).fold(partition, Self::with_goal)
     }
 
@@ -249,7 +252,10 @@ impl Partition {
     }
 
     /// Reports each guard that fired in a step.
-    fn fired_guards(step: &Step<'_, '_, Self>, each: &mut impl FnMut(usize)) {
+    pub(crate) fn fired_guards<S: Networked<Told = StepOutput>>(
+        step: &Step<'_, '_, S>,
+        each: &mut impl FnMut(usize),
+    ) {
         let mut count = |request, code| {
             let guard = GUARDS.iter().position(|guard| (guard.0, guard.1) == (request, code));
             each(guard.expect("an error that the rules know"));

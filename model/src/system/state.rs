@@ -44,7 +44,7 @@ impl Budgets {
     }
 
     /// Charges a disruption to its budget; other actions are free.
-    pub fn spend(&mut self, action: Action) {
+    pub fn charge(&mut self, action: Action) {
         if let Some(budget) = Budget::spent_by(action) {
             self.0[budget as usize] -= 1;
         }

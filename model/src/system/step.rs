@@ -82,7 +82,7 @@ impl Partition {
             return;
         }
         let mut budgets: Budgets = step.state.budgets();
-        budgets.spend(action);
+        budgets.charge(action);
         budgets.store(step);
     }
 

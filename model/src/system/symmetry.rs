@@ -78,8 +78,12 @@ const REPLACEABLE: &[&str] = &[
 impl Protocol {
     /// Returns a rule that this protocol replaces and that may make symmetry reduction unsound.
     pub fn asymmetric_rule(&self) -> Option<&'static str> {
-        self.replaced_rules().into_iter().find(|rule| !REPLACEABLE.contains(rule))
+        self.replaced_rules().into_iter().find(|rule| !is_replaceable(rule))
     }
+}
+
+pub(crate) fn is_replaceable(rule: &str) -> bool {
+    REPLACEABLE.contains(&rule)
 }
 
 /// In the result of `flags`, bit n means that the oldest partition epoch in a node or a queued item

@@ -24,7 +24,8 @@ impl Partition {
         let message = if self.actor.rules.sends_what_was_read() {
             message
         } else {
-            network::read_again(step, message)
+            let before = step.before;
+            network::read_again(step, message, |broker| before.broker(broker))
         };
         step.told.response_lost = on == Connection::Broken;
         let reaction = step.react_to_message(to.into(), message);

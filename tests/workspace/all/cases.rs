@@ -81,6 +81,7 @@ fn wrong_with(case: &Case) -> Vec<String> {
             let known = Fault::by_name(nearest).is_some() || is_case || is_test(nearest);
             check(known, &format!("{nearest} is no fault, case or test"));
         }
+        other => check(false, &format!("this test does not know {other:?}")),
     }
     found
 }

@@ -71,6 +71,7 @@ macro_rules! closed {
         impl $crate::Released for $name {
             type Open = $open;
 
+            #[inline]
             fn to_open(&self) -> Self::Open {
                 Self::Open {
                     $($field: $crate::closed!(@to_open &self.$field $(, $mark)?),)*
@@ -78,6 +79,7 @@ macro_rules! closed {
                 }
             }
 
+            #[inline]
             fn from_open(open: &Self::Open) -> Self {
                 Self { $($field: $crate::closed!(@from_open &open.$field $(, $mark)?),)* }
             }
@@ -100,6 +102,7 @@ macro_rules! closed {
         impl $crate::Released for $name {
             type Open = $open;
 
+            #[inline]
             fn to_open(&self) -> Self::Open {
                 match self {
                     $($(&Self::$former => Self::Open::$today,)*)?
@@ -111,6 +114,7 @@ macro_rules! closed {
             }
 
             #[allow(unreachable_patterns, reason = "the open type may have no more variants yet")]
+            #[inline]
             fn from_open(open: &Self::Open) -> Self {
                 match open {
                     $($(Self::Open::$today => Self::$former,)*)?

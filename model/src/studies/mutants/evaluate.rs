@@ -152,12 +152,28 @@ impl fmt::Display for Kill {
 
 /// Runs a mutant through these scenarios in order. The result does not depend on timing.
 pub fn evaluate(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Verdict {
-    let fate =
-        if mutant.is_equivalent() { Outcome::Same } else { outcome(mutant, scenarios, limits) };
-    Verdict { rule: mutant.rule, name: mutant.name.clone(), fate }
+    evaluate_by(mutant, scenarios, limits, |_| true)
 }
 
-fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outcome {
+/// Like [`evaluate`], but only the goals that pass `may_kill` count.
+pub(crate) fn evaluate_by(
+    mutant: &Mutant,
+    scenarios: &[&'static str],
+    limits: &Limits,
+    may_kill: fn(Goal) -> bool,
+) -> Verdict {
+    if mutant.is_equivalent() {
+        return Verdict::new(mutant.rule, &mutant.name, Outcome::Same);
+    }
+    Verdict::new(mutant.rule, &mutant.name, outcome(mutant, scenarios, limits, may_kill))
+}
+
+fn outcome(
+    mutant: &Mutant,
+    scenarios: &[&'static str],
+    limits: &Limits,
+    may_kill: fn(Goal) -> bool,
+) -> Outcome {
     let (mut differs, mut bounded) = (None, Vec::new());
     for name in scenarios {
         if *name == LARGE && differs.is_some() {
@@ -170,6 +186,7 @@ fn outcome(mutant: &Mutant, scenarios: &[&'static str], limits: &Limits) -> Outc
             None => continue,
         }
         match find_kill(&mutant.rules(), &scenario, limits) {
+            Ok(Some(Kill::Broken(goal, _))) if !may_kill(goal) => {}
             Ok(Some(kill)) => return Outcome::Noticed(name, kill),
             Ok(None) => {}
             Err(_) => bounded.push(*name),
@@ -197,8 +214,8 @@ fn explore(rules: &Rules, scenario: &Scenario, checks: Checks, limits: &Limits) 
 }
 
 /// Checks the mutated rules in a scenario, and returns the first failure: safety first, then
-/// witnesses, progress and the last copy. An error means that a limit ended the search before anything was
-/// found.
+/// witnesses, progress and the last copy. An error means that a limit ended the search before
+/// anything was found.
 fn find_kill(rules: &Rules, scenario: &Scenario, limits: &Limits) -> Result<Option<Kill>, Bound> {
     let found = explore(rules, scenario, Checks::Safety, limits);
     let is_invariant = |goal| matches!(goal, Goal::Violate(property) if property.is_invariant());

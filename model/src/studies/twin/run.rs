@@ -99,7 +99,7 @@ impl Spec {
 impl Job {
     /// Identifies the search, so that checkpoints and peers of a different one are rejected.
     pub fn identity(&self) -> Identity {
-        Identity::new(&self.module.subject(), self.only, self.symmetry)
+        Identity::of(&self.module.subject(), self.only, self.symmetry)
     }
 }
 

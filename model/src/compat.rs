@@ -1,0 +1,38 @@
+//! The paths of the releases up to 0.2: their closed types, and the former names of items.
+//!
+//! A closed type converts to the open type of the same name, which documents it and does the work.
+//! This module uses the rest of the crate, and never the other way around. Its functions are
+//! `#[inline]`, so that only a program that calls them waits for them to compile.
+
+#![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
+
+pub mod broker;
+pub mod fault;
+pub mod mutants;
+pub mod network;
+pub mod node;
+mod partition;
+pub mod protocol;
+pub mod recovery;
+pub mod report;
+pub mod rules;
+pub mod search;
+pub mod state;
+mod studies;
+pub mod system;
+
+pub use node::controller;
+pub use report::text;
+pub use search::{record, scenario};
+pub use studies::{bench, cases, catalogue, scripts, suite, twin};
+
+pub use crate::open::protocol::proposed;
+pub use crate::open::search::bfs;
+
+pub mod client {
+    pub use super::node::Client;
+}
+
+pub mod row {
+    pub use super::state::{Budgets, State as Whole, StateExt as Row, StateView as RowView};
+}

@@ -11,8 +11,8 @@ use std::path::Path;
 use std::time::Instant;
 
 use klog::disk::MemDisk;
-use klog_conform::files;
-use klog_conform::replay::{StaleCheck, replay};
+use klog_conform::open::files;
+use klog_conform::open::replay::{StaleCheck, replay};
 use klog_trace::open::Trace;
 use mimalloc::MiMalloc;
 

@@ -42,7 +42,6 @@ use klog_trace::open::bounds::{self, Bounds, Interleaving};
 use klog_trace::open::message::Kind;
 use klog_trace::open::{Action, ClientResponse, Connection, Envelope, Step, Trace};
 
-pub use crate::deprecated::adapter::*;
 use broker::{Broker, BrokerCache, BrokerInput, Process};
 use clients::Clients;
 pub use clients::PollResult;
@@ -155,7 +154,7 @@ impl<D: Storage> Cluster<D> {
             brokers: Vec::new(),
             controller: Shared::new(ControllerNode::new(controller, TOPIC_ID, PARTITION)),
             old_controller: None,
-            budget: Budget::spent_by(bounds),
+            budget: Budget::of(bounds),
             interleaving,
             has_former_rules,
             network: Network::default(),

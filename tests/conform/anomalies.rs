@@ -7,5 +7,3 @@
 pub mod checker;
 pub mod clients;
 pub mod faults;
-
-pub use crate::deprecated::anomalies::*;

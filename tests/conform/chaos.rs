@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::judge::judge;
+use crate::open::judge::judge;
 use cluster::Cluster;
 use run::Run;
 

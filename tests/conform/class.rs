@@ -14,8 +14,6 @@ use klog_trace::open::action::Node;
 use klog_trace::open::view::Outcome as ProposalOutcome;
 use klog_trace::open::{Acks, Action, BrokerView, Image, Message, ProcessState, Role};
 
-pub use crate::deprecated::class::*;
-
 /// Defines enums with a label for each value. Labels are part of the JSON keys of `conform core`.
 macro_rules! facts {
     ($($(#[$what:meta])* $fact:ident { $($value:ident = $label:literal,)* })*) => { $(

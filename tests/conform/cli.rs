@@ -35,8 +35,8 @@ use klog_model::open::search::scenario::Scenario;
 use klog_trace::open::usage::{one_line, print_error};
 use serde::Serialize;
 
-use crate::adapter::Storage as _;
-use crate::files;
+use crate::open::adapter::Storage as _;
+use crate::open::files;
 
 /// Exit code for a usage error or unreadable input.
 pub const USAGE: u8 = 2;

@@ -18,11 +18,10 @@ use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Budget};
 use klog_trace::open::{Acks, Action, Expect, Trace};
 
-use crate::class::Class;
-pub use crate::deprecated::core_set::*;
-use crate::files;
-use crate::graph::Graph;
-use crate::script::{TraceBuilder, with_fingerprint};
+use crate::open::class::Class;
+use crate::open::files;
+use crate::open::graph::Graph;
+use crate::open::script::{TraceBuilder, with_fingerprint};
 use search::{AvoidFilter, ClassifiedStep, PathFinder, greedy_walk};
 
 /// The scenario name in the headers of core-set traces, whose bounds belong to no scenario.

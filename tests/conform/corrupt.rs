@@ -15,8 +15,7 @@ use klog_trace::open::trace::Start;
 use klog_trace::open::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
 
-pub use crate::deprecated::corrupt::*;
-use crate::replay::{StaleCheck, replay};
+use crate::open::replay::{StaleCheck, replay};
 
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

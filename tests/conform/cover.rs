@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 use klog_model::open::system::System;
 use klog_trace::open::Action;
 
-use crate::adapter::Storage;
-pub use crate::deprecated::cover::*;
-use crate::lockstep::Difference;
-use crate::replay::{StaleCheck, replay};
-use crate::script::{TraceBuilder, with_fingerprint};
+use crate::open::adapter::Storage;
+use crate::open::lockstep::Difference;
+use crate::open::replay::{StaleCheck, replay};
+use crate::open::script::{TraceBuilder, with_fingerprint};
 
 /// Paths from the initial state that together take every edge.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,10 +18,9 @@ use klog_trace::open::action::Node as Id;
 use klog_trace::open::bounds::{Bounds, Flush};
 use klog_trace::open::{Action, BrokerView, EpochStart, ProcessState, Role, Trace};
 
-use crate::adapter::{
+use crate::open::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
 };
-pub use crate::deprecated::crash_points::*;
 
 /// The numbers of crash points and recoveries that [`check`] tested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

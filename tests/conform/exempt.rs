@@ -9,8 +9,6 @@ use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
 use klog::replica::{Config, Leader, Parts, Registration, Role};
 
-pub use crate::deprecated::exempt::*;
-
 /// How the comparison treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {

@@ -13,8 +13,8 @@ use klog_model::open::system::System;
 use klog_trace::open::trace::Start;
 use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
-use crate::adapter::{AdapterError, Cluster};
-use crate::lockstep::discarded;
+use crate::open::adapter::{AdapterError, Cluster};
+use crate::open::lockstep::discarded;
 
 /// The name of the real code in the protocol menu and in links.
 pub const CODE: &str = klog_check::explorer::CODE;

@@ -6,7 +6,7 @@
 //! is sampled: if two paths to a model state leave the cluster in different states, even where no
 //! view shows it, both are explored.
 //!
-//! [`walk`] tests `klog`; [`crate::own`] tests user-supplied brokers.
+//! [`walk`] tests `klog`; [`crate::open::own`] tests user-supplied brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
@@ -20,10 +20,9 @@ use klog_model::open::system::{Outcome, System};
 use klog_trace::open::trace::DiscardedMessage;
 use klog_trace::open::{Action, Expect, Trace};
 
-use crate::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
-pub use crate::deprecated::lockstep::*;
-use crate::replay::{Failure, StaleCheck, replay};
-use crate::script::with_fingerprint;
+use crate::open::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
+use crate::open::replay::{Failure, StaleCheck, replay};
+use crate::open::script::with_fingerprint;
 
 /// The result of a lockstep walk.
 #[derive(Debug, Default)]

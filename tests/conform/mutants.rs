@@ -11,8 +11,6 @@ pub mod reasons;
 pub mod report;
 pub mod syntax;
 
-pub use crate::deprecated::mutants::*;
-
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 

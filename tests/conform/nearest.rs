@@ -10,8 +10,7 @@ use klog_model::open::system::{Outcome, System};
 use klog_trace::open::diff::diff;
 use klog_trace::open::{Action, Trace};
 
-use crate::adapter::{Cluster, IdleSource};
-pub use crate::deprecated::nearest::*;
+use crate::open::adapter::{Cluster, IdleSource};
 
 /// The step of the model that best matches what the implementation did.
 #[derive(Clone, Debug, PartialEq, Eq)]

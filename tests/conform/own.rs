@@ -23,9 +23,8 @@ use klog_trace::open::{
 };
 use serde::Serialize;
 
-pub use crate::deprecated::own::*;
-use crate::lockstep::{Difference, WalkSummary, walk_with};
-use crate::replay::FailureKind;
+use crate::open::lockstep::{Difference, WalkSummary, walk_with};
+use crate::open::replay::FailureKind;
 use brokers::{Brokers, SkippedChecks};
 pub use diagnosis::{Diagnosis, KnownBug, Violation};
 

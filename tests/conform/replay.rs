@@ -19,8 +19,7 @@ use klog_trace::open::{
 };
 use serde::Serialize;
 
-use crate::adapter::{AdapterError, Cluster, IdleSource, StepOutput, Storage};
-pub use crate::deprecated::replay::*;
+use crate::open::adapter::{AdapterError, Cluster, IdleSource, StepOutput, Storage};
 pub use report::{Failure, FailureKind, Mismatch, NodeDifference};
 
 /// When to check that a message discarded as stale has no effect.

@@ -6,8 +6,6 @@ use klog_model::open::system::{Outcome, System};
 use klog_trace::open::property::Property;
 use klog_trace::open::{Action, Trace};
 
-pub use crate::deprecated::script::*;
-
 /// Builds any number of traces of one scenario.
 pub struct TraceBuilder<'a> {
     system: &'a System,

@@ -3,7 +3,7 @@
 //! On a leader change it truncates to its high watermark, as Kafka did before KIP-101. It supports
 //! one other broker, no crashes and no ISR changes. See docs/extending.md.
 
-use klog_conform::own::{Broker, Input, NotSupported, Output, check, new_view};
+use klog_conform::open::own::{Broker, Input, NotSupported, Output, check, new_view};
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::view::{DelayedProduce, Role};
 use klog_trace::open::{Acks, BrokerView, ClientResponse, EpochStart, Image, Message, Record};

@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use klog_conform::mutants::bugs::bugs;
-use klog_conform::mutants::kill::Corpus;
-use klog_conform::mutants::{inconsistencies, mutants, reasons};
+use klog_conform::open::mutants::bugs::bugs;
+use klog_conform::open::mutants::kill::Corpus;
+use klog_conform::open::mutants::{inconsistencies, mutants, reasons};
 use klog_trace::open::property::Property;
 use serde_json::Value;
 

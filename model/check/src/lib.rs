@@ -21,7 +21,7 @@ pub mod rule;
 pub mod screen;
 pub mod sweep;
 
-// Keep these paths stable, because users of `klog_conform::explore::WithCode` import them.
+// Keep these paths stable, because users of `klog_conform::open::explore::WithCode` import them.
 pub use explorer::{library, models, serve};
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.

@@ -101,7 +101,7 @@ fn rust_test(trace: &Trace) -> String {
         "//! {}.
 
 use klog::disk::MemDisk;
-use klog_conform::replay::{{StaleCheck, replay}};
+use klog_conform::open::replay::{{StaleCheck, replay}};
 use klog_trace::open::Trace;
 
 const TRACE: &str = r{marks}\"{text}\"{marks};

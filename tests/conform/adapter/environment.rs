@@ -521,7 +521,7 @@ mod tests {
             sends: 1,
             ..Bounds::NOTHING
         };
-        let mut budget = Budget::spent_by(&bounds);
+        let mut budget = Budget::of(&bounds);
         for action in kinds {
             assert_eq!(budget.spend(action), Ok(()), "{action}");
         }
@@ -532,9 +532,9 @@ mod tests {
         assert!(budget.check_send(3).is_err());
         assert_eq!(budget.check_produce(0, Acks::All), Ok(()), "deletions bring a second producer");
         assert!(budget.check_produce(1, Acks::All).is_err(), "it writes one record");
-        let budget = Budget::spent_by(&Bounds { deletions: 0, ..bounds.clone() });
+        let budget = Budget::of(&Bounds { deletions: 0, ..bounds.clone() });
         assert!(budget.check_produce(0, Acks::All).is_err(), "the idempotent one is alone");
-        let budget = Budget::spent_by(&Bounds { sends: 0, ..bounds });
+        let budget = Budget::of(&Bounds { sends: 0, ..bounds });
         assert_eq!(budget.check_produce(1, Acks::All), Ok(()));
         assert!(budget.check_produce(2, Acks::All).is_err(), "both records are produced");
         assert!(budget.check_produce(0, Acks::Leader).is_err(), "acks=1 is not in the bounds");

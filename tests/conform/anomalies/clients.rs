@@ -35,7 +35,7 @@ use klog_trace::open::bounds::{Bounds, Elr};
 use klog_trace::open::{Acks, Action, BrokerView, ClientResponse, ClusterView, Trace, World};
 
 use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
-use crate::adapter::{AdapterError, Cluster, IdleSource, Storage};
+use crate::open::adapter::{AdapterError, Cluster, IdleSource, Storage};
 
 /// Kafka's `OFFSET_OUT_OF_RANGE`.
 const OUT_OF_RANGE: i16 = 1;

@@ -12,7 +12,7 @@ use klog_trace::open::{Action, Trace};
 
 use super::checker::{Class, check};
 use super::clients::{Clients, after_model_step};
-use crate::adapter::fingerprint;
+use crate::open::adapter::fingerprint;
 
 /// A fault and the scenario in which to search for its anomalies.
 #[derive(Clone, Debug)]

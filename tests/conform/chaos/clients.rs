@@ -14,7 +14,7 @@ use klog_trace::open::action::Node;
 use super::cluster::{Cluster, id};
 use super::history::{Reader, Told};
 
-use crate::anomalies::checker::{Outcome, Record};
+use crate::open::anomalies::checker::{Outcome, Record};
 
 /// The maximum number of requests in flight on one connection.
 const IN_FLIGHT: usize = 24;

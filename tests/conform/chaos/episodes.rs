@@ -13,7 +13,7 @@ use klog_trace::open::action::Node;
 use super::cluster::{LAG_MS, SESSION_MS};
 use super::schedule::Lane::{FetchResponses, Fetches, QuorumRequests, QuorumResponses};
 use super::schedule::{Flow, Lane, Schedule, Step};
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 
 /// A script of faults: its name, the function that writes its steps, and which of that function's
 /// three brokers loses power, if any.

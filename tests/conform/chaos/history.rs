@@ -1,6 +1,6 @@
 //! The client history of one partition, and its anomalies.
 //!
-//! The anomalies are found by [`crate::anomalies::checker`]. That checker expects one producer, and
+//! The anomalies are found by [`crate::open::anomalies::checker`]. That checker expects one producer, and
 //! consumers that begin at the start of the log. So the order of sends is checked for each
 //! connection, and each full read of a replica's log is checked separately for lost writes.
 
@@ -10,7 +10,7 @@ use std::fmt::{self, Write as _};
 use klog::types::Epoch;
 use klog_trace::open::action::Node;
 
-use crate::anomalies::checker::{Anomaly, Class, History, Operation, Outcome};
+use crate::open::anomalies::checker::{Anomaly, Class, History, Operation, Outcome};
 
 /// An additional anomaly class: a leader returned a lower end offset than before (KIP-207).
 const END_OFFSET_FELL: &str = "end-offset-fell";

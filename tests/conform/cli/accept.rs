@@ -11,11 +11,11 @@ use klog_trace::open::usage::{plain_text, print_error};
 use serde::Serialize;
 
 use super::{DIFFERS, Format, USAGE, exit_after_output, print_document};
-use crate::judge::{self, Allowed, JudgeError};
-use crate::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
-use crate::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
-use crate::log_validation::logs::{Log, Run};
-use crate::log_validation::validator::{Validator, Verdict};
+use crate::open::judge::{self, Allowed, JudgeError};
+use crate::open::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
+use crate::open::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
+use crate::open::log_validation::logs::{Log, Run};
+use crate::open::log_validation::validator::{Validator, Verdict};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -14,10 +14,10 @@ use super::{
     DIFFERS, Format, NO_REPLAY, USAGE, complain, exit_after_output, find_traces, print_document,
     print_text,
 };
-use crate::anomalies::checker::{Anomaly, Class};
-use crate::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
-use crate::anomalies::faults::{FaultSearch, why_never};
-use crate::files;
+use crate::open::anomalies::checker::{Anomaly, Class};
+use crate::open::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
+use crate::open::anomalies::faults::{FaultSearch, why_never};
+use crate::open::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -229,7 +229,7 @@ fn run_mutant(_: &FaultSearch, _: &[(Class, Trace)], _: u64) -> Option<MutantRes
 /// Runs the mutants of the searched faults. Returns `None` if a fault has no mutant.
 #[cfg(feature = "mutants")]
 fn run_mutant(search: &FaultSearch, traces: &[(Class, Trace)], runs: u64) -> Option<MutantResult> {
-    use crate::mutants::bugs::{compare_histories, count_anomalies};
+    use crate::open::mutants::bugs::{compare_histories, count_anomalies};
 
     let runs = count_anomalies(&search.faults, runs)?.into_iter().collect();
     let differs = traces.iter().find_map(|(class, trace)| {

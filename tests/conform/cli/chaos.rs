@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, print_text, progress};
-use crate::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
+use crate::open::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -10,9 +10,9 @@ use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
-use crate::class::{Class, uncovered_values};
-use crate::core_set::{CoreSet, core_set, default_scenarios};
-use crate::files;
+use crate::open::class::{Class, uncovered_values};
+use crate::open::core_set::{CoreSet, core_set, default_scenarios};
+use crate::open::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

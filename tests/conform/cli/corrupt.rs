@@ -10,8 +10,8 @@ use klog_trace::open::{Expect, Trace};
 use serde::Serialize;
 
 use super::{Format, UNEXPECTED, complain, cores, exit_after_output, print_document};
-use crate::corrupt::{Change, Detection, Survey, reason, survey};
-use crate::files;
+use crate::open::corrupt::{Change, Detection, Survey, reason, survey};
+use crate::open::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

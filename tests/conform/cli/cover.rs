@@ -17,9 +17,9 @@ use serde::Serialize;
 use super::{
     DiskKind, Format, INTERNAL, Threads, complain, edges, exit_after_output, print_document,
 };
-use crate::cover::{Cover, CoverSummary, cover, replay_paths};
-use crate::graph::{Graph, OUTSIDE};
-use crate::script::{TraceBuilder, with_fingerprint};
+use crate::open::cover::{Cover, CoverSummary, cover, replay_paths};
+use crate::open::graph::{Graph, OUTSIDE};
+use crate::open::script::{TraceBuilder, with_fingerprint};
 
 /// Longer paths are split, because a trace is held in memory with all its states.
 const MAX_TRACE_STEPS: usize = 1_000;

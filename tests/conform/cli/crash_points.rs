@@ -9,9 +9,9 @@ use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, find_traces, print_document};
-use crate::adapter::AdapterError;
-use crate::crash_points::{CrashPointCounts, CrashPointError, check};
-use crate::files;
+use crate::open::adapter::AdapterError;
+use crate::open::crash_points::{CrashPointCounts, CrashPointError, check};
+use crate::open::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -20,8 +20,8 @@ use super::{
     Format, INTERNAL, Threads, complain, exit_after_output, faults, print_document, progress,
     scenarios,
 };
-use crate::adapter;
-use crate::lockstep::{Difference, WalkSummary, walk_with_progress};
+use crate::open::adapter;
+use crate::open::lockstep::{Difference, WalkSummary, walk_with_progress};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -91,7 +91,7 @@ pub fn run(args: &Args) -> u8 {
     };
     #[cfg(feature = "mutants")]
     if args.in_both
-        && let Err(what) = crate::mutants::activate(&faults)
+        && let Err(what) = crate::open::mutants::activate(&faults)
     {
         return complain(&what);
     }

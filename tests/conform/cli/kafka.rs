@@ -12,12 +12,12 @@ use klog_trace::open::{Action, Trace};
 
 use super::core_set::sync_folder;
 use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
-use crate::class::Class;
-use crate::files;
-use crate::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
-use crate::kafka::findings::{Finding, cause, findings, gap_of};
-use crate::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
-use crate::kafka::traces::{self, classes};
+use crate::open::class::Class;
+use crate::open::files;
+use crate::open::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
+use crate::open::kafka::findings::{Finding, cause, findings, gap_of};
+use crate::open::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
+use crate::open::kafka::traces::{self, classes};
 
 /// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
 const TRACES: &str = "traces/kafka";

@@ -14,10 +14,10 @@ use super::{
     DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, exit_after_output,
     find_traces, print_document, print_text,
 };
-use crate::adapter::Storage;
-use crate::files;
-use crate::nearest::nearest;
-use crate::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
+use crate::open::adapter::Storage;
+use crate::open::files;
+use crate::open::nearest::nearest;
+use crate::open::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
 
 /// When replays fail in different ways, the first of these exit codes wins.
 const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
@@ -205,7 +205,7 @@ fn summarize(failure: &Failure) -> FailureSummary {
         FailureKind::Differs(mismatch) => &mismatch.differences[..],
         _ => &[],
     };
-    let row = |d: &crate::replay::NodeDifference| FieldDifference {
+    let row = |d: &crate::open::replay::NodeDifference| FieldDifference {
         node: d.node,
         field: d.difference.field.clone(),
         trace: d.difference.left.clone(),

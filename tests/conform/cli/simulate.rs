@@ -12,12 +12,12 @@ use klog_trace::open::usage::print_error;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, Threads, USAGE, complain, exit_after_output, print_text};
-use crate::adapter::AdapterError;
-use crate::core_set;
-use crate::log_validation::batch::{self, Batch, RejectedRun, Tally};
-use crate::log_validation::bounds;
-use crate::log_validation::coverage::{Coverage, Schedule, measure};
-use crate::log_validation::logs::{Logs, log_file_name};
+use crate::open::adapter::AdapterError;
+use crate::open::core_set;
+use crate::open::log_validation::batch::{self, Batch, RejectedRun, Tally};
+use crate::open::log_validation::bounds;
+use crate::open::log_validation::coverage::{Coverage, Schedule, measure};
+use crate::open::log_validation::logs::{Logs, log_file_name};
 
 const SCHEMA: &str = "klog-conform-simulate/1";
 

@@ -13,8 +13,8 @@ use klog_model::open::system::System;
 use klog_model::open::system::state::State;
 use klog_trace::open::Action;
 
-use crate::class::Class;
-use crate::graph::{Edge, Graph, OUTSIDE};
+use crate::open::class::Class;
+use crate::open::graph::{Edge, Graph, OUTSIDE};
 
 /// How many edges a greedy walk explores to find the next uncovered class.
 const MAX_EXPLORED: usize = 60_000;

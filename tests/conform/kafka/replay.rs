@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::driver::{Driver, Observation, Run, instruction, observations};
 use super::limits::{self, Limit};
 use super::traces::{actions, follow};
-use crate::corrupt::value_corruptions;
+use crate::open::corrupt::value_corruptions;
 
 /// The first step after which a run differs from its trace.
 #[derive(Clone, Debug, PartialEq, Eq)]

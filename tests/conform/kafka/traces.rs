@@ -18,10 +18,12 @@ use klog_trace::open::{Acks, Connection, Trace};
 use super::driver::Run;
 use super::findings::{Finding, findings, is_leaderless};
 use super::limits;
-use crate::class::Class;
-use crate::core_set::{NAME, classes_along, core_set_of, default_scenarios, widened, with_budgets};
-use crate::rng::SplitMix64;
-use crate::script::TraceBuilder;
+use crate::open::class::Class;
+use crate::open::core_set::{
+    NAME, classes_along, core_set_of, default_scenarios, widened, with_budgets,
+};
+use crate::open::rng::SplitMix64;
+use crate::open::script::TraceBuilder;
 
 /// The maximum length of a walk. A step raises an epoch by at most 1, so this limit keeps every
 /// epoch within the byte in which the model stores it.

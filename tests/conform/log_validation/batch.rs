@@ -12,9 +12,9 @@ use klog_trace::open::trace::fnv1a;
 use super::logs::{Logs, parse_run};
 use super::simulator::Simulation;
 use super::validator::{Validator, Verdict};
-use crate::adapter::AdapterError;
-use crate::anomalies::checker::{Anomaly, check};
-use crate::rng::SplitMix64;
+use crate::open::adapter::AdapterError;
+use crate::open::anomalies::checker::{Anomaly, check};
+use crate::open::rng::SplitMix64;
 
 /// A validator is replaced once it has cached this many node states, to bound memory.
 pub const MAX_CACHED_STATES: usize = 200_000;

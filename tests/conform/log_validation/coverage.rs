@@ -12,9 +12,9 @@ use klog_trace::open::Action;
 use klog_trace::open::bounds::{Bounds, Interleaving};
 
 use super::simulator::Simulation;
-use crate::adapter::AdapterError;
-use crate::class::Class;
-use crate::rng::SplitMix64;
+use crate::open::adapter::AdapterError;
+use crate::open::class::Class;
+use crate::open::rng::SplitMix64;
 
 const STEPS_PER_RUN: usize = 1000;
 

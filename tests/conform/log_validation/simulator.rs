@@ -16,9 +16,9 @@ use super::logs::{
     EventData, EventKind, FORMAT, Footer, Header, HeartbeatKind, Logs, SentMessage, VERSION,
     write_event, write_line,
 };
-use crate::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, StepOutput, Storage};
-use crate::anomalies::clients::ClusterClients;
-use crate::rng::SplitMix64;
+use crate::open::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, StepOutput, Storage};
+use crate::open::anomalies::clients::ClusterClients;
+use crate::open::rng::SplitMix64;
 
 /// A run stops at this epoch, because the log format stores epochs in a byte.
 const MAX_EPOCH: u8 = 250;

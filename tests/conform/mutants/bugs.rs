@@ -12,13 +12,13 @@ use klog_trace::open::{Action, Expect, Trace};
 
 use super::kill::NamedTrace;
 use super::{catch_panic, silence_panics, switches};
-use crate::anomalies::checker::{Class, check};
-use crate::anomalies::clients::{code_history, model_history, system_of};
-use crate::log_validation::batch::bounds_of;
-use crate::log_validation::bounds;
-use crate::log_validation::simulator::Simulation;
-use crate::replay::{FollowSummary, StaleCheck, follow, replay};
-use crate::rng::SplitMix64;
+use crate::open::anomalies::checker::{Class, check};
+use crate::open::anomalies::clients::{code_history, model_history, system_of};
+use crate::open::log_validation::batch::bounds_of;
+use crate::open::log_validation::bounds;
+use crate::open::log_validation::simulator::Simulation;
+use crate::open::replay::{FollowSummary, StaleCheck, follow, replay};
+use crate::open::rng::SplitMix64;
 
 const STEPS_PER_RUN: usize = 1000;
 

@@ -19,11 +19,11 @@ use klog_model::open::system::state::{State, StateExt as _};
 use klog_trace::open::{Action, Trace};
 
 use super::{catch_panic, reasons, silence_panics};
-use crate::adapter::{self, Cluster};
-use crate::files;
-use crate::lockstep::{WalkSummary, agrees, walk};
-use crate::replay::{StaleCheck, replay};
-use crate::rng::XorShift;
+use crate::open::adapter::{self, Cluster};
+use crate::open::files;
+use crate::open::lockstep::{WalkSummary, agrees, walk};
+use crate::open::replay::{StaleCheck, replay};
+use crate::open::rng::XorShift;
 
 /// The scenarios that every mutant runs in, smallest first. Before these, a mutant runs in the
 /// scenario that catches its fault in the model.

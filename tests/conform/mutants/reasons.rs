@@ -3,8 +3,6 @@
 //!
 //! A fault whose mutant is killed and reproduces its trace needs no entry here.
 
-pub use crate::deprecated::mutant_reasons::*;
-
 /// Faults that cannot be written as a mutant of the implementation.
 pub const NO_MUTANT: &[(&str, &str)] = &[
     (

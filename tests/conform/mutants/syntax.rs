@@ -2,8 +2,6 @@
 
 mod reasons;
 
-pub use crate::deprecated::mutant_syntax::*;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -13,8 +11,8 @@ use serde::Serialize;
 
 use super::kill::{Corpus, Graph, NamedTrace, Steps, find_first, first_difference};
 use super::{catch_panic, silence_panics};
-use crate::lockstep::walk;
-use crate::replay::{StaleCheck, replay};
+use crate::open::lockstep::walk;
+use crate::open::replay::{StaleCheck, replay};
 
 /// What kills a generated mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -12,10 +12,10 @@ use klog_trace::open::message::Kind;
 use klog_trace::open::{Action, BrokerView, Connection, Envelope, World};
 
 use super::{Broker, ConsumerOffsets, Input, NotSupported, Output};
-use crate::adapter::{FingerprintScope, fingerprint};
-use crate::lockstep::{Difference, StepOutcome, SystemUnderTest, trace_of};
-use crate::nearest::{self, NearestStep};
-use crate::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
+use crate::open::adapter::{FingerprintScope, fingerprint};
+use crate::open::lockstep::{Difference, StepOutcome, SystemUnderTest, trace_of};
+use crate::open::nearest::{self, NearestStep};
+use crate::open::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
 
 /// The brokers under test, in order of id.
 #[derive(Clone)]

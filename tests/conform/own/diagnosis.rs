@@ -18,8 +18,8 @@ use klog_trace::open::{Action, BrokerView, ClusterView, ControllerView, Ghost, W
 
 use super::brokers::Brokers;
 use super::{Broker, ConsumerOffsets};
-use crate::lockstep::walk_with;
-use crate::nearest::NearestStep;
+use crate::open::lockstep::walk_with;
+use crate::open::nearest::NearestStep;
 
 /// Likely explanations of a difference.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use klog_trace::open::diff::Difference;
 use klog_trace::open::trace::Divergence;
 use klog_trace::open::{Action, Trace};
 
-use crate::adapter::AdapterError;
+use crate::open::adapter::AdapterError;
 
 /// How many steps a report lists, up to and including the failing one.
 const CONTEXT_STEPS: usize = 5;

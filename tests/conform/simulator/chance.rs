@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 
 /// A simulated time or duration, in nanoseconds.
 pub type Nanos = u64;

@@ -36,8 +36,8 @@ use tokio::sync::oneshot;
 
 use super::copies::Losses;
 use super::lock;
-use crate::chaos::{Counts, Finding, Kind};
-use crate::rng::SplitMix64;
+use crate::open::chaos::{Counts, Finding, Kind};
+use crate::open::rng::SplitMix64;
 use client::Client;
 use consumer::Consumer;
 use member::Member;

@@ -25,7 +25,7 @@ use serde::Serialize;
 
 use super::executor::Place;
 use super::lock;
-use crate::chaos::{Finding, Kind};
+use crate::open::chaos::{Finding, Kind};
 use logs::{Log, Logs};
 
 /// Counts how a run's failures affected the committed records that had not been deleted.

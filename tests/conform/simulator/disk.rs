@@ -14,7 +14,7 @@ use klog_host::{Boot, Entry, File, Files, Held, Open, Stamp};
 use super::chance::{Chance as _, MS, Nanos};
 use super::executor::{Executor, Fate, Life};
 use super::lock;
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 use store::{Node, Store};
 
 const SIZE: u64 = 1 << 40;

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::chance::{Chance as _, MS, Nanos};
 use super::lock;
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 
 /// More polls than this at one instant are reported as a busy loop.
 const MAX_POLLS_AT_ONCE: u32 = 200_000;

@@ -15,7 +15,7 @@ use super::executor::Life;
 use super::lock;
 use super::network::{CALLED, CALLER, Route, Side};
 use super::world::{Said, World};
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 
 /// The correct wall-clock time at the start of a run.
 const EPOCH_MS: i64 = 1_700_000_000_000;

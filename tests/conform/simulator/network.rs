@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::chance::{Chance as _, MS, Nanos};
 use super::executor::{Executor, Fate, Life, Place};
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 
 /// The arrival time that marks bytes as held back by a network fault.
 const HELD: Nanos = Nanos::MAX;

@@ -21,8 +21,8 @@ use super::network::Lane;
 use super::plan::{Failure, LastingCut, Plan, SlowDisks, millis};
 use super::story::Story;
 use super::world::{Said, World, address};
-use crate::chaos::{Counts, Finding, Kind, Report};
-use crate::judge::{JudgeError, ProcessLog, judge_in_memory};
+use crate::open::chaos::{Counts, Finding, Kind, Report};
+use crate::open::judge::{JudgeError, ProcessLog, judge_in_memory};
 use cluster::{Cluster, TICK};
 use failures::{Scene, inflict};
 

@@ -11,7 +11,7 @@ use super::executor::Place;
 use super::network::{Harm, Lane};
 use super::plan::{Call, Cue, Death, Failure, LastingCut, Links, Plan, SlowDisks, Stage};
 use super::plan::{Way, What, Who};
-use crate::rng::SplitMix64;
+use crate::open::rng::SplitMix64;
 
 /// The length of the period in which failures occur.
 const RUN_MS: u32 = 30_000;

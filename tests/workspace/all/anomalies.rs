@@ -5,11 +5,13 @@ use std::fs;
 
 use Outcome::{Acknowledged, Refused, Unknown};
 use klog::disk::{FsDisk, MemDisk};
-use klog_conform::anomalies::checker::{Anomaly, Class, Consumer, History, Outcome, Record, check};
-use klog_conform::anomalies::clients::{TraceAnomalies, check_trace, code_history};
-use klog_conform::anomalies::faults::{FaultSearch, why_never};
-use klog_conform::log_validation::batch::Batch;
-use klog_conform::log_validation::{batch, bounds};
+use klog_conform::open::anomalies::checker::{
+    Anomaly, Class, Consumer, History, Outcome, Record, check,
+};
+use klog_conform::open::anomalies::clients::{TraceAnomalies, check_trace, code_history};
+use klog_conform::open::anomalies::faults::{FaultSearch, why_never};
+use klog_conform::open::log_validation::batch::Batch;
+use klog_conform::open::log_validation::{batch, bounds};
 use klog_model::open::protocol::fault::Fault;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::{Acks, Action, Trace};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use klog_conform::files;
+use klog_conform::open::files;
 use klog_trace::open::{Action, Trace};
 use tempfile::TempDir;
 

@@ -1,9 +1,9 @@
 //! Negative controls: a trace with one wrong value, in a step or in its header, is rejected.
 
 use klog::disk::MemDisk;
-use klog_conform::core_set;
-use klog_conform::corrupt::{self, Detection, reason, survey};
-use klog_conform::replay::{Failure, FailureKind, StaleCheck, replay};
+use klog_conform::open::core_set;
+use klog_conform::open::corrupt::{self, Detection, reason, survey};
+use klog_conform::open::replay::{Failure, FailureKind, StaleCheck, replay};
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::trace::Start;
 use klog_trace::open::{Acks, Action, Step, Trace, check_header};

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::LazyLock;
 
-use klog_conform::class::Class;
-use klog_conform::core_set::{NAME, classes_of};
-use klog_conform::files;
-use klog_conform::graph::Graph;
-use klog_conform::script::{TraceBuilder, with_fingerprint};
+use klog_conform::open::class::Class;
+use klog_conform::open::core_set::{NAME, classes_of};
+use klog_conform::open::files;
+use klog_conform::open::graph::Graph;
+use klog_conform::open::script::{TraceBuilder, with_fingerprint};
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::scenario;
 use klog_model::open::system::System;

@@ -4,7 +4,7 @@ use std::fs;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use klog_conform::own::{
+use klog_conform::open::own::{
     Broker, CheckReport, ConsumerOffsets, Input, NotSupported, Output, check, new_view,
 };
 use klog_model::open::protocol::Protocol;

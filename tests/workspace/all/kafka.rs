@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use klog_conform::files;
-use klog_conform::kafka::driver::{Driver, Run, instruction, obstacle};
-use klog_conform::kafka::findings::{Finding, cause, findings, gap_of};
-use klog_conform::kafka::limits::LIMITS;
-use klog_conform::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
-use klog_conform::kafka::traces::{actions, follow, scripted, stored, walk};
+use klog_conform::open::files;
+use klog_conform::open::kafka::driver::{Driver, Run, instruction, obstacle};
+use klog_conform::open::kafka::findings::{Finding, cause, findings, gap_of};
+use klog_conform::open::kafka::limits::LIMITS;
+use klog_conform::open::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
+use klog_conform::open::kafka::traces::{actions, follow, scripted, stored, walk};
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::{KAFKA_ALONE, Protocol};
 use klog_model::open::search::record::{Purpose, record};

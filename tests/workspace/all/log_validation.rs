@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use klog_conform::log_validation::batch;
-use klog_conform::log_validation::batch::{Batch, Tally, bounds_of, simulate};
-use klog_conform::log_validation::bounds;
-use klog_conform::log_validation::corrupt::{Controls, EditableLogs, UNEXPLAINED, control};
-use klog_conform::log_validation::coverage::{Coverage, Schedule, measure};
-use klog_conform::log_validation::logs::{Logs, parse_run};
-use klog_conform::log_validation::simulator::Simulation;
-use klog_conform::log_validation::validator::{Validator, Verdict};
+use klog_conform::open::log_validation::batch;
+use klog_conform::open::log_validation::batch::{Batch, Tally, bounds_of, simulate};
+use klog_conform::open::log_validation::bounds;
+use klog_conform::open::log_validation::corrupt::{Controls, EditableLogs, UNEXPLAINED, control};
+use klog_conform::open::log_validation::coverage::{Coverage, Schedule, measure};
+use klog_conform::open::log_validation::logs::{Logs, parse_run};
+use klog_conform::open::log_validation::simulator::Simulation;
+use klog_conform::open::log_validation::validator::{Validator, Verdict};
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::System;
 use klog_trace::open::bounds::{Bounds, Interleaving};

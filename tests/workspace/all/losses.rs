@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::fs;
 
-use klog_conform::files;
+use klog_conform::open::files;
 use klog_trace::open::acks::losses_in;
 use klog_trace::open::check_header;
 use serde_json::Value;

@@ -1,11 +1,11 @@
 //! Reassignments (KIP-455), in the model and on the real code.
 
 use klog::disk::MemDisk;
-use klog_conform::crash_points;
-use klog_conform::kafka::driver::check_size;
-use klog_conform::log_validation::bounds;
-use klog_conform::replay::{StaleCheck, replay};
-use klog_conform::rng::XorShift;
+use klog_conform::open::crash_points;
+use klog_conform::open::kafka::driver::check_size;
+use klog_conform::open::log_validation::bounds;
+use klog_conform::open::replay::{StaleCheck, replay};
+use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::record::{Purpose, record, split_enabled};
 use klog_model::open::search::{scenario, text};

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
-use klog_conform::rng::XorShift;
+use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::recovery::{Holding, Standing, elects};

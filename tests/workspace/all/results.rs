@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use klog_conform::files;
+use klog_conform::open::files;
 use klog_model::open::search::scenario::standard;
 use tempfile::TempDir;
 

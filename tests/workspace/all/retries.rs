@@ -1,7 +1,7 @@
 //! An idempotent producer that retries, in the model and on the real code.
 
-use klog_conform::log_validation::bounds;
-use klog_conform::rng::XorShift;
+use klog_conform::open::log_validation::bounds;
+use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::record::split_enabled;
 use klog_model::open::system::System;

@@ -8,7 +8,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 use std::{env, fs};
 
-use klog_conform::{core_set, files};
+use klog_conform::open::{core_set, files};
 use klog_trace::open::{Expect, Trace};
 use serde_json::Value;
 

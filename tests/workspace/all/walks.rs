@@ -7,8 +7,8 @@ use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
 use klog::disk::MemDisk;
-use klog_conform::replay::{Failure, StaleCheck, replay};
-use klog_conform::rng::XorShift;
+use klog_conform::open::replay::{Failure, StaleCheck, replay};
+use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::record::{Purpose, record, start_of};

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use klog_conform::files;
+use klog_conform::open::files;
 use klog_show::export::{Format, export};
 use klog_trace::open::Trace;
 use serde_json::{Value, json};

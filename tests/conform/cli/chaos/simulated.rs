@@ -12,11 +12,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::{Args, Ran, fail, name, quoted, side_by_side, summary};
-use crate::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
-use crate::cli::{
+use crate::open::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
+use crate::open::cli::{
     DIFFERS, Format, complain, exit_after_output, print_document, print_text, progress,
 };
-use crate::simulator::{self, Outcome, Plan, Survival};
+use crate::open::simulator::{self, Outcome, Plan, Survival};
 
 /// The number of failed runs that are listed and keep their folder. The others can be repeated from
 /// their seeds.

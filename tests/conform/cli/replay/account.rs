@@ -11,7 +11,7 @@ use klog_trace::open::diff::Difference;
 use klog_trace::open::property::Property;
 use klog_trace::open::{Action, Header, Record, Trace};
 
-use crate::replay::{NodeDifference, StaleCheck, replay_with_differences};
+use crate::open::replay::{NodeDifference, StaleCheck, replay_with_differences};
 
 /// A trace's faults are described one by one only if there are at most this many. The model of a
 /// Kafka release exceeds this limit.

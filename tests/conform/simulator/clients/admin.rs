@@ -7,7 +7,7 @@ use klog::wire::{self, Api, TopicId};
 
 use super::Place;
 use super::client::{Client, Request};
-use crate::simulator::chance::Chance as _;
+use crate::open::simulator::chance::Chance as _;
 
 /// The brokers ignore this timeout.
 const TIMEOUT_MS: i32 = 30_000;

@@ -12,8 +12,8 @@ use klog_host::Socket;
 
 use super::work::Habits;
 use super::{Place, Scene};
-use crate::rng::SplitMix64;
-use crate::simulator::chance::Chance as _;
+use crate::open::rng::SplitMix64;
+use crate::open::simulator::chance::Chance as _;
 
 /// A client refreshes its metadata at least this often.
 const METADATA_AGE: Duration = Duration::from_secs(5);

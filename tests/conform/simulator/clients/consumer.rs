@@ -8,7 +8,7 @@ use klog::wire::{Api, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use super::client::Client;
 use super::reads::{Fetch, Wanted};
 use super::{Place, work};
-use crate::simulator::chance::Chance as _;
+use crate::open::simulator::chance::Chance as _;
 
 pub struct Consumer {
     client: Client,

@@ -6,7 +6,7 @@ use klog::wire::{self, Api};
 
 use super::client::{Client, Request};
 use super::{Place, work};
-use crate::simulator::chance::Chance as _;
+use crate::open::simulator::chance::Chance as _;
 
 /// Returns the name of a group. Groups `n` and `n + 6` share a coordinator if `__consumer_offsets`
 /// has at most 3 partitions, because the hashes of their names differ by 6.

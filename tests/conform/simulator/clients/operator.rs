@@ -9,7 +9,7 @@ use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use super::Place;
 use super::client::{Client, Layout};
 use super::work::Chore;
-use crate::simulator::chance::Chance as _;
+use crate::open::simulator::chance::Chance as _;
 
 pub struct Operator {
     client: Client,

@@ -13,8 +13,8 @@ use super::member::partition_of;
 use super::reads::{Fetch, Fetched, Wanted};
 use super::records::{Draft, Seen};
 use super::work::{Chore, Habits};
-use crate::chaos::{Finding, Kind};
-use crate::simulator::chance::Chance as _;
+use crate::open::chaos::{Finding, Kind};
+use crate::open::simulator::chance::Chance as _;
 
 /// The key of a probe's records. No producer uses it.
 const KEY: u8 = u8::MAX;

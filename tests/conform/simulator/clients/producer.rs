@@ -12,7 +12,7 @@ use super::client::{Client, Reply, Request};
 use super::judge::Stamp;
 use super::records::{self, Draft};
 use super::work::{self, Mode};
-use crate::simulator::chance::Chance as _;
+use crate::open::simulator::chance::Chance as _;
 
 /// How many acknowledged batches per partition a producer keeps in order to resend them. This is
 /// more than a broker remembers for detecting duplicates.

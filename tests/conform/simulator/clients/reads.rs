@@ -7,7 +7,7 @@ use super::Place;
 use super::client::{Client, Layout, Reply, Request};
 use super::judge::Share;
 use super::records::{self, Polled};
-use crate::simulator::chance::Chance as _;
+use crate::open::simulator::chance::Chance as _;
 
 pub struct Fetch {
     pub version: i16,

@@ -11,8 +11,8 @@ use klog_host::Host;
 use super::judge::Judge;
 use super::producer::Batch;
 use super::work::Work;
-use crate::simulator::copies::Losses;
-use crate::simulator::lock;
+use crate::open::simulator::copies::Losses;
+use crate::open::simulator::lock;
 
 /// A partition. Its topic is an index into the workload's topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::rng::SplitMix64;
-use crate::simulator::chance::Chance as _;
+use crate::open::rng::SplitMix64;
+use crate::open::simulator::chance::Chance as _;
 
 /// The topics and the clients of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

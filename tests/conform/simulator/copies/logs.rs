@@ -6,7 +6,7 @@ use std::path::Path;
 use klog::log::batch::{self, BatchHeader};
 use klog_host::{Files, Open};
 
-use crate::simulator::plan::DATA;
+use crate::open::simulator::plan::DATA;
 
 /// Logs by topic id (as written in `partition.metadata`) and partition index.
 pub type Logs = BTreeMap<(String, i32), Log>;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use crate::rng::SplitMix64;
-use crate::simulator::chance::{Chance as _, Nanos};
+use crate::open::rng::SplitMix64;
+use crate::open::simulator::chance::{Chance as _, Nanos};
 
 /// The unit of atomic writes, in bytes.
 const SECTOR: usize = 512;

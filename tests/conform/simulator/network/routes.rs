@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::simulator::executor::Place;
+use crate::open::simulator::executor::Place;
 
 pub const CLIENTS_PORT: u16 = 9092;
 pub const QUORUM_PORT: u16 = 9093;

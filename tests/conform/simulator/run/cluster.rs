@@ -17,14 +17,14 @@ use klog::witness::{Event, PartitionId, Witness};
 use klog_host::{Host, race};
 use tokio::sync::Notify;
 
-use crate::chaos::{Counts, Finding, Kind};
-use crate::judge::ProcessLog;
-use crate::simulator::disk::{FAILED_FLUSH, NO_SPACE};
-use crate::simulator::executor::{Fate, Place};
-use crate::simulator::lock;
-use crate::simulator::machine::Machine;
-use crate::simulator::plan::{Cue, DATA, Stage};
-use crate::simulator::world::World;
+use crate::open::chaos::{Counts, Finding, Kind};
+use crate::open::judge::ProcessLog;
+use crate::open::simulator::disk::{FAILED_FLUSH, NO_SPACE};
+use crate::open::simulator::executor::{Fate, Place};
+use crate::open::simulator::lock;
+use crate::open::simulator::machine::Machine;
+use crate::open::simulator::plan::{Cue, DATA, Stage};
+use crate::open::simulator::world::World;
 
 /// The polling interval of broker processes and of tasks that wait for the cluster.
 pub const TICK: Duration = Duration::from_millis(50);

@@ -9,13 +9,13 @@ use klog::server::metadata::Command;
 use klog::witness::PartitionId;
 
 use super::cluster::{Cluster, id};
-use crate::simulator::chance::{MS, Nanos};
-use crate::simulator::clients::Clients;
-use crate::simulator::disk::Fuse;
-use crate::simulator::executor::{Fate, Place};
-use crate::simulator::lock;
-use crate::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
-use crate::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, millis};
+use crate::open::simulator::chance::{MS, Nanos};
+use crate::open::simulator::clients::Clients;
+use crate::open::simulator::disk::Fuse;
+use crate::open::simulator::executor::{Fate, Place};
+use crate::open::simulator::lock;
+use crate::open::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
+use crate::open::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, millis};
 
 /// How long a failure waits for its triggering event (`Cue`) before it begins or ends anyway.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);

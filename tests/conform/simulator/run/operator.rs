@@ -5,9 +5,9 @@ use std::sync::Arc;
 use klog_host::Host as _;
 
 use super::cluster::{Cluster, TICK};
-use crate::simulator::clients::Clients;
-use crate::simulator::copies::Copies;
-use crate::simulator::lock;
+use crate::open::simulator::clients::Clients;
+use crate::open::simulator::copies::Copies;
+use crate::open::simulator::lock;
 
 /// Forces an election in each leaderless partition whose logs diverge or cannot be compared. Other
 /// leaderless partitions are left alone, so that the run reports them as stalled.

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use klog_host::{File, Files, Host, Open};
 
 use super::{SECOND, in_world};
-use crate::simulator::chance::MS;
-use crate::simulator::disk::Fuse;
-use crate::simulator::executor::Fate;
-use crate::simulator::world::World;
+use crate::open::simulator::chance::MS;
+use crate::open::simulator::disk::Fuse;
+use crate::open::simulator::executor::Fate;
+use crate::open::simulator::world::World;
 
 fn path(name: &str) -> &Path {
     Path::new(name)

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use klog_host::{Host, Socket};
 
 use super::{SECOND, in_world, spawn};
-use crate::simulator::executor::Fate;
-use crate::simulator::machine::Machine;
-use crate::simulator::network::{CALLER, Cut, Harm};
-use crate::simulator::world::{World, address};
+use crate::open::simulator::executor::Fate;
+use crate::open::simulator::machine::Machine;
+use crate::open::simulator::network::{CALLER, Cut, Harm};
+use crate::open::simulator::world::{World, address};
 
 /// A process of broker 1, and both ends of a connection to it.
 async fn connected(world: &Arc<World>, host: &dyn Host) -> (Arc<Machine>, [Arc<dyn Socket>; 2]) {

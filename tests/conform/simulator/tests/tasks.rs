@@ -9,8 +9,8 @@ use klog_host::Host;
 use tokio::sync::Notify;
 
 use super::{SECOND, in_world, spawn};
-use crate::simulator::executor::Fate;
-use crate::simulator::lock;
+use crate::open::simulator::executor::Fate;
+use crate::open::simulator::lock;
 
 /// Wakes three tasks in the given order, and returns the order in which they ran.
 fn order(seed: u64, wakes: [usize; 3]) -> Vec<usize> {

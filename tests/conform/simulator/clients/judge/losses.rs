@@ -10,7 +10,7 @@ use klog::log::batch;
 use super::super::Place;
 use super::super::member::partition_of_name;
 use super::{Judge, Ledger};
-use crate::simulator::copies::Loss;
+use crate::open::simulator::copies::Loss;
 
 impl Judge {
     /// Forgets the lost records, so that they are not reported as missing. `losses` lists all

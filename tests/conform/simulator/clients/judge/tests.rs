@@ -9,8 +9,8 @@ use klog::wire::TopicId;
 use super::super::records::{self, Draft, Polled};
 use super::super::work::{Retention, Topic};
 use super::{Judge, Ledger, Place, Share, Stamp};
-use crate::chaos::Kind::{self, Anomaly, Lost};
-use crate::simulator::copies::Loss;
+use crate::open::chaos::Kind::{self, Anomaly, Lost};
+use crate::open::simulator::copies::Loss;
 
 const PLACE: Place = Place { topic: 0, partition: 0 };
 

@@ -5,6 +5,7 @@
 
 // Input.
 mod args;
+mod command;
 mod model_args;
 pub mod traces;
 
@@ -30,8 +31,8 @@ pub mod exit;
 pub mod formats;
 pub mod invocation;
 mod progress;
+mod saving;
 
-use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -41,20 +42,16 @@ use klog_trace::open::usage::{one_line, print_error};
 use levelwise::panic_message;
 
 use crate::names::arguments::respell;
+use crate::screen::write_out;
 use crate::{help, refusal};
-use args::{Args, Command};
-
-/// One line that says what is wrong and what to do.
-type UsageError = String;
-
-/// The exit code and the text for standard output.
-type CommandResult = Result<(u8, String), UsageError>;
+use command::{Args, Command, MAINTAINERS, Suite};
+use exit::CommandResult;
 
 /// Parses the arguments, runs the command and prints its result.
 pub fn main() -> ExitCode {
     report_panics_in_one_line();
     let words = respell(&Args::command(), std::env::args_os());
-    let args = match help::parse::<Args>(&words, &args::MAINTAINERS) {
+    let args = match help::parse::<Args>(&words, &MAINTAINERS) {
         Ok(args) => args,
         Err(error) if error.use_stderr() => {
             let is_command = |word: &&str| Args::command().find_subcommand(word).is_some();
@@ -86,8 +83,8 @@ pub fn main() -> ExitCode {
 fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
     match args.command {
         None => run::validate_engine(&args.options).map(|()| match args.suite {
-            args::Suite::Ci => suite::standard(&args.options, interrupted),
-            args::Suite::Deep => suite::deep(&args.options, interrupted),
+            Suite::Ci => suite::standard(&args.options, interrupted),
+            Suite::Deep => suite::deep(&args.options, interrupted),
         }),
         Some(Command::Run(command)) => run::run_one(&command, interrupted),
         Some(Command::Prove(command)) => prove::prove(&command),
@@ -128,7 +125,7 @@ fn report_panics_in_one_line() {
 
 /// Prints the result. Exits with `code`, unless writing fails.
 fn print(text: &str, code: u8) -> ExitCode {
-    match write(text) {
+    match write_out(text) {
         // A closed pipe (`check | head`) is not an error.
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => {
             print_error(&format!("check: cannot write the result: {e}; free some space"));
@@ -136,11 +133,6 @@ fn print(text: &str, code: u8) -> ExitCode {
         }
         _ => ExitCode::from(code),
     }
-}
-
-fn write(text: &str) -> std::io::Result<()> {
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes()).and_then(|()| out.flush())
 }
 
 /// Makes a termination signal stop the search, so that the partial result is printed. Errors are

@@ -37,3 +37,11 @@ pub fn column(text: &str, width: usize) -> Vec<String> {
 fn options<'a>(width: usize) -> Options<'a> {
     Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation)
 }
+
+/// Writes to standard output at once. Unlike `print!`, it does not panic on an error.
+pub fn write_out(text: &str) -> std::io::Result<()> {
+    use std::io::Write as _;
+    let mut out = std::io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    out.flush()
+}

@@ -18,8 +18,8 @@ use klog_trace::open::usage::{print_error, spelled};
 use serde::Serialize;
 
 use super::args::{self, BenchFormat};
+use super::exit::{self, CommandResult, UsageError};
 use super::invocation::IS_RELEASE;
-use super::{CommandResult, UsageError, exit};
 use crate::names;
 use crate::parallel::threads;
 use crate::rule::{Line, samples};

@@ -13,8 +13,8 @@ use klog_trace::open::Trace;
 use klog_trace::open::trace::Header;
 
 use super::args::Compare;
+use super::exit::{self, CommandResult};
 use super::traces::read_trace;
-use super::{CommandResult, exit};
 use crate::explorer::blame::Blame;
 use crate::explorer::comparison::{Comparison, Difference};
 use crate::explorer::link::StepCode;

@@ -17,11 +17,11 @@ use klog_trace::open::usage::{plain_text, print_error};
 use serde_json::json;
 
 use super::args::{BenchFormat as Format, ShowProgress, count};
+use super::exit::{self, CommandResult, UsageError};
 use super::formats::colourize;
 use super::model_args::in_range;
 use super::progress::ProgressReporter;
-use super::record::{prepare, write_new};
-use super::{CommandResult, UsageError, exit};
+use super::saving::{prepare, write_new};
 use crate::config::finding::SCENARIO;
 use crate::config::groups::{Condition, Flags, Plan, plan};
 use crate::config::input::{self, MAX_MIB};

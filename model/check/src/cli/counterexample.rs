@@ -13,6 +13,7 @@ use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, quoted};
 use super::model_args::model_flags;
+use super::saving::file_name;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::ModelSide;
 use crate::explorer::navigator::{
@@ -75,7 +76,7 @@ pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> Str
         Some(file) => (String::new(), quoted(Path::new(file))),
         None => (
             format!("  record   {check} run{flags} --property {} --record {out}\n", row.id),
-            format!("{out}/{}", super::record::file_name(of, &rules, row.id)),
+            format!("{out}/{}", file_name(of, &rules, row.id)),
         ),
     };
     let install =

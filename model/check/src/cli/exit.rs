@@ -10,6 +10,12 @@ use klog_trace::open::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+/// One line that says what is wrong and what to do.
+pub type UsageError = String;
+
+/// The exit code and the text for standard output.
+pub type CommandResult = Result<(u8, String), UsageError>;
+
 /// Every result is as expected, and every search is complete.
 pub const OK: u8 = 0;
 /// Bad usage or unreadable input.

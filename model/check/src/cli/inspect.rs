@@ -14,10 +14,10 @@ use stateright::Model as _;
 
 use super::args::{Explain, Explore, Export, Find, Show, ShowAs};
 use super::counterexample::{QuietSteps, describe_losses, describe_steps, final_view};
+use super::exit::{self, CommandResult};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO};
 use super::traces::{expand, read_trace};
-use super::{CommandResult, exit};
 use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, Models, navigator_for, protocol_spec};

@@ -14,7 +14,8 @@ use klog_trace::open::property::{Checked, Kind, Property};
 use klog_trace::open::witness::WITNESSES;
 
 use super::args::{List, ListFormat, Topic};
-use super::{CommandResult, comparison, exit, traces};
+use super::exit::{self, CommandResult};
+use super::{comparison, traces};
 use crate::rule::caveat;
 use crate::rule::facts::{Definition, Gives};
 use crate::rule::forms::{Form, ONLY_IN_RUST};

@@ -11,7 +11,7 @@ use klog_trace::open::bounds::{self, Bounds};
 use klog_trace::open::usage::print_error;
 use serde_json::Value;
 
-use super::UsageError;
+use super::exit::UsageError;
 use crate::names;
 use crate::rule::{Line, caveat};
 

@@ -10,7 +10,7 @@ use klog_model::open::studies::mutants::{Mutant, page};
 use serde_json::json;
 
 use super::args::{MutantFormat, Mutants};
-use super::{CommandResult, exit};
+use super::exit::{self, CommandResult};
 use crate::names;
 use crate::parallel::{parallel_map, threads};
 

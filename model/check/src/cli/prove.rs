@@ -16,11 +16,11 @@ use klog_proof::spec::{Claim, Spec};
 
 use super::args::ShowProgress;
 use super::counterexample::{counterexample, follow_up_commands};
+use super::exit::{self, CommandResult, UsageError};
 use super::invocation::{Invocation, quoted};
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, WHAT};
 use super::progress::Counter;
 use super::run::run_sweep;
-use super::{CommandResult, UsageError, exit};
 use crate::parallel::threads;
 use crate::prove::{Change, KLOG, Prover, changes, loss, spec, spec_of};
 use crate::refusal;

@@ -17,10 +17,10 @@ use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 use super::args::{self, HostOptions, SearchOptions};
-use super::exit::{self, Criterion};
+use super::exit::{self, CommandResult, Criterion, UsageError};
 use super::formats::{Format, Results, colourize};
 use super::progress::ProgressReporter;
-use super::{CommandResult, UsageError, record};
+use super::saving;
 use crate::parallel::threads;
 use crate::refusal;
 use crate::sweep::{Sweep, decisive, size};
@@ -42,7 +42,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let identity = job.identity();
     let files = search_files(&command.files, &command.options, &identity)?;
     if let Some(folder) = &command.record {
-        record::prepare(folder)?;
+        saving::prepare(folder)?;
     }
     let mut limits = limits(&command.options, interrupted);
     let run = if command.options.audit { run_twice } else { run };
@@ -117,7 +117,7 @@ fn conclude(command: &args::Run, protocol: &Protocol, mut runs: Vec<Report>) -> 
     let at = at.unwrap_or(runs.len() - 1);
     // A search may have taken hours, so print its result even if recording fails.
     if let Some(folder) = &command.record
-        && let Err(error) = record::record_paths(protocol, &mut runs[at], folder)
+        && let Err(error) = saving::record_paths(protocol, &mut runs[at], folder)
     {
         print_error(&format!("check: {error}"));
         exit = exit::INTERNAL;

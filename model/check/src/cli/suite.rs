@@ -22,14 +22,15 @@ use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::args::{self, SearchOptions, ShowProgress};
-use super::exit::Criterion;
+use super::exit::{CommandResult, Criterion, UsageError};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
+use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
-use super::{CommandResult, UsageError, overview};
 use crate::names::arguments::respell;
 use crate::parallel::{parallel_map, threads};
+use crate::screen::write_out;
 use crate::{refusal, sweep};
 
 const MAX_FILE_BYTES: usize = 1 << 20;
@@ -40,7 +41,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     if options.format.is_human() {
         // First print whether records survive with and without leader epochs. A write error is
         // reported later, when the suite's results are printed.
-        let _ = super::write(&colourize(overview::question(&limits)));
+        let _ = write_out(&colourize(overview::question(&limits)));
         if options.show_progress == ShowProgress::Auto && !can_redraw() {
             options.show_progress = ShowProgress::None;
         }

@@ -10,7 +10,7 @@ use std::{fs, io};
 use klog_trace::open::usage::print_error;
 use klog_trace::open::{Header, Trace};
 
-use super::UsageError;
+use super::exit::UsageError;
 
 /// The folders that `check record` writes.
 pub const FOLDERS: [&str; 2] = ["conform", "diverge"];

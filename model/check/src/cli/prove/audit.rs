@@ -15,8 +15,8 @@ use klog_proof::spec::Spec;
 use klog_proof::tie::{self, Tie};
 
 use crate::cli::counterexample::counterexample;
+use crate::cli::exit::{self, CommandResult, UsageError};
 use crate::cli::progress::Counter;
-use crate::cli::{CommandResult, UsageError, exit};
 use crate::names;
 use crate::parallel::parallel_map;
 use crate::prove::fixes::{GAPS, kafka_without_gaps};

@@ -1,0 +1,112 @@
+//! The subcommands of `check`. The doc comments here are its help text.
+
+use clap::{Parser, Subcommand, ValueEnum};
+
+use super::args::{
+    Bench, Compare, CustomSuite, Explain, Explore, Export, Find, List, Mutants, Record, Run,
+    SearchOptions, Show, Twin,
+};
+
+/// The commands that the help lists under "For maintainers".
+pub const MAINTAINERS: [&str; 4] = ["twin", "mutants", "bench", "record"];
+
+const ABOUT: &str = "\
+A model checker for Kafka-style log replication: does any interleaving lose a committed record?
+Without a command it checks this with and without leader epochs, then runs the standard suite.";
+
+const EXAMPLES: &str = "\
+Examples:
+  check run --fault KIP-101                         # a known bug, and the record that it loses
+  check run --rule 'truncation_on_following: hw'    # the same bug as a rule of your own
+  check config --min.insync.replicas 2 --acks 1     # what these settings can lose
+  check explore traces/diverge/without-epochs.jsonl
+  check compare klog+truncate-to-hw klog --trace traces/diverge/without-epochs.jsonl
+";
+
+const RUN_EXAMPLES: &str = "\
+Examples:
+  check run --protocol kafka-0.10                   # the shortest loss in an old Kafka release
+  check run --fault KIP-101                         # a known bug, tried in each scenario
+  check run --brokers 3 --min-isr 2 --crashes 1     # your own bounds: no failures but these
+";
+
+const TWIN_EXAMPLES: &str = "\
+Examples:
+  check twin --module kip320 --replicas 3 --log-size 2 --max-records 2 --max-leader-epoch 2
+";
+
+#[derive(Debug, Parser)]
+#[command(
+    name = "check",
+    version,
+    about = ABOUT,
+    after_help = EXAMPLES,
+    args_conflicts_with_subcommands = true
+)]
+pub struct Args {
+    #[command(subcommand)]
+    pub command: Option<Command>,
+    /// The suite to run: ci takes a minute on two cores; deep takes up to an hour.
+    #[arg(long, value_enum, default_value_t = Suite::Ci, hide_possible_values = true)]
+    pub suite: Suite,
+    #[command(flatten)]
+    pub options: SearchOptions,
+}
+
+/// The suite that `check` runs when no subcommand is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Suite {
+    /// The standard suite: each Kafka version, each fault, and klog in every small scenario.
+    Ci,
+    /// klog in the large scenarios; safety properties only.
+    Deep,
+}
+
+impl Args {
+    /// Whether the command prints a partial result when it is interrupted.
+    pub fn searches(&self) -> bool {
+        use Command::{Mutants, Run, Suite, Twin};
+        matches!(self.command, None | Some(Run(_) | Suite(_) | Twin(_) | Mutants(_)))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Search every interleaving of a protocol, optionally with a bug or your own rule.
+    #[command(after_help = RUN_EXAMPLES)]
+    Run(Run),
+    /// Prove that committed records survive, for any number of brokers and failures.
+    Prove(super::prove::Args),
+    /// Step through a loss or a scenario in the browser.
+    Explore(Explore),
+    /// Report which failures lose records under a topic's settings, and suggest safer ones.
+    Config(super::config::Args),
+    /// List protocols, faults, rules, properties, actions, scenarios, traces or bug reports.
+    List(List),
+    /// Explain a trace: the effect of each step, and when recovery becomes impossible.
+    Explain(Explain),
+    /// Print a trace step by step, or draw it.
+    Show(Show),
+    /// Replay one trace under two protocols and show where they diverge.
+    Compare(Compare),
+    /// Convert a trace to another tool's format, or to an HTML report.
+    Export(Export),
+    /// Find the shortest path to a state that satisfies a predicate.
+    Find(Find),
+    /// Run the checks in a suite file and compare them with its expected results.
+    Suite(CustomSuite),
+    /// Print a shell completion script.
+    Completions {
+        /// The shell to generate it for.
+        shell: clap_complete::Shell,
+    },
+    /// Check a port of one of Kafka's public TLA+ modules, for comparison with TLC.
+    #[command(after_help = TWIN_EXAMPLES)]
+    Twin(Twin),
+    /// Mutate each rule of the model and report which check kills each mutant.
+    Mutants(Mutants),
+    /// Benchmark the search engine against other model checkers.
+    Bench(Bench),
+    /// Regenerate the committed counterexample and witness traces.
+    Record(Record),
+}

@@ -14,6 +14,7 @@ pub mod explorer;
 pub mod help;
 pub mod names;
 mod parallel;
+pub mod protocol_file;
 pub mod prove;
 pub mod question;
 pub mod refusal;

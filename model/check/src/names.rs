@@ -5,6 +5,8 @@
 
 pub mod arguments;
 
+use std::path::Path;
+
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::Rules;
 use klog_model::open::protocol::{KAFKA, LADDER, Protocol};
@@ -15,6 +17,7 @@ use klog_trace::open::Acks;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::usage::spelled;
 
+use crate::protocol_file::{ProtocolFile, SHIPPED};
 use crate::rule::Line;
 
 /// The scenario that custom bounds start from.
@@ -169,15 +172,57 @@ fn only<'a>(what: &str, report: &str, mut names: Vec<&'a str>) -> Result<Option<
 }
 
 /// Parses a protocol version with any added faults and rules, such as
-/// `kafka-3.9+truncate-to-hw+(joins: leo + 1 >= hw)`.
+/// `kafka-3.9+truncate-to-hw+(joins: leo + 1 >= hw)`. It never reads a file, because the text may
+/// come from a link or a trace.
 pub fn protocol(typed: &str) -> Result<Protocol, String> {
     let parts = parts(typed);
-    let name = match rung(parts[0]) {
-        Some(name) => name,
-        None => pick("protocol", parts[0], LADDER.iter().map(|version| version.0), "protocols")?,
+    with_parts(version(parts[0])?, &parts[1..])
+}
+
+/// Like [`protocol`], but the version may be a protocol file, whose path starts at `folder`.
+pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> {
+    let whole = folder.join(typed);
+    let parts =
+        if ProtocolFile::is_path(typed) && whole.is_file() { vec![typed] } else { parts(typed) };
+    if !ProtocolFile::is_path(parts[0]) {
+        return protocol(typed);
+    }
+    let path = folder.join(parts[0]);
+    let text = ProtocolFile::read(&path)?;
+    let described = ProtocolFile::parse(&text).and_then(|file| described_by(&file, &text));
+    with_parts(described.map_err(|error| format!("{}: {error}", path.display()))?, &parts[1..])
+}
+
+/// Finds a version of the ladder or a shipped file.
+fn version(typed: &str) -> Result<Protocol, String> {
+    let known = LADDER.iter().map(|version| version.0).chain(SHIPPED.iter().map(|file| file.0));
+    let name = rung(typed).map_or_else(|| pick("protocol", typed, known, "protocols"), Ok)?;
+    match ProtocolFile::shipped(name) {
+        Some(file) => Ok(described_by(&file, "")?.named(name)),
+        None => Ok(Protocol::by_name(name).expect("a known name")),
+    }
+}
+
+/// Applies a file's changes to its base. An error names the line of `text` that has the entry.
+fn described_by(file: &ProtocolFile, text: &str) -> Result<Protocol, String> {
+    let at = |entry: &str, error: String| {
+        let quoted = serde_json::Value::from(entry).to_string();
+        let Some(end) = text.rfind(&quoted) else { return error };
+        format!("line {}: {error}", text[..end].matches('\n').count() + 1)
     };
-    let version = Protocol::by_name(name).expect("a known name");
-    parts[1..].iter().try_fold(version, |protocol, part| match line_of(part) {
+    let mut described = protocol(&file.base).map_err(|error| at(&file.base, error))?;
+    for entry in &file.faults {
+        described = with_fault(described, &entry.fault).map_err(|error| at(&entry.fault, error))?;
+    }
+    for entry in &file.rules {
+        let added = Line::parse(&entry.rule).and_then(|line| line.add_to(described));
+        described = added.map_err(|error| at(&entry.rule, error))?;
+    }
+    Ok(described)
+}
+
+fn with_parts(version: Protocol, parts: &[&str]) -> Result<Protocol, String> {
+    parts.iter().try_fold(version, |protocol, part| match line_of(part) {
         Some(line) => Line::parse(line)?.add_to(protocol),
         None if part.starts_with("own:") => {
             Err(format!("unknown fault `{}`; a Rust rule works only in its program", shown(part)))

@@ -81,7 +81,7 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if culprits.is_empty() && row.id == Property::OneCopySuffices.id() {
         lines.push("klog's rules do this too; see the corner cases in docs/recovery.md.".into());
     }
-    lines.extend(blame(&culprits));
+    lines.extend(blame(run, &culprits));
     let changed = changes(run);
     if !changed.is_empty()
         && !culprits.is_empty()
@@ -147,31 +147,34 @@ fn explain(cause: Cause) -> String {
     format!("Cause: {}. {} {}", cause.name(), cause.why(), cause.remedy())
 }
 
-fn blame(culprits: &[String]) -> Vec<String> {
+fn blame(run: &Report, culprits: &[String]) -> Vec<String> {
     match culprits {
         [] => Vec::new(),
-        [one] => vec![format!("Cause: {}", describe(one))],
+        [one] => vec![format!("Cause: {}", describe(run, one))],
         _ => {
-            let each = culprits.iter().map(|it| format!("- {}", describe(it)));
+            let each = culprits.iter().map(|name| format!("- {}", describe(run, name)));
             [format!("Cause: these {} together.", culprits.len())].into_iter().chain(each).collect()
         }
     }
 }
 
 /// Describes a fault with its source and effect, or shows a custom rule beside the correct one.
-fn describe(name: &str) -> String {
+fn describe(run: &Report, name: &str) -> String {
     if let Some((report, sentence)) = names::described(name) {
         let source = report.split(" (").next().filter(|source| *source != "derived");
         let source = source.map(|source| format!(" ({source})")).unwrap_or_default();
         return format!("the fault {name}{source}: {sentence}.");
     }
     let line = names::line_of(name).unwrap_or(name);
+    let whose = if run.added.iter().any(|added| added == name) { "your" } else { "the" };
     match line.split_once(':').and_then(|(rule, _)| Form::of(rule)) {
         Some(_) if crate::rule::is_correct_line(line) => {
-            format!("your rule `{line}`. It is klog's rule, but fixes only part of a fault.")
+            format!("{whose} rule `{line}`. It is klog's rule, but fixes only part of a fault.")
         }
-        Some(form) => format!("your rule `{line}`. klog's is `{}: {}`.", form.name, form.correct),
-        None => format!("your rule `{line}`."),
+        Some(form) => {
+            format!("{whose} rule `{line}`. klog's is `{}: {}`.", form.name, form.correct)
+        }
+        None => format!("{whose} rule `{line}`."),
     }
 }
 
@@ -199,7 +202,7 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
             );
         }
         (cause, culprits) => {
-            lines.extend(blame(&culprits));
+            lines.extend(blame(run, &culprits));
             let leads = |it: Cause| format!("That leads beyond the guarantee: {}.", it.name());
             lines.extend(cause.map(leads));
         }

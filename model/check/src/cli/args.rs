@@ -174,7 +174,7 @@ pub enum ListFormat {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Topic {
-    /// Kafka versions, each defined as klog plus faults.
+    /// Versions of Kafka and Fluss, each defined as klog plus faults and rules.
     Protocols,
     /// Known bugs that can be injected with --fault, and the check that catches each.
     Faults,
@@ -242,7 +242,7 @@ pub struct Explain {
 
 #[derive(Debug, ClapArgs)]
 pub struct Compare {
-    /// A protocol, optionally with faults: kafka-0.10, klog+truncate-to-hw.
+    /// A protocol or a protocol file, optionally with faults: kafka-0.10, klog+truncate-to-hw.
     pub one: String,
     /// The protocol to compare it with.
     pub other: String,

@@ -4,6 +4,7 @@
 //! A *side* is the replay under one of the two protocols.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::{LADDER, Protocol};
@@ -18,14 +19,18 @@ use super::traces::read_trace;
 use crate::explorer::blame::Blame;
 use crate::explorer::comparison::{Comparison, Difference};
 use crate::explorer::link::StepCode;
-use crate::explorer::models::ModelSide;
+use crate::explorer::models::{ModelSide, protocol_spec};
 use crate::explorer::navigator::{CachingNavigator, Navigator, ReplayedStep};
+use crate::names::protocol_or_file;
 
 pub fn compare(command: &Compare) -> CommandResult {
     let trace = read_trace(&command.trace)?;
     let path = StepCode::path(&trace.steps);
     let Header { scenario, bounds, .. } = &trace.header;
-    let open = |rules| ModelSide::new(rules, scenario, bounds.clone()).map(CachingNavigator::new);
+    let open = |typed| {
+        let rules = protocol_spec(&protocol_or_file(typed, Path::new(""))?);
+        ModelSide::new(&rules, scenario, bounds.clone()).map(CachingNavigator::new)
+    };
     let names = [command.one.as_str(), command.other.as_str()];
     let sides: [&dyn Navigator; 2] = [&open(names[0])?, &open(names[1])?];
     let comparison = Comparison::of(sides, &path);

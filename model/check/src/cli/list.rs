@@ -16,6 +16,7 @@ use klog_trace::open::witness::WITNESSES;
 use super::args::{List, ListFormat, Topic};
 use super::exit::{self, CommandResult};
 use super::{comparison, traces};
+use crate::protocol_file::{FaultEntry, ProtocolFile, RuleEntry, SHIPPED};
 use crate::rule::caveat;
 use crate::rule::facts::{Definition, Gives};
 use crate::rule::forms::{Form, ONLY_IN_RUST};
@@ -81,7 +82,19 @@ fn protocols() -> Vec<Entry> {
             .with("adds faults", &difference(name, newer))
             .with("omits faults", &difference(newer, name))
     });
-    entries.collect()
+    entries.chain(SHIPPED.iter().map(|(name, _)| shipped_protocol(name))).collect()
+}
+
+fn shipped_protocol(name: &'static str) -> Entry {
+    let file = ProtocolFile::shipped(name).expect("a shipped file");
+    let mut entry = Entry::new(name, &file.about).with("based on", &file.base);
+    for FaultEntry { fault, source } in &file.faults {
+        entry = entry.with("fault", &format!("{fault} ({source})"));
+    }
+    for RuleEntry { rule, source } in &file.rules {
+        entry = entry.with("rule", &format!("{rule} ({source})"));
+    }
+    entry
 }
 
 fn fault(fault: Fault) -> Entry {

@@ -1,6 +1,7 @@
 //! The flags that select what to check (scenario, protocol, faults, bounds), parsed and printed.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
@@ -35,7 +36,7 @@ pub struct ModelArgs {
     /// acks=all, and no failures.
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 0)]
     pub scenario: Option<String>,
-    /// klog, or a Kafka release such as kafka-3.9.
+    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL)]
     #[arg(help_heading = WHAT, display_order = 1)]
     pub protocol: String,
@@ -257,7 +258,7 @@ impl ModelArgs {
     pub fn resolve_quietly(&self) -> Resolved {
         let default = if self.has_bounds() { names::CUSTOM } else { DEFAULT_SCENARIO };
         let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
-        let mut protocol = names::protocol(&self.protocol)?;
+        let mut protocol = names::protocol_or_file(&self.protocol, Path::new(""))?;
         for name in &self.faults {
             protocol = names::with_fault(protocol, name)?;
         }

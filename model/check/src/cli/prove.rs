@@ -41,7 +41,7 @@ const SOLVER: &str = "Solver";
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Args {
-    /// klog, or a Kafka release such as kafka-3.9.
+    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
     protocol: String,
     /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.

@@ -63,12 +63,10 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
 /// for a single search by giving a scenario, bounds, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
-    let version = Protocol::by_name(&job.protocol.name)?;
+    let is_changed = !job.protocol.added().is_empty() || !job.protocol.own.is_empty();
     let files = &command.files;
     let is_single = [&files.checkpoint, &files.resume, &command.hosts.hosts].map(Option::is_some);
-    let is_swept = version.fault_names() != job.protocol.fault_names()
-        && command.model.leaves_scenario_open()
-        && !is_single.contains(&true);
+    let is_swept = is_changed && command.model.leaves_scenario_open() && !is_single.contains(&true);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
     is_swept.then(|| Sweep {
         protocol: job.protocol.clone(),

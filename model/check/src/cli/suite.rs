@@ -4,8 +4,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -16,7 +14,7 @@ use klog_model::open::search::text;
 use klog_model::open::search::{Files, Limits};
 use klog_model::open::studies::suite;
 use klog_trace::open::property::Kind;
-use klog_trace::open::usage::{one_line, plain_text, print_error, spelled};
+use klog_trace::open::usage::{one_line, print_error, spelled};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -28,12 +26,13 @@ use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
+use crate::explorer::models::protocol_spec;
 use crate::names::arguments::respell;
+use crate::names::protocol_or_file;
 use crate::parallel::{parallel_map, threads};
+use crate::protocol_file::read_json;
 use crate::screen::write_out;
 use crate::{refusal, sweep};
-
-const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Runs the standard suite, as `check` does without a subcommand.
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
@@ -123,19 +122,14 @@ fn run_all(
 
 fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
     let name = file.display();
-    let mut bytes = Vec::new();
-    File::open(file)
-        .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|e| format!("{name}: {e}; name a file that follows docs/suite.schema.json"))?;
-    if bytes.len() > MAX_FILE_BYTES {
-        return Err(format!("{name}: a suite file has at most 1 MiB; split it"));
-    }
-    let text = plain_text(&bytes)
-        .map_err(|line| format!("{name}: line {line}: not UTF-8 text; save it as UTF-8"))?;
-    let rows = SuiteFile::parse(&text).map_err(|error| format!("{name}: {error}"))?.rows;
+    let text = read_json(file, "suite", "docs/suite.schema.json")?;
+    let mut rows = SuiteFile::parse(&text).map_err(|error| format!("{name}: {error}"))?.rows;
     let lines = row_lines(&text).into_iter().chain(std::iter::repeat(1));
-    for (row, line) in rows.iter().zip(lines) {
-        job(row, ModelArgs::resolve).map_err(|error| format!("{name}: line {line}: {error}"))?;
+    let folder = file.parent().unwrap_or(Path::new(""));
+    for (row, line) in rows.iter_mut().zip(lines) {
+        let at_line = |error| format!("{name}: line {line}: {error}");
+        row.protocol = protocol_spec(&protocol_or_file(&row.protocol, folder).map_err(at_line)?);
+        job(row, ModelArgs::resolve).map_err(at_line)?;
     }
     Ok(rows)
 }
@@ -183,7 +177,7 @@ pub struct SuiteRow {
     #[serde(default)]
     pub scenario: Option<String>,
     /// The protocol (`check list protocols`), optionally with faults (`check list faults`):
-    /// `klog+truncate-to-hw`.
+    /// `klog+truncate-to-hw`. The path of a protocol file starts at the folder of the suite.
     #[serde(default = "default_protocol")]
     pub protocol: String,
     /// Rules to replace (`check list rules`): `["joins: leo >= hw and eligible"]`.

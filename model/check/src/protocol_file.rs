@@ -1,0 +1,94 @@
+//! A protocol as a file: a base, faults and rules, each with its source.
+//!
+//! docs/protocol.schema.json is generated from [`ProtocolFile`], doc comments included.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use klog_trace::open::usage::plain_text;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// The files that are built in, by name.
+pub const SHIPPED: &[(&str, &str)] = &[("fluss-0.9", include_str!("../protocols/fluss-0.9.json"))];
+
+const SCHEMA: &str = "docs/protocol.schema.json";
+const MAX_FILE_BYTES: usize = 1 << 20;
+
+/// How a system's replication differs from a protocol that `check` knows.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProtocolFile {
+    /// The location of this schema, for editors. `check` ignores it.
+    #[serde(rename = "$schema", default)]
+    pub schema: Option<String>,
+    /// What the file describes, in one line.
+    #[serde(default)]
+    pub about: String,
+    /// The protocol to start from (`check list protocols`). It cannot be another file.
+    pub base: String,
+    /// The known bugs that the system has.
+    #[serde(default)]
+    pub faults: Vec<FaultEntry>,
+    /// The system's own rules. They apply after the faults.
+    #[serde(default)]
+    pub rules: Vec<RuleEntry>,
+}
+
+/// A fault, and the evidence for it.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FaultEntry {
+    /// The fault's name (`check list faults`).
+    pub fault: String,
+    /// Where the system does this, such as a function or a bug report.
+    pub source: String,
+}
+
+/// A rule, and the evidence for it.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RuleEntry {
+    /// The rule as `--rule` takes it: `follower_hw: leo`.
+    pub rule: String,
+    /// Where the system does this, such as a function or a bug report.
+    pub source: String,
+}
+
+impl ProtocolFile {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        serde_json::from_str(text).map_err(|error| format!("{error}; see {SCHEMA}"))
+    }
+
+    pub fn shipped(name: &str) -> Option<Self> {
+        let (_, text) = SHIPPED.iter().find(|(known, _)| *known == name)?;
+        Some(Self::parse(text).expect("a test reads each shipped file"))
+    }
+
+    /// Whether a user means a file rather than a name.
+    pub fn is_path(typed: &str) -> bool {
+        let has_extension = Path::new(typed)
+            .extension()
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
+        has_extension || typed.contains(std::path::is_separator)
+    }
+
+    pub fn read(file: &Path) -> Result<String, String> {
+        read_json(file, "protocol", SCHEMA)
+    }
+}
+
+/// Reads a small file that follows a schema, however it was encoded. An error names the file.
+pub fn read_json(file: &Path, kind: &str, schema: &str) -> Result<String, String> {
+    let name = file.display();
+    let mut bytes = Vec::new();
+    File::open(file)
+        .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| format!("{name}: {error}; name a file that follows {schema}"))?;
+    if bytes.len() > MAX_FILE_BYTES {
+        return Err(format!("{name}: a {kind} file has at most 1 MiB; split it"));
+    }
+    plain_text(&bytes)
+        .map_err(|line| format!("{name}: line {line}: not UTF-8 text; save it as UTF-8"))
+}

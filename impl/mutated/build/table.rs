@@ -67,6 +67,13 @@ rows! {
         "if let Some(last) = fetch.last_fetched_epoch {" =>
         "if let Some(last) = fetch.last_fetched_epoch.filter(|_| !$on) {";
 
+    "truncate-without-leader" "replica/metadata.rs"
+        "self.role = Role::Follower;\n" =>
+        "$was let leader = self.registration.as_ref().and_then(|known| known.leader);
+        if $on && leader.is_none() && self.log.hw < self.log.leo {
+            self.log.truncate(self.log.hw, effects);
+        }\n";
+
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>
         "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {

@@ -133,6 +133,10 @@ faults! {
         By("fast-failover", Violate(CandidatesComplete), 7);
         truncation_on_following "min(leo, hw)" = |leo, hw, _| leo.min(hw),
         diverging "false" = |_, _, _, _| Ok(None);
+    TruncateWithoutLeader "truncate-without-leader" "Apache Fluss 0.9.1" "M4"
+        "a broker that learns that there is no leader truncates to its own high watermark"
+        By("no-elr", Violate(CommittedSurvives), 10);
+        truncation_without_leader "min(leo, hw)" = |leo, hw, _| leo.min(hw);
     EpochLookupExact "epoch-lookup-exact" "KIP-279, KAFKA-6361 (B03)" "epoch look-up"
         "for an epoch that it never had, a leader reports the start of the next one as its end"
         By("fast-failover", Violate(LogsMatch), 9);

@@ -29,8 +29,8 @@ pub struct Ghost {
     pub floors: Vec<u8>,
     /// For each offset, the first value that any live broker exposed to consumers (rule N3).
     pub read: Vec<Option<u8>>,
-    /// For each offset, the value that was below a leader's high watermark, until a power loss or a
-    /// reassignment destroys its last copy.
+    /// For each committed offset, the value that was below a high watermark, until a power loss or
+    /// a reassignment destroys its last copy.
     pub surviving: Vec<Option<u8>>,
     /// For each offset, the first value that was acknowledged there with acks=all. The list is kept
     /// only if the run starts [with it](Self::with_acknowledgements).
@@ -307,15 +307,18 @@ impl Ghost {
             self.leader_hw_fell = true;
         }
         let upto = |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
+        if let Some(min_isr) = view.known_min_isr(world.brokers()) {
+            for (offset, record) in upto(view.hw) {
+                self.commit(offset as u8, record.value, min_isr);
+                first_value(&mut self.surviving, offset as u8, record.value);
+            }
+        }
         for (offset, record) in upto(world.readable(broker)) {
             let first = first_value(&mut self.read, offset as u8, record.value);
             if claimed && first != record.value {
                 self.read_differs = true;
             }
-        }
-        if let Some(min_isr) = view.known_min_isr(world.brokers()) {
-            for (offset, record) in upto(view.hw) {
-                self.commit(offset as u8, record.value, min_isr);
+            if self.committed.get(offset).is_some_and(Option::is_some) {
                 first_value(&mut self.surviving, offset as u8, record.value);
             }
         }

@@ -10,7 +10,7 @@ use std::hint::black_box;
 use std::path::Path;
 use std::time::Instant;
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_conform::open::files;
 use klog_conform::open::replay::{StaleCheck, replay};
 use klog_trace::open::Trace;

@@ -29,12 +29,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use klog::controller::{Controller, ControllerInput, Elr, UncleanElection};
-use klog::disk::DiskError;
-use klog::log::{LogConfig, LogError};
 use klog::node::{
     ClientId, ControllerNode, ControllerOutput, Node, NodeConfig, NodeError, Outgoing, Peer,
 };
 use klog::replica::Config;
+use klog::storage::disk::DiskError;
+use klog::storage::log::{LogConfig, LogError};
 use klog::types::{BrokerEpoch, BrokerId};
 use klog::wire::TopicId;
 use klog_trace::open::action::{CONTROLLER, Node as Id};

@@ -26,7 +26,7 @@ use std::thread::available_parallelism;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
-use klog::disk::{FsDisk, MemDisk};
+use klog::storage::disk::{FsDisk, MemDisk};
 use klog_check::names::arguments::respell;
 use klog_check::names::{fault, scenario};
 use klog_check::refusal;
@@ -129,7 +129,7 @@ pub fn main() -> ExitCode {
         // Prints the help or the version.
         Err(error) => error.exit(),
     };
-    klog::disk::raise_file_limit();
+    klog::storage::disk::raise_file_limit();
     ExitCode::from(match refusal::guard(|| run(&args)) {
         Ok(code) => code,
         Err(Some(sentence)) => {

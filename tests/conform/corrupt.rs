@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::record::step_of;
 use klog_model::open::system::System;

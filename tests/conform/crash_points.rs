@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::System;
 use klog_model::open::system::state::{State, StateExt as _};

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
 use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};

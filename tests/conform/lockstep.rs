@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_model::open::search::bfs::Bfs;
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::system::state::{State, StateExt as _};

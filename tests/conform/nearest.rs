@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_model::open::system::{Outcome, System};

@@ -115,6 +115,22 @@ pub enum ReplicaInput {
     Retry { now_ms: i64, request: RequestId, base: Offset, records: u32, timeout_ms: i32 },
 }
 
+impl ReplicaInput {
+    /// A [`Self::Fetch`].
+    pub fn fetch(now_ms: i64, request: RequestId, fetch: FetchRequest) -> Self {
+        Self::Fetch { now_ms, request, fetch }
+    }
+
+    /// A [`Self::ListOffset`].
+    pub fn list_offset(
+        request: RequestId,
+        current_epoch: Option<Epoch>,
+        wanted: OffsetSpec,
+    ) -> Self {
+        Self::ListOffset { request, current_epoch, wanted }
+    }
+}
+
 /// An action for the caller to execute. The effects of a step must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use klog::disk::MemDisk;
 use klog::node::{Direction, Node, Outgoing, Peer};
 use klog::replica::io::MetadataImage;
+use klog::storage::disk::MemDisk;
 use klog::types::Offset;
 use klog_trace::open::action::{CONTROLLER, Node as Id};
 use klog_trace::open::message::Kind;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use klog::log::batch::{self, NewRecord};
 use klog::node::{ClientId, Direction, Outgoing, Peer};
-use klog::replica::io::{Effect, FetchRequest, Input, OffsetSpec, RequestId};
+use klog::replica::io::{FetchRequest, OffsetSpec, ReplicaEffect, ReplicaInput, RequestId};
 use klog::replica::{Leader, Replica, Role};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{ErrorCode, Offset};
 use klog::wire::{self, CorrelationId};
 use klog_trace::open::action::Node as Id;
@@ -287,9 +287,9 @@ fn read_upto(replica: &mut Replica) -> Result<Option<u8>, AdapterError> {
         log_start: Offset(0),
         max_bytes: u32::MAX,
     };
-    let input = Input::Fetch { now_ms: 0, request: REQUEST, fetch };
+    let input = ReplicaInput::fetch(0, REQUEST, fetch);
     match single_effect(replica, input) {
-        Some(Effect::AnswerFetch { error: ErrorCode::None, read, .. }) => {
+        Some(ReplicaEffect::AnswerFetch { error: ErrorCode::None, read, .. }) => {
             read.map(|read| observe::offset(read.upto)).transpose()
         }
         other => Err(AdapterError::hidden(format!("a consumer's fetch returns {other:?}"))),
@@ -298,22 +298,23 @@ fn read_upto(replica: &mut Replica) -> Result<Option<u8>, AdapterError> {
 
 /// Returns the latest offset, or `None` while the leader withholds it (KIP-207).
 fn latest_offset(replica: &mut Replica) -> Result<Option<u8>, AdapterError> {
-    let input =
-        Input::ListOffset { request: REQUEST, current_epoch: None, wanted: OffsetSpec::Latest };
+    let input = ReplicaInput::list_offset(REQUEST, None, OffsetSpec::Latest);
     match single_effect(replica, input) {
-        Some(Effect::AnswerListOffset { error: ErrorCode::OffsetNotAvailable, .. }) => Ok(None),
-        Some(Effect::AnswerListOffset { error: ErrorCode::None, offset: Some(end), .. }) => {
-            observe::offset(end).map(Some)
+        Some(ReplicaEffect::AnswerListOffset { error: ErrorCode::OffsetNotAvailable, .. }) => {
+            Ok(None)
         }
+        Some(ReplicaEffect::AnswerListOffset {
+            error: ErrorCode::None, offset: Some(end), ..
+        }) => observe::offset(end).map(Some),
         other => Err(AdapterError::hidden(format!(
             "ListOffsets for the latest offset returns {other:?}"
         ))),
     }
 }
 
-fn single_effect(replica: &mut Replica, input: Input) -> Option<Effect> {
+fn single_effect(replica: &mut Replica, input: ReplicaInput) -> Option<ReplicaEffect> {
     let mut effects = Vec::new();
-    replica.step(input, &mut effects);
+    replica.handle(input, &mut effects);
     effects.pop().filter(|_| effects.is_empty())
 }
 

@@ -9,8 +9,6 @@ use std::borrow::Cow;
 use std::fmt;
 
 use klog::controller::{Controller, Reassignment};
-use klog::disk::Disk;
-use klog::log::{batch, checkpoint};
 use klog::node::{ControllerNode, Node};
 use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
@@ -18,6 +16,8 @@ use klog::replica::io::{
 use klog::replica::isr::{IsrState, Membership, Outcome, Progress};
 use klog::replica::leader::DelayedProduce;
 use klog::replica::{self, Leader, Parts, Registration};
+use klog::storage::disk::Disk;
+use klog::storage::log::{batch, checkpoint};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, DecodeError};
 use klog_trace::open::action::Node as Id;
@@ -382,10 +382,10 @@ fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
 
 /// Decodes a request sent by broker `from`.
 pub(super) fn request(from: Id, frame: &[u8]) -> Result<(CorrelationId, Message), AdapterError> {
-    let (header, request) = wire::decode_request(frame).map_err(undecodable)?;
+    let (header, request) = wire::RequestBody::decode(frame).map_err(undecodable)?;
     let message = match request {
-        wire::Request::Fetch(fetch) => self::fetch(from, fetch)?,
-        wire::Request::AlterPartition(alter) => alter_partition(from, alter)?,
+        wire::RequestBody::Fetch(fetch) => self::fetch(from, fetch)?,
+        wire::RequestBody::AlterPartition(alter) => alter_partition(from, alter)?,
         other => return Err(AdapterError::hidden(format!("a broker sent {other:?}"))),
     };
     Ok((header.correlation_id, message))

@@ -9,12 +9,12 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
 
 use dashmap::{DashMap, Entry};
-use klog::disk::MemDisk;
 use klog::node::{ControllerNode, Node};
 use klog::replica::isr::{IsrState, Progress};
 use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
 use klog::replica::{Leader, Parts, Registration, Role};
+use klog::storage::disk::MemDisk;
 use klog_trace::open::ControllerView;
 use klog_trace::open::message::Kind;
 use xxhash_rust::xxh3::xxh3_64;

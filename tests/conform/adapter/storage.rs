@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::fs;
 use std::path::PathBuf;
 
-use klog::disk::{
-    DataFate, Disk, DiskError, EntryFate, FsDisk, MemDisk, Survival, UnflushedFile, copy_in_memory,
-};
 use klog::node::{Node, take_clean_shutdown};
 use klog::replica::Config;
+use klog::storage::disk::{
+    DataFate, Disk, DiskError, EntryFate, FsDisk, MemDisk, Survival, UnflushedFile, copy_in_memory,
+};
 use klog::types::BrokerEpoch;
 use klog_trace::open::BrokerView;
 use klog_trace::open::action::Node as Id;

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_check::explorer::models::trace_protocol_spec;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::record::{Purpose, record_corrected};

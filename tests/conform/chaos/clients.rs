@@ -6,9 +6,9 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use klog::log::batch::{self, NewRecord};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{Epoch, ErrorCode, Offset};
-use klog::wire::{self, CorrelationId, RequestMessage, TopicId};
+use klog::wire::{self, CorrelationId, RequestCodec, TopicId};
 use klog_trace::open::action::Node;
 
 use super::cluster::{Cluster, id};
@@ -407,7 +407,7 @@ fn text(error: wire::DecodeError) -> String {
     error.to_string()
 }
 
-fn decode<'a, M: wire::ResponseMessage<'a>>(
+fn decode<'a, M: wire::ResponseCodec<'a>>(
     frame: &'a [u8],
     number: CorrelationId,
     version: i16,
@@ -437,7 +437,7 @@ impl Connection {
         Ok(Self { number, socket, inbox, outbox, asked: VecDeque::new(), requests: 0 })
     }
 
-    fn ask<'a>(&mut self, request: &impl RequestMessage<'a>, asked: Asked) {
+    fn ask<'a>(&mut self, request: &impl RequestCodec<'a>, asked: Asked) {
         let version = match asked {
             Asked::Produce(_) => PRODUCE,
             Asked::Poll(_) => FETCH,

@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use klog::data::layout::{ACKNOWLEDGED_FILE, read_checkpoints};
-use klog::disk::FsDisk;
-use klog::log::batch;
+use klog::storage::data::layout::{ACKNOWLEDGED_FILE, read_checkpoints};
+use klog::storage::disk::FsDisk;
+use klog::storage::log::batch;
 use klog::types::Epoch;
 
 /// Simulates a reboot by removing the file that records how far the broker has acknowledged each

@@ -12,7 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use klog::wire::decode_request;
+use klog::wire::RequestBody;
 use klog_host::os::ReservedPort;
 use klog_trace::open::action::Node;
 
@@ -191,7 +191,7 @@ fn first_fetch(dialer: &mut TcpStream) -> io::Result<(Node, Vec<u8>)> {
     dialer.read_exact(&mut prefix)?;
     let mut frame = prefix.to_vec();
     dialer.take(u32::from_be_bytes(prefix).into()).read_to_end(&mut frame)?;
-    let client = decode_request(&frame).ok().and_then(|(header, _)| header.client_id);
+    let client = RequestBody::decode(&frame).ok().and_then(|(header, _)| header.client_id);
     let id = client.and_then(|name| name.strip_prefix("klog-replica-")?.parse().ok());
     Ok((id.ok_or(io::ErrorKind::InvalidData)?, frame))
 }

@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use klog::client::{ClientError, Connection};
-use klog::log::batch::{self, NewRecord};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::ErrorCode;
 use klog::wire;
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klog::disk::{FsDisk, MemDisk};
+use klog::storage::disk::{FsDisk, MemDisk};
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::scenario::Scenario;
 use klog_model::open::search::{Limits, search};

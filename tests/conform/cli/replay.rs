@@ -5,7 +5,7 @@ mod text;
 
 use std::path::{Path, PathBuf};
 
-use klog::disk::{FsDisk, MemDisk};
+use klog::storage::disk::{FsDisk, MemDisk};
 use klog_trace::open::usage::print_error;
 use klog_trace::open::{Trace, check_header};
 use serde::Serialize;

@@ -3,7 +3,7 @@
 //! The enabled actions are derived from the real processes and the messages in flight. The model is
 //! never consulted.
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_trace::open::action::{CONTROLLER, Connection, Node};
 use klog_trace::open::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
 use klog_trace::open::view::Session;

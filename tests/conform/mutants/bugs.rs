@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use klog::disk::MemDisk;
 use klog::mutant::{self, NAMES, UNWATCHED};
+use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::fault::Fault;
 use klog_trace::open::{Action, Expect, Trace};
 

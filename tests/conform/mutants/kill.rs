@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::scope;
 
-use klog::disk::MemDisk;
 use klog::mutant;
+use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::{Detection, Fault};
 use klog_model::open::search::bfs::Bfs;

@@ -5,8 +5,8 @@ mod reasons;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use klog::disk::MemDisk;
 use klog::mutant::{self, NAMES};
+use klog::storage::disk::MemDisk;
 use serde::Serialize;
 
 use super::kill::{Corpus, Graph, NamedTrace, Steps, find_first, first_difference};

@@ -4,7 +4,7 @@
 use std::fs;
 
 use Outcome::{Acknowledged, Refused, Unknown};
-use klog::disk::{FsDisk, MemDisk};
+use klog::storage::disk::{FsDisk, MemDisk};
 use klog_conform::open::anomalies::checker::{
     Anomaly, Class, Consumer, History, Outcome, Record, check,
 };

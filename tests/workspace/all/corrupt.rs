@@ -1,6 +1,6 @@
 //! Negative controls: a trace with one wrong value, in a step or in its header, is rejected.
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_conform::open::core_set;
 use klog_conform::open::corrupt::{self, Detection, reason, survey};
 use klog_conform::open::replay::{Failure, FailureKind, StaleCheck, replay};

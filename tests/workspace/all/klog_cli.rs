@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog::dump::{self, Dump};
+use klog::cli::dump::{self, Dump};
 use tempfile::TempDir;
 
 use crate::support::{CommandResult, run};

@@ -1,6 +1,6 @@
 //! Reassignments (KIP-455), in the model and on the real code.
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_conform::open::crash_points;
 use klog_conform::open::kafka::driver::check_size;
 use klog_conform::open::log_validation::bounds;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use klog::disk::{Disk, FsDisk, MemDisk};
 use klog::replica::log_state::EpochCache;
+use klog::storage::disk::{Disk, FsDisk, MemDisk};
 use klog::types::{Epoch, Offset};
 use klog_conform::open::adapter::{CrashKind, Storage, recover};
 use klog_conform::open::crash_points::{CrashPointCounts, check};

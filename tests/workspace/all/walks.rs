@@ -6,7 +6,7 @@
 use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_conform::open::replay::{Failure, StaleCheck, replay};
 use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;

@@ -1,7 +1,7 @@
 //! Describes one replay in plain words: the trace's rules, and how far the implementation follows
 //! the trace.
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::record::{diverges_at, split_enabled};

@@ -3,7 +3,7 @@
 //! A topic that is deleted and created again has several *incarnations*.
 
 use klog::types::ErrorCode;
-use klog::wire::{self, Api, TopicId};
+use klog::wire::{self, ApiId, TopicId};
 
 use super::Place;
 use super::client::{Client, Request};
@@ -37,7 +37,7 @@ impl Client {
             timeout_ms: TIMEOUT_MS,
             validate_only: false,
         };
-        let request = Request::new(self.rng.version(Api::CreateTopics.versions()), &message);
+        let request = Request::new(self.rng.version(ApiId::CreateTopics.versions()), &message);
         let reply = self.call(broker, request).await?;
         Some(self.decode::<wire::CreateTopicsResponse<'_>>(&reply)?.topics.first()?.error)
     }
@@ -122,7 +122,7 @@ impl Client {
     ) -> Option<ErrorCode> {
         let topics = Some(vec![wire::TopicPartitions { name, partitions: vec![partition] }]);
         let message = wire::ElectLeadersRequest { election_type, topics, timeout_ms: TIMEOUT_MS };
-        let request = Request::new(self.rng.version(Api::ElectLeaders.versions()), &message);
+        let request = Request::new(self.rng.version(ApiId::ElectLeaders.versions()), &message);
         let reply = self.call(broker, request).await?;
         let response: wire::ElectLeadersResponse<'_> = self.decode(&reply)?;
         Some(response.topics.first()?.partitions.first()?.error)
@@ -142,7 +142,7 @@ impl Client {
         let partitions = vec![wire::DeleteRecordsPartition { partition, offset }];
         let topics = vec![wire::DeleteRecordsTopic { name, partitions }];
         let message = wire::DeleteRecordsRequest { topics, timeout_ms: wait_ms as i32 };
-        let request = Request::new(self.rng.version(Api::DeleteRecords.versions()), &message);
+        let request = Request::new(self.rng.version(ApiId::DeleteRecords.versions()), &message);
         let number = self.scene.judge(|judge| {
             let (asked, verdict) = judge.asked(place);
             asked.deletes(to, verdict)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klog::types::{BrokerId, ErrorCode};
-use klog::wire::{self, CorrelationId, RequestMessage, ResponseMessage, TopicId};
+use klog::wire::{self, CorrelationId, RequestCodec, ResponseCodec, TopicId};
 use klog_host::Socket;
 
 use super::work::Habits;
@@ -78,7 +78,7 @@ pub struct Client {
 }
 
 impl Request {
-    pub fn new<'a>(version: i16, message: &impl RequestMessage<'a>) -> Self {
+    pub fn new<'a>(version: i16, message: &impl RequestCodec<'a>) -> Self {
         let mut frame = Vec::with_capacity(128);
         wire::encode_versioned_request(&mut frame, version, CorrelationId(0), Some("c"), message);
         Self { frame, version, wait: Some(Duration::ZERO) }
@@ -304,7 +304,7 @@ impl Client {
         self.hang_up(broker)
     }
 
-    pub fn decode<'a, M: ResponseMessage<'a>>(&self, reply: &'a Reply) -> Option<M> {
+    pub fn decode<'a, M: ResponseCodec<'a>>(&self, reply: &'a Reply) -> Option<M> {
         let decoded = wire::decode_versioned_response(&reply.frame, reply.version);
         decoded.map(|it| it.1).map_err(|error| self.garbled(reply.broker, &error.to_string())).ok()
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use klog::types::ErrorCode;
-use klog::wire::{Api, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use klog::wire::{ApiId, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::client::Client;
 use super::reads::{Fetch, Wanted};
@@ -87,7 +87,7 @@ impl Consumer {
             parts,
             max_bytes: limit(),
             version: rng
-                .version(*Api::FetchByName.versions().start()..=*Api::Fetch.versions().end()),
+                .version(*ApiId::FetchByName.versions().start()..=*ApiId::Fetch.versions().end()),
             max_wait_ms: rng.one_of(&[0, 50, 300, 500]),
             min_bytes: rng.one_of(&[0, 1, 1, 1, 500, 20_000]),
         }

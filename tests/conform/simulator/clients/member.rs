@@ -2,7 +2,7 @@
 //! of the first topic.
 
 use klog::types::ErrorCode;
-use klog::wire::{self, Api};
+use klog::wire::{self, ApiId};
 
 use super::client::{Client, Request};
 use super::{Place, work};
@@ -29,7 +29,7 @@ impl Client {
     pub async fn find_coordinator(&mut self, broker: u8, group: usize) -> Option<u8> {
         let key = &group_name(group);
         let message = wire::FindCoordinatorRequest { key, key_type: 0, keys: vec![key] };
-        let version = self.rng.version(Api::FindCoordinator.versions());
+        let version = self.rng.version(ApiId::FindCoordinator.versions());
         let reply = self.call(broker, Request::new(version, &message)).await?;
         let response: wire::FindCoordinatorResponse<'_> = self.decode(&reply)?;
         Some(response.broker_id.or_else(|| response.coordinators.first()?.broker_id)?.0 as u8)
@@ -51,7 +51,7 @@ impl Client {
             retention_time_ms: -1,
             topics: vec![wire::CommitTopic { name: &name, partitions }],
         };
-        let version = self.rng.version(Api::OffsetCommit.versions());
+        let version = self.rng.version(ApiId::OffsetCommit.versions());
         let reply = self.call(broker, Request::new(version, &message)).await?;
         let response: wire::OffsetCommitResponse<'_> = self.decode(&reply)?;
         let told = response.topics.into_iter().flat_map(|it| it.partitions);
@@ -82,7 +82,7 @@ impl Client {
             let (topics, groups) = (one.topics.clone(), vec![one]);
             let message =
                 wire::OffsetFetchRequest { group_id, topics, groups, require_stable: false };
-            let version = self.rng.version(2..=*Api::OffsetFetch.versions().end());
+            let version = self.rng.version(2..=*ApiId::OffsetFetch.versions().end());
             let reply = self.call(broker, Request::new(version, &message)).await?;
             let mut response: wire::OffsetFetchResponse<'_> = self.decode(&reply)?;
             let topics;
@@ -174,7 +174,7 @@ impl Member {
             protocols: vec![wire::JoinProtocol { name: "signed", metadata: &[] }],
             reason: None,
         };
-        let request = Request::new(self.client.rng.version(Api::JoinGroup.versions()), &message);
+        let request = Request::new(self.client.rng.version(ApiId::JoinGroup.versions()), &message);
         let reply = self.client.call(broker, request.waiting(session_ms)).await?;
         let joined: wire::JoinGroupResponse<'_> = self.client.decode(&reply)?;
         if matches!(joined.error, ErrorCode::None | ErrorCode::MemberIdRequired) {
@@ -198,7 +198,7 @@ impl Member {
             protocol_name: Some("signed"),
             assignments: assignments.collect(),
         };
-        let request = Request::new(self.client.rng.version(Api::SyncGroup.versions()), &message);
+        let request = Request::new(self.client.rng.version(ApiId::SyncGroup.versions()), &message);
         let reply = self.client.call(broker, request.waiting(session_ms)).await?;
         let synced: wire::SyncGroupResponse<'_> = self.client.decode(&reply)?;
         let partition = partition_of(self.group, self.client.scene.work.offsets_partitions);
@@ -217,7 +217,7 @@ impl Member {
         let (group_id, member_id) = (&group_name(self.group), &self.id);
         let message =
             wire::HeartbeatRequest { group_id, generation_id, member_id, group_instance_id: None };
-        let request = Request::new(self.client.rng.version(Api::Heartbeat.versions()), &message);
+        let request = Request::new(self.client.rng.version(ApiId::Heartbeat.versions()), &message);
         let reply = self.client.call(broker, request).await?;
         Some(self.client.decode::<wire::HeartbeatResponse>(&reply)?.error)
     }
@@ -228,7 +228,7 @@ impl Member {
         let members =
             vec![wire::LeavingMember { member_id, group_instance_id: None, reason: None }];
         let message = wire::LeaveGroupRequest { group_id, member_id, members };
-        let request = Request::new(self.client.rng.version(Api::LeaveGroup.versions()), &message);
+        let request = Request::new(self.client.rng.version(ApiId::LeaveGroup.versions()), &message);
         let reply = self.client.call(broker, request).await?;
         Some(self.client.decode::<wire::LeaveGroupResponse<'_>>(&reply)?.error)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klog::types::ErrorCode;
-use klog::wire::{self, Api};
+use klog::wire::{self, ApiId};
 
 use super::Place;
 use super::client::{Client, Layout};
@@ -167,8 +167,13 @@ impl Probe {
     async fn read(&mut self, leader: u8, layout: &Layout, offset: u64) -> Attempt<Fetched> {
         let (place, layout, max_bytes) = (self.place, layout.clone(), 1 << 20);
         let parts = vec![Wanted { place, layout, offset, max_bytes }];
-        let fetch =
-            Fetch { version: Api::Fetch.version(), max_wait_ms: 0, min_bytes: 0, max_bytes, parts };
+        let fetch = Fetch {
+            version: ApiId::Fetch.version(),
+            max_wait_ms: 0,
+            min_bytes: 0,
+            max_bytes,
+            parts,
+        };
         let fetched = self.client.fetch(leader, &fetch).await.and_then(|mut it| it.pop());
         match fetched.ok_or_else(silent(leader))? {
             it if it.error == ErrorCode::None || it.start > Some(offset) => Ok(it),

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use klog::log::batch::{self, CODECS};
+use klog::storage::log::batch::{self, CODECS};
 use klog::types::ErrorCode;
-use klog::wire::{self, Api};
+use klog::wire::{self, ApiId};
 
 use super::Place;
 use super::client::{Client, Reply, Request};
@@ -88,7 +88,7 @@ impl Client {
         let timeout_ms = (self.habits.timeout_ms * self.rng.one_of(&[1, 1, 6]) / 2) as i32;
         let topics = topics.collect();
         let message = wire::ProduceRequest { transactional_id: None, acks, timeout_ms, topics };
-        let mut request = Request::new(self.rng.version(Api::Produce.versions()), &message);
+        let mut request = Request::new(self.rng.version(ApiId::Produce.versions()), &message);
         request.wait = request.wait.filter(|_| acks != 0);
         request
     }
@@ -186,7 +186,7 @@ impl Producer {
             producer_id: -1,
             producer_epoch: -1,
         };
-        let version = self.client.rng.version(Api::InitProducerId.versions());
+        let version = self.client.rng.version(ApiId::InitProducerId.versions());
         let broker = self.client.any_broker();
         let reply = self.client.call(broker, Request::new(version, &message).waiting(1000)).await?;
         let response: wire::InitProducerIdResponse = self.client.decode(&reply)?;

@@ -1,7 +1,7 @@
 //! Fetch, ListOffsets and OffsetForLeaderEpoch, in any version. The judge sees every response.
 
 use klog::types::{Epoch, ErrorCode, Offset};
-use klog::wire::{self, Api, IsolationLevel, TopicId};
+use klog::wire::{self, ApiId, IsolationLevel, TopicId};
 
 use super::Place;
 use super::client::{Client, Layout, Reply, Request};
@@ -67,7 +67,7 @@ impl Fetch {
             forgotten_topics: Vec::new(),
             rack_id: "",
         };
-        if Api::FetchByName.versions().contains(&self.version) {
+        if ApiId::FetchByName.versions().contains(&self.version) {
             return Request::new(self.version, &old);
         }
         let by_id = |it: wire::NamedFetchTopic<'_>| wire::FetchTopic {
@@ -94,7 +94,7 @@ impl Client {
     /// Sends a fetch, and returns one result per partition.
     pub async fn fetch(&mut self, broker: u8, fetch: &Fetch) -> Option<Vec<Fetched>> {
         let reply = self.call(broker, fetch.request().waiting(fetch.max_wait_ms)).await?;
-        let told: Vec<_> = if Api::FetchByName.versions().contains(&fetch.version) {
+        let told: Vec<_> = if ApiId::FetchByName.versions().contains(&fetch.version) {
             let response: wire::FetchByNameResponse<'_> = self.decode(&reply)?;
             response.topics.into_iter().flat_map(|it| it.partitions).collect()
         } else {
@@ -162,7 +162,7 @@ impl Client {
         let (partition, current_leader_epoch) = (place.partition, Some(Epoch(layout.epoch)));
         let partitions = vec![wire::ListPartition { partition, current_leader_epoch, timestamp }];
         let (name, version) =
-            (Place::name(place.topic), self.rng.version(Api::ListOffsets.versions()));
+            (Place::name(place.topic), self.rng.version(ApiId::ListOffsets.versions()));
         let message = wire::ListOffsetsRequest {
             replica_id: None,
             isolation_level: IsolationLevel::ReadUncommitted,
@@ -207,7 +207,7 @@ impl Client {
         let topic = &Place::name(place.topic);
         let topics = vec![wire::OffsetForLeaderTopic { topic, partitions }];
         let message = wire::OffsetForLeaderEpochRequest { replica_id: None, topics };
-        let version = self.rng.version(Api::OffsetForLeaderEpoch.versions());
+        let version = self.rng.version(ApiId::OffsetForLeaderEpoch.versions());
         let reply = self.call(broker, Request::new(version, &message)).await?;
         let response: wire::OffsetForLeaderEpochResponse<'_> = self.decode(&reply)?;
         let told = response.topics.into_iter().flat_map(|it| it.partitions);

@@ -5,7 +5,7 @@
 
 use std::io::Write as _;
 
-use klog::log::batch::{self, BatchError, HEADER_BYTES, NewHeader, NewRecord};
+use klog::storage::log::batch::{self, BatchError, HEADER_BYTES, NewHeader, NewRecord};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Place;

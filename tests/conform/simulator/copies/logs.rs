@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use klog::log::batch::{self, BatchHeader};
+use klog::storage::log::batch::{self, BatchHeader};
 use klog_host::{Files, Open};
 
 use crate::open::simulator::plan::DATA;

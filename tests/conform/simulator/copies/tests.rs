@@ -1,6 +1,6 @@
 //! Tests that a lost record is tolerated only if a failure has destroyed its last copy.
 
-use klog::log::batch::{self, NewRecord};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::Offset;
 use klog::wire::TopicId;
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use klog::client::Connection;
-use klog::log::batch::{self, NewRecord};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerId, ErrorCode};
 use klog::wire;
 use klog::witness::line::Line;

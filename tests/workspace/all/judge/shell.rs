@@ -7,12 +7,12 @@ use std::sync::mpsc::{self, Receiver};
 use klog::controller::{
     Controller, ControllerEffect, ControllerInput, Elr, LogReport, RecoveryInput,
 };
-use klog::log::batch::{self, NewRecord};
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerState, Effect, FetchRequest,
     FetchResponse, Input, LogShape, MetadataImage, RequestId,
 };
 use klog::replica::{Config, Replica};
+use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
 use klog::witness::line::{Ending, Line};

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use klog::log::batch;
+use klog::storage::log::batch;
 
 use super::super::Place;
 use super::super::member::partition_of_name;

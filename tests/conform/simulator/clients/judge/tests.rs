@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use klog::log::batch::{self, CODECS};
+use klog::storage::log::batch::{self, CODECS};
 use klog::types::{Epoch, ErrorCode, Offset};
 use klog::wire::TopicId;
 

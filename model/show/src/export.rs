@@ -100,7 +100,7 @@ fn rust_test(trace: &Trace) -> String {
     format!(
         "//! {}.
 
-use klog::disk::MemDisk;
+use klog::storage::disk::MemDisk;
 use klog_conform::open::replay::{{StaleCheck, replay}};
 use klog_trace::open::Trace;
 

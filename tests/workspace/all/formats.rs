@@ -5,6 +5,7 @@ use std::fs;
 
 use klog_check::cli::formats::{Document, Line};
 use klog_check::cli::suite::SuiteFile;
+use klog_check::protocol_file::{ProtocolFile, SHIPPED};
 use klog_trace::open::trace::{Header, Start, Step};
 use roxmltree::Node;
 use schemars::JsonSchema;
@@ -47,6 +48,18 @@ fn suite_schema() -> Value {
 fn the_schema_of_a_suite_is_made_from_the_types() {
     let text = serde_json::to_string_pretty(&suite_schema()).expect("a schema is plain data");
     golden("docs/suite.schema.json", &(text + "\n"));
+}
+
+#[test]
+fn the_schema_of_a_protocol_file_is_made_from_the_types() {
+    let generator = SchemaSettings::draft2020_12().into_generator();
+    let schema: Value = generator.into_root_schema_for::<ProtocolFile>().into();
+    let text = serde_json::to_string_pretty(&schema).expect("a schema is plain data");
+    golden("docs/protocol.schema.json", &(text + "\n"));
+    for (name, text) in SHIPPED {
+        let value = serde_json::from_str(text).expect(name);
+        assert_eq!(refused(&schema, &schema, &value, ""), Vec::<String>::new(), "{name}");
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The broker's modules are layered. A parent module's comment lists its submodules in a table, and
 //! each submodule may use only those listed below it. The model's protocol uses nothing from
-//! the search.
+//! the search, and no code uses the facades in `compat`.
 
 use crate::support::{files, read};
 
@@ -53,17 +53,99 @@ fn a_file_of_the_broker_uses_only_those_below_it() {
 
 #[test]
 fn the_protocol_does_not_use_the_rest_of_the_model() {
-    let head = read("model/src/protocol.rs");
-    let own = [names_after(&head, "mod "), vec!["protocol", "deprecated"]].concat();
     let mut found = Vec::new();
-    for file in files(".rs").iter().filter(|it| it.starts_with("model/src/protocol")) {
+    for file in files(".rs").iter().filter(|file| file.starts_with("model/src/protocol")) {
         let code = without_comments(&read(file));
-        let foreign = names_after(&code, "crate::").into_iter().filter(|it| !own.contains(it));
+        let used = names_after(&code, "crate::open::").into_iter();
+        let foreign = used.filter(|name| *name != "protocol");
         found.extend(foreign.map(|name| format!("{file} uses {name}")));
     }
     // The one exception: the macro that defines the rules also generates their mutants, so that no
     // rule can lack them.
-    assert_eq!(found, ["model/src/protocol/rules.rs uses mutants"]);
+    assert_eq!(found, ["model/src/protocol/rules.rs uses studies"]);
+}
+
+/// The crates whose released paths all belong to the facade, with their source folders.
+const WITH_OPEN: [(&str, &str); 3] = [
+    ("klog_trace", "traces/src/"),
+    ("klog_model", "model/src/"),
+    ("klog_conform", "tests/conform/"),
+];
+
+/// The facade of `klog` shares its modules with the core. These are its closed and moved items.
+const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
+    ("klog::", &["log", "data", "disk", "compare", "demo", "dump", "operator"]),
+    ("replica::io::", &["Input", "Effect"]),
+    ("wire::", &["Api", "Request", "RequestHeader", "RequestMessage", "ResponseMessage"]),
+    ("wire::", &["decode_request", "decode_versioned_request"]),
+];
+
+/// The files that may use a facade, by the start of their path.
+const MAY_USE_A_FACADE: [(&str, &str); 6] = [
+    ("impl/src/witness/line.rs", "a process log stores the closed inputs and effects"),
+    ("tests/conform/judge", "it reads process logs"),
+    ("tests/workspace/all/judge", "it writes process logs"),
+    ("impl/src/node/error.rs", "the released `NodeError` has the closed `Api`"),
+    ("impl/src/wire/tests/released.rs", "it tests the facade"),
+    ("impl/src/replica/tests/robustness.rs", "it tests the facade"),
+];
+
+/// Returns each item of a facade that a file names. A module may re-export its own facade.
+fn facade_items(file: &str, text: &str) -> Vec<String> {
+    let is_reexport = |line: &&str| line.starts_with("pub use ") && line.contains("compat::");
+    let lines: Vec<_> = text.lines().filter(|line| !is_reexport(line)).collect();
+    let code = without_comments(&lines.join("\n"));
+    let mut found = Vec::new();
+    let mut note = |prefix: &str, is_facade: &dyn Fn(&str) -> bool| {
+        let names = names_after(&code, prefix).into_iter().filter(|name| is_facade(name));
+        found.extend(names.map(|name| format!("{file} uses {prefix}{name}")));
+    };
+    note("compat::", &|_| true);
+    for (name, folder) in WITH_OPEN {
+        let is_facade = |name: &str| !["open", "main"].contains(&name);
+        note(&format!("{name}::"), &is_facade);
+        if file.starts_with(folder) {
+            note("crate::", &is_facade);
+        }
+    }
+    for (prefix, closed) in CLOSED_IN_KLOG {
+        let prefix =
+            if prefix == "klog::" && file.starts_with("impl/src/") { "crate::" } else { prefix };
+        note(prefix, &|name| closed.contains(&name));
+    }
+    found
+}
+
+#[test]
+fn nothing_uses_a_facade_without_a_reason() {
+    let mut unneeded = MAY_USE_A_FACADE.to_vec();
+    let mut found = Vec::new();
+    for file in files(".rs") {
+        if file.contains("/compat") || file.ends_with("all/layout.rs") {
+            continue;
+        }
+        let items = facade_items(&file, &read(&file));
+        if !MAY_USE_A_FACADE.iter().any(|(allowed, _)| file.starts_with(allowed)) {
+            found.extend(items);
+        } else if !items.is_empty() {
+            unneeded.retain(|(allowed, _)| !file.starts_with(allowed));
+        }
+    }
+    assert_eq!(found, [""; 0]);
+    assert_eq!(unneeded, []);
+}
+
+#[test]
+fn a_planted_use_of_a_facade_is_found() {
+    for (file, code) in [
+        ("model/src/search.rs", "use crate::fault::Fault;"),
+        ("model/check/src/cli.rs", "use klog_trace::Action;"),
+        ("impl/src/node.rs", "use crate::wire::{self, Api};"),
+        ("impl/src/node.rs", "use crate::log::Log;"),
+        ("model/engine/src/search.rs", "use crate::compat::root;"),
+    ] {
+        assert_eq!(facade_items(file, code).len(), 1, "{code}");
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 #[cfg(feature = "mutants")]
 extern crate klog_mutated as klog;
 
+mod actor_model;
 mod anomalies;
 mod cases;
 mod chaos;
@@ -32,6 +33,7 @@ mod mutated;
 mod own_rules;
 mod process;
 mod proof;
+mod protocol_files;
 mod reassignment;
 mod recovery;
 mod replay;

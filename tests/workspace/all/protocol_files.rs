@@ -1,1 +1,121 @@
-//! Protocol files.
+//! Protocols as files, `fluss-0.9`, and the questions of docs/extending.md.
+
+use std::fs;
+
+use klog_check::names;
+use serde_json::json;
+use tempfile::{TempDir, tempdir};
+
+use crate::support::{CommandResult, read, run_in, run_in_shell, unwrapped};
+
+const FILE: &str = r#"{
+  "base": "klog",
+  "faults": [{"fault": "KIP-101", "source": "Log.java"}],
+  "rules": [{"rule": "follower_hw: leo", "source": "Fetcher.java"}]
+}"#;
+const EXPANDED: &str = "klog+truncate-to-hw+own:(follower_hw: leo)";
+const TRACE: &str = "traces/diverge/without-epochs.jsonl";
+
+fn folder_with(bytes: &[u8]) -> TempDir {
+    let folder = tempdir().expect("a folder");
+    fs::write(folder.path().join("mine.json"), bytes).expect("a file");
+    folder
+}
+
+fn search(folder: &TempDir, protocol: &str) -> CommandResult {
+    run_in(folder.path(), "check", &["run", "--scenario", "one-crash", "--protocol", protocol])
+}
+
+#[test]
+fn a_file_is_its_base_with_its_changes_however_it_was_saved() {
+    let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
+    let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [FILE.as_bytes(), windows.as_bytes(), &utf16] {
+        let ran = search(&folder_with(bytes), "mine.json");
+        assert_eq!(ran.code, Some(12), "{}", ran.err);
+        assert!(ran.out.starts_with(&format!("one-crash under {EXPANDED}\n")), "{}", ran.out);
+    }
+}
+
+#[test]
+fn a_file_takes_further_faults_and_can_amend_a_shipped_one() {
+    let amended = r#"{"base": "fluss-0.9", "rules": [{"rule": "follower_hw: hw", "source": ""}]}"#;
+    let folder = folder_with(amended.as_bytes());
+    let protocol = names::protocol_or_file("mine.json+KIP-279", folder.path()).expect("a protocol");
+    assert_eq!(protocol.name, "fluss-0.9");
+    assert_eq!(protocol.added(), ["epoch-lookup-exact", "own:(follower_hw: hw)"]);
+}
+
+#[test]
+fn compare_and_suites_read_a_file() {
+    let folder = folder_with(FILE.as_bytes());
+    let ran = run_in(folder.path(), "check", &["compare", "mine.json", "klog", "--trace", TRACE]);
+    assert!(ran.out.starts_with("mine.json and klog diverge at"), "{}{}", ran.out, ran.err);
+
+    let row = json!({"scenario": "one-crash", "protocol": "../mine.json",
+        "property": "committed-survives", "expect": "violated"});
+    fs::create_dir(folder.path().join("suites")).expect("a folder");
+    fs::write(folder.path().join("suites/one.json"), json!({"rows": [row]}).to_string()).unwrap();
+    let ran = run_in(folder.path(), "check", &["suite", "suites/one.json"]);
+    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
+}
+
+#[test]
+fn a_mistake_in_a_file_gets_one_line_with_its_place() {
+    for (from, to, says) in [
+        ("KIP-101", "truncate-to-hwm", "mine.json: line 3: unknown fault `truncate-to-hwm`"),
+        ("follower_hw: leo", "follower_hw: lea", "mine.json: line 4: "),
+        ("\"klog\"", "\"mine.json\"", "mine.json: line 2: unknown protocol `mine.json`"),
+        (", \"source\": \"Log.java\"", "", "missing field `source` at line 3"),
+        ("\"rules\"", "\"rule\"", "unknown field `rule`"),
+    ] {
+        let ran = search(&folder_with(FILE.replace(from, to).as_bytes()), "mine.json");
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+        assert!(ran.err.contains(says), "{}", ran.err);
+    }
+    let ran = search(&folder_with(&vec![b' '; 2 << 20]), "mine.json");
+    assert!(ran.err.contains("at most 1 MiB"), "{}", ran.err);
+    assert!(search(&folder_with(b""), "other.json").err.starts_with("check: other.json: "));
+}
+
+/// Links and traces are resolved by `names::protocol`, and may come from anybody.
+#[test]
+fn a_link_cannot_name_a_file() {
+    let folder = folder_with(FILE.as_bytes());
+    let path = folder.path().join("mine.json");
+    let error = names::protocol(path.to_str().expect("UTF-8")).expect_err("no file is read");
+    assert!(error.starts_with("unknown protocol"), "{error}");
+}
+
+/// Runs each command in a table of docs/extending.md, and looks for the result that its row quotes.
+fn assert_table(heading: &str, rows: usize) {
+    let page = read("docs/extending.md");
+    let section = page.split(heading).nth(1).expect(heading).split("\n#").next().expect("text");
+    let table: Vec<_> = section.lines().filter(|line| line.contains("`check run ")).collect();
+    assert_eq!(table.len(), rows);
+    for row in table {
+        let quoted: Vec<_> = row.split('`').skip(1).step_by(2).collect();
+        let at = quoted.iter().position(|text| text.starts_with("check run ")).expect("a command");
+        let ran = run_in_shell("check", "", &quoted[at]["check ".len()..]);
+        assert!(unwrapped(&ran.out).contains(quoted[at + 1]), "{row}\n{}{}", ran.out, ran.err);
+    }
+}
+
+#[test]
+fn the_three_losses_of_fluss_are_found() {
+    assert_table("### Apache Fluss", 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_four_public_questions_have_the_answers_of_the_manual() {
+    assert_table("### Questions from public threads", 4);
+}
+
+#[test]
+#[ignore = "slow"]
+fn prove_reads_a_file() {
+    let ran =
+        run_in(folder_with(FILE.as_bytes()).path(), "check", &["prove", "--protocol=mine.json"]);
+    assert_eq!(ran.code, Some(12), "{}{}", ran.out, ran.err);
+}

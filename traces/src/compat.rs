@@ -24,6 +24,7 @@ pub use told::Told;
 pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};
 pub use view::{
     BrokerView, ClusterView, ControllerView, EpochStart, Life, ProcessState, Record, Role, World,
+    open_world,
 };
 
 pub mod message {

@@ -50,10 +50,47 @@ impl<T: Released> Released for Option<T> {
     }
 }
 
+impl<T: Released> Released for Box<T> {
+    type Open = Box<T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        Box::new(T::to_open(self))
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        Box::new(T::from_open(open))
+    }
+}
+
+impl<T: Released, E: Clone> Released for Result<T, E> {
+    type Open = Result<T::Open, E>;
+
+    fn to_open(&self) -> Self::Open {
+        self.as_ref().map(T::to_open).map_err(E::clone)
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        open.as_ref().map(released).map_err(E::clone)
+    }
+}
+
+impl<Label: Clone, T: Released> Released for (Label, T) {
+    type Open = (Label, T::Open);
+
+    fn to_open(&self) -> Self::Open {
+        (self.0.clone(), self.1.to_open())
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        (open.0.clone(), released(&open.1))
+    }
+}
+
 /// Defines a closed struct or enum, and implements [`Released`] field by field.
 ///
-/// A field is cloned, or converted if it is marked `as open`. After `else`, a struct gives a value
-/// to each field that only the open type has, and an enum pairs the variants whose names differ.
+/// A field is cloned, or converted if it is marked `as open`. Any other mark names a module with
+/// its own `to_open` and `from_open`. After `else`, a struct gives a value to each field that only
+/// the open type has, and an enum pairs the variants whose names differ.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! closed {
@@ -129,6 +166,7 @@ macro_rules! closed {
     };
     (@$direction:ident $value:expr) => { Clone::clone($value) };
     (@$direction:ident $value:expr, open) => { $crate::Released::$direction($value) };
+    (@$direction:ident $value:expr, $module:ident) => { $module::$direction($value) };
 }
 
 /// Defines a closed enum without fields, and a table of its ids and sentences.

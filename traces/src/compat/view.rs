@@ -91,6 +91,11 @@ pub trait World {
     }
 }
 
+/// Presents a closed world as an open one.
+pub fn open_world(world: &impl World) -> impl open::World {
+    Opened::new(world)
+}
+
 /// A closed world as an open one.
 pub(super) struct Opened<'a, W> {
     world: &'a W,

@@ -35,6 +35,8 @@ enum Change {
     Rules(Arc<dyn Fn(&mut Rules) + Send + Sync>),
     Recovery(RecoveryFault),
     Fix(ProposedFix),
+    /// Rules that exist only in their open form. [`Protocol::rules`] leaves them out.
+    Open(open::CustomRules),
 }
 
 impl fmt::Debug for CustomRules {
@@ -107,6 +109,10 @@ impl Released for Protocol {
                 Change::Rules(_) => protocol.with_custom(own.name.clone(), |_| ()),
                 Change::Fix(fix) => protocol.with_proposed_fix(fix),
                 Change::Recovery(_) => protocol,
+                Change::Open(ref rules) => {
+                    protocol.own.push(rules.clone());
+                    protocol
+                }
             };
         }
         protocol
@@ -143,6 +149,18 @@ impl Protocol {
 
     pub(super) fn can_express(open: &open::Protocol) -> bool {
         Self::with_names(&open.name, &open.fault_names()).is_some()
+    }
+
+    /// Converts a protocol with its custom rules, if the release had all of its faults.
+    #[inline]
+    pub(super) fn of_open(open: &open::Protocol) -> Option<Self> {
+        let names = open.fault_names();
+        let (faults, custom) = names.split_at(open.faults.len());
+        let mut protocol = Self::with_names(&open.name, faults)?;
+        for (name, rules) in custom.iter().zip(&open.own) {
+            protocol = protocol.with_change(name, Change::Open(rules.clone()));
+        }
+        Some(protocol)
     }
 
     /// Returns the protocol with these faults, if the release had all of them.
@@ -205,7 +223,7 @@ impl Protocol {
         let inherited = RecoveryFault::OF_KAFKA.into_iter().filter(|_| self.is_kafka());
         let added = self.own.iter().filter_map(|own| match own.change {
             Change::Recovery(fault) => Some(fault),
-            Change::Rules(_) | Change::Fix(_) => None,
+            Change::Rules(_) | Change::Fix(_) | Change::Open(_) => None,
         });
         inherited.chain(added).collect()
     }

@@ -137,9 +137,13 @@ impl System {
 
     #[inline]
     pub fn step(&self, before: &State<'_>, action: Action) -> Outcome<'_> {
-        let outcome = self.open.step(&self.open_state(before), action.to_open());
-        let open::Outcome { row, sent, answers, discarded, idle, published_to } = outcome;
-        Outcome { row: self.closed_state(&row), sent, answers, discarded, idle, published_to }
+        self.closed_outcome(&self.open.step(&self.open_state(before), action.to_open()))
+    }
+
+    /// The closed system that stands for an open one, if the release had all of its faults.
+    #[inline]
+    pub fn of_open(open: &open::System) -> Option<Self> {
+        Some(Self::of(Protocol::of_open(&open.protocol)?, open.for_thread()))
     }
 
     /// The open system that this one stands for.
@@ -165,6 +169,19 @@ impl System {
     pub fn open_outcome(&self, outcome: &Outcome<'_>) -> open::Outcome<'_> {
         open::Outcome {
             row: self.open_state(&outcome.row),
+            sent: outcome.sent.clone(),
+            answers: outcome.answers.clone(),
+            discarded: outcome.discarded.clone(),
+            idle: outcome.idle,
+            published_to: outcome.published_to.clone(),
+        }
+    }
+
+    /// The inverse of [`Self::open_outcome`].
+    #[inline]
+    pub fn closed_outcome(&self, outcome: &open::Outcome<'_>) -> Outcome<'_> {
+        Outcome {
+            row: self.closed_state(&outcome.row),
             sent: outcome.sent.clone(),
             answers: outcome.answers.clone(),
             discarded: outcome.discarded.clone(),

@@ -1,7 +1,7 @@
 //! Equivalence classes of steps, by the conditions that decided a step and by its effects.
 //!
-//! Two steps of one class differ only in numbers. [`Class::of`] reduces each fact that a rule reads
-//! to what matters: which of two epochs is newer, not how large they are.
+//! Two steps of one class differ only in numbers. [`Class::of_step`] reduces each fact that a rule
+//! reads to what matters: which of two epochs is newer, not how large they are.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -12,7 +12,9 @@ use klog_model::open::system::network;
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_trace::open::action::Node;
 use klog_trace::open::view::Outcome as ProposalOutcome;
-use klog_trace::open::{Acks, Action, BrokerView, Image, Message, ProcessState, Role};
+use klog_trace::open::{
+    Acks, Action, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
+};
 
 /// Defines enums with a label for each value. Labels are part of the JSON keys of `conform core`.
 macro_rules! facts {
@@ -99,7 +101,7 @@ const EPOCHS: &[&str] = &["older", "same", "newer"];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Class {
     /// An index into [`Action::KINDS`].
-    kind: u8,
+    pub(crate) kind: u8,
     acks: Option<Acks>,
     response: Response,
     /// The acting broker's status before and after the step.
@@ -118,19 +120,29 @@ pub struct Class {
 
 impl Class {
     /// Classifies the step from `before` to `after`.
-    pub fn of(before: &State<'_>, action: Action, after: &Outcome<'_>) -> Self {
+    pub fn of_step(before: &State<'_>, action: Action, after: &Outcome<'_>) -> Self {
+        Self::between(before, &after.row, action, &after.sent, &after.answers)
+    }
+
+    pub(crate) fn between(
+        before: &impl Snapshot,
+        after: &impl Snapshot,
+        action: Action,
+        sent: &[Envelope],
+        answers: &[ClientResponse],
+    ) -> Self {
         let acting = action.nodes().map(|[_, acting]| acting);
-        let views = acting.map(|n| (before.broker(n), after.row.broker(n)));
+        let views = acting.map(|n| (before.view_of(n), after.view_of(n)));
         let receiver = views.map(|(old, _)| old);
         let delivery = Delivery::of(before, action);
         let own = match action {
             Action::DeliverAlterPartition { .. } | Action::AskOldController { .. } => {
-                Some(before.controller().image.leader_epoch)
+                Some(before.image().leader_epoch)
             }
             _ => receiver.and_then(|view| view.role.epoch()),
         };
         let epoch = delivery.epoch.map(|epoch| Some(epoch).cmp(&own));
-        let response = response(action, &delivery, after);
+        let response = response(action, &delivery, sent, answers);
         // Ignore what cannot affect the step. The fetch position matters only if the receiver leads
         // in the fetch's epoch. The ISR matters to a fetch only if the leader serves that fetch.
         let same_epoch = epoch == Some(Ordering::Equal);
@@ -150,7 +162,7 @@ impl Class {
             last: leader.zip(delivery.fetch).map(|(leader, fetch)| last_epoch(leader, fetch.last)),
             log: views.map_or(LogChange::Same, |(old, new)| log(old, new)),
             hw: views.map_or(Ordering::Equal, |(old, new)| new.hw.cmp(&old.hw)),
-            change: change(&before.controller().image, &after.row.controller().image),
+            change: change(before.image(), after.image()),
         }
     }
 
@@ -239,6 +251,34 @@ pub fn uncovered_values<'a>(classes: impl Iterator<Item = &'a Class>) -> (Vec<St
     (possible.difference(&covered).map(describe).collect(), possible.len())
 }
 
+/// What is read of a state to classify a step from it.
+pub(crate) trait Snapshot {
+    fn view_of(&self, broker: Node) -> &BrokerView;
+    /// The controller's image.
+    fn image(&self) -> &Image;
+    /// The image at this position in the broker's queue of metadata records.
+    fn unread_image(&self, broker: Node, position: usize) -> Option<&Image>;
+    fn delivered_by(&self, action: Action) -> Option<&Message>;
+}
+
+impl Snapshot for State<'_> {
+    fn view_of(&self, broker: Node) -> &BrokerView {
+        self.broker(broker)
+    }
+
+    fn image(&self) -> &Image {
+        &self.controller().image
+    }
+
+    fn unread_image(&self, broker: Node, position: usize) -> Option<&Image> {
+        network::unread(self, broker).nth(position).map(network::image_of)
+    }
+
+    fn delivered_by(&self, action: Action) -> Option<&Message> {
+        Some(&network::delivered(self, action)?.envelope.message)
+    }
+}
+
 /// The fetch offset and last epoch in a follower's request.
 #[derive(Clone, Copy)]
 struct FollowerPosition {
@@ -257,14 +297,13 @@ struct Delivery {
 }
 
 impl Delivery {
-    fn of(row: &State<'_>, action: Action) -> Self {
+    fn of(before: &impl Snapshot, action: Action) -> Self {
         if let Action::ApplyMetadata { broker, records } = action {
-            let newest = network::unread(row, broker).nth(usize::from(records) - 1);
-            let epoch = newest.map(|record| network::image_of(record).leader_epoch);
+            let newest = before.unread_image(broker, usize::from(records) - 1);
+            let epoch = newest.map(|image| image.leader_epoch);
             return Self { epoch, ..Self::default() };
         }
-        let message = network::delivered(row, action).map(|m| &*m.envelope.message);
-        message.map_or_else(Self::default, Self::message)
+        before.delivered_by(action).map_or_else(Self::default, Self::message)
     }
 
     fn message(message: &Message) -> Self {
@@ -303,13 +342,18 @@ fn response_in(message: &Message) -> Response {
 }
 
 /// Returns the response that the step delivers. If there is none, returns the response it sends.
-fn response(action: Action, delivery: &Delivery, after: &Outcome<'_>) -> Response {
+fn response(
+    action: Action,
+    delivery: &Delivery,
+    sent: &[Envelope],
+    answers: &[ClientResponse],
+) -> Response {
     let requester = action.nodes().map(|[from, _]| from);
     let sent = || {
-        let reply = after.sent.iter().find(|e| Some(e.to) == requester)?;
+        let reply = sent.iter().find(|e| Some(e.to) == requester)?;
         Some(response_in(&reply.message)).filter(|response| *response != Response::Nothing)
     };
-    let to_client = || after.answers.first().map(|reply| Response::Code(reply.error));
+    let to_client = || answers.first().map(|reply| Response::Code(reply.error));
     delivery.response.or_else(to_client).or_else(sent).unwrap_or(Response::Nothing)
 }
 

@@ -40,6 +40,7 @@ const THRESHOLDS: [u64; 7] = [600, 400, 300, 200, 150, 120, 100];
 
 /// A path of the model, with the class of each step.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct ClassifiedPath {
     /// Bounds under which every step is enabled.
     pub bounds: Bounds,
@@ -74,6 +75,7 @@ impl ClassifiedPath {
 
 /// The classes of all steps, and paths that cover them.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct CoreSet {
     /// The number of transitions in each reachable class of step.
     pub classes: BTreeMap<Class, u64>,
@@ -107,7 +109,7 @@ pub(crate) fn core_set_of(
     let (mut uncovered, mut counts, mut finders) = (BTreeMap::new(), Vec::new(), Vec::new());
     for scenario in scenarios {
         let system = System::new(protocol.clone(), scenario.bounds.clone());
-        let graph = Graph::explore(&system, threads, Class::of, |class| {
+        let graph = Graph::explore(&system, threads, Class::of_step, |class| {
             let number = *uncovered.entry(class).or_insert(counts.len());
             counts.resize(counts.len().max(number + 1), 0);
             counts[number] += 1;
@@ -313,7 +315,7 @@ pub(crate) fn classes_along(
 ) -> Vec<Class> {
     let mut classes = Vec::new();
     TraceBuilder::new(system, NAME).build(actions, |before, action, after| {
-        classes.push(Class::of(before, action, after));
+        classes.push(Class::of_step(before, action, after));
     });
     classes
 }

@@ -147,6 +147,7 @@ impl ShortestPaths {
 
 /// The result of [`replay_paths`].
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct CoverSummary {
     /// Steps executed on the implementation and compared.
     pub steps: u64,

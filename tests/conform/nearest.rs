@@ -14,6 +14,7 @@ use crate::open::adapter::{Cluster, IdleSource};
 
 /// The step of the model that best matches what the implementation did.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct NearestStep {
     /// Every action that was enabled.
     pub possible: Vec<Action>,

@@ -206,6 +206,7 @@ pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> 
 
 /// The result of [`check`].
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct CheckReport {
     /// The counts of the lockstep walk, and its first difference.
     pub walked: WalkSummary,

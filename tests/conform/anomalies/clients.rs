@@ -83,7 +83,7 @@ impl Clients {
     }
 
     /// Records the step that led to `world`, then polls. `poll` fetches from a broker at an offset.
-    pub fn after_step<E>(
+    pub fn record_step<E>(
         &mut self,
         step: Step<'_>,
         world: &impl World,
@@ -178,7 +178,7 @@ pub fn after_model_step(
     let produced = outcome.row.client().produced;
     let step = Step { action, answers: &outcome.answers, produced };
     let Ok(()) = clients
-        .after_step(step, &world, |at, from| Ok::<_, Infallible>(poll_model(&world, at, from)));
+        .record_step(step, &world, |at, from| Ok::<_, Infallible>(poll_model(&world, at, from)));
 }
 
 /// The response of a leader in the model to a consumer.
@@ -198,11 +198,11 @@ pub fn code_history<D: Storage>(trace: &Trace, on_ready: impl FnOnce()) -> Resul
     let bounds = &trace.header.bounds;
     let at = |step: usize| move |fault: AdapterError| format!("step {step}: {fault}");
     let mut cluster = Cluster::<D>::for_trace(trace).map_err(at(0))?;
-    let mut clients = ClusterClients::new(&cluster, bounds).map_err(at(0))?;
+    let mut clients = ClusterClients::for_cluster(&cluster, bounds).map_err(at(0))?;
     on_ready();
     for step in &trace.steps {
         let effects = cluster.apply(step, IdleSource::AsTold).and_then(|effects| {
-            clients.after_step(&mut cluster, step.action, &effects.answers)?;
+            clients.record_step(&mut cluster, step.action, &effects.answers)?;
             cluster.discard(&step.discarded)
         });
         effects.map_err(at(step.step))?;
@@ -222,7 +222,10 @@ pub struct ClusterClients {
 
 impl ClusterClients {
     /// Attaches clients to a cluster that has taken no step yet.
-    pub fn new<D: Storage>(cluster: &Cluster<D>, bounds: &Bounds) -> Result<Self, AdapterError> {
+    pub fn for_cluster<D: Storage>(
+        cluster: &Cluster<D>,
+        bounds: &Bounds,
+    ) -> Result<Self, AdapterError> {
         let brokers = (1..=cluster.brokers()).map(|id| broker_view(cluster, id));
         let brokers = brokers.collect::<Result<_, _>>()?;
         let view = ClusterView::new(brokers, cluster.observe_controller()?, bounds.policy());
@@ -231,7 +234,7 @@ impl ClusterClients {
 
     /// Records the cluster's last step and polls, unless the failures so far make data loss
     /// expected.
-    pub fn after_step<D: Storage>(
+    pub fn record_step<D: Storage>(
         &mut self,
         cluster: &mut Cluster<D>,
         action: Action,
@@ -249,7 +252,7 @@ impl ClusterClients {
         let produced = u8::try_from(cluster.produced()).unwrap_or(u8::MAX);
         let step = Step { action, answers, produced };
         let poll = |broker, from| poll_cluster(cluster, broker, from);
-        self.inner.after_step(step, &self.view, poll)?;
+        self.inner.record_step(step, &self.view, poll)?;
         self.polled_steps += usize::from(!self.inner.is_outside_claim());
         Ok(())
     }

@@ -80,7 +80,7 @@ pub fn run(args: &Args) -> u8 {
     }
     let text = match args.format {
         Format::Human => {
-            let figures = report::summary(&Figures::of(&verdicts, &bugs, &corpus));
+            let figures = report::summary(&Figures::new(&verdicts, &bugs, &corpus));
             format!("{}{figures}\n", report::describe_bugs(&bugs))
         }
         Format::Markdown => report::markdown(&verdicts, &bugs, &corpus),
@@ -142,7 +142,7 @@ fn document(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus, exit: u8) -> Va
     };
     json!({
         "schema": "klog-conform-mutants/1",
-        "figures": Figures::of(verdicts, bugs, corpus),
+        "figures": Figures::new(verdicts, bugs, corpus),
         "mutants": verdicts.iter().map(mutant).collect::<Vec<_>>(),
         "bugs": bugs.iter().map(bug).collect::<Vec<_>>(),
         "exit": exit,

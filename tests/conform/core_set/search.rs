@@ -41,7 +41,7 @@ pub fn greedy_walk<T>(
         for action in next {
             let before = system.state(&row);
             let outcome = system.step(&before, action);
-            let class = Class::of(&before, action, &outcome);
+            let class = Class::of_step(&before, action, &outcome);
             let is_new = uncovered.remove(&class).is_some();
             path.push((action, class));
             row = outcome.row.row();
@@ -82,7 +82,7 @@ fn nearest_uncovered<T>(
         for &action in &actions {
             explored += 1;
             let outcome = system.step(&before, action);
-            if uncovered.contains_key(&Class::of(&before, action, &outcome)) {
+            if uncovered.contains_key(&Class::of_step(&before, action, &outcome)) {
                 return Break(at.path_with(action));
             }
             let row = outcome.row.row();

@@ -18,6 +18,7 @@ use super::traces::{actions, follow, stored};
 
 /// Something that is wrong with a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Finding {
     /// A property does not hold.
     Violated(Property),
@@ -81,6 +82,7 @@ pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
 
 /// A minimized explanation of a finding.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Cause {
     /// Steps that lead to the finding, none of which can be left out.
     pub trace: Trace,

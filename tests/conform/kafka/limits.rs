@@ -1,13 +1,14 @@
 //! The *limits* of the model: known differences between the protocol `kafka-4.x` and Apache Kafka,
 //! each with its reason.
 
-use klog_model::open::system::state::{State, StateExt as _};
+use klog_model::open::system::state::State;
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::view::Session;
 use klog_trace::open::{Action, BrokerView, Connection, Role, Trace};
 
 use super::driver::{Observation, Run};
 use super::replay::Mismatch;
+use crate::open::class::Snapshot;
 
 /// A known difference between the model and Kafka. It is defined narrowly, so as to hide no others.
 #[derive(Debug)]
@@ -176,10 +177,16 @@ pub fn of(trace: &Trace, run: &Run, mismatch: &Mismatch) -> Option<&'static Limi
 /// Whether random walks skip this step, to avoid two known differences between the model and Kafka:
 /// `log-before-metadata` and `unfenced-after-shutdown`.
 pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
+    is_skipped_in(state, action)
+}
+
+pub(crate) fn is_skipped_in(state: &impl Snapshot, action: Action) -> bool {
     match action {
-        Action::Flush { broker } | Action::Checkpoint { broker } => !state.has_metadata(broker),
+        Action::Flush { broker } | Action::Checkpoint { broker } => {
+            state.view_of(broker).role == Role::None
+        }
         Action::FenceRunning { broker } => {
-            state.controller().image.registered(broker).state == Session::ShuttingDown
+            state.image().registered(broker).state == Session::ShuttingDown
         }
         _ => false,
     }
@@ -188,15 +195,19 @@ pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
 /// Whether this step may lead to a known difference between the model and Kafka. A replay compares
 /// nothing after such a difference, so the search for covering traces avoids the step if it can.
 pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
+    may_reach_limit_in(state, action)
+}
+
+pub(crate) fn may_reach_limit_in(state: &impl Snapshot, action: Action) -> bool {
     match action {
         Action::ClockJump
         | Action::ClockSetback
         | Action::Reset { one: CONTROLLER, .. }
         | Action::AskOldController { .. } => true,
-        Action::ChangeMinIsr { .. } => !state.controller().image.elr.is_empty(),
+        Action::ChangeMinIsr { .. } => !state.image().elr.is_empty(),
         Action::Crash { broker } | Action::PowerLoss { broker, .. } => {
-            state.broker(broker).log_start > 0
+            state.view_of(broker).log_start > 0
         }
-        _ => is_skipped(state, action),
+        _ => is_skipped_in(state, action),
     }
 }

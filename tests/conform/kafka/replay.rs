@@ -31,6 +31,7 @@ pub struct Mismatch {
 
 /// How Kafka's run relates to a trace.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Verdict {
     /// Kafka matches the whole trace.
     Agrees,
@@ -55,6 +56,7 @@ impl Verdict {
 
 /// The result of replaying a trace on Kafka.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Replay {
     /// The expected behaviour.
     pub trace: Trace,

@@ -109,7 +109,7 @@ impl Explorer<'_, '_> {
     /// Returns the class of the step that `action` would take from the current state.
     fn class_of(&mut self, action: Action) -> Class {
         let shown = self.walk.try_step(action);
-        Class::of(self.walk.here(), action, &self.walk.outcome(&shown))
+        Class::of_step(self.walk.here(), action, &self.walk.outcome(&shown))
     }
 
     /// Takes a few random walks, and returns the shortest one that ends in an uncovered class. The

@@ -436,7 +436,7 @@ impl Run {
 
     /// Checks the logs against each other, without the model: a message is received at most once
     /// and by its addressee, a shared event has all its participants, and no budget is exceeded.
-    pub fn check(&self) -> Result<(), Rejection> {
+    pub fn cross_check(&self) -> Result<(), Rejection> {
         let mut read: Vec<Vec<bool>> =
             self.logs.iter().map(|log| vec![false; log.sent.len()]).collect();
         let mut used = [0; Budget::ALL.len()];

@@ -56,7 +56,7 @@ impl Simulation {
     fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
         let cluster = Cluster::with_rules(&bounds, true)?;
-        let recorder = Recorder::new(&cluster, run, &bounds)?;
+        let recorder = Recorder::for_cluster(&cluster, run, &bounds)?;
         let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
         let size = usize::from(bounds.brokers) + 1;
         Ok(Self {
@@ -75,7 +75,7 @@ impl Simulation {
 
     /// Adds consumers that poll after every step.
     pub fn with_clients(mut self) -> Result<Self, AdapterError> {
-        self.clients = Some(ClusterClients::new(&self.cluster, &self.bounds)?);
+        self.clients = Some(ClusterClients::for_cluster(&self.cluster, &self.bounds)?);
         Ok(self)
     }
 
@@ -315,7 +315,7 @@ impl Simulation {
             effects => effects?,
         };
         if let Some(clients) = &mut self.clients {
-            clients.after_step(&mut self.cluster, action, &effects.answers)?;
+            clients.record_step(&mut self.cluster, action, &effects.answers)?;
         }
         self.write(action, delivered, &self.participants(action), effects)
     }
@@ -547,7 +547,7 @@ pub struct Outputs {
 
 impl Recorder {
     /// Writes each process's header and `start` event. Without a run name no events are written.
-    pub fn new<D: Storage>(
+    pub fn for_cluster<D: Storage>(
         cluster: &Cluster<D>,
         run: Option<&str>,
         bounds: &Bounds,

@@ -89,7 +89,7 @@ impl<'a> Validator<'a> {
     ///
     /// `visit` is not called for steps taken while events are being reordered.
     pub fn validate(&mut self, run: &Run, visit: &mut StepVisitor<'_, 'a>) -> Verdict {
-        if let Err(rejection) = run.check() {
+        if let Err(rejection) = run.cross_check() {
             return Verdict::Refused(Box::new(rejection));
         }
         self.walk.go_to(&self.start);
@@ -728,6 +728,7 @@ pub enum Reason {
 
 /// The first event that the model does not allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Rejection {
     /// The process that logged the event.
     pub process: Node,

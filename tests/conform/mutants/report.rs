@@ -59,7 +59,7 @@ pub struct Figures {
 
 impl Figures {
     /// Counts the killed mutants and the reproduced bugs.
-    pub fn of(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> Self {
+    pub fn new(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> Self {
         let noticed = Check::ALL.map(|(check, name)| {
             let count = verdicts.iter().filter(|v| v.noticed[check as usize].is_some()).count();
             (name, (check != Check::Core || !corpus.core.is_empty()).then_some(count))
@@ -150,7 +150,7 @@ fn outcome(bug: &Bug) -> String {
 
 /// The full report, including the reason for every exception.
 pub fn markdown(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> String {
-    let figures = Figures::of(verdicts, bugs, corpus);
+    let figures = Figures::new(verdicts, bugs, corpus);
     let mut text = format!("{HEAD}\n**{}.**\n\n{BUGS}\n", summary(&figures));
     let _ = write!(
         text,

@@ -23,6 +23,7 @@ use crate::open::nearest::NearestStep;
 
 /// Likely explanations of a difference.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Diagnosis {
     /// The step of the model that best matches what the brokers did.
     pub nearest: Option<NearestStep>,
@@ -32,6 +33,7 @@ pub struct Diagnosis {
 
 /// A known bug that the brokers under test also have.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct KnownBug {
     /// The name of the fault, or of an older Kafka version with several faults.
     pub name: &'static str,
@@ -46,6 +48,7 @@ pub struct KnownBug {
 
 /// A property violation reproduced on the brokers under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Violation {
     /// The most serious of the violated properties.
     pub property: Property,

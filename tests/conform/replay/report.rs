@@ -119,6 +119,7 @@ impl FailureKind {
 
 /// A failed replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Failure {
     /// The step; 0 is the start.
     pub step: usize,

@@ -169,7 +169,7 @@ fn the_core_set_shows_every_class_of_the_small_scenarios() {
     for name in SMALL {
         let bounds = scenario::by_name(name).expect("a scenario").bounds;
         let system = System::new(Protocol::klog(), bounds);
-        Graph::explore(&system, 1, Class::of, |class| {
+        Graph::explore(&system, 1, Class::of_step, |class| {
             reached.insert(class);
         });
     }

@@ -1,0 +1,204 @@
+//! The clients of closed systems and traces.
+
+pub mod checker {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    pub use crate::open::anomalies::checker::*;
+
+    impl History {
+        renamed! {
+            #[must_use]
+            fn alone => only(self: &Self, consumer: Consumer) -> Self;
+            fn places => offsets_by_value(self: &Self) -> BTreeMap<u8, BTreeSet<u8>>;
+        }
+    }
+}
+
+pub mod clients {
+    use klog_model::system::{Outcome, System};
+    use klog_trace::action::Node;
+    use klog_trace::trace::Bounds;
+    use klog_trace::{Action, ClientResponse, Released as _, Trace, World, open_world};
+
+    use super::checker::History;
+    use crate::compat::adapter::{AdapterError, Cluster, Storage};
+    use crate::open::anomalies::clients as open;
+    pub use crate::open::anomalies::clients::{
+        Clients, ClusterClients, PollResponse, TraceAnomalies, TraceError,
+    };
+
+    #[derive(Clone, Copy, Debug)]
+    pub struct Step<'a> {
+        pub action: Action,
+        pub answers: &'a [ClientResponse],
+        pub produced: u8,
+    }
+
+    impl Clients {
+        /// [`Self::record_step`] for a closed step.
+        pub fn after_step<E>(
+            &mut self,
+            step: Step<'_>,
+            world: &impl World,
+            poll: impl FnMut(Node, u8) -> Result<PollResponse, E>,
+        ) -> Result<(), E> {
+            let Step { action, answers, produced } = step;
+            let step = open::Step { action: action.to_open(), answers, produced };
+            self.record_step(step, &open_world(world), poll)
+        }
+
+        renamed! {
+            fn is_over => is_outside_claim(self: &Self) -> bool;
+            fn look => after_step<E>(
+                self: &mut Self,
+                step: Step<'_>,
+                world: &impl World,
+                poll: impl FnMut(Node, u8) -> Result<PollResponse, E>,
+            ) -> Result<(), E>;
+        }
+    }
+
+    impl ClusterClients {
+        /// [`Self::for_cluster`] for a closed cluster.
+        pub fn new<D: Storage>(
+            cluster: &Cluster<D>,
+            bounds: &Bounds,
+        ) -> Result<Self, AdapterError> {
+            Self::for_cluster(&cluster.0, bounds)
+        }
+
+        /// [`Self::record_step`] for a closed cluster.
+        pub fn after_step<D: Storage>(
+            &mut self,
+            cluster: &mut Cluster<D>,
+            action: Action,
+            answers: &[ClientResponse],
+        ) -> Result<(), AdapterError> {
+            self.record_step(&mut cluster.0, action.to_open(), answers)
+        }
+
+        renamed! {
+            fn looked => polled_steps(self: &Self) -> usize;
+            fn look => after_step<D: Storage>(
+                self: &mut Self,
+                cluster: &mut Cluster<D>,
+                action: Action,
+                answers: &[ClientResponse],
+            ) -> Result<(), AdapterError>;
+        }
+    }
+
+    delegate! {
+        to open;
+        fn model_history(system: &System as open_system, actions: &[Action] as open_slice)
+            -> Result<History, String>;
+        fn code_history<D: Storage>(trace: &Trace as open_ref, on_ready: impl FnOnce())
+            -> Result<History, String>;
+        fn check_trace(trace: &Trace as open_ref) -> Result<TraceAnomalies, TraceError>;
+    }
+
+    #[inline]
+    pub fn after_model_step(
+        clients: &mut Clients,
+        system: &System,
+        action: Action,
+        outcome: &Outcome<'_>,
+    ) {
+        let outcome = system.open_outcome(outcome);
+        open::after_model_step(clients, system.as_open(), action.to_open(), &outcome);
+    }
+
+    #[inline]
+    pub fn system_of(trace: &Trace) -> Result<System, String> {
+        let system = System::of_open(&open::system_of(&trace.to_open())?);
+        system.ok_or_else(|| "the trace has a newer fault; use the `open` module".to_owned())
+    }
+}
+
+pub mod faults {
+    use klog_model::fault::Fault;
+    use klog_model::system::System;
+    use klog_trace::{Action, Released as _, Trace};
+
+    use super::checker::Class;
+    pub use crate::open::anomalies::faults::why_never;
+    use crate::open::anomalies::faults::{self as open, FaultSearch as Open};
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct FaultSearch for Open {
+            faults: Vec<Fault> as open,
+            scenario: &'static str,
+        }
+    }
+
+    impl FaultSearch {
+        delegate! {
+            to Open;
+            fn of(fault: Fault as open) -> Self as open;
+            fn shortest_traces(self: &Self as open_ref, wanted: &[Class], max_states: usize)
+                -> Vec<(Class, Trace)> as open;
+        }
+
+        #[inline]
+        pub fn system(&self) -> System {
+            System::of_open(&self.to_open().system()).expect("only faults of the release")
+        }
+
+        renamed! {
+            fn ways => shortest_traces(self: &Self, wanted: &[Class], max_states: usize)
+                -> Vec<(Class, Trace)>;
+        }
+    }
+
+    delegate! {
+        to open;
+        fn shortest(system: &System as open_system, wanted: &[Class], max_states: usize)
+            -> Vec<(Class, Vec<Action>)> as open;
+    }
+}
+
+pub mod broken {
+    pub use super::faults::{FaultSearch as Broken, why_never};
+}
+
+pub mod code {
+    pub use super::clients::{ClusterClients as Watch, code_history as history};
+}
+
+pub mod consumers {
+    pub use super::clients::{Clients, PollResponse as Answer, Step};
+}
+
+pub mod history {
+    pub use super::checker::{Consumer, History, Outcome};
+
+    pub type Polled = super::checker::Record;
+}
+
+pub mod judge {
+    pub use super::checker::{
+        Anomaly, Class, Operation, check as judge, check_combined as together,
+    };
+}
+
+#[cfg(feature = "mutants")]
+pub mod mistaken {
+    pub use crate::compat::mutants::bugs::{
+        compare_histories as sees_the_same, count_anomalies as simulate,
+    };
+}
+
+pub mod model {
+    pub use super::clients::{after_model_step as look, model_history as history};
+}
+
+pub mod shortest {
+    pub use super::faults::shortest;
+}
+
+pub mod traces {
+    pub use super::clients::{
+        TraceAnomalies as Seen, TraceError as Trouble, check_trace as see, system_of as system,
+    };
+}

@@ -1,0 +1,40 @@
+//! The conversions that leave out what the release did not have. Each module is a mark of
+//! [`klog_trace::closed`].
+
+/// A list of faults, without the newer ones and those of recovery.
+pub mod known_faults {
+    use klog_model::fault::Fault;
+    use klog_model::open::protocol::fault as open;
+    pub use klog_trace::all_open as to_open;
+
+    #[inline]
+    pub fn from_open(faults: &[open::Fault]) -> Vec<Fault> {
+        faults.iter().filter_map(|fault| Fault::by_name(fault.info().name)).collect()
+    }
+}
+
+/// A trace that a check recorded. The release did not list the faults of recovery that a version
+/// of Kafka implies.
+pub mod recorded {
+    use klog_model::protocol::Protocol;
+    use klog_trace::{Released as _, Trace, open, released};
+
+    #[inline]
+    pub fn to_open(trace: &Trace) -> open::Trace {
+        trace.to_open()
+    }
+
+    #[inline]
+    pub fn from_open(open: &open::Trace) -> Trace {
+        let mut trace: Trace = released(open);
+        let is_signed = trace.header.fingerprint == trace.fingerprint();
+        let version = Protocol { name: trace.header.protocol.clone(), ..Protocol::klog() };
+        for implied in version.recovery_faults() {
+            trace.header.faults.retain(|name| name != implied.info().name);
+        }
+        if is_signed {
+            trace.header.fingerprint = trace.fingerprint();
+        }
+        trace
+    }
+}

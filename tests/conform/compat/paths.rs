@@ -1,0 +1,252 @@
+//! The closed traces and graphs that the checks follow, and the classes of their steps.
+
+pub mod class {
+    use klog_model::open::system::network;
+    use klog_model::state::{State, StateExt as _};
+    use klog_model::system::Outcome;
+    use klog_trace::action::Node;
+    use klog_trace::{Action, BrokerView, Image, Message, Released, open, released};
+
+    use crate::open::class::Snapshot;
+    pub use crate::open::class::{uncovered_values as never, *};
+
+    /// The release counted the election by logs as a tick.
+    impl Released for Class {
+        type Open = Self;
+
+        fn to_open(&self) -> Self {
+            *self
+        }
+
+        fn from_open(open: &Self) -> Self {
+            let mut class = *open;
+            if class.kind() == Action::RECOVER.to_open().kind() {
+                class.kind = Action::RECOVER.kind_index() as u8;
+            }
+            class
+        }
+    }
+
+    impl Class {
+        /// [`Self::of_step`] for a closed step.
+        #[inline]
+        pub fn of(before: &State<'_>, action: Action, after: &Outcome<'_>) -> Self {
+            let Outcome { row, sent, answers, .. } = after;
+            released(&Self::between(before, row, action.to_open(), sent, answers))
+        }
+    }
+
+    impl Snapshot for State<'_> {
+        fn view_of(&self, broker: Node) -> &BrokerView {
+            self.broker(broker)
+        }
+
+        fn image(&self) -> &Image {
+            &self.controller().image
+        }
+
+        fn unread_image(&self, broker: Node, position: usize) -> Option<&Image> {
+            network::unread(self, broker).nth(position).map(network::image_of)
+        }
+
+        fn delivered_by(&self, action: open::Action) -> Option<&Message> {
+            Some(&network::delivered(self, action)?.envelope.message)
+        }
+    }
+}
+
+pub mod core_set {
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::path::Path;
+
+    use klog_model::catalogue::catalogue;
+    use klog_model::scenario::Scenario;
+    use klog_trace::trace::Bounds;
+    use klog_trace::{Action, Trace, all_open, released};
+
+    use super::class::Class;
+    use crate::compat::convert::recorded;
+    pub use crate::open::core_set::NAME;
+    use crate::open::core_set::{self as open, ClassifiedPath as Open};
+    pub use ClassifiedPath as Way;
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct ClassifiedPath for Open {
+            bounds: Bounds,
+            steps: Vec<(Action, Class)> as classified,
+        }
+    }
+
+    mod classified {
+        use klog_trace::{Action, Released as _, open, released};
+
+        use super::Class;
+
+        #[inline]
+        pub fn to_open(steps: &[(Action, Class)]) -> Vec<(open::Action, Class)> {
+            steps.iter().map(|(action, class)| (action.to_open(), *class)).collect()
+        }
+
+        #[inline]
+        pub fn from_open(steps: &[(open::Action, Class)]) -> Vec<(Action, Class)> {
+            steps.iter().map(|(action, class)| (released(action), released(class))).collect()
+        }
+    }
+
+    impl ClassifiedPath {
+        delegate! {
+            to Open;
+            fn trace(self: &Self as open_ref) -> Trace as open;
+        }
+    }
+
+    #[derive(Debug, Default)]
+    pub struct CoreSet {
+        pub classes: BTreeMap<Class, u64>,
+        pub ways: Vec<ClassifiedPath>,
+        pub untold: Vec<(String, Trace)>,
+    }
+
+    #[inline]
+    pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
+        let set = open::core_set(&all_open(scenarios), threads);
+        let mut classes = BTreeMap::new();
+        for (class, edges) in &set.classes {
+            *classes.entry(released(class)).or_default() += edges;
+        }
+        let known: BTreeSet<String> = catalogue().into_iter().map(|entry| entry.name).collect();
+        let untold = set.untold.iter().filter(|(name, _)| known.contains(name));
+        let untold = untold.map(|(name, trace)| (name.clone(), recorded::from_open(trace)));
+        CoreSet { classes, ways: released(&set.ways), untold: untold.collect() }
+    }
+
+    delegate! {
+        to open;
+        fn default_scenarios() -> Vec<Scenario> as open;
+        fn classes_of(trace: &Trace as open_ref) -> Vec<Class> as open;
+    }
+
+    #[inline]
+    pub fn committed(here: &Path) -> Result<BTreeSet<Class>, String> {
+        Ok(open::committed(here)?.iter().map(released).collect())
+    }
+}
+
+pub mod files {
+    use std::path::Path;
+
+    use klog_trace::Trace;
+
+    use crate::open::files as open;
+    pub use crate::open::files::{checkout_around, committed, find};
+
+    delegate! {
+        to open;
+        fn read(path: &Path) -> Result<Trace, String> as open;
+    }
+}
+
+pub mod graph {
+    use std::ops::Range;
+
+    use klog_model::state::State;
+    use klog_model::system::{Outcome, System};
+    use klog_trace::{Action, released};
+
+    use crate::open::graph::Graph as Open;
+    pub use crate::open::graph::OUTSIDE;
+
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Edge<M> {
+        pub action: Action,
+        pub to: u32,
+        pub mark: M,
+    }
+
+    #[derive(Clone, Debug)]
+    pub struct Graph<M>(Open<()>, Vec<Edge<M>>);
+
+    impl<M> Graph<M> {
+        pub fn explore<L: Send>(
+            system: &System,
+            threads: usize,
+            label: impl Fn(&State<'_>, Action, &Outcome<'_>) -> L + Sync,
+            mut to_mark: impl FnMut(L) -> M,
+        ) -> Self {
+            let mut marks = Vec::new();
+            let open = Open::explore(
+                system.as_open(),
+                threads,
+                |before, action, after| {
+                    let after = system.closed_outcome(after);
+                    label(&system.closed_state(before), released(&action), &after)
+                },
+                |label| marks.push(to_mark(label)),
+            );
+            let marked = open.edges().iter().zip(marks);
+            let edges = marked
+                .map(|(edge, mark)| Edge { action: released(&edge.action), to: edge.to, mark })
+                .collect();
+            Self(open, edges)
+        }
+
+        pub fn edges(&self) -> &[Edge<M>] {
+            &self.1
+        }
+
+        delegate! {
+            to Open;
+            fn states(self: &Self as inner_ref) -> usize;
+            fn span(self: &Self as inner_ref, state: u32) -> Range<usize>;
+            fn state_of(self: &Self as inner_ref, edge: usize) -> u32;
+        }
+    }
+}
+
+pub mod script {
+    use klog_model::state::State;
+    use klog_model::system::{Outcome, System};
+    use klog_trace::{Action, Released as _, Trace, released};
+
+    use crate::compat::convert::recorded;
+    use crate::open::script as open;
+    pub use {TraceBuilder as Scribe, with_fingerprint as sign};
+
+    pub struct TraceBuilder<'a> {
+        system: &'a System,
+        open: open::TraceBuilder<'a>,
+    }
+
+    impl<'a> TraceBuilder<'a> {
+        #[inline]
+        pub fn new(system: &'a System, scenario: &str) -> Self {
+            Self { system, open: open::TraceBuilder::new(system.as_open(), scenario) }
+        }
+
+        pub fn build(
+            &self,
+            actions: impl IntoIterator<Item = Action>,
+            mut visit: impl FnMut(&State<'_>, Action, &Outcome<'_>),
+        ) -> Trace {
+            let actions = actions.into_iter().map(|action| action.to_open());
+            recorded::from_open(&self.open.build(actions, |before, action, after| {
+                let after = self.system.closed_outcome(after);
+                visit(&self.system.closed_state(before), released(&action), &after);
+            }))
+        }
+
+        renamed! {
+            fn write => build(
+                self: &Self,
+                actions: impl IntoIterator<Item = Action>,
+                visit: impl FnMut(&State<'_>, Action, &Outcome<'_>),
+            ) -> Trace;
+        }
+    }
+
+    delegate! {
+        to open;
+        fn with_fingerprint(trace: Trace as open) -> Trace as open;
+    }
+}

@@ -56,5 +56,8 @@ pub mod open {
     pub mod simulator;
 }
 
+mod compat;
+
+pub use crate::compat::*;
 #[doc(hidden)]
 pub use crate::open::cli::main;

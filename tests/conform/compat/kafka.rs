@@ -1,0 +1,266 @@
+//! The replay of closed traces on Kafka.
+
+pub mod driver {
+    use klog_trace::trace::CommittedRecord;
+    use klog_trace::{
+        BrokerView, ClientResponse, ClusterView, ControllerView, Envelope, Released as _, Step,
+        Trace, released,
+    };
+    use serde::Deserialize;
+    use serde_json::{Value, json};
+
+    use crate::open::kafka::driver::{
+        self as open, Observation as OpenObservation, Run as OpenRun,
+    };
+    pub use crate::open::kafka::driver::{Kafka, checkout, java_command};
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+        #[serde(deny_unknown_fields)]
+        pub struct Observation for OpenObservation {
+            brokers: Vec<BrokerView>,
+            controller: ControllerView as open,
+            sent: Vec<Envelope>,
+            discarded: Vec<Envelope>,
+            answers: Vec<ClientResponse>,
+            #[serde(skip)]
+            committed: Vec<CommittedRecord>,
+        }
+    }
+
+    impl Observation {
+        delegate! {
+            to OpenObservation;
+            #[must_use]
+            fn after(self: &Self as open_ref, step: &Step as open_ref) -> Self as open;
+        }
+    }
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug, Deserialize)]
+        pub struct Run for OpenRun {
+            #[serde(rename = "seen")]
+            observed: Vec<Observation> as open,
+            refused: Option<String>,
+        }
+    }
+
+    impl Run {
+        delegate! {
+            to OpenRun;
+            fn of(trace: &Trace as open_ref) -> Self as open;
+            fn states(self: &Self as open_ref, trace: &Trace as open_ref)
+                -> Vec<ClusterView> as open;
+        }
+    }
+
+    #[inline]
+    pub fn observations(trace: &Trace) -> impl Iterator<Item = Observation> {
+        Run::of(trace).observed.into_iter()
+    }
+
+    #[inline]
+    pub fn instruction(step: &Step) -> Value {
+        let mut instruction = open::instruction(&step.to_open());
+        instruction["action"] = json!(step.action);
+        instruction
+    }
+
+    delegate! {
+        to open;
+        fn obstacle(trace: &Trace as open_ref) -> Option<String>;
+        fn check_size(trace: &Trace as open_ref) -> Result<(), String>;
+    }
+
+    pub trait Driver {
+        fn run(&mut self, trace: &Trace) -> Result<Run, String>;
+    }
+
+    impl Driver for Kafka {
+        #[inline]
+        fn run(&mut self, trace: &Trace) -> Result<Run, String> {
+            released(&open::Driver::run(self, &trace.to_open()))
+        }
+    }
+}
+
+pub mod findings {
+    use std::collections::BTreeMap;
+
+    use klog_model::fault::Fault;
+    use klog_trace::property::Property;
+    use klog_trace::{Released as _, Trace, released};
+
+    use super::driver::Run;
+    use crate::compat::convert::{known_faults, recorded};
+    use crate::open::kafka::findings as open;
+
+    klog_trace::closed! {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Finding for open::Finding {
+            Violated(property: Property as open),
+            Stalled,
+            Leaderless,
+        }
+    }
+
+    display_as_open!(Finding);
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct Cause for open::Cause {
+            trace: Trace as recorded,
+            faults: Vec<Fault> as known_faults,
+        }
+    }
+
+    #[inline]
+    pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
+        let mut found = open::findings(&trace.to_open(), &run.to_open());
+        found.retain(|finding, _| match finding {
+            open::Finding::Violated(property) => Property::by_id(property.id()).is_some(),
+            open::Finding::Stalled | open::Finding::Leaderless => true,
+        });
+        found.iter().map(|(finding, step)| (released(finding), *step)).collect()
+    }
+
+    delegate! {
+        to open;
+        fn cause(finding: Finding as open, trace: &Trace as open_ref) -> Option<Cause> as open;
+        fn gap_of(fault: Fault as open) -> Option<&'static str>;
+    }
+}
+
+pub mod limits {
+    use klog_model::state::State;
+    use klog_trace::{Action, Released as _, Trace};
+
+    use super::driver::Run;
+    use super::replay::Mismatch;
+    use crate::open::kafka::limits as open;
+    pub use crate::open::kafka::limits::{LIMITS, Limit};
+
+    delegate! {
+        to open;
+        fn of(trace: &Trace as open_ref, run: &Run as open_ref, mismatch: &Mismatch)
+            -> Option<&'static Limit>;
+    }
+
+    #[inline]
+    pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
+        open::is_skipped_in(state, action.to_open())
+    }
+
+    #[inline]
+    pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
+        open::may_reach_limit_in(state, action.to_open())
+    }
+}
+
+pub mod replay {
+    use klog_model::fault::Fault;
+    use klog_trace::{Action, Released, Trace, released};
+
+    use super::driver::{Driver, Run};
+    use super::limits::Limit;
+    use crate::compat::convert::{known_faults, recorded};
+    use crate::open::kafka::driver;
+    pub use crate::open::kafka::replay::Mismatch;
+    use crate::open::kafka::replay::{self as open, Replay as Open};
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub enum Verdict for open::Verdict {
+            Agrees,
+            Differs(mismatch: Mismatch, faults: Vec<Fault> as known_faults),
+            NotApplicable(mismatch: Mismatch, limit: &'static Limit),
+            Unexplained(mismatch: Mismatch),
+        }
+    }
+
+    impl Verdict {
+        pub fn mismatch(&self) -> Option<&Mismatch> {
+            match self {
+                Self::Agrees => None,
+                Self::Differs(mismatch, _)
+                | Self::NotApplicable(mismatch, _)
+                | Self::Unexplained(mismatch) => Some(mismatch),
+            }
+        }
+    }
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct Replay for Open {
+            trace: Trace as recorded,
+            run: Run as open,
+            verdict: Verdict as open,
+            under_kafka: Option<Box<Replay>> as open,
+        }
+    }
+
+    impl Replay {
+        delegate! {
+            to Open;
+            fn agreed(self: &Self as open_ref) -> usize;
+            fn is_unexplained(self: &Self as open_ref) -> bool;
+        }
+    }
+
+    /// A closed driver as an open one.
+    struct Opened<'a>(&'a mut dyn Driver);
+
+    impl driver::Driver for Opened<'_> {
+        #[inline]
+        fn run(&mut self, trace: &<Trace as Released>::Open) -> Result<driver::Run, String> {
+            self.0.run(&recorded::from_open(trace)).to_open()
+        }
+    }
+
+    pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> {
+        let replay = open::replay(trace.to_open(), &mut Opened(driver))?;
+        Ok(Replay { trace, ..released(&replay) })
+    }
+
+    delegate! {
+        to open;
+        fn compare(trace: &Trace as open_ref, run: &Run as open_ref) -> Option<Mismatch>;
+        fn action_of(trace: &Trace as open_ref, step: usize) -> Option<Action> as open;
+        fn rules_of(action: Action as open) -> &'static str;
+        fn corrupt(trace: &Trace as open_ref, run: &Run as open_ref) -> (usize, usize);
+    }
+}
+
+pub mod traces {
+    use std::collections::BTreeMap;
+
+    use klog_model::system::System;
+    use klog_trace::trace::Bounds;
+    use klog_trace::{Action, Trace};
+
+    use crate::compat::convert::recorded;
+    use crate::open::class::Class;
+    use crate::open::kafka::traces as open;
+
+    delegate! {
+        to open;
+        fn follow(system: &System as open_system, actions: &[Action] as open_slice)
+            -> Trace as recorded;
+        fn actions(trace: &Trace as open_ref) -> Vec<Action> as open;
+        fn stored(scenario: &str, bounds: &Bounds, actions: &[Action] as open_slice)
+            -> Trace as recorded;
+        fn classes(trace: &Trace as open_ref) -> Vec<Class>;
+        fn walk(seed: u64) -> Trace as recorded;
+    }
+
+    #[inline]
+    pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
+        let (classes, traces) = open::core_set(threads);
+        (classes, traces.iter().map(recorded::from_open).collect())
+    }
+
+    #[inline]
+    pub fn scripted() -> Vec<(&'static str, Trace)> {
+        open::scripted().iter().map(|(name, trace)| (*name, recorded::from_open(trace))).collect()
+    }
+}

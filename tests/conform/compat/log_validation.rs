@@ -1,0 +1,206 @@
+//! The simulation and the validation of logs, in closed actions.
+
+pub use crate::open::log_validation::{bounds, coverage};
+
+pub mod batch {
+    use std::time::Duration;
+
+    pub use crate::open::log_validation::batch::*;
+
+    impl CpuTimer {
+        renamed! {
+            fn begin => start() -> Self;
+            fn done => elapsed(self: &Self) -> Duration;
+        }
+    }
+}
+
+pub mod corrupt {
+    use serde_json::Value;
+
+    use super::logs::Logs;
+    use super::validator::Validator;
+    use crate::open::log_validation::corrupt as open;
+    pub use crate::open::log_validation::corrupt::{Change, Controls, EditableLogs, UNEXPLAINED};
+
+    delegate! {
+        to open;
+        fn control(validator: &mut Validator<'_> as inner_mut, logs: &Logs) -> Controls;
+    }
+
+    impl EditableLogs {
+        renamed! {
+            fn apart => parse(logs: &Logs) -> Self;
+            fn retold => rewritten(self: &Self, edit: impl FnMut(&mut Value)) -> Logs;
+        }
+    }
+}
+
+pub mod logs {
+    use klog_trace::action::Node;
+    use klog_trace::released;
+
+    use super::validator::Rejection;
+    pub use crate::open::log_validation::logs::*;
+
+    impl EventKind {
+        renamed! {
+            fn is_meeting => is_shared(self: Self) -> bool;
+            fn names => named_processes(self: Self) -> Option<[Node; 2]>;
+            fn needs => requires(self: Self, process: Node, brokers: Node) -> bool;
+        }
+    }
+
+    impl Log {
+        renamed! { fn shows => state(self: &Self, event: usize) -> &str; }
+    }
+
+    impl Run {
+        /// [`Self::cross_check`] with a closed rejection.
+        #[inline]
+        pub fn check(&self) -> Result<(), Rejection> {
+            self.cross_check().map_err(|rejection| released(&rejection))
+        }
+
+        renamed! { fn met => participants(self: &Self, took: EventKind) -> &[(Node, usize)]; }
+    }
+}
+
+pub mod simulator {
+    use klog_trace::Action;
+    use klog_trace::trace::Bounds;
+
+    use super::logs::Logs;
+    use crate::compat::adapter::{AdapterError, Cluster, Storage};
+    use crate::open::anomalies::clients::ClusterClients;
+    use crate::open::log_validation::simulator::Simulation as Open;
+    pub use crate::open::log_validation::simulator::{Outputs, Recorder};
+    use crate::open::rng::SplitMix64;
+
+    #[derive(Clone)]
+    pub struct Simulation(Open);
+
+    impl Simulation {
+        delegate! {
+            to Open;
+            fn new(run: &str, bounds: &Bounds) -> Result<Self, AdapterError> as wrapped;
+            fn unlogged(bounds: &Bounds) -> Result<Self, AdapterError> as wrapped;
+            fn with_clients(self: Self as inner) -> Result<Self, AdapterError> as wrapped;
+            fn clients(self: &Self as inner_ref) -> Option<&ClusterClients>;
+            fn run(self: &mut Self as inner_mut, rng: &mut SplitMix64, steps: usize)
+                -> Result<usize, AdapterError>;
+            fn can_afford(self: &Self as inner_ref, action: Action as open) -> bool;
+            fn finish(self: Self as inner) -> Logs;
+            fn events(self: &Self as inner_ref) -> usize;
+            fn is_at_epoch_limit(self: &Self as inner_ref) -> bool;
+            fn enabled(self: &Self as inner_ref) -> Vec<Action> as open;
+            fn choose(
+                self: &Self as inner_ref,
+                actions: &[Action] as open_slice,
+                rng: &mut SplitMix64,
+                steps: usize,
+            ) -> Option<Action> as open;
+            fn take(self: &mut Self as inner_mut, action: Action as open)
+                -> Result<bool, AdapterError>;
+        }
+
+        renamed! {
+            fn quiet => unlogged(bounds: &Bounds) -> Result<Self, AdapterError>;
+            fn watched => with_clients(self: Self) -> Result<Self, AdapterError>;
+            fn watch => clients(self: &Self) -> Option<&ClusterClients>;
+            fn is_at_its_end => is_at_epoch_limit(self: &Self) -> bool;
+            fn at_hand => enabled(self: &Self) -> Vec<Action>;
+        }
+    }
+
+    impl Recorder {
+        /// [`Self::for_cluster`] for a closed cluster.
+        pub fn new<D: Storage>(
+            cluster: &Cluster<D>,
+            run: Option<&str>,
+            bounds: &Bounds,
+        ) -> Result<Self, AdapterError> {
+            Self::for_cluster(&cluster.0, run, bounds)
+        }
+    }
+}
+
+pub mod validator {
+    use klog_model::system::{System, Walk, WalkOutput};
+    use klog_trace::action::Node;
+    use klog_trace::trace::Bounds;
+    use klog_trace::{Action, released};
+
+    use super::logs::Run;
+    use crate::open::log_validation::validator::{
+        self as open, Rejection as OpenRejection, Validator as OpenValidator,
+    };
+    pub use crate::open::log_validation::validator::{MAX_REORDER_STATES, Reason};
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Verdict for open::Verdict {
+            Allowed { events: usize, searched: usize },
+            Refused(rejection: Box<Rejection> as open),
+            Unreadable(what: String),
+        }
+    }
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub struct Rejection for OpenRejection {
+            process: Node,
+            event: usize,
+            why: Reason,
+            action: Option<Action> as open,
+            before: Vec<(Node, usize)>,
+            enabled: Vec<Action> as open,
+            allowed: usize,
+        }
+    }
+
+    impl Rejection {
+        delegate! {
+            to OpenRejection;
+            fn new(process: Node, event: usize, why: Reason) -> Self as open;
+            fn headline(self: &Self as open_ref, run: &Run) -> String;
+            fn report(self: &Self as open_ref, run: &Run) -> String;
+        }
+    }
+
+    pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + 's;
+
+    pub struct Validator<'a>(pub(super) OpenValidator<'a>, &'a System);
+
+    impl<'a> Validator<'a> {
+        #[inline]
+        pub fn new(system: &'a System) -> Self {
+            Self(OpenValidator::new(system.as_open()), system)
+        }
+
+        delegate! {
+            to OpenValidator;
+            fn bounds(self: &Self as inner_ref) -> &'a Bounds;
+            fn cached_states(self: &Self as inner_ref) -> usize;
+        }
+
+        #[inline]
+        pub fn validate(&mut self, run: &Run, visit: &mut StepVisitor<'_, 'a>) -> Verdict {
+            // The visitor reads a closed walk, which repeats each step of the open one.
+            let system = self.1.with_former_recovery();
+            let mut walk = Walk::new(system);
+            released(&self.0.validate(run, &mut |open_walk, action, _| {
+                let action = released(&action);
+                walk.go_to(&system.closed_state(open_walk.here()).row());
+                let output = walk.try_step(action);
+                visit(&walk, action, &output);
+            }))
+        }
+
+        renamed! {
+            fn remembers => cached_states(self: &Self) -> usize;
+            fn follow => validate(self: &mut Self, run: &Run, visit: &mut StepVisitor<'_, 'a>)
+                -> Verdict;
+        }
+    }
+}

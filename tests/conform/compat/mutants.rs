@@ -1,0 +1,225 @@
+//! The mutants of the closed faults.
+
+use klog_model::fault::Fault;
+
+use super::convert::known_faults;
+use crate::open::mutants as open;
+pub use crate::open::mutants::{inconsistencies, inconsistencies as gaps};
+pub use {activate as make, switches as mistakes};
+
+#[inline]
+pub fn mutants() -> impl Iterator<Item = Fault> {
+    known_faults::from_open(&Vec::from_iter(open::mutants())).into_iter()
+}
+
+delegate! {
+    to open;
+    fn switches(faults: &[Fault] as open_slice) -> Result<Vec<&'static str>, String>;
+    fn activate(faults: &[Fault] as open_slice) -> Result<(), String>;
+}
+
+pub mod bugs {
+    use std::collections::BTreeMap;
+
+    use klog_trace::Trace;
+
+    use super::kill::NamedTrace;
+    use super::{Fault, known_faults};
+    use crate::open::anomalies::checker::Class;
+    use crate::open::mutants::bugs::{self as open, Bug as Open};
+    use crate::open::replay::FollowSummary;
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct Bug for Open {
+            trace: String,
+            faults: Vec<Fault> as known_faults,
+            property: String,
+            steps: usize,
+            followed: Result<FollowSummary, String>,
+            stopped: Option<String>,
+            parted: Result<usize, String>,
+        }
+    }
+
+    impl Bug {
+        delegate! {
+            to Open;
+            fn is_reproduced(self: &Self as open_ref) -> bool;
+        }
+
+        renamed! { fn is_shown => is_reproduced(self: &Self) -> bool; }
+    }
+
+    delegate! {
+        to open;
+        fn bugs(traces: &[NamedTrace] as open_slice) -> Vec<Bug> as open;
+        fn compare_histories(trace: &Trace as open_ref) -> Result<(), String>;
+        fn count_anomalies(faults: &[Fault] as open_slice, runs: u64)
+            -> Option<BTreeMap<Class, usize>>;
+    }
+}
+
+pub mod kill {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use klog_model::system::System;
+    use klog_trace::{Released as _, Trace, all_open, released};
+
+    use super::{Fault, graphs};
+    use crate::open::mutants::kill::{self as open, Corpus as OpenCorpus, Verdict as OpenVerdict};
+    pub use crate::open::mutants::kill::{Check, Kill, SCENARIOS};
+
+    pub type Graph = (&'static str, Arc<System>);
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct NamedTrace for open::NamedTrace {
+            name: String,
+            trace: Trace as open,
+        }
+    }
+
+    klog_trace::closed! {
+        pub struct Corpus for OpenCorpus {
+            random: Vec<NamedTrace> as open,
+            committed: Vec<NamedTrace> as open,
+            core: Vec<NamedTrace> as open,
+            graphs: Vec<Graph> as graphs,
+        }
+    }
+
+    impl Corpus {
+        delegate! {
+            to OpenCorpus;
+            fn load(here: &Path) -> Result<Self, String> as open;
+        }
+
+        #[inline]
+        pub fn graphs_for(&self, fault: Fault) -> Result<Vec<Graph>, String> {
+            Ok(graphs::from_open(&self.to_open().graphs_for(fault.to_open())?))
+        }
+
+        renamed! { fn gather => load(here: &Path) -> Result<Self, String>; }
+    }
+
+    klog_trace::closed! {
+        #[derive(Clone, Debug)]
+        pub struct Verdict for OpenVerdict {
+            fault: Fault as open,
+            noticed: [Kill; Check::ALL.len()],
+        }
+    }
+
+    impl Verdict {
+        delegate! {
+            to OpenVerdict;
+            fn survives(self: &Self as open_ref) -> bool;
+            fn is_unexpected(self: &Self as open_ref) -> bool;
+        }
+    }
+
+    delegate! {
+        to open;
+        fn total_steps(traces: &[NamedTrace] as open_slice) -> usize;
+    }
+
+    pub fn run(
+        faults: &[Fault],
+        corpus: &Corpus,
+        threads: usize,
+        on_result: impl Fn(&Verdict),
+    ) -> Result<Vec<Verdict>, String> {
+        let on_result = |verdict: &OpenVerdict| on_result(&released(verdict));
+        released(&open::run(&all_open(faults), &corpus.to_open(), threads, on_result))
+    }
+}
+
+mod graphs {
+    use std::sync::Arc;
+
+    use klog_model::system::System;
+
+    use super::kill::Graph;
+    use crate::open::mutants::kill as open;
+
+    #[inline]
+    pub fn to_open(graphs: &[Graph]) -> Vec<open::Graph> {
+        graphs.iter().map(|(name, system)| (*name, Arc::clone(system.as_open()))).collect()
+    }
+
+    #[inline]
+    pub fn from_open(graphs: &[open::Graph]) -> Vec<Graph> {
+        let closed = |system| System::of_open(system).expect("only faults of the release");
+        graphs.iter().map(|(name, system)| (*name, Arc::new(closed(system)))).collect()
+    }
+}
+
+pub mod reasons {
+    pub use crate::open::mutants::reasons::{NO_MUTANT as NO_PLACE, *};
+}
+
+pub mod report {
+    use klog_trace::{Released as _, all_open};
+
+    use super::bugs::Bug;
+    use super::kill::{Corpus, Verdict};
+    use crate::open::mutants::report as open;
+    pub use crate::open::mutants::report::{Figures, summary};
+
+    impl Figures {
+        /// [`Self::new`] for closed results.
+        #[inline]
+        pub fn of(verdicts: &[Verdict], bugs: &[Bug], corpus: &Corpus) -> Self {
+            Self::new(&all_open(verdicts), &all_open(bugs), &corpus.to_open())
+        }
+    }
+
+    delegate! {
+        to open;
+        fn unexpected(verdicts: &[Verdict] as open_slice, bugs: &[Bug] as open_slice)
+            -> Vec<String>;
+        fn describe_verdict(verdict: &Verdict as open_ref) -> String;
+        fn describe_bugs(bugs: &[Bug] as open_slice) -> String;
+        fn markdown(
+            verdicts: &[Verdict] as open_slice,
+            bugs: &[Bug] as open_slice,
+            corpus: &Corpus as open_ref,
+        ) -> String;
+    }
+}
+
+pub mod syntax {
+    use klog_trace::Released as _;
+
+    use super::kill::{Corpus, Graph};
+    use crate::open::mutants::syntax as open;
+    pub use crate::open::mutants::syntax::{Outcome as Fate, describe as told, *};
+    pub use run as judge;
+
+    pub fn run(
+        corpus: &Corpus,
+        graphs: &[Graph],
+        threads: usize,
+        on_result: impl Fn(&Change),
+    ) -> Vec<Change> {
+        open::run(&corpus.to_open(), &super::graphs::to_open(graphs), threads, on_result)
+    }
+}
+
+pub mod judge {
+    pub use super::kill::{Check as Way, Kill as Notice, Verdict, run as judge};
+}
+
+pub mod means {
+    pub use super::kill::{
+        Corpus as Means, Graph, NamedTrace as Named, SCENARIOS, total_steps as steps,
+    };
+}
+
+pub mod page {
+    pub use super::report::{
+        Figures, describe_bugs as human, describe_verdict as told, markdown, summary, unexpected,
+    };
+}

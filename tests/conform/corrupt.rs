@@ -11,7 +11,7 @@ use klog_model::open::search::record::step_of;
 use klog_model::open::system::System;
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::action::Node;
-use klog_trace::open::trace::Start;
+use klog_trace::open::trace::{LAST_KNOWN_ELR_VERSION, Start};
 use klog_trace::open::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
 
@@ -244,8 +244,12 @@ fn check_against_model(trace: &Trace) -> Detection {
         let same = |(n, view): &(&Node, &BrokerView)| outcome.row.broker(**n) == *view;
         let shown = step.brokers.iter().filter(same);
         expected.brokers.extend(shown.map(|(n, view)| (*n, view.clone())));
-        if step.controller.as_ref() == Some(outcome.row.controller()) {
-            expected.controller.clone_from(&step.controller);
+        let mut controller = outcome.row.controller().clone();
+        if trace.header.version < LAST_KNOWN_ELR_VERSION {
+            controller.last_known_elr.clear();
+        }
+        if expected.controller.is_some() || step.controller.as_ref() == Some(&controller) {
+            expected.controller = Some(controller);
         }
         if expected != *step {
             return Detection::Never;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog::storage::disk::MemDisk;
+use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_trace::open::{Action, Expect, Trace};
 
@@ -88,7 +89,9 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
 /// as the model.
 pub fn compare_histories(trace: &Trace) -> Result<(), String> {
     let system = system_of(trace)?;
-    let names = switches(&system.protocol.faults)?;
+    // The adapter provides the former rules of recovery, which therefore need no mutants.
+    let implied = Protocol::implied_by(trace);
+    let names = switches(&system.protocol.keeping(|fault| !implied.contains(fault)).faults)?;
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let expected = model_history(&system, &actions)?;
     let activate = || drop(mutant::enable(&names));

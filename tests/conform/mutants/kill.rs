@@ -78,8 +78,8 @@ impl Corpus {
             _ if reasons::of_survivor(fault.info().name).is_some() => {
                 return Ok(self.graphs.clone());
             }
-            Detection::By(own, ..) | Detection::With(_, own, ..) => own,
             Detection::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
+            caught => caught.scenario(),
         };
         let others = self.graphs.iter().filter(|(name, _)| *name != own).cloned();
         Ok(std::iter::once(graph(own)?).chain(others).collect())

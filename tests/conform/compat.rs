@@ -23,7 +23,8 @@ macro_rules! delegate {
         #[inline]
         pub fn $name $(<$parameter: $bound>)? ($($argument: $type),*) -> $result {
             delegate!(
-                @result $target::$name $(::<$parameter>)? ($(delegate!(@pass $argument $($pass)?)),*)
+                @result $target::$name $(::<$parameter>)?
+                ($(delegate!(@pass $argument $($pass)?)),*)
                 $(, $mark)?
             )
         }

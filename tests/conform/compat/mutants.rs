@@ -9,7 +9,7 @@ pub use {activate as make, switches as mistakes};
 
 #[inline]
 pub fn mutants() -> impl Iterator<Item = Fault> {
-    known_faults::from_open(&Vec::from_iter(open::mutants())).into_iter()
+    known_faults::from_open(&open::mutants().collect::<Vec<_>>()).into_iter()
 }
 
 delegate! {

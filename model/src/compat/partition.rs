@@ -1,6 +1,7 @@
 //! The closed partition. It takes each step in the open one, and converts the state both ways.
 
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_trace::acks::AcksGoal;
@@ -27,6 +28,10 @@ pub struct Partition {
     /// The open number of each goal, by its closed number.
     numbers: Vec<usize>,
 }
+
+// The release had these traits.
+impl UnwindSafe for Partition {}
+impl RefUnwindSafe for Partition {}
 
 impl fmt::Debug for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

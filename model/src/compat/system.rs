@@ -1,5 +1,6 @@
 //! The closed system. Searches run in the open one; only single steps convert their states.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};
 
 use klog_trace::acks::AcksGoal;
@@ -197,6 +198,10 @@ pub struct Walk<'a> {
     here: State<'a>,
     next: State<'a>,
 }
+
+// The release had these traits.
+impl UnwindSafe for Walk<'_> {}
+impl RefUnwindSafe for Walk<'_> {}
 
 #[derive(Debug)]
 pub struct WalkOutput<'a> {

@@ -126,6 +126,8 @@ pub mod simulator {
 }
 
 pub mod validator {
+    use std::panic::{RefUnwindSafe, UnwindSafe};
+
     use klog_model::system::{System, Walk, WalkOutput};
     use klog_trace::action::Node;
     use klog_trace::trace::Bounds;
@@ -171,6 +173,10 @@ pub mod validator {
     pub type StepVisitor<'s, 'a> = dyn FnMut(&Walk<'a>, Action, &WalkOutput<'a>) + 's;
 
     pub struct Validator<'a>(pub(super) OpenValidator<'a>, &'a System);
+
+    // The release had these traits.
+    impl UnwindSafe for Validator<'_> {}
+    impl RefUnwindSafe for Validator<'_> {}
 
     impl<'a> Validator<'a> {
         #[inline]

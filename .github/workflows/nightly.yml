@@ -20,7 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - workflow rustdoc api packages
+          - workflow rustdoc api released packages
           - brokers clients upgrade browser tutorial
           - engine slow audit simulator results kafka
           - mutants
@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The stages `api` and `upgrade` build earlier releases.
+          # The stages `api`, `released` and `upgrade` build earlier releases.
           fetch-depth: 0
           persist-credentials: false
       # cargo-semver-checks reads only some versions of rustdoc's JSON.

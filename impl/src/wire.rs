@@ -110,7 +110,9 @@ impl fmt::Display for CorrelationId {
 /// A request header. It has version 2 if the message uses the flexible encoding, and version 1
 /// otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header<'a> {
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Header<'a> {
     pub api: ApiId,
     /// The version of the message that follows, which the response must use too.
     pub version: i16,
@@ -158,7 +160,7 @@ impl<'a> RequestBody<'a> {
 
     /// Like [`Self::decode`], but an API is unsupported unless `is_supported` accepts it.
     #[inline]
-    pub fn decode_among(
+    pub(crate) fn decode_among(
         frame: &'a [u8],
         is_supported: impl Fn(ApiId) -> bool,
     ) -> Decoded<(Header<'a>, Self)> {

@@ -81,7 +81,10 @@ macro_rules! messages {
 
         /// A request of any supported API, borrowed from its frame.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub(crate) enum RequestBody<'a> {
+        #[non_exhaustive]
+        #[expect(missing_docs, reason = "each variant is named after its API")]
+        #[expect(private_interfaces, reason = "the fields of a newer request are not released")]
+        pub enum RequestBody<'a> {
             $($api($request $(<$request_lifetime>)?),)*
         }
 

@@ -51,7 +51,7 @@ pub struct Local {
     failures: [u8; Budget::ALL.len()],
     /// History: how many records the broker has appended for producers.
     produced: u8,
-    /// History: the longest log that the broker has committed as a leader.
+    /// History: the longest log that the broker has acknowledged, or had below its HW as a leader.
     pub(crate) committed: Vec<Record>,
 }
 
@@ -78,11 +78,12 @@ impl Host {
         let mut sent = Outbox::new();
         self.protocol.on_msg(me, &mut node, from, msg.event, &mut sent);
         local.node = node.into_owned();
+        let acknowledged = sent.iter().filter_map(acknowledged_end).max();
         self.send(me, local, sent, msg.incarnation, out);
         let Some(broker) = local.node.broker() else { return };
-        let hw = usize::from(broker.hw).min(broker.log.len());
-        if broker.leads().is_some() && hw > local.committed.len() {
-            local.committed = broker.log[..hw].to_vec();
+        let end = usize::from(broker.hw.max(acknowledged.unwrap_or(0))).min(broker.log.len());
+        if broker.leads().is_some() && end > local.committed.len() {
+            local.committed = broker.log[..end].to_vec();
         }
         // Under one fault, a follower truncates in a step of its own.
         if broker.diverged.is_some() {
@@ -108,7 +109,7 @@ impl Host {
                 Event::Metadata(_) => {
                     (1..=self.bounds.brokers).for_each(|broker| out.send(id(broker), msg.clone()));
                 }
-                // A record is committed at the high watermark, so no client needs to listen.
+                // `react` has noted the acknowledgement, so no client needs to listen.
                 Event::Answer(_) => {}
                 _ if kind == Some(Kind::AlterPartitionAnswer) => out.send(self.link(), msg),
                 _ => out.send(to, msg),
@@ -136,6 +137,7 @@ impl Host {
 
     fn on_broker_msg(&self, me: Id, local: &mut Local, from: Id, msg: Msg, out: &mut Out<Self>) {
         let mut heartbeat = None;
+        let is_for_former = msg.incarnation != local.count(Budget::Crashes);
         // stateright keeps the messages of a crashed actor, whose connections a real crash breaks.
         match &msg.event {
             Event::Registered { .. } => local.is_registered = true,
@@ -143,11 +145,7 @@ impl Host {
             Event::Metadata(image) if image.registered(node(me)).state == Session::Fenced => {
                 heartbeat = Some(Event::Unfence { broker: node(me) });
             }
-            Event::Peer(message) if !Kind::of(message).is_request() => {
-                if msg.incarnation != local.count(Budget::Crashes) {
-                    return;
-                }
-            }
+            Event::Peer(message) if is_for_former && !Kind::of(message).is_request() => return,
             _ => {}
         }
         self.react(me, local, from, msg, out);
@@ -217,7 +215,7 @@ impl Actor for Host {
         if !is_enabled(state, timer) {
             return;
         }
-        let local = state.to_mut();
+        let mut local = Local::clone(state);
         let mut event = timer.clone();
         if let Event::Produce { to, value, .. } = &mut event {
             local.produced += 1;
@@ -226,8 +224,19 @@ impl Actor for Host {
         if let Some(budget) = budget_of(timer) {
             local.failures[budget as usize] += 1;
         }
-        self.act(me, local, event, out);
+        let mut effects = Out::new();
+        self.act(me, &mut local, event, &mut effects);
+        // A rejected produce, or a lag check that finds no lag, does not count.
+        if local.node != state.node {
+            *state = Cow::Owned(local);
+            out.append(&mut effects);
+        }
     }
+}
+
+fn acknowledged_end(command: &Command<Event, (), (), ()>) -> Option<u8> {
+    let Command::Send(_, Event::Answer(response)) = command else { return None };
+    Some(response.offset.filter(|_| response.error == 0)? + 1)
 }
 
 fn budget_of(timer: &Event) -> Option<Budget> {
@@ -317,7 +326,7 @@ fn main() {
                 .any(|local| is_restarted(local) && !local.committed.is_empty())
         },
     );
-    let kept = with_epochs.checker().spawn_bfs().join();
+    let kept = with_epochs.checker().threads(2).spawn_bfs().join();
     kept.assert_properties();
     println!("With leader epochs, it survives in all {} states.", kept.unique_state_count());
 }

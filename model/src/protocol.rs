@@ -240,7 +240,8 @@ impl Protocol {
     }
 
     /// Returns the faults that a trace was recorded with, but that its header may not list. Older
-    /// programs took a release's name, or the format's version, to imply how the partition recovers.
+    /// programs took a release's name, or the format's version, to imply how the partition
+    /// recovers.
     pub fn implied_by(trace: &Trace) -> &'static [Fault] {
         let version = Self::by_name(&trace.header.protocol);
         let is_release = version.is_some_and(|version| !version.is_correct());

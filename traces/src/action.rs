@@ -251,7 +251,7 @@ impl Action {
     /// The nodes that the action names, if any. A single node is returned twice.
     #[inline]
     pub fn nodes(mut self) -> Option<[Node; 2]> {
-        let [one, other] = self.nodes_mut().map(|node| node.copied());
+        let [one, other] = self.nodes_mut().map(Option::<&mut Node>::copied);
         Some([one?, other.or(one)?])
     }
 

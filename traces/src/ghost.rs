@@ -105,8 +105,8 @@ impl Ghost {
     ///
     /// Once either assumption fails, the state and all its successors are *outside the guarantee*.
     /// Data loss is expected there. Such states are still explored and counted, but properties
-    /// marked [`within_claim_only`](crate::open::property::Property::within_claim_only) are not checked
-    /// in them.
+    /// marked [`within_claim_only`](crate::open::property::Property::within_claim_only) are not
+    /// checked in them.
     #[inline]
     pub fn outside_claim(&self) -> bool {
         self.unclean || self.lost_too_much()

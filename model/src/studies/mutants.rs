@@ -135,7 +135,8 @@ macro_rules! mutants_of {
         Mutations {
             arguments: &[$($crate::open::studies::mutants::Argument {
                 name: stringify!($arg),
-                can_be_result: $crate::open::studies::mutants::operators::can_return::<$kind, $result>,
+                can_be_result:
+                    $crate::open::studies::mutants::operators::can_return::<$kind, $result>,
                 mutations: <$kind as Mutate>::names,
             }),*],
             of_result: <$result as Mutate>::names,

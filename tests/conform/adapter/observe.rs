@@ -2,8 +2,8 @@
 //! messages.
 //!
 //! Frames go through the real decoders. A field that the trace format lacks must have the only
-//! value possible here; anything else is an [`AdapterError::Hidden`] difference. [`crate::open::exempt`]
-//! lists how each field of the replica is treated.
+//! value possible here; anything else is an [`AdapterError::Hidden`] difference.
+//! [`crate::open::exempt`] lists how each field of the replica is treated.
 
 use std::borrow::Cow;
 use std::fmt;

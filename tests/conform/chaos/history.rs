@@ -1,8 +1,8 @@
 //! The client history of one partition, and its anomalies.
 //!
-//! The anomalies are found by [`crate::open::anomalies::checker`]. That checker expects one producer, and
-//! consumers that begin at the start of the log. So the order of sends is checked for each
-//! connection, and each full read of a replica's log is checked separately for lost writes.
+//! The anomalies are found by [`crate::open::anomalies::checker`]. That checker expects one
+//! producer, and consumers that begin at the start of the log. So the order of sends is checked for
+//! each connection, and each full read of a replica's log is checked separately for lost writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};

@@ -155,6 +155,7 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::Flush { broker: 1 },
         Action::Reassign { to: vec![1, 8].try_into().unwrap() },
         Action::Send { broker: 1, value: 1 },
+        Action::ElectByLogs,
     ];
     assert_eq!(samples.len(), Action::KINDS.len());
     for (index, action) in samples.iter().enumerate() {

@@ -198,7 +198,9 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
         (Some(cause), culprits) if row.as_expected() => {
             lines.push(format!("Cause: {}. {}", cause.name(), cause.why()));
             lines.extend(
-                culprits.iter().map(|name| format!("These steps also need {}", describe(run, name))),
+                culprits
+                    .iter()
+                    .map(|name| format!("These steps also need {}", describe(run, name))),
             );
         }
         (cause, culprits) => {

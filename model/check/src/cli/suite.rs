@@ -96,7 +96,7 @@ pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> Com
         row.with_expectations(report)
     });
     let reports: Vec<Report> = reports.collect();
-    Ok(evaluate(&reports, Criterion::Expectations, &options))
+    Ok(evaluate(&reports, Criterion::Expectations, options))
 }
 
 /// Runs one single-threaded search per entry of `sizes`, in parallel. The largest searches are

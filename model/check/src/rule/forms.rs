@@ -5,7 +5,8 @@
 //! rule's function.
 //!
 //! ```text
-//! name(arguments; further facts) -> Result, kind of value "what the value means, if not the rule's result",
+//! name(arguments; further facts) -> Result, kind of value "what the value means, if not the rule's
+//! result",
 //!     "names of the facts" => the result, from the line's value for those facts;
 //!     "correct expression" "another one";
 //! ```
@@ -447,7 +448,8 @@ static FORMS: &[Form] = forms! { |line|
     may_elect_last_leader(state: Session; at: ControllerFacts) -> bool, Truth,
         "state" => line.truth(&[&state]);
         "state = active" "false";
-    bumps_leader_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>; at: ControllerFacts)
+    bumps_leader_epoch(was: Option<Node>, last: Option<Node>, now: Option<Node>;
+        at: ControllerFacts)
         -> bool, Truth,
         "was last now" => line.truth(&[&was, &last, &now]);
         "was != now" "was != now and now != last";

@@ -25,7 +25,7 @@ pub fn maybe_expand(
         return;
     }
     let heard = FetchRecency {
-        caught_up: is_caught_up(actor, broker, &follower),
+        caught_up: is_caught_up(actor, broker, follower),
         previous: follower.heard.and_then(|heard| heard.previous),
     };
     let join = Join {
@@ -41,7 +41,7 @@ pub fn maybe_expand(
     }
 }
 
-fn is_caught_up(actor: &NodeActor, broker: &BrokerView, follower: &FollowerState) -> bool {
+fn is_caught_up(actor: &NodeActor, broker: &BrokerView, follower: FollowerState) -> bool {
     actor.rules.caught_up(follower.leo, leo(broker), follower.heard, BrokerFacts::of(broker))
 }
 
@@ -53,7 +53,7 @@ pub fn laggards(actor: &NodeActor, broker: &BrokerView) -> Vec<Node> {
     followers
         .iter()
         .filter(|follower| isr.contains(&follower.broker))
-        .filter(|follower| !is_caught_up(actor, broker, follower))
+        .filter(|follower| !is_caught_up(actor, broker, **follower))
         .map(|follower| follower.broker)
         .collect()
 }
@@ -253,7 +253,7 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
     for &follower in followers.iter().filter(|follower| follower.broker != me) {
         let index = usize::from(follower.broker).checked_sub(1);
         let known = index.and_then(|index| known.get(index)).copied();
-        let caught_up = is_caught_up(actor, broker, &follower);
+        let caught_up = is_caught_up(actor, broker, follower);
         if !rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }, at) {
             continue;
         }

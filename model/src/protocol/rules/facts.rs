@@ -1,7 +1,8 @@
 //! What a broker or the controller knows wherever it applies a rule.
 //!
 //! To let rules see more, add a field here, and a row to `model/check/src/rule/facts.rs`. A fact
-//! must not read what symmetry reduction clears, such as a partition epoch or a follower's progress.
+//! must not read what symmetry reduction clears, such as a partition epoch or a follower's
+//! progress.
 
 use klog_trace::open::view::Role;
 use klog_trace::open::{BrokerView, Image};

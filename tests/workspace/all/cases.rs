@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use klog_check::protocol_file::SHIPPED;
 use klog_model::open::protocol::fault::{Detection, Fault};
 use klog_model::open::studies::cases::{self, Case, Coverage, cases};
 use klog_model::open::studies::scripts::scripts;
@@ -108,7 +109,7 @@ fn every_name_in_the_table_exists_and_every_absence_has_a_reason() {
 #[test]
 fn a_case_that_says_nothing_true_is_found() {
     let any = cases().next().expect("a case");
-    let case = |how| edited(any, |case: &mut Case| case.how = how);
+    let case = |how| edited(any, |case: &mut Case| (case.code, case.how) = ("X0", how));
     let test = "impl/src/storage/log/tests/suite.rs::truncation_works_at_every_offset";
     let good = [
         Coverage::Fault(Fault::TruncateToHw),
@@ -173,6 +174,8 @@ fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
         assert_eq!(unknown, None, "{} names a case that is not there", info.name);
         let has_source =
             codes.any(has_case) || ORIGINS.iter().any(|from| info.report.contains(from));
+        let is_in_a_file = SHIPPED.iter().any(|(_, text)| text.contains(info.name));
+        let has_source = has_source || is_in_a_file;
         assert!(cases().any(is_it) || has_source, "{}: where does it come from?", info.name);
     }
 }

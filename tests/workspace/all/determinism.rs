@@ -122,6 +122,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("model/src/studies/twin/run.rs", Impurity::Clock, "measures how long a run took"),
     ("model/src/studies/bench.rs", Impurity::Clock, "measures how long a run took"),
     ("model/src/search/report.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/src/compat/report.rs", Impurity::Clock, "passes on when a run started"),
     ("model/src/search/memory.rs", Impurity::File, "reads how much memory the process used"),
     ("model/check/src/", Impurity::Clock, "turns --max-seconds into a deadline"),
     (

@@ -81,9 +81,11 @@ const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
 ];
 
 /// The files that may use a facade, by the start of their path.
-const MAY_USE_A_FACADE: [(&str, &str); 6] = [
+const MAY_USE_A_FACADE: [(&str, &str); 8] = [
     ("impl/src/witness/line.rs", "a process log stores the closed inputs and effects"),
     ("tests/conform/judge", "it reads process logs"),
+    ("tests/conform/simulator/copies.rs", "it reads process logs"),
+    ("tests/conform/simulator/run/cluster.rs", "it reads process logs"),
     ("tests/workspace/all/judge", "it writes process logs"),
     ("impl/src/node/error.rs", "the released `NodeError` has the closed `Api`"),
     ("impl/src/wire/tests/released.rs", "it tests the facade"),
@@ -121,7 +123,9 @@ fn nothing_uses_a_facade_without_a_reason() {
     let mut unneeded = MAY_USE_A_FACADE.to_vec();
     let mut found = Vec::new();
     for file in files(".rs") {
-        if file.contains("/compat") || file.ends_with("all/layout.rs") {
+        // The quorum depends on no released crate, and has a `wire::Request` of its own.
+        let is_unrelated = file.starts_with("impl/quorum/") || file.ends_with("all/layout.rs");
+        if file.contains("/compat") || is_unrelated {
             continue;
         }
         let items = facade_items(&file, &read(&file));

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
+use klog_conform::open::kafka::driver::Run;
+use klog_conform::open::kafka::findings::{Finding, findings};
 use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
@@ -70,6 +72,37 @@ fn on_each_trace_of_the_former_rules(program: &str, command: &str) {
 #[test]
 fn traces_of_the_former_rules_replay() {
     on_each_trace_of_the_former_rules("conform", "replay");
+}
+
+/// Release `0f2bed2` wrote these, with the election by logs as a tick of node 0.
+#[test]
+fn traces_of_format_2_keep_their_meaning_and_their_bytes() {
+    for name in ["elect-longest-log", "elect-longest-log-corrected"] {
+        let file = format!("tests/workspace/format-2-traces/{name}.jsonl");
+        let former = trace(&file);
+        assert_eq!((former.header.version, former.to_text()), (2, read(&file)));
+        assert!(former.steps.iter().any(|step| step.action == Action::ElectByLogs));
+        assert_eq!(findings(&former, &Run::of(&former)).get(&Finding::Stalled), None);
+        let result = run("conform", &["replay", &file]);
+        assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
+    }
+}
+
+#[test]
+fn a_replay_compares_the_last_known_elr() {
+    let mut changed = trace("traces/conform/elect-longest-log-corrected.jsonl");
+    let mut controllers = changed.steps.iter_mut().filter_map(|step| step.controller.as_mut());
+    let known = controllers.find(|controller| controller.last_known_elr.len() == 1);
+    let known = &mut known.expect("a last known ELR").last_known_elr;
+    known[0] = 3 - known[0];
+    changed.header.fingerprint = changed.fingerprint();
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("changed.jsonl");
+    std::fs::write(&file, changed.to_text()).expect("a file");
+    let result = run("conform", &["replay", file.to_str().expect("UTF-8")]);
+    assert_eq!(result.code, Some(17), "{}{}", result.out, result.err);
+    let said = result.out + &result.err;
+    assert!(said.contains("last_known_elr"), "{said}");
 }
 
 #[test]

@@ -103,9 +103,9 @@ fn errors_name_the_line_and_the_remedy() {
     let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
     let message = error(&unknown);
     assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
-    let version = error(&text.replace("\"version\":1", "\"version\":3"));
+    let version = error(&text.replace("\"version\":1", "\"version\":4"));
     assert!(
-        version.starts_with("line 1: version 3, this program reads versions 1 and 2"),
+        version.starts_with("line 1: version 4, this program reads versions 1 to 3"),
         "{version}"
     );
     let format = error(&text.replace("klog-trace", "other"));

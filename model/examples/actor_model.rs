@@ -9,6 +9,9 @@
 //! ```
 
 use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::sync::Arc;
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
@@ -89,7 +92,7 @@ impl Host {
         if broker.diverged.is_some() {
             out.set_timer(Event::Truncate, model_timeout());
         }
-        out.save(local.clone());
+        out.save(Arc::new(local.clone()));
     }
 
     fn act(&self, me: Id, local: &mut Local, event: Event, out: &mut Out<Self>) {
@@ -99,10 +102,8 @@ impl Host {
     fn send(&self, me: Id, local: &Local, sent: Outbox, asked_by: u8, out: &mut Out<Self>) {
         for command in sent {
             let Command::Send(to, event) = command else { continue };
-            let kind =
-                if let Event::Peer(message) = &event { Some(Kind::of(message)) } else { None };
-            let is_response = kind.is_some_and(|kind| !kind.is_request());
-            let incarnation = if is_response { asked_by } else { local.count(Budget::Crashes) };
+            let incarnation =
+                if is_response(&event) { asked_by } else { local.count(Budget::Crashes) };
             let broker = if node(me) == CONTROLLER { to } else { me };
             let msg = Msg { event, incarnation, broker };
             match msg.event {
@@ -111,7 +112,7 @@ impl Host {
                 }
                 // `react` has noted the acknowledgement, so no client needs to listen.
                 Event::Answer(_) => {}
-                _ if kind == Some(Kind::AlterPartitionAnswer) => out.send(self.link(), msg),
+                Event::Peer(_) if node(me) == CONTROLLER => out.send(self.link(), msg),
                 _ => out.send(to, msg),
             }
         }
@@ -136,16 +137,17 @@ impl Host {
     }
 
     fn on_broker_msg(&self, me: Id, local: &mut Local, from: Id, msg: Msg, out: &mut Out<Self>) {
-        let mut heartbeat = None;
-        let is_for_former = msg.incarnation != local.count(Budget::Crashes);
         // stateright keeps the messages of a crashed actor, whose connections a real crash breaks.
+        if is_response(&msg.event) && msg.incarnation != local.count(Budget::Crashes) {
+            return;
+        }
+        let mut heartbeat = None;
         match &msg.event {
             Event::Registered { .. } => local.is_registered = true,
             Event::Metadata(_) if !local.is_registered => return,
             Event::Metadata(image) if image.registered(node(me)).state == Session::Fenced => {
                 heartbeat = Some(Event::Unfence { broker: node(me) });
             }
-            Event::Peer(message) if is_for_former && !Kind::of(message).is_request() => return,
             _ => {}
         }
         self.react(me, local, from, msg, out);
@@ -173,12 +175,12 @@ impl Actor for Host {
     type Msg = Msg;
     type Timer = Event;
     type State = Local;
-    type Storage = Local;
+    type Storage = Arc<Local>;
     type Random = ();
 
-    fn on_start(&self, me: Id, stored: &Option<Local>, out: &mut Out<Self>) -> Local {
+    fn on_start(&self, me: Id, stored: &Option<Arc<Local>>, out: &mut Out<Self>) -> Local {
         self.set_timers(me, out);
-        if let Some(mut local) = stored.clone() {
+        if let Some(mut local) = stored.as_deref().cloned() {
             local.is_registered = false;
             local.failures[Budget::Crashes as usize] += 1;
             self.act(me, &mut local, Event::Crash, out);
@@ -195,7 +197,7 @@ impl Actor for Host {
         };
         self.send(me, &local, sent, 0, out);
         if local.node.broker().is_some() {
-            out.save(local.clone());
+            out.save(Arc::new(local.clone()));
         }
         local
     }
@@ -212,7 +214,8 @@ impl Actor for Host {
         if *timer != Event::Truncate {
             out.set_timer(timer.clone(), model_timeout());
         }
-        if !is_enabled(state, timer) {
+        let is_spent = |budget| state.count(budget) == self.bounds.budget(budget);
+        if budget_of(timer).is_some_and(is_spent) || !is_enabled(state, timer) {
             return;
         }
         let mut local = Local::clone(state);
@@ -231,6 +234,13 @@ impl Actor for Host {
             *state = Cow::Owned(local);
             out.append(&mut effects);
         }
+    }
+}
+
+fn is_response(event: &Event) -> bool {
+    match event {
+        Event::Peer(message) => !Kind::of(message).is_request(),
+        _ => matches!(event, Event::Registered { .. }),
     }
 }
 
@@ -271,6 +281,12 @@ fn committed_survives(state: &ActorModelState<Host>) -> bool {
     })
 }
 
+/// Shows that a pass is not vacuous.
+fn restarts_after_a_commit(state: &ActorModelState<Host>) -> bool {
+    let mut locals = state.actor_states.iter();
+    locals.any(|local| !local.committed.is_empty() && local.count(Budget::Crashes) > 0)
+}
+
 /// Only brokers crash, and all processes together stay within the bounds.
 fn is_within(bounds: &Bounds, state: &ActorModelState<Host>) -> bool {
     let locals = || state.actor_states.iter();
@@ -301,32 +317,28 @@ pub fn bounds() -> Bounds {
     Bounds { min_isr: 2, records: 1, acks, crashes: 1, fences: 1, ..Bounds::NOTHING }
 }
 
-fn main() {
-    let without_epochs = model(&Protocol::klog_with(&[Fault::TruncateToHw]), &bounds());
-    if let Some(address) = std::env::args().nth(1) {
+fn main() -> ExitCode {
+    let without_epochs = model(&Protocol::klog_with(&[Fault::TruncateToHw]), &bounds()).checker();
+    if let Some(argument) = std::env::args().nth(1) {
+        let Ok(address) = argument.parse::<SocketAddr>() else {
+            eprintln!("actor_model: give no argument, or an address such as 127.0.0.1:3000");
+            return ExitCode::from(2);
+        };
         println!("stateright's Explorer is at http://{address}/");
-        without_epochs.checker().serve(address);
-        return;
+        without_epochs.serve(address);
+        return ExitCode::SUCCESS;
     }
-    let loss =
-        without_epochs.checker().spawn_bfs().join().assert_any_discovery("committed-survives");
-    println!(
-        "Without leader epochs, a committed record is lost in {} steps.",
-        loss.into_actions().len()
-    );
+    let loss = without_epochs.spawn_bfs().join().assert_any_discovery("committed-survives");
+    let steps = loss.into_actions().len();
+    println!("Without leader epochs, a committed record is lost in {steps} steps.");
 
     let with_epochs = model(&Protocol::klog(), &bounds()).property(
         Expectation::Sometimes,
-        "a restarted leader has a committed record",
-        |_, state| {
-            let is_restarted = |local: &Local| local.count(Budget::Crashes) > 0;
-            state
-                .actor_states
-                .iter()
-                .any(|local| is_restarted(local) && !local.committed.is_empty())
-        },
+        "restarts",
+        |_, state| restarts_after_a_commit(state),
     );
     let kept = with_epochs.checker().threads(2).spawn_bfs().join();
     kept.assert_properties();
     println!("With leader epochs, it survives in all {} states.", kept.unique_state_count());
+    ExitCode::SUCCESS
 }

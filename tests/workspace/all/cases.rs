@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use klog_check::protocol_file::SHIPPED;
 use klog_model::open::protocol::fault::{Detection, Fault};
 use klog_model::open::studies::cases::{self, Case, Coverage, cases};
 use klog_model::open::studies::scripts::scripts;
@@ -12,8 +11,9 @@ use crate::support::{edited, files, read, root};
 const LONGEST_TITLE: usize = 90;
 
 /// A fault that has no entry in the table must name its origin with one of these strings.
-const ORIGINS: [&str; 10] = [
+const ORIGINS: [&str; 11] = [
     "derived",
+    "Apache Fluss ",
     "KAFKA-",
     "KIP-",
     "Kafka before ",
@@ -174,8 +174,6 @@ fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
         assert_eq!(unknown, None, "{} names a case that is not there", info.name);
         let has_source =
             codes.any(has_case) || ORIGINS.iter().any(|from| info.report.contains(from));
-        let is_in_a_file = SHIPPED.iter().any(|(_, text)| text.contains(info.name));
-        let has_source = has_source || is_in_a_file;
         assert!(cases().any(is_it) || has_source, "{}: where does it come from?", info.name);
     }
 }

@@ -9,7 +9,7 @@
 //! ```
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -320,8 +320,9 @@ pub fn bounds() -> Bounds {
 fn main() -> ExitCode {
     let without_epochs = model(&Protocol::klog_with(&[Fault::TruncateToHw]), &bounds()).checker();
     if let Some(argument) = std::env::args().nth(1) {
-        let Ok(address) = argument.parse::<SocketAddr>() else {
-            eprintln!("actor_model: give no argument, or an address such as 127.0.0.1:3000");
+        let is_free = |address: &SocketAddr| TcpListener::bind(address).is_ok();
+        let Some(address) = argument.parse().ok().filter(is_free) else {
+            eprintln!("actor_model: give no argument, or a free address such as 127.0.0.1:3000");
             return ExitCode::from(2);
         };
         println!("stateright's Explorer is at http://{address}/");

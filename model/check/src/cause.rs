@@ -1,13 +1,17 @@
 //! Finds why a record was lost. The cause is either a fault (a known bug in the rules), or a
 //! failure that replication is not guaranteed to survive.
 
+use std::sync::Arc;
+
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::Goal;
 use klog_model::open::search::record::{split_enabled, start_of, step_of};
 use klog_model::open::system::System;
 use klog_show::history::{Fate, History, Removal, Replica};
 use klog_trace::open::acks::Loss;
 use klog_trace::open::bounds::{Elr, Unclean};
+use klog_trace::open::property::{Property, Reason};
 use klog_trace::open::{Acks, Action, ClusterView};
 
 /// A failure or setting that loses a record although every rule is followed.
@@ -120,6 +124,17 @@ pub fn ending(system: &System, script: &[Action]) -> (ClusterView, History) {
         (state, view) = (outcome.row, after);
     }
     (view, history)
+}
+
+/// Runs the enabled steps of `script`, and checks the property in the last state. Unlike a trace,
+/// that state knows what the rules let consumers read.
+pub fn violation_after(system: &System, script: &[Action], property: Property) -> Option<Reason> {
+    let system = Arc::new(system.for_thread()).with_goal(Goal::Violate(property));
+    let mut state = system.initial();
+    for action in split_enabled(&system, script).0 {
+        state = system.step(&state, action).row;
+    }
+    property.check(&system.view(&state))
 }
 
 /// Reduces the system's faults and custom rules to a minimal set for which `harms` still returns

@@ -18,7 +18,7 @@ use klog_trace::open::bounds::Bounds;
 use klog_trace::open::usage::spelled;
 
 use crate::protocol_file::{ProtocolFile, SHIPPED};
-use crate::rule::Line;
+use crate::rule::{Line, replaces};
 
 /// The scenario that custom bounds start from.
 pub const CUSTOM: &str = "custom";
@@ -231,8 +231,25 @@ fn with_parts(version: Protocol, parts: &[&str]) -> Result<Protocol, String> {
     })
 }
 
-pub fn with_fault(protocol: Protocol, typed: &str) -> Result<Protocol, String> {
-    Ok(protocol.with_faults(&[fault(typed)?]))
+/// Adds a fault. It overrides the protocol's earlier lines for the same rules.
+pub fn with_fault(mut protocol: Protocol, typed: &str) -> Result<Protocol, String> {
+    let fault = fault(typed)?;
+    let earlier = protocol.fault_names();
+    for (rule, _) in fault.info().lines {
+        remove_line(&mut protocol, rule, &earlier);
+    }
+    Ok(protocol.with_faults(&[fault]))
+}
+
+/// Removes the protocol's line for a rule, if the line is `among` these names.
+pub fn remove_line(protocol: &mut Protocol, rule: &str, among: &[String]) {
+    let names = protocol.fault_names().split_off(protocol.faults.len());
+    let is_for_rule = |name: &String| line_of(name).is_some_and(|line| replaces(line, rule));
+    let Some(at) = names.iter().position(|name| among.contains(name) && is_for_rule(name)) else {
+        return;
+    };
+    protocol.own.remove(at);
+    protocol.inherited.retain(|name| *name != names[at]);
 }
 
 /// Splits a [`protocol`] at each `+` that is not in a rule.

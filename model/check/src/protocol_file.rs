@@ -58,6 +58,10 @@ pub struct RuleEntry {
 
 impl ProtocolFile {
     pub fn parse(text: &str) -> Result<Self, String> {
+        // serde would also read the fields from an array.
+        if text.trim_start().starts_with('[') {
+            return Err(format!("line 1: expected an object, not an array; see {SCHEMA}"));
+        }
         serde_json::from_str(text).map_err(|error| format!("{error}; see {SCHEMA}"))
     }
 

@@ -104,8 +104,10 @@ impl Line {
     }
 
     /// Returns `protocol` with this line in place of the rule of the same name.
-    pub fn add_to(self, protocol: Protocol) -> Result<Protocol, String> {
+    pub fn add_to(self, mut protocol: Protocol) -> Result<Protocol, String> {
         let name = self.rule();
+        let inherited = protocol.inherited.clone();
+        names::remove_line(&mut protocol, name, &inherited);
         let added = protocol.added();
         if added.iter().filter_map(|part| names::line_of(part)).any(|line| replaces(line, name)) {
             return Err(format!("the rule `{name}` is given twice; keep one"));

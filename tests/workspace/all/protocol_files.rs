@@ -47,6 +47,39 @@ fn a_file_takes_further_faults_and_can_amend_a_shipped_one() {
 }
 
 #[test]
+fn a_fault_or_a_rule_overrides_the_line_of_a_file_and_is_blamed_alone() {
+    let folder = folder_with(read("model/check/protocols/fluss-0.9.json").as_bytes());
+    let seen = ["run", "--records=1", "--fences=1", "--property=seen-survives"];
+    for protocol in ["--protocol=fluss-0.9", "--protocol=mine.json"] {
+        let check = |more: &[&str]| {
+            run_in(folder.path(), "check", &[&seen[..], &[protocol], more].concat())
+        };
+        assert_eq!(check(&[]).code, Some(0));
+        for (change, cause) in [
+            ("--fault=serve-consumer-past-hw", "Cause: the fault serve-consumer-past-hw"),
+            ("--rule=readable: leo", "Cause: your rule `readable: leo`"),
+        ] {
+            let ran = check(&[change]);
+            assert!(ran.code == Some(12) && ran.out.contains(cause), "{}{}", ran.out, ran.err);
+        }
+    }
+}
+
+#[test]
+fn a_trace_that_cannot_show_its_violation_says_so() {
+    let flags = ["--records=1", "--moves=1", "--property=seen-survives", "--record=out"];
+    let flags = [&["run", "--rule=readable: leo"], &flags[..]].concat();
+    let ran = run_in(folder_with(b"").path(), "check", &flags);
+    assert!(ran.err.contains("does not record what consumers are served"), "{}", ran.err);
+}
+
+#[test]
+fn a_follower_is_not_offered_what_only_a_leader_knows() {
+    assert!(names::protocol("klog+(follower_hw: min_isr)").is_err());
+    assert!(names::protocol("klog+(advanced_hw: min_isr)").is_ok());
+}
+
+#[test]
 fn compare_and_suites_read_a_file() {
     let folder = folder_with(FILE.as_bytes());
     let ran = run_in(folder.path(), "check", &["compare", "mine.json", "klog", "--trace", TRACE]);

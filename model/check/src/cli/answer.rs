@@ -15,7 +15,7 @@ use klog_trace::open::progress::PROGRESS;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::{Kind, Property};
 
-use crate::cause::{Cause, ending, needed};
+use crate::cause::{Cause, ending, needed, violation_after};
 use crate::names;
 use crate::rule::forms::Form;
 use crate::sweep::{is_vacuous, new_loss};
@@ -107,8 +107,8 @@ fn meaning(run: &Report, row: &Row) -> String {
         return ": a committed record is given up, although a copy survived".into();
     }
     let reason = || {
-        let view = ending(&system(run)?, row.path.as_ref()?).0;
-        Some(format!(": {}", Property::by_id(row.id)?.check(&view)?))
+        let property = Property::by_id(row.id)?;
+        Some(format!(": {}", violation_after(&system(run)?, row.path.as_ref()?, property)?))
     };
     let of_progress = PROGRESS.iter().find(|it| it.1 == row.id).map(|it| it.2);
     let demand = of_progress.or(Property::by_id(row.id).map(Property::sentence));
@@ -120,7 +120,7 @@ fn culprits(run: &Report, row: &Row) -> Vec<String> {
     let (Some(system), Some(path)) = (system(run), &row.path) else { return Vec::new() };
     match (Property::by_id(row.id), row.result) {
         (Some(property), Outcome::Violated) => {
-            needed(&system, &|it| property.check(&ending(it, path).0).is_some()).fault_names()
+            needed(&system, &|fewer| violation_after(fewer, path, property).is_some()).fault_names()
         }
         (_, Outcome::Witnessed) => {
             let Some(&(_, harm)) = ending(&system, path).1.harms().first() else {

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::exit::UsageError;
 use crate::names;
+use crate::protocol_file::ProtocolFile;
 use crate::rule::{Line, caveat};
 
 pub use crate::sweep::DEFAULT_SCENARIO;
@@ -259,11 +260,15 @@ impl ModelArgs {
         let default = if self.has_bounds() { names::CUSTOM } else { DEFAULT_SCENARIO };
         let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
         let mut protocol = names::protocol_or_file(&self.protocol, Path::new(""))?;
+        let is_file = ProtocolFile::is_path(names::parts(&self.protocol)[0]);
+        let of_file = if is_file { protocol.added() } else { Vec::new() };
         for name in &self.faults {
             protocol = names::with_fault(protocol, name)?;
         }
         for line in &self.rules {
-            protocol = Line::parse(line)?.add_to(protocol)?;
+            let line = Line::parse(line)?;
+            names::remove_line(&mut protocol, line.rule(), &of_file);
+            protocol = line.add_to(protocol)?;
         }
         let bounds = self.apply(scenario.bounds.clone());
         validate_clock(&bounds)?;

@@ -11,7 +11,8 @@ use klog_model::open::search::report::{Report, RunBounds};
 use klog_model::open::search::text;
 use klog_model::open::system::System;
 use klog_trace::open::property::Kind;
-use klog_trace::open::trace::fnv1a;
+use klog_trace::open::trace::{check_header, fnv1a};
+use klog_trace::open::usage::print_error;
 
 use super::exit::UsageError;
 use super::model_args::DEFAULT_SCENARIO;
@@ -38,9 +39,17 @@ pub fn record_paths(
         let Some(path) = &row.path else { continue };
         let verdict = if row.kind == Kind::Witness.name() { "witnessed" } else { "violated" };
         let purpose = Purpose { scenario: &report.scenario, property: row.id, verdict };
-        let text = record(&system, path, &purpose).to_text();
+        let trace = record(&system, path, &purpose);
         let file = folder.join(file_name(&report.scenario, &protocol, row.id));
-        match write_new(&file, &text) {
+        if check_header(&trace).is_err() {
+            print_error(&format!(
+                "check: note: {} does not show `{}`, and cannot be replayed, because a trace does \
+                 not record what consumers are served",
+                file.display(),
+                row.id
+            ));
+        }
+        match write_new(&file, &trace.to_text()) {
             Ok(()) => row.trace = Some(file.display().to_string()),
             Err(error) => result = result.and(Err(error)),
         }

@@ -35,6 +35,9 @@ use crate::names;
 /// The message for a rule that has no one-line form.
 pub const ONLY_IN_RUST: &str = "cannot be written as a line; use Rust (docs/extending.md)";
 
+/// The further facts that only a leader has, which a rule of a follower therefore cannot read.
+const OF_LEADERS: [&str; 3] = ["isr", "min_isr", "replicas"];
+
 /// How a rule is written as a one-line expression: its variables, result type and correct text.
 pub struct Form {
     /// The rule's name in [`Rules::TABLE`].
@@ -76,7 +79,10 @@ impl Form {
     /// The other facts that are at hand where the rule is decided.
     pub fn further_facts(&self) -> impl Iterator<Item = &'static Definition> {
         let is_new = |name: &&str| self.facts().all(|fact| fact.0 != *name);
-        (self.further)().into_iter().filter(is_new).map(define)
+        let is_of_follower =
+            Rules::info(self.name).is_some_and(|rule| rule.function.starts_with("follower"));
+        let is_known = move |name: &&str| !is_of_follower || !OF_LEADERS.contains(name);
+        (self.further)().into_iter().filter(is_new).filter(is_known).map(define)
     }
 }
 

@@ -81,7 +81,7 @@ const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
 ];
 
 /// The files that may use a facade, by the start of their path.
-const MAY_USE_A_FACADE: [(&str, &str); 8] = [
+const MAY_USE_A_FACADE: [(&str, &str); 7] = [
     ("impl/src/witness/line.rs", "a process log stores the closed inputs and effects"),
     ("tests/conform/judge", "it reads process logs"),
     ("tests/conform/simulator/copies.rs", "it reads process logs"),
@@ -89,7 +89,6 @@ const MAY_USE_A_FACADE: [(&str, &str); 8] = [
     ("tests/workspace/all/judge", "it writes process logs"),
     ("impl/src/node/error.rs", "the released `NodeError` has the closed `Api`"),
     ("impl/src/wire/tests/released.rs", "it tests the facade"),
-    ("impl/src/replica/tests/robustness.rs", "it tests the facade"),
 ];
 
 /// Returns each item of a facade that a file names. A module may re-export its own facade.

@@ -81,7 +81,7 @@ impl Run {
 pub fn observations(trace: &Trace) -> impl Iterator<Item = Observation> {
     let start = Observation {
         brokers: trace.start.brokers.values().cloned().collect(),
-        controller: trace.start.controller.clone(),
+        controller: observable(&trace.start.controller),
         sent: trace.start.in_flight.clone(),
         discarded: Vec::new(),
         answers: Vec::new(),
@@ -89,6 +89,13 @@ pub fn observations(trace: &Trace) -> impl Iterator<Item = Observation> {
     };
     let mut steps = trace.steps.iter();
     std::iter::successors(Some(start), move |before| Some(before.after(steps.next()?)))
+}
+
+/// The driver does not read a last known ELR from Kafka, whose elections never compare logs.
+fn observable(controller: &ControllerView) -> ControllerView {
+    let mut observed = controller.clone();
+    observed.last_known_elr.clear();
+    observed
 }
 
 impl Observation {
@@ -99,7 +106,7 @@ impl Observation {
         let broker = |(n, before)| step.brokers.get(&n).unwrap_or(before).clone();
         Self {
             brokers: (1..).zip(&self.brokers).map(broker).collect(),
-            controller: step.controller.as_ref().unwrap_or(&self.controller).clone(),
+            controller: observable(step.controller.as_ref().unwrap_or(&self.controller)),
             sent: step.sent.clone(),
             discarded: step.discarded.iter().map(|it| it.envelope.clone()).collect(),
             answers: step.answers.clone(),

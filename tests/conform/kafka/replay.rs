@@ -11,7 +11,6 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::system::System;
 use klog_trace::open::diff::{Difference, diff};
-use klog_trace::open::trace::LAST_KNOWN_ELR_VERSION;
 use klog_trace::open::{Action, Step, Trace};
 use serde_json::{Value, json};
 
@@ -144,16 +143,11 @@ fn under(protocol: Protocol, trace: &Trace, steps: usize) -> Trace {
 }
 
 /// The first step at which two traces differ. Discarded messages are ignored: they are a reduction
-/// of the search, not behaviour. So is the last known ELR, if the format of `trace` lacks it.
+/// of the search, not behaviour.
 fn diverges_at(trace: &Trace, other: &Trace) -> Option<usize> {
     let mut other = other.clone();
     for (theirs, ours) in other.steps.iter_mut().zip(&trace.steps) {
         theirs.discarded.clone_from(&ours.discarded);
-        if trace.header.version < LAST_KNOWN_ELR_VERSION
-            && let Some(controller) = &mut theirs.controller
-        {
-            controller.last_known_elr.clear();
-        }
     }
     compare(trace, &Run::of(&other)).map(|mismatch| mismatch.step)
 }

@@ -6,7 +6,7 @@
 /// The terms in which the model and the implementation are compared.
 ///
 /// These are what happened ([`Action`](open::Action)), what was observed
-/// ([`ClusterView`](open::ClusterView), [`Message`](open::Message)), and what must hold
+/// ([`ClusterView`](open::ClusterView), [`Message`]), and what must hold
 /// ([`Property`](open::property::Property)). A [`Trace`](open::Trace) file carries all three. Each
 /// property is written once, and is checked on model states, replayed steps and recorded traces.
 #[path = ""]

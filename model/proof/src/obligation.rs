@@ -54,7 +54,12 @@ impl Spec {
         let hypotheses = self.axioms.iter().map(|it| ("axiom", it)).collect();
         let goal = ("false", &Term::truth(false));
         let query = Query { spec: self, hypotheses, goal, after: None };
-        Ok(solver.ask(&query.to_string())? == Answer::Fails)
+        match solver.ask(&query.to_string())? {
+            Answer::Holds => Ok(false),
+            Answer::Fails => Ok(true),
+            Answer::Unknown => Err(undecided(solver, "gave up", "the axioms")),
+            Answer::Hung => Err(undecided(solver, "hung", "the axioms")),
+        }
     }
 
     /// Returns the name of an obligation that fails if `clause` is removed from the invariant.
@@ -64,13 +69,21 @@ impl Spec {
         let mut users = without.obligations();
         users.retain(|it| it.claim.uses.contains(&clause));
         users.sort_by_key(|it| (it.step().is_some(), it.claim.uses.len()));
+        let mut given_up = None;
         for obligation in users {
-            if obligation.decide(solver)? == Answer::Fails {
-                return Ok(Some(obligation.name()));
+            match obligation.decide(solver)? {
+                Answer::Holds => {}
+                Answer::Fails => return Ok(Some(obligation.name())),
+                Answer::Unknown => given_up = Some(obligation.name()),
+                Answer::Hung => return Err(undecided(solver, "hung", &obligation.name())),
             }
         }
-        Ok(None)
+        given_up.map_or(Ok(None), |name| Err(undecided(solver, "gave up", &name)))
     }
+}
+
+fn undecided(solver: &Solver, how: &str, query: &str) -> String {
+    format!("{} {how} on {query}; raise --max-seconds, or try another --solver", solver.name)
 }
 
 impl<'a> Obligation<'a> {
@@ -107,7 +120,7 @@ impl<'a> Obligation<'a> {
     pub fn decide(&self, solver: &Solver) -> Result<Answer, String> {
         let is_used = |name: &str| name == self.claim.name || self.claim.uses.contains(&name);
         match solver.ask(&self.query(&is_used, |it| it.to_string()))? {
-            Answer::Holds => Ok(Answer::Holds),
+            answer @ (Answer::Holds | Answer::Hung) => Ok(answer),
             Answer::Fails | Answer::Unknown => solver.ask(&self.script()),
         }
     }

@@ -1,8 +1,14 @@
 //! Runs cvc5 or z3 as a child process, once for each query.
 
-use std::io::{self, Write as _};
+use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long a solver may take to start, and to notice that its time is up.
+const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub struct Solver {
@@ -21,6 +27,8 @@ pub enum Answer {
     Fails,
     /// The solver gave up, or ran out of time.
     Unknown,
+    /// The solver ignored its time limit, and was killed.
+    Hung,
 }
 
 impl Solver {
@@ -33,7 +41,7 @@ impl Solver {
     }
 
     fn at(program: &Path) -> Option<Self> {
-        let output = Command::new(program).arg("--version").stdin(Stdio::null()).output().ok()?;
+        let output = run_within(Command::new(program).arg("--version"), "", GRACE).ok()??;
         let text = String::from_utf8_lossy(&output.stdout).to_lowercase();
         let mut words = text.lines().next()?.split_whitespace();
         let kind = words.find(|it| ["cvc5", "z3"].contains(it))?;
@@ -45,10 +53,11 @@ impl Solver {
     pub(crate) fn ask(&self, script: &str) -> Result<Answer, String> {
         let failed = |why: &str| format!("{} failed: {why}; try another --solver", self.name);
         let output = self.run(script).map_err(|error| failed(&error.to_string()))?;
+        let Some(output) = output else { return Ok(Answer::Hung) };
         let said = String::from_utf8_lossy(&output.stdout);
         match said.trim() {
             "unsat" if output.status.success() => Ok(Answer::Holds),
-            "sat" => Ok(Answer::Fails),
+            "sat" if output.status.success() => Ok(Answer::Fails),
             "unknown" | "timeout" => Ok(Answer::Unknown),
             _ => {
                 let (error, status) = (String::from_utf8_lossy(&output.stderr), output.status);
@@ -58,7 +67,7 @@ impl Solver {
         }
     }
 
-    fn run(&self, script: &str) -> io::Result<Output> {
+    fn run(&self, script: &str) -> io::Result<Option<Output>> {
         let (seed, ms) = (self.seed, u64::from(self.seconds) * 1000);
         let flags = if self.is_cvc5 {
             format!(
@@ -68,11 +77,43 @@ impl Solver {
         } else {
             format!("-in smt.random_seed={seed} sat.random_seed={seed} -T:{}", self.seconds)
         };
-        let mut command = Command::new(&self.program);
-        command.args(flags.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.stdin(Stdio::piped()).spawn()?;
-        // If the solver exits before it has read the whole script, its output says why.
-        let _ = child.stdin.take().expect("it is piped").write_all(script.as_bytes());
-        child.wait_with_output()
+        let limit = Duration::from_millis(ms) + GRACE;
+        run_within(Command::new(&self.program).args(flags.split(' ')), script, limit)
     }
+}
+
+/// Runs a program with this input. Kills it and returns `None` if it exceeds the time limit.
+fn run_within(command: &mut Command, input: &str, limit: Duration) -> io::Result<Option<Output>> {
+    let deadline = Instant::now() + limit;
+    let time_left = || deadline.saturating_duration_since(Instant::now());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn()?;
+    let mut stdin = child.stdin.take().expect("it is piped");
+    let input = input.to_owned();
+    // If the program exits before it has read the whole input, its output says why.
+    thread::spawn(move || stdin.write_all(input.as_bytes()));
+    let stdout = read_in_background(child.stdout.take().expect("it is piped"));
+    let stderr = read_in_background(child.stderr.take().expect("it is piped"));
+    if let Ok(stdout) = stdout.recv_timeout(time_left())
+        && let Ok(stderr) = stderr.recv_timeout(time_left())
+    {
+        while !time_left().is_zero() {
+            if let Some(status) = child.try_wait()? {
+                return Ok(Some(Output { status, stdout: stdout?, stderr: stderr? }));
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+    child.kill()?;
+    child.wait()?;
+    Ok(None)
+}
+
+fn read_in_background(mut pipe: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
+    let (sender, receiver) = channel();
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        sender.send(pipe.read_to_end(&mut bytes).map(|_| bytes)).ok()
+    });
+    receiver
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use tempfile::tempdir;
@@ -43,13 +44,32 @@ fn only_a_plain_unsat_counts() {
         ("unsure", "echo unknown", 19, "the solver gave up"),
         ("confused", "echo '(error)'; echo unsat", 2, "(error)"),
         ("dead", "exit 9", 2, "failed"),
+        ("chatty", "head -c 200000 /dev/zero >&2; echo unknown", 19, "the solver gave up"),
     ] {
-        let path = folder.path().join(name);
-        let version = "[ $1 = --version ] && echo Z3 version 4 && exit";
-        fs::write(&path, format!("#!/bin/sh\n{version}\n{script}\n")).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
-        answers(&["--solver", path.to_str().unwrap()], code, &[said]);
+        answers(&["--solver", &mock_solver(&folder.path().join(name), script)], code, &[said]);
     }
+}
+
+fn mock_solver(path: &Path, script: &str) -> String {
+    let version = "[ $1 = --version ] && echo Z3 version 4 && exit";
+    fs::write(path, format!("#!/bin/sh\n{version}\n{script}\n")).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn fixes_that_the_solver_does_not_prove_do_not_pass() {
+    let folder = tempdir().unwrap();
+    let solver = mock_solver(&folder.path().join("unsure"), "echo unknown");
+    answers(&["--fixes", "--solver", &solver], 19, &["NOT PROVED", "the solver gave up"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_solver_that_hangs_is_killed() {
+    let folder = tempdir().unwrap();
+    let solver = mock_solver(&folder.path().join("hanging"), "exec sleep 600");
+    answers(&["--solver", &solver, "--max-seconds", "1"], 19, &["NOT PROVED", "the solver hung"]);
 }
 
 #[test]

@@ -75,6 +75,10 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = 0, help_heading = SOLVER)]
     #[arg(allow_negative_numbers = true)]
     seed: u16,
+    /// The solver's time limit for one query. A solver that ignores it is killed.
+    #[arg(long, value_name = "N", default_value_t = 60, help_heading = SOLVER)]
+    #[arg(allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    max_seconds: u32,
     /// Number of threads; one per core by default.
     #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = SOLVER,
         value_parser = clap::value_parser!(u16).range(1..=256))]
@@ -116,6 +120,7 @@ fn solver(args: &Args) -> Result<Solver, UsageError> {
         None => format!("the proof needs a solver; {install}"),
     })?;
     solver.seed = args.seed.into();
+    solver.seconds = args.max_seconds;
     Ok(solver)
 }
 
@@ -191,7 +196,9 @@ fn obstacles(spec: &Spec, changes: &[Change], prover: &Prover) -> Result<String,
     };
     let mut text = String::new();
     if let Some((obligation, answer)) = failure {
-        text = if changes.len() > 1 { culprits(changes, prover)? } else { text };
+        if changes.len() > 1 && answer == Answer::Fails {
+            text = culprits(changes, prover)?;
+        }
         if text.is_empty() {
             text = wrap("", &format!("The proof fails: {}.", failed(&obligation, answer)));
             text.extend(obligation.step().map(|step| wrap("  step    ", &step.sentence)));
@@ -218,6 +225,7 @@ fn failed(obligation: &Obligation<'_>, answer: Answer) -> String {
     let (place, claim) = (obligation.place(), obligation.claim.name);
     match (answer, obligation.step()) {
         (Answer::Unknown, _) => format!("the solver gave up on {claim} at {place}"),
+        (Answer::Hung, _) => format!("the solver hung on {claim} at {place}, and was killed"),
         (_, Some(_)) => format!("{place} breaks {claim}"),
         (_, None) => format!("{claim} does not follow"),
     }

@@ -14,6 +14,7 @@ use klog_proof::obligation::Obligation;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{self, Tie};
 
+use super::obstacles;
 use crate::cli::counterexample::counterexample;
 use crate::cli::exit::{self, CommandResult, UsageError};
 use crate::cli::progress::Counter;
@@ -133,8 +134,10 @@ pub fn audit(spec: &Spec, prover: &Prover) -> CommandResult {
 
 pub fn fixes(prover: &Prover) -> CommandResult {
     let changes = changes(&kafka_without_gaps());
-    let is_proved =
-        changes.iter().all(|it| it.is_read) && prover.prove(&spec_of(&changes)?)?.is_none();
+    let obstacles = obstacles(&spec_of(&changes)?, &changes, prover)?;
+    if !obstacles.is_empty() {
+        return Ok((exit::NOT_PROVED, format!("The fixes are NOT PROVED.\n{obstacles}")));
+    }
     let limits = Limits { threads: prover.threads, ..Limits::default() };
     let (mut code, mut text, mut traces) = (exit::OK, String::new(), String::new());
     for gap in &GAPS {
@@ -145,7 +148,7 @@ pub fn fixes(prover: &Prover) -> CommandResult {
                 traces.extend(["\nWith the fix of ", gap.name, ":\n", &counterexample(run, row)]);
                 Ok(format!("refuted: {} in {}", row.id, run.scenario))
             }
-            _ if is_proved && gap.is_for_the_proof() => Ok("proved".to_owned()),
+            _ if gap.is_for_the_proof() => Ok("proved".to_owned()),
             _ if after.iter().all(Report::exhausted) => {
                 let names: Vec<_> = after.iter().map(|it| &it.scenario[..]).collect();
                 Ok(format!("exhausted in {}", names.join(", ")))

@@ -180,27 +180,14 @@ impl Bounds {
             .filter(|budget| self.budget(*budget) > 0)
     }
 
-    /// How often this disruption may happen in one run.
-    pub fn budget(&self, budget: Budget) -> u8 {
-        match budget {
-            Budget::Moves => self.moves,
-            Budget::Crashes => self.crashes,
-            Budget::PowerLosses => self.power_losses,
-            Budget::LagChecks => self.lag_checks,
-            Budget::Checkpoints => self.checkpoints,
-            Budget::Fences => self.fences,
-            Budget::Shutdowns => self.shutdowns,
-            Budget::Resets => self.resets,
-            Budget::MinIsrChanges => self.min_isr_changes,
-            Budget::Timeouts => self.timeouts,
-            Budget::ClockJumps => self.clock_jumps,
-            Budget::ClockSetbacks => self.clock_setbacks,
-            Budget::Deletions => self.deletions,
-            Budget::ControllerFailovers => self.controller_failovers,
-            Budget::Flushes => self.flushes,
-            Budget::Reassignments => self.reassignments,
-            Budget::Sends => self.sends,
+    /// Returns these bounds with every budget replaced.
+    #[must_use]
+    pub fn with_budgets(&self, count: impl Fn(Budget) -> u8) -> Self {
+        let mut bounds = self.clone();
+        for budget in Budget::ALL {
+            *bounds.budget_mut(budget) = count(budget);
         }
+        bounds
     }
 
     /// Every budget, in the order of [`Budget::ALL`].
@@ -278,74 +265,64 @@ pub enum Interleaving {
     Full,
 }
 
-/// A kind of disruption. [`Bounds`] limits how often each kind may occur.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is the field of that name")]
-pub enum Budget {
-    Moves,
-    Crashes,
-    PowerLosses,
-    LagChecks,
-    Checkpoints,
-    Fences,
-    Shutdowns,
-    Resets,
-    MinIsrChanges,
-    Timeouts,
-    ClockJumps,
-    ClockSetbacks,
-    Deletions,
-    ControllerFailovers,
-    Flushes,
-    Reassignments,
-    Sends,
+/// Defines [`Budget`] from one row per kind: its variant, its field of [`Bounds`], and its label.
+macro_rules! budgets {
+    ($($name:ident $field:ident $label:literal,)+) => {
+        /// A kind of disruption. [`Bounds`] limits how often each kind may occur.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[expect(missing_docs, reason = "each is the field of that name")]
+        pub enum Budget {
+            $($name,)+
+        }
+
+        impl Budget {
+            /// Every budget in declaration order, so `budget as usize` is an index into this array.
+            pub const ALL: [Self; [$($label),+].len()] = [$(Self::$name),+];
+
+            /// Returns the disruption's name as a plural noun, for messages.
+            pub fn label(self) -> &'static str {
+                [$($label),+][self as usize]
+            }
+        }
+
+        impl Bounds {
+            /// How often this disruption may happen in one run.
+            pub fn budget(&self, budget: Budget) -> u8 {
+                match budget {
+                    $(Budget::$name => self.$field,)+
+                }
+            }
+
+            fn budget_mut(&mut self, budget: Budget) -> &mut u8 {
+                match budget {
+                    $(Budget::$name => &mut self.$field,)+
+                }
+            }
+        }
+    };
+}
+
+budgets! {
+    Moves moves "moves",
+    Crashes crashes "crashes",
+    PowerLosses power_losses "power losses",
+    LagChecks lag_checks "lag checks",
+    Checkpoints checkpoints "checkpoints",
+    Fences fences "fences",
+    Shutdowns shutdowns "shutdowns",
+    Resets resets "resets",
+    MinIsrChanges min_isr_changes "min ISR changes",
+    Timeouts timeouts "timeouts",
+    ClockJumps clock_jumps "clock jumps",
+    ClockSetbacks clock_setbacks "clock setbacks",
+    Deletions deletions "deletions",
+    ControllerFailovers controller_failovers "controller failovers",
+    Flushes flushes "flushes",
+    Reassignments reassignments "reassignments",
+    Sends sends "sends",
 }
 
 impl Budget {
-    /// Every budget in declaration order, so `budget as usize` is an index into this array.
-    pub const ALL: [Self; 17] = [
-        Self::Moves,
-        Self::Crashes,
-        Self::PowerLosses,
-        Self::LagChecks,
-        Self::Checkpoints,
-        Self::Fences,
-        Self::Shutdowns,
-        Self::Resets,
-        Self::MinIsrChanges,
-        Self::Timeouts,
-        Self::ClockJumps,
-        Self::ClockSetbacks,
-        Self::Deletions,
-        Self::ControllerFailovers,
-        Self::Flushes,
-        Self::Reassignments,
-        Self::Sends,
-    ];
-
-    /// Returns the disruption's name as a plural noun, for messages.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Moves => "moves",
-            Self::Crashes => "crashes",
-            Self::PowerLosses => "power losses",
-            Self::LagChecks => "lag checks",
-            Self::Checkpoints => "checkpoints",
-            Self::Fences => "fences",
-            Self::Shutdowns => "shutdowns",
-            Self::Resets => "resets",
-            Self::MinIsrChanges => "min ISR changes",
-            Self::Timeouts => "timeouts",
-            Self::ClockJumps => "clock jumps",
-            Self::ClockSetbacks => "clock setbacks",
-            Self::Deletions => "deletions",
-            Self::ControllerFailovers => "controller failovers",
-            Self::Flushes => "flushes",
-            Self::Reassignments => "reassignments",
-            Self::Sends => "sends",
-        }
-    }
-
     /// The budget that an action consumes; `None` if the action is not a disruption.
     pub fn spent_by(action: Action) -> Option<Self> {
         Some(match action {

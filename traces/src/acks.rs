@@ -12,11 +12,10 @@ use crate::open::view::{ClusterView, World};
 /// its last copy.
 pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     let ghost = world.ghost();
-    if ghost.unclean && world.policy().unclean == Unclean::Allowed {
-        return None;
-    }
-    ghost.surviving().find(|&record| {
-        let has = |n: Node| world.broker(n).has(record);
+    let may_elect_any = ghost.unclean && world.policy().unclean == Unclean::Allowed;
+    let mut promised = ghost.surviving().filter(|record| !may_elect_any || ghost.covers(*record));
+    promised.find(|&record| {
+        let has = |n: Node| ghost.has_copy(world.broker(n), record);
         let is_kept = |n: Node| has(n) && world.controller().image.is_settled_replica(n);
         !world.nodes().any(has)
             || world.nodes().any(|n| world.leads_now(n) && !has(n)) && world.nodes().any(is_kept)

@@ -4,6 +4,8 @@
 //! do. The model and a replay use the same code to update it from the observable effects of each
 //! step.
 
+mod guarantee;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +14,8 @@ use crate::open::bounds::{Elr, Unclean};
 use crate::open::message::{ClientResponse, Image};
 use crate::open::trace::CommittedRecord;
 use crate::open::view::{BrokerView, Policy, ProcessState, Record, World};
+use guarantee::Commit;
+pub use guarantee::Exemption;
 
 /// The history that properties need, and flags for violations that show in a step, not in a state.
 #[derive(
@@ -25,6 +29,19 @@ pub struct Ghost {
     /// acknowledged with acks=all, or is below the high watermark of a broker that believes it is
     /// the leader.
     pub committed: Vec<Option<u8>>,
+    /// For each offset, the committed record with its leader epoch. Unlike in `committed`, a later
+    /// commit takes the place of a record that is [excused](Self::excused).
+    #[serde(default)]
+    pub latest: Vec<Option<Record>>,
+    /// The offset and record of each committed record that the guarantee does not cover, ascending.
+    #[serde(default)]
+    pub excused: Vec<(u8, Record)>,
+    /// The latest leader epoch that began with an [unclean](Self::unclean) election, or 0.
+    #[serde(default)]
+    pub unclean_epoch: u8,
+    /// One bit for each [`Exemption`] that has applied in this run.
+    #[serde(default)]
+    pub exemptions: u8,
     /// For each offset, the leader's min ISR when the value was committed; 0 if none was committed.
     pub floors: Vec<u8>,
     /// For each offset, the first value that any live broker exposed to consumers (rule N3).
@@ -94,31 +111,6 @@ impl Ghost {
         Self { acknowledged: Some(Vec::new()), ..Self::default() }
     }
 
-    /// Whether this run has had more failures than replication claims to tolerate.
-    ///
-    /// *The claim* is the durability guarantee: a committed record is never lost, provided that
-    ///
-    /// 1. fewer than `min.insync.replicas` brokers lose their copy of it in power losses
-    ///    (counted since the commit, against the setting at the time of the commit), and
-    /// 2. no unclean leader election takes place. Only an election that the configuration permits
-    ///    counts: one that breaks the rules is a bug, and excuses nothing.
-    ///
-    /// Once either assumption fails, the state and all its successors are *outside the guarantee*.
-    /// Data loss is expected there. Such states are still explored and counted, but properties
-    /// marked [`within_claim_only`](crate::open::property::Property::within_claim_only) are not
-    /// checked in them.
-    #[inline]
-    pub fn outside_claim(&self) -> bool {
-        self.unclean || self.lost_too_much()
-    }
-
-    /// Whether at least min ISR brokers have lost the same committed record.
-    #[inline]
-    pub fn lost_too_much(&self) -> bool {
-        let gone = |(lost, floor): (&u8, &u8)| lost.count_ones() >= u32::from((*floor).max(1));
-        self.lost.iter().zip(&self.floors).any(gone)
-    }
-
     /// Returns the offset and value of each committed record, unless it was deleted on purpose or
     /// its last copy was destroyed.
     pub fn surviving(&self) -> impl Iterator<Item = CommittedRecord> {
@@ -174,12 +166,14 @@ impl Ghost {
         let (old, new) = (&before.controller().image, &after.controller().image);
         let (elects, shares) = (old.leader_epoch != new.leader_epoch, shares_epoch(old, new));
         let mut ghost = self.clone();
-        if let Action::PowerLoss { broker, keep } = action {
+        if let Action::PowerLoss { broker, keep } = action
+            && !after.elects_only_intact_logs()
+        {
             ghost.power_lost(before.broker(broker), broker, keep);
         }
         ghost.forget_destroyed(before, after, action);
         if let Action::DeleteRecords { broker, .. } = action {
-            ghost.deleted = ghost.deleted.max(after.broker(broker).log_start);
+            ghost.delete(before.broker(broker), after.broker(broker).log_start);
         }
         if let Action::Send { broker, value } = action
             && after.log(broker).len() > before.log(broker).len()
@@ -190,17 +184,27 @@ impl Ghost {
             it.has_gap |= value > 1 && !holds(old, value - 1);
         }
         ghost.epoch_shared |= shares;
-        ghost.unclean |= match new.leader.filter(|_| elects) {
+        let is_unclean = match new.leader.filter(|_| elects) {
             Some(leader) if action == Action::ElectByLogs => {
                 // A former leader that a reassignment has removed may still commit records, but the
                 // controller does not see that broker's log. So the election also counts as unclean
                 // if a removed replica still has records.
                 let is_unheard = |n: Node| !new.is_replica(n) && !after.log(n).is_empty();
-                !self.is_complete(after.log(leader)) || after.nodes().any(is_unheard)
+                !self.is_complete(after.broker(leader)) || after.nodes().any(is_unheard)
             }
             Some(_) => is_unclean(old, new, unclean_registration(before, action), after.policy()),
             None => false,
         };
+        if is_unclean {
+            ghost.unclean = true;
+            ghost.excuse_before(new.leader_epoch);
+            let is_by_logs = action == Action::ElectByLogs;
+            ghost.exempt(if is_by_logs {
+                Exemption::ElectionByLogs
+            } else {
+                Exemption::UncleanElection
+            });
+        }
         ghost.record_responses(before, after, action, responses);
         for n in after.nodes().filter(changed) {
             ghost.observe(after, n, before.broker(n));
@@ -244,9 +248,17 @@ impl Ghost {
     /// Records a successful acks=all produce, which commits `value` at `offset`.
     fn acknowledge(&mut self, brokers: Node, acker: [&BrokerView; 2], offset: u8, value: u8) {
         let min_isr = acker.iter().find_map(|view| view.known_min_isr(brokers)).unwrap_or(1);
-        self.commit(offset, value, min_isr);
-        if let Some(acknowledged) = &mut self.acknowledged {
-            first_value(acknowledged, offset, value);
+        let epoch = acker.iter().find_map(|view| view.leads()).unwrap_or(0);
+        let mut in_logs = acker.iter().filter_map(|view| view.log.get(usize::from(offset)));
+        let record = in_logs.find(|record| record.value == value).copied();
+        let record = record.unwrap_or(Record { epoch, value });
+        // The placeholder of a deleted record commits nothing.
+        if offset >= acker[0].log_start || self.committed_at(offset).is_none() {
+            self.commit(offset, record, Commit { epoch, min_isr, is_news: false });
+        }
+        if let Some(mut acknowledged) = self.acknowledged.take() {
+            self.show(&mut acknowledged, offset, record);
+            self.acknowledged = Some(acknowledged);
         }
         let held = self.held.get(usize::from(value) - 1).copied().unwrap_or(0);
         let own = |view: &&BrokerView| {
@@ -254,20 +266,10 @@ impl Ghost {
         };
         let replicated = held.count_ones() >= u32::from(min_isr);
         // A deleted record is not in the log, so compare the response with the committed value.
-        let is_deleted = offset < acker[0].log_start && !self.outside_claim();
-        let is_other = is_deleted && self.committed[usize::from(offset)] != Some(value);
+        let is_deleted = offset < acker[0].log_start && self.covers((offset, value));
+        let is_other =
+            is_deleted && self.committed_at(offset).is_none_or(|known| known.value != value);
         self.dishonest |= !replicated || !acker.iter().any(own) || is_other;
-    }
-
-    /// Records that a power loss destroys all but the first `keep` records of the broker's log.
-    fn power_lost(&mut self, view: &BrokerView, broker: Node, keep: u8) {
-        for (offset, record) in view.log.iter().enumerate().skip(keep.max(view.log_start).into()) {
-            if self.committed.get(offset).copied().flatten() == Some(record.value) {
-                let offsets = self.lost.len().max(offset + 1);
-                self.lost.resize(offsets, 0);
-                self.lost[offset] |= 1 << (broker - 1);
-            }
-        }
     }
 
     /// Forgets each committed record whose last copy a power loss or a reassignment destroyed in
@@ -275,22 +277,27 @@ impl Ghost {
     /// is still being added.
     fn forget_destroyed<W: World>(&mut self, before: &W, after: &W, action: Action) {
         let image = &after.controller().image;
-        let is_excused =
-            |n| matches!(action, Action::PowerLoss { .. }) || !image.is_settled_replica(n);
+        let is_power_loss = matches!(action, Action::PowerLoss { .. });
         for record in self.surviving().collect::<Vec<_>>() {
-            if !after.nodes().any(|n| after.broker(n).has(record))
-                && before.nodes().any(|n| before.broker(n).has(record) && is_excused(n))
-            {
+            let has_copy = |world: &W, n: Node| self.has_copy(world.broker(n), record);
+            let is_excused = |n: Node| is_power_loss || !image.is_settled_replica(n);
+            let is_gone = !after.nodes().any(|n| has_copy(after, n));
+            if is_gone && before.nodes().any(|n| has_copy(before, n) && is_excused(n)) {
                 self.surviving[usize::from(record.0)] = None;
+                self.exempt(if is_power_loss {
+                    Exemption::LastCopyLostPower
+                } else {
+                    Exemption::LastCopyReassigned
+                });
             }
         }
     }
 
-    /// Whether this log has every committed record that it has not deleted.
-    fn is_complete(&self, log: &[Record]) -> bool {
-        self.committed.iter().enumerate().all(|(offset, value)| {
-            let fits = |it: &Record| Some(it.value) == *value || *it == Record::DELETED;
-            value.is_none() || log.get(offset).is_some_and(fits)
+    /// Whether this broker has every committed record that it has not deleted.
+    fn is_complete(&self, broker: &BrokerView) -> bool {
+        self.latest_values().all(|record| {
+            let is_deleted = broker.log.get(usize::from(record.0)) == Some(&Record::DELETED);
+            is_deleted || self.has_copy(broker, record)
         })
     }
 
@@ -302,34 +309,58 @@ impl Ghost {
         }
         let view = world.broker(broker);
         let leads = view.leads();
-        let claimed = !self.outside_claim();
         if leads.is_some() && leads == old.leads() && view.hw < old.hw {
             self.leader_hw_fell = true;
         }
         let upto = |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
-        if let Some(min_isr) = view.known_min_isr(world.brokers()) {
+        if let Some((epoch, min_isr)) = leads.zip(view.known_min_isr(world.brokers())) {
+            if leads != old.leads() && epoch >= self.unclean_epoch {
+                self.inherit(view);
+            }
             for (offset, record) in upto(view.hw) {
-                self.commit(offset as u8, record.value, min_isr);
-                first_value(&mut self.surviving, offset as u8, record.value);
+                let is_news = offset >= old.hw.into();
+                self.commit(offset as u8, *record, Commit { epoch, min_isr, is_news });
+                if world.policy().unclean == Unclean::Allowed {
+                    self.forget_replaced(offset as u8);
+                }
+                self.note_copy(offset as u8, *record);
             }
         }
+        let mut read = std::mem::take(&mut self.read);
         for (offset, record) in upto(world.readable(broker)) {
-            let first = first_value(&mut self.read, offset as u8, record.value);
-            if claimed && first != record.value {
-                self.read_differs = true;
-            }
-            if self.committed.get(offset).is_some_and(Option::is_some) {
-                first_value(&mut self.surviving, offset as u8, record.value);
-            }
+            self.read_differs |= !self.show(&mut read, offset as u8, *record);
+            self.note_copy(offset as u8, *record);
+        }
+        self.read = read;
+    }
+
+    /// Adds a record to the values that clients were `shown`. Returns false if they were shown
+    /// another value at this offset, and neither is excused.
+    fn show(&self, shown: &mut Vec<Option<u8>>, offset: u8, record: Record) -> bool {
+        let first = first_value(shown, offset, record.value);
+        if first == record.value || self.is_excused(offset, record) {
+            return true;
+        }
+        if self.covers((offset, first)) {
+            return false;
+        }
+        shown[usize::from(offset)] = Some(record.value);
+        true
+    }
+
+    /// Stops tracking the copies of a record that another has replaced, as an operator allowed.
+    fn forget_replaced(&mut self, offset: u8) {
+        let latest = self.committed_at(offset).map(|record| record.value);
+        if let Some(slot) = self.surviving.get_mut(usize::from(offset)).filter(|_| self.unclean) {
+            slot.take_if(|value| Some(*value) != latest);
         }
     }
 
-    fn commit(&mut self, offset: u8, value: u8, min_isr: u8) {
-        let at = usize::from(offset);
-        if self.committed.get(at).copied().flatten().is_none() {
-            first_value(&mut self.committed, offset, value);
-            self.floors.resize(self.committed.len(), 0);
-            self.floors[at] = min_isr;
+    /// Notes that a copy exists at a committed offset, unless another record has replaced this one.
+    fn note_copy(&mut self, offset: u8, record: Record) {
+        let Some(committed) = self.committed_at(offset) else { return };
+        if committed == record || !self.is_excused(offset, record) {
+            first_value(&mut self.surviving, offset, record.value);
         }
     }
 
@@ -420,6 +451,7 @@ fn first_value(values: &mut Vec<Option<u8>>, offset: u8, value: u8) -> u8 {
 mod tests {
     use super::*;
     use crate::open::fixture::{delete_first_record, healthy};
+    use crate::open::view::Role;
     use crate::open::view::{ClusterView, DelayedProduce};
 
     const STEP: Action = Action::Verdict { broker: 1 };
@@ -492,6 +524,61 @@ mod tests {
         assert!(!world.ghost.outside_claim());
         lose_power(&mut world, 2, 0);
         assert!(world.ghost.outside_claim());
+    }
+
+    /// b2 has lost its second record, and has begun to lead after an unclean election.
+    fn after_an_unclean_election() -> ClusterView {
+        let mut world = healthy();
+        world.ghost = Ghost::default();
+        let mut before = world.clone();
+        before.brokers[0].hw = 0;
+        world.ghost = before.ghost_after(&world, STEP, &[]);
+        world.ghost.unclean = true;
+        world.ghost.excuse_before(2);
+        let mut after = world.clone();
+        after.brokers[1] = world.brokers[0].clone();
+        after.brokers[1].log.pop();
+        after.brokers[1].hw = 1;
+        let Role::Leader { epoch, .. } = &mut after.brokers[1].role else { panic!("b2 leads") };
+        *epoch = 2;
+        after.ghost = world.ghost_after(&after, STEP, &[]);
+        after
+    }
+
+    #[test]
+    fn an_unclean_election_excuses_only_what_its_leader_lacks() {
+        let ghost = after_an_unclean_election().ghost;
+        assert!(ghost.covers((0, 1)) && !ghost.covers((1, 2)));
+        assert_eq!(ghost.covered_end(), 1);
+    }
+
+    #[test]
+    fn a_record_that_replaces_a_lost_one_is_covered() {
+        let before = after_an_unclean_election();
+        let mut after = before.clone();
+        after.brokers[1].log.push(Record { epoch: 2, value: 3 });
+        after.brokers[1].hw = 2;
+        after.ghost = before.ghost_after(&after, STEP, &[]);
+        let ghost = &after.ghost;
+        assert!(ghost.latest_values().eq([(0, 1), (1, 3)]));
+        assert_eq!(ghost.read, [Some(1), Some(3)]);
+        assert_eq!(ghost.committed, [Some(1), Some(2)], "the loss is still known");
+        assert!(ghost.covers((1, 3)) && !ghost.covers((1, 2)) && !ghost.read_differs);
+        let mut deposed = after.clone();
+        deposed.brokers[0].log.push(Record { epoch: 1, value: 4 });
+        deposed.brokers[0].hw = 3;
+        let ghost = after.ghost_after(&deposed, STEP, &[]);
+        assert!(ghost.latest_values().eq([(0, 1), (1, 3), (2, 4)]));
+        assert!(ghost.covers((1, 3)) && !ghost.covers((2, 4)), "b1 was deposed uncleanly");
+    }
+
+    #[test]
+    fn an_earlier_attempt_is_no_copy_of_a_retried_record() {
+        let world = after_an_unclean_election();
+        let mut other = world.brokers[0].clone();
+        assert!(world.ghost.has_copy(&other, (1, 2)));
+        other.log[1].epoch = 0;
+        assert!(!world.ghost.has_copy(&other, (1, 2)));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::fmt;
 use crate::open::acks::{given_up, weak_acks};
 use crate::open::action::{Acks, Node};
 use crate::open::bounds::{Bounds, Elr};
-use crate::open::view::{BrokerView, Role, World};
+use crate::open::view::{BrokerView, Record, Role, World};
 
 /// When a search for all properties includes this one. A search can always ask for it alone.
 #[derive(Clone, Copy, Debug)]
@@ -73,8 +73,8 @@ macro_rules! properties {
                 }
             }
 
-            /// Whether the property is skipped after [more failures than replication
-            /// tolerates](crate::open::Ghost::outside_claim).
+            /// Whether the property leaves out the records that are
+            /// [excused](crate::open::Ghost::excused).
             pub fn within_claim_only(self) -> bool {
                 match self {
                     $(Self::$name => $within_claim_only,)+
@@ -83,9 +83,6 @@ macro_rules! properties {
 
             /// Checks a state: `None` if the property holds, otherwise why it is violated.
             pub fn check<W: World>(self, world: &W) -> Option<Reason> {
-                if self.within_claim_only() && world.ghost().outside_claim() {
-                    return None;
-                }
                 match self {
                     $(Self::$name => {
                         fn check<W: World>($world: &W) -> Option<Reason> $check
@@ -120,7 +117,11 @@ properties! {
             watermark is at its offset in the log of every current leader",
         within_claim_only: true,
         check: |world| {
-            world.current_leaders().find_map(|leader| missing_from(world, leader))
+            world.current_leaders().find_map(|leader| {
+                let committed = world.ghost().latest_values();
+                let (offset, value) = first_missing_of(world, leader, committed)?;
+                Some(Reason::Missing { leader, offset, value })
+            })
         },
         reasons: {
             Missing { leader: Node, offset: u8, value: u8 } =>
@@ -137,8 +138,8 @@ properties! {
             world.nodes().find_map(|one| {
                 (one + 1..=world.brokers()).find_map(|other| {
                     let upto = world.hw(one).min(world.hw(other));
-                    let offset = world.broker(one).first_difference(world.broker(other), upto)?;
-                    Some(Reason::Differ { one, other, offset: offset as u8 })
+                    let offset = first_difference(world, [one, other], upto)?;
+                    Some(Reason::Differ { one, other, offset })
                 })
             })
         },
@@ -230,7 +231,8 @@ properties! {
             let image = &world.controller().image;
             let members = image.isr.iter().chain(&image.elr).copied();
             members.filter(|member| world.is_intact(*member)).find_map(|member| {
-                let (offset, value) = first_missing(world, member)?;
+                let committed = world.ghost().latest_values();
+                let (offset, value) = first_missing_of(world, member, committed)?;
                 Some(Reason::Incomplete { member, offset, value })
             })
         },
@@ -350,8 +352,7 @@ properties! {
         check: |world| {
             // This check implies that reported offsets never decrease: an earlier report covered
             // only committed records, and a later report must cover all committed records.
-            let last = world.ghost().committed.iter().rposition(Option::is_some);
-            let committed = last.map_or(0, |last| last as u8 + 1);
+            let committed = world.ghost().covered_end();
             world.current_leaders().find_map(|leader| {
                 let (told, readable) = (world.told_end(leader)?, world.readable(leader));
                 let wrong = told < committed || told > readable;
@@ -371,8 +372,7 @@ properties! {
             record of its log, and no other",
         within_claim_only: true,
         check: |world| {
-            let last = world.ghost().committed.iter().rposition(Option::is_some);
-            let committed = last.map_or(0, |last| last as u8 + 1);
+            let committed = world.ghost().covered_end();
             world.current_leaders().find_map(|leader| {
                 // Records that the leader's log lacks are reported by `committed-survives`.
                 let committed = committed.min(world.log(leader).len() as u8);
@@ -518,7 +518,7 @@ properties! {
         check: |world| {
             let acknowledged = world.ghost().acknowledged.as_ref()?;
             world.current_leaders().find_map(|leader| {
-                let (offset, value) = first_missing_of(world, leader, acknowledged)?;
+                let (offset, value) = first_missing_of(world, leader, by_offset(acknowledged))?;
                 Some(Reason::AcknowledgedMissing { leader, offset, value })
             })
         },
@@ -537,7 +537,8 @@ properties! {
         within_claim_only: true,
         check: |world| {
             world.current_leaders().find_map(|leader| {
-                let (offset, value) = first_missing_of(world, leader, &world.ghost().read)?;
+                let read = by_offset(&world.ghost().read);
+                let (offset, value) = first_missing_of(world, leader, read)?;
                 Some(Reason::SeenMissing { leader, offset, value })
             })
         },
@@ -554,19 +555,44 @@ fn missing_from<W: World>(world: &W, leader: Node) -> Option<Reason> {
     Some(Reason::Missing { leader, offset, value })
 }
 
-/// Returns the offset and value of the first committed record that this broker lacks.
+/// Returns the offset and value of the first committed record that this broker lacks, whether or
+/// not the guarantee covers it.
 pub(crate) fn first_missing<W: World>(world: &W, broker: Node) -> Option<(u8, u8)> {
-    first_missing_of(world, broker, &world.ghost().committed)
+    let ghost = world.ghost();
+    let mut records = by_offset(&ghost.committed).chain(ghost.latest_values());
+    records.find(|record| lacks(world, broker, *record))
 }
 
-/// Returns the first of `values`, which has a slot for each offset, that this broker lacks. Ignores
-/// records that both this broker and a leader have deleted by advancing the log start offset.
-fn first_missing_of<W: World>(world: &W, broker: Node, values: &[Option<u8>]) -> Option<(u8, u8)> {
+/// Returns the first of these records that this broker lacks, and that the guarantee covers.
+fn first_missing_of<W: World>(
+    world: &W,
+    broker: Node,
+    mut records: impl Iterator<Item = (u8, u8)>,
+) -> Option<(u8, u8)> {
+    records.find(|record| lacks(world, broker, *record) && world.ghost().covers(*record))
+}
+
+/// Whether a broker lacks this offset and value. It does not lack a record that both it and a
+/// leader have deleted by advancing the log start offset.
+fn lacks<W: World>(world: &W, broker: Node, record: (u8, u8)) -> bool {
     let view = world.broker(broker);
-    let deleted = view.log_start.min(world.ghost().deleted);
-    let slots = (0..=u8::MAX).zip(values).skip(deleted.into());
-    let mut records = slots.filter_map(|(offset, value)| Some((offset, (*value)?)));
-    records.find(|record| !view.has(*record))
+    record.0 >= view.log_start.min(world.ghost().deleted) && !view.has(record)
+}
+
+fn by_offset(values: &[Option<u8>]) -> impl Iterator<Item = (u8, u8)> {
+    (0..=u8::MAX).zip(values).filter_map(|(offset, value)| Some((offset, (*value)?)))
+}
+
+/// Returns the first offset below `upto` at which two brokers have different records, unless one of
+/// these is excused.
+fn first_difference<W: World>(world: &W, brokers: [Node; 2], upto: u8) -> Option<u8> {
+    let [one, other] = brokers.map(|broker| world.broker(broker));
+    let end = upto.min(one.log.len() as u8).min(other.log.len() as u8);
+    (one.log_start.max(other.log_start)..end).find(|&offset| {
+        let records = [one, other].map(|view| view.log[usize::from(offset)]);
+        let is_excused = |record: &Record| world.ghost().is_excused(offset, *record);
+        records[0] != records[1] && !records.iter().any(is_excused)
+    })
 }
 
 /// A log's length includes its deleted records.
@@ -759,17 +785,15 @@ mod tests {
     }
 
     #[test]
-    fn outside_the_claim_only_unconditional_properties_are_checked() {
-        let wrong = |w: &mut ClusterView| {
-            w.brokers[1].log[0].value = 9;
-            w.brokers[1].hw = 3;
+    fn an_excused_record_excuses_no_other() {
+        let lose_the_second = |w: &mut ClusterView, excused: u8| {
+            w.ghost.latest = w.brokers[0].log.iter().copied().map(Some).collect();
+            w.ghost.excused = vec![(excused, w.brokers[0].log[usize::from(excused)])];
             w.brokers[0].log.pop();
             w.brokers[0].hw = 1;
         };
-        let lost = violated(|w| (wrong(w), w.ghost.lost = vec![0b11]).0);
-        assert_eq!(lost, ["hw-in-log"]);
-        assert_eq!(violated(|w| (wrong(w), w.ghost.unclean = true).0), ["hw-in-log"]);
-        assert!(violated(|w| (wrong(w), w.ghost.lost = vec![0b1]).0).len() > 1);
+        assert_eq!(violated(|w| lose_the_second(w, 1)), [""; 0]);
+        assert!(violated(|w| lose_the_second(w, 0)).contains(&"committed-survives"));
     }
 
     #[test]

@@ -416,6 +416,11 @@ pub trait World {
     fn always_recovers(&self) -> bool {
         false
     }
+    /// Whether a broker that has lost power never wins a clean election. A power loss then excuses
+    /// no record by itself, however many copies it destroys.
+    fn elects_only_intact_logs(&self) -> bool {
+        false
+    }
     /// The offset below which consumers may read from this broker.
     fn readable(&self, broker: Node) -> u8 {
         self.hw(broker)

@@ -152,7 +152,8 @@ fn a_commit_by_a_removed_leader_is_reported_as_a_corner() {
 #[ignore = "slow"]
 fn a_log_start_from_before_a_loss_is_reported_as_a_corner() {
     let out = corner_case("--deletions 1");
-    assert!(out.contains("VIOLATED acknowledged-honestly"), "{out}");
+    assert!(out.contains("VIOLATED committed-survives in 23 steps"), "{out}");
+    assert!(!out.contains("one-copy-suffices in 15"), "a deleted record is not given up: {out}");
 }
 
 // ---- The real controller against the model ----

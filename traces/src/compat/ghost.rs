@@ -41,8 +41,12 @@ impl Released for Ghost {
         let slots = || self.read.iter().enumerate();
         let mut surviving: Vec<_> = slots().map(|(at, read)| committed(at).and(*read)).collect();
         surviving.truncate(self.committed.len());
-        open::Ghost {
+        let mut open = open::Ghost {
             committed: self.committed.clone(),
+            latest: Vec::new(),
+            excused: Vec::new(),
+            unclean_epoch: 0,
+            exemptions: 0,
             floors: self.floors.clone(),
             read: slots().map(|(at, read)| read.or(committed(at))).collect(),
             surviving,
@@ -57,7 +61,12 @@ impl Released for Ghost {
             refused_written: self.refused_written,
             epoch_shared: self.epoch_shared,
             sequences: self.sequences,
+        };
+        // In the release, a partition's first loss excused every record.
+        if open.outside_claim() {
+            open.excuse_before(u8::MAX);
         }
+        open
     }
 
     fn from_open(open: &open::Ghost) -> Self {

@@ -56,7 +56,15 @@ impl Property {
     }
 
     pub fn check<W: World>(self, world: &W) -> Option<Reason> {
-        released(&self.to_open().check(&Opened::new(world)))
+        self.check_opened(&Opened::new(world))
+    }
+
+    /// In the release, these properties ended at a partition's first loss.
+    fn check_opened(self, world: &impl crate::open::World) -> Option<Reason> {
+        if self.within_claim_only() && world.ghost().outside_claim() {
+            return None;
+        }
+        released(&self.to_open().check(world))
     }
 
     #[deprecated(note = "renamed to `check`")]
@@ -67,9 +75,9 @@ impl Property {
 
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
     let world = Opened::new(world);
-    PROPERTIES.iter().filter_map(move |(property, id, _)| {
-        Some((*id, released(&property.to_open().check(&world)?)))
-    })
+    PROPERTIES
+        .iter()
+        .filter_map(move |(property, id, _)| Some((*id, property.check_opened(&world)?)))
 }
 
 #[deprecated(note = "renamed to `violations`")]

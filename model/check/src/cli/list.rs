@@ -139,8 +139,8 @@ fn rule(info: &RuleInfo) -> Entry {
 fn properties() -> Vec<Entry> {
     let entry = |id, description, kind: Kind| Entry::new(id, description).with("kind", kind.name());
     let property = |property: Property| {
-        let claim = "until an unclean election, or until min ISR brokers have lost the same \
-                     committed record in power losses";
+        let claim = "for each record, unless an uncleanly elected leader lacks it, or min ISR \
+                     brokers have lost it in power losses";
         entry(property.id(), property.sentence(), property.kind())
             .with("claimed", if property.within_claim_only() { claim } else { "" })
             .with("note", note(property))

@@ -164,9 +164,7 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
     let Scene { view, history, .. } = scene;
     let cause = history.losses().find_map(|(loss, fate)| Cause::of(loss, fate, view));
     let is_outside = view.ghost.outside_claim();
-    let is_skipped = |property: Property| is_outside && property.within_claim_only();
     let all = Property::invariants().count();
-    let skipped = Property::invariants().filter(|property| is_skipped(*property)).count();
     html! {
         details.properties {
             summary {
@@ -175,7 +173,7 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
                     "No invariant covers this loss (" (cause.name()) ")"
                 }
                 @else if is_outside {
-                    "Beyond the guarantee: " (skipped) " invariants do not apply"
+                    "Beyond the guarantee: the invariants leave out the excused records"
                 }
                 @else { "✓ All " (all) " invariants hold here" }
             }
@@ -183,9 +181,14 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
                 @for (id, reason) in violated { dt.violated { "✗ " (id) } dd { (reason) } }
                 @for property in Property::invariants() {
                     @let id = property.id();
-                    @if is_skipped(property) { dt { "– " (id) } dd { "not promised here" } }
-                    @else if violated.iter().all(|it| it.0 != id) {
-                        dt { "✓ " (id) } dd { (property.sentence()) }
+                    @if violated.iter().all(|it| it.0 != id) {
+                        dt { "✓ " (id) }
+                        dd {
+                            (property.sentence())
+                            @if is_outside && property.within_claim_only() {
+                                "; not promised for a record that the failures excuse"
+                            }
+                        }
                     }
                 }
             }

@@ -75,12 +75,12 @@ impl Target {
         Goal::all().filter(is_wanted).collect()
     }
 
-    /// Returns the engine's goal mask and stop condition. The mask always includes
-    /// [`Partition::OUTSIDE_CLAIM`]. A search for a progress property never stops early, because it
+    /// Returns the engine's goal mask and stop condition. The mask always includes the
+    /// [`Partition::TALLIES`]. A search for a progress property never stops early, because it
     /// needs the complete graph.
     fn mask(self, system: &System) -> (u64, Until) {
         let numbers = self.goals(system).into_iter().map(|goal| number(system, goal));
-        let mask = numbers.chain([Partition::OUTSIDE_CLAIM]).map(|number| 1 << number).sum();
+        let mask = numbers.chain(0..Partition::TALLIES).map(|number| 1 << number).sum();
         match self {
             Self::All(_) | Self::One(Goal::Lose(_)) => (mask, Until::Exhausted),
             Self::One(_) => (mask, Until::AllHit),
@@ -279,6 +279,9 @@ pub struct SearchResult {
     /// The number of states reached through more failures than replication tolerates; see
     /// [`Partition::OUTSIDE_CLAIM`].
     pub outside_claim: u64,
+    /// The number of states after each [exemption](Partition::exemptions), by its id. It is empty
+    /// if the engine does not count them.
+    pub exempt: report::Counts,
     /// How much was explored.
     pub figures: Statistics,
 }
@@ -427,8 +430,14 @@ fn result_of(
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM).copied().unwrap_or(0),
+        exempt: exempt(&outcome.counts.tallies),
         figures: Statistics::of(outcome, describe),
     }
+}
+
+fn exempt(tallies: &[u64]) -> report::Counts {
+    let count = |number: usize| tallies.get(number).copied().unwrap_or(0);
+    Partition::exemptions().map(|(number, reason)| (reason.id(), count(number))).collect()
 }
 
 /// Adds the progress properties, evaluated on the state graph, to the result.

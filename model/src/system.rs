@@ -6,16 +6,18 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `enabled.rs` | lists the actions that are enabled |
+//! | `enabled.rs` | lists the actions that are enabled, and that the [`budgets`] allow |
 //! | `step.rs` | turns an action into an event for an actor |
 //! | `transport.rs` | delivers it, and puts the actor's output into the [`network`] |
 //! | `reduce.rs`, `symmetry.rs` | drop what cannot matter |
 
+pub mod budgets;
 mod enabled;
 mod footprint;
 pub mod network;
 mod partition;
 mod reduce;
+pub mod scope;
 pub mod state;
 mod step;
 pub(crate) mod symmetry;
@@ -33,8 +35,10 @@ use smallvec::SmallVec;
 
 use crate::open::protocol::goal::Goal;
 use crate::open::protocol::{KAFKA_RECOVERY, Protocol};
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network::InFlight;
-use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
+use crate::open::system::scope::Scope;
+use crate::open::system::state::{State, StateExt as _, StateView};
 
 pub use partition::{LocalEvent, Partition, StepOutput};
 
@@ -71,21 +75,26 @@ pub struct Outcome<'a> {
 
 impl System {
     /// Creates a system with fingerprint seed 0 and no symmetry reduction.
-    pub fn new(protocol: Protocol, bounds: Bounds) -> Self {
-        Self::with_seed(protocol, bounds, 0)
+    pub fn new(protocol: Protocol, scope: impl Into<Scope>) -> Self {
+        Self::with_seed(protocol, scope, 0)
     }
 
     /// Like [`Self::new`], with this fingerprint seed.
-    pub fn with_seed(protocol: Protocol, bounds: Bounds, seed: u64) -> Self {
-        let partition = Partition::new(&protocol, &bounds);
-        Self::of(protocol, bounds, partition, seed)
+    pub fn with_seed(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
+        let partition = Partition::within(&protocol, &scope.into());
+        Self::of(protocol, partition, seed)
     }
 
     /// Creates a system with symmetry reduction, which is sound unless
     /// [`Protocol::asymmetric_rule`] names a rule.
-    pub fn up_to_symmetry(protocol: Protocol, bounds: Bounds, seed: u64) -> Self {
-        let partition = Partition::new(&protocol, &bounds).up_to_symmetry();
-        Self::of(protocol, bounds, partition, seed)
+    pub fn up_to_symmetry(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
+        let partition = Partition::within(&protocol, &scope.into()).up_to_symmetry();
+        Self::of(protocol, partition, seed)
+    }
+
+    /// The bounds, with the limit on all failures together.
+    pub fn scope(&self) -> Scope {
+        self.space.system().scope()
     }
 
     /// Turns off the memoization of steps. Searches become slower, but do not rely on each action's
@@ -94,7 +103,7 @@ impl System {
     pub fn without_step_memo(self) -> Self {
         let mut partition = self.space.system().clone();
         partition.memoizes_steps = false;
-        Self::of(self.protocol, self.bounds, partition, self.space.seed())
+        Self::of(self.protocol, partition, self.space.seed())
     }
 
     /// Returns a system in which a search can look for this goal. That is this one, unless the goal
@@ -104,10 +113,11 @@ impl System {
             return Arc::clone(self);
         }
         let partition = self.space.system().clone().with_goal(goal);
-        Arc::new(Self::of(self.protocol.clone(), self.bounds.clone(), partition, self.space.seed()))
+        Arc::new(Self::of(self.protocol.clone(), partition, self.space.seed()))
     }
 
-    fn of(protocol: Protocol, bounds: Bounds, partition: Partition, seed: u64) -> Self {
+    fn of(protocol: Protocol, partition: Partition, seed: u64) -> Self {
+        let bounds = partition.bounds.clone();
         let space = Arc::new(Actors::new(partition, seed));
         let worker = Mutex::new(space.worker());
         Self { protocol, bounds, space, worker, former: OnceLock::new() }
@@ -129,7 +139,7 @@ impl System {
     /// Returns the same system with the recovery rules of metadata version 1, which are Kafka's.
     pub fn with_former_recovery(&self) -> &Self {
         let protocol = || self.protocol.clone().with_faults(KAFKA_RECOVERY);
-        self.former.get_or_init(|| Box::new(Self::new(protocol(), self.bounds.clone())))
+        self.former.get_or_init(|| Box::new(Self::new(protocol(), self.scope())))
     }
 
     /// The state space, for the search engine.

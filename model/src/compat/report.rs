@@ -26,6 +26,8 @@ klog_trace::closed! {
         asked: Checks,
         symmetry: bool,
         expected: Option<Expectation> as open,
+    } else {
+        failures: None,
     }
 }
 
@@ -125,6 +127,7 @@ klog_trace::closed! {
         bounds: RunBounds,
     } else {
         added: Vec::new(),
+        failures: None,
     }
 }
 
@@ -160,7 +163,9 @@ klog_trace::closed! {
         #[serde(skip)]
         levels: Option<u32>,
     } else {
+        exempt: Counts::new(),
         added: Vec::new(),
+        failures: None,
     }
 }
 

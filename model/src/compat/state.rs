@@ -12,7 +12,7 @@ use crate::open::protocol::broker::{isr, leo};
 use crate::open::protocol::node::NodeState as OpenNode;
 use crate::open::protocol::rules::BrokerFacts;
 use crate::open::system as open;
-pub use crate::open::system::state::Budgets;
+pub use crate::open::system::budgets::Budgets;
 use crate::open::system::state::StateExt as _;
 
 pub type State<'a> = levelwise::system::State<'a, Partition>;

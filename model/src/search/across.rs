@@ -97,6 +97,7 @@ pub(super) fn search(system: &System, target: Target, limits: &Limits) -> Search
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: tally.copied().unwrap_or(0),
+        exempt: super::exempt(&outcome.counts.tallies),
         figures: Statistics::across(&outcome, describe),
     }
 }

@@ -129,6 +129,7 @@ impl Search {
             rounds: Vec::new(),
             open: Vec::new(),
             outside_claim,
+            exempt: super::report::Counts::new(),
             figures,
         }
     }

@@ -30,7 +30,8 @@ impl Identity {
         ];
         let parts = parts.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let bounds = bounds.map(|(name, value)| (name.clone(), value.to_string().replace('"', "")));
-        Self(parts.into_iter().chain(bounds).collect())
+        let failures = subject.failures.map(|total| ("failures".to_owned(), total.to_string()));
+        Self(parts.into_iter().chain(failures).chain(bounds).collect())
     }
 
     /// Narrows an identity mismatch to the first parameter that differs. Other errors pass through.
@@ -80,6 +81,7 @@ mod tests {
             faults: vec!["truncate-to-hw".to_owned()],
             added: Vec::new(),
             bounds: RunBounds::Scenario(bounds),
+            failures: None,
         };
         Identity::of(&subject, None, false)
     }

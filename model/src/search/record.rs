@@ -44,7 +44,7 @@ pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace 
 /// Records the actions of `path` under the correct protocol. Actions that are not enabled there are
 /// skipped, and listed in the header.
 pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
-    let correct = System::new(Protocol::klog(), system.bounds.clone());
+    let correct = System::new(Protocol::klog(), system.scope());
     let (taken, skipped) = split_enabled(&correct, path);
     let mut trace = record(&correct, &taken, purpose);
     trace.header.skipped = skipped;
@@ -76,7 +76,8 @@ fn assemble(
     start: Start,
     steps: Vec<Step>,
 ) -> Trace {
-    let mut header = Header::new(purpose.scenario, system.bounds.clone());
+    let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
+    let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
     header.protocol.clone_from(&system.protocol.name);
     header.faults = system.protocol.fault_names();
     header.property = purpose.property.into();
@@ -129,7 +130,7 @@ pub fn step_of(
 /// The faulty run decides which stale messages both runs drop. So the correct protocol may receive
 /// a stale message, which it ignores.
 pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
-    let correct = System::new(Protocol::klog(), system.bounds.clone());
+    let correct = System::new(Protocol::klog(), system.scope());
     let (mut faulty_state, mut correct_state) = (system.initial(), correct.initial());
     for (index, action) in path.iter().enumerate() {
         let faulty = system.step(&faulty_state, *action);

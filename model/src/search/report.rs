@@ -18,6 +18,7 @@ use crate::open::search::{
     Checks, Engine, Files, Goal, Identity, Limits, ModelPanic, Reductions, SearchResult,
     Statistics, Target, search_for,
 };
+use crate::open::system::scope::Scope;
 use crate::open::system::{Partition, System};
 
 /// What to run.
@@ -29,6 +30,8 @@ pub struct Job {
     pub scenario: String,
     pub protocol: Protocol,
     pub bounds: Bounds,
+    /// See [`Scope::failures`].
+    pub failures: Option<u8>,
     /// Search only for the goal with this id, and stop at it; `None` checks all goals everywhere.
     pub only: Option<&'static str>,
     /// Whether to check progress too; ignored if `only` is set.
@@ -41,11 +44,13 @@ pub struct Job {
 
 impl Job {
     /// A search for every safety property and witness, without reductions or expectations.
-    pub fn new(scenario: impl Into<String>, protocol: Protocol, bounds: Bounds) -> Self {
+    pub fn new(scenario: impl Into<String>, protocol: Protocol, scope: impl Into<Scope>) -> Self {
+        let Scope { bounds, failures } = scope.into();
         Self {
             scenario: scenario.into(),
             protocol,
             bounds,
+            failures,
             only: None,
             asked: Checks::Safety,
             symmetry: false,
@@ -77,6 +82,11 @@ impl Job {
         Self { expected, ..self }
     }
 
+    /// What the search covers.
+    pub fn scope(&self) -> Scope {
+        Scope::new(self.bounds.clone(), self.failures)
+    }
+
     fn subject(&self) -> Subject {
         Subject {
             scenario: self.scenario.clone(),
@@ -84,6 +94,7 @@ impl Job {
             faults: self.protocol.fault_names(),
             added: self.protocol.added(),
             bounds: RunBounds::Scenario(self.bounds.clone()),
+            failures: self.failures,
         }
     }
 
@@ -237,6 +248,7 @@ pub struct Subject {
     /// Those of `faults` that the protocol's name does not stand for.
     pub added: Vec<String>,
     pub bounds: RunBounds,
+    pub failures: Option<u8>,
 }
 
 /// The report of one run. Repeating the run gives the same report, except for `seconds`,
@@ -256,6 +268,9 @@ pub struct Report {
     pub added: Vec<String>,
     /// The results apply only within these bounds.
     pub bounds: RunBounds,
+    /// A limit on all failures together (`--failures`). The first send of a batch is no failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failures: Option<u8>,
     /// Whether symmetry reduction was applied (`--symmetry`).
     pub symmetry: bool,
     /// `exhausted` or `bounded`.
@@ -282,9 +297,12 @@ pub struct Report {
     /// bounded. Stateright's checker does not count them.
     pub boundary_cut: Option<u64>,
     /// States reached through more failures than the protocol claims to survive: an unclean
-    /// election, or min ISR brokers losing the same committed record. They are explored, but the
-    /// properties about committed records hold there vacuously.
+    /// election, or min ISR brokers losing the same committed record. The properties still apply
+    /// there, but not to the records that were lost.
     pub outside_claim: u64,
+    /// States after a property has left out some record, by reason; empty if the engine does not
+    /// count them.
+    pub exempt: Counts,
     /// Upper bound on the probability of a fingerprint collision: n² / 2⁶⁵.
     pub collision_probability: f64,
     /// The hit rate of the cache of actor reactions; none if the engine has no such cache. It
@@ -318,7 +336,7 @@ impl Report {
         properties: Vec<Row>,
         started: Instant,
     ) -> Self {
-        let Subject { scenario, protocol, faults, added, bounds } = subject;
+        let Subject { scenario, protocol, faults, added, bounds, failures } = subject;
         let counts = |names: &[&'static str], counts: &[u64]| -> Counts {
             names.iter().copied().zip(counts.iter().copied()).collect()
         };
@@ -328,6 +346,7 @@ impl Report {
             faults,
             added,
             bounds,
+            failures,
             symmetry: false,
             verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },
             bounded_by: figures.bound.map(Bound::name),
@@ -341,6 +360,7 @@ impl Report {
             refused: counts(guards, &figures.refused),
             boundary_cut: figures.left,
             outside_claim: 0,
+            exempt: Counts::new(),
             collision_probability: levelwise::fingerprint::collision_bound(figures.unique),
             memo_hit_rate: figures.memo.map(levelwise::MemoStats::hit_rate),
             audit: None,
@@ -351,6 +371,12 @@ impl Report {
             trouble: figures.trouble,
             levels: None,
         }
+    }
+
+    /// What the search covered; `None` for a TLA+ module.
+    pub fn scope(&self) -> Option<Scope> {
+        let RunBounds::Scenario(bounds) = &self.bounds else { return None };
+        Some(Scope::new(bounds.clone(), self.failures))
     }
 
     /// Whether every row that has an expected result shows that result.
@@ -449,7 +475,7 @@ fn run_once(
     let started = Instant::now();
     let is_erased = job.protocol.asymmetric_rule().is_none() || !job.can_rename_brokers();
     let make = if job.symmetry && is_erased { System::up_to_symmetry } else { System::with_seed };
-    let system = make(job.protocol.clone(), job.bounds.clone(), is_audit.into());
+    let system = make(job.protocol.clone(), job.scope(), is_audit.into());
     let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let target = job.target();
     let mut goals = target.goals(&system);
@@ -475,7 +501,8 @@ fn run_once(
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
     let names = (Action::KINDS, &Partition::guard_names()[..]);
     let report = Report::new(job.subject(), found.figures, names, properties, started);
-    Ok(Report { outside_claim: found.outside_claim, symmetry: job.symmetry, ..report })
+    let SearchResult { outside_claim, exempt, .. } = found;
+    Ok(Report { outside_claim, exempt, symmetry: job.symmetry, ..report })
 }
 
 const DATA_LOSS: Goal = Goal::Violate(Property::DataLoss);

@@ -8,6 +8,7 @@ use klog_trace::open::bounds::{
 };
 
 use crate::open::search::report::{Audit, Outcome, Report, Row, RunBounds};
+use crate::open::system::scope::{Scope, never_together};
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {
@@ -40,7 +41,8 @@ pub fn verdict(report: &Report) -> String {
     ending(report) + if report.symmetry { ", up to symmetry" } else { "" }
 }
 
-fn ending(report: &Report) -> String {
+/// Like [`verdict`], without the reductions.
+pub fn ending(report: &Report) -> String {
     match report.bounded_by {
         None => "exhausted".into(),
         Some("goal") => "ended at the goal".into(),
@@ -234,11 +236,60 @@ pub fn notes(report: &Report) -> String {
 /// The bounds of a run in words.
 pub fn bounds_text(report: &Report) -> String {
     match &report.bounds {
-        RunBounds::Scenario(bounds) => within(bounds),
+        RunBounds::Scenario(bounds) => scope(&Scope::new(bounds.clone(), report.failures)),
         RunBounds::Twin(constants) => {
             let each = constants.iter().map(|(name, value)| format!("{name} {value}"));
             each.collect::<Vec<_>>().join(", ")
         }
+    }
+}
+
+/// Describes a search's bounds in words. If it has a total, single kinds are named only if they
+/// are required or have a lower limit.
+pub fn scope(scope: &Scope) -> String {
+    let Some(total) = scope.failures else { return within(&scope.bounds) };
+    let mut words = vec![within(&scope.bounds.with_budgets(|_| 0)), any_failures(total)];
+    let required = scope.reserved().iter().map(|kind| failures(1, *kind));
+    let required = required.collect::<Vec<_>>().join(" and ");
+    words.extend((!required.is_empty()).then(|| format!("among them {required}")));
+    // Retries, and deletions beside them, are the subject of other searches.
+    let is_elsewhere =
+        |kind| kind == Budget::Sends || kind == Budget::Deletions && scope.bounds.sends > 0;
+    let all = Scope::each_kind(&scope.bounds, total);
+    for kind in Budget::ALL {
+        match scope.most(kind) {
+            0 if is_elsewhere(kind) || all.never_spent().any(|never| never == kind) => {}
+            most if most == total => {}
+            0 => words.push(format!("no {}", kind.label())),
+            most => words.push(format!("at most {}", failures(most, kind))),
+        }
+    }
+    words.join(", ")
+}
+
+/// Names the combinations of failures that none of these searches has, if there are any.
+pub fn excluded(scopes: &[Scope]) -> Option<String> {
+    let name = |kind| if kind == Budget::Sends { "retries" } else { Budget::label(kind) };
+    let pairs = never_together(scopes).into_iter();
+    let pairs: Vec<String> = pairs.map(|pair| pair.map(name).join(" with ")).collect();
+    (!pairs.is_empty()).then(|| format!("No search combines {}.", pairs.join(", or ")))
+}
+
+/// Describes a total: "any 2 failures".
+pub fn any_failures(total: u8) -> String {
+    if total == 0 {
+        "no failures".into()
+    } else {
+        format!("any {}", counted(total.into(), "failures"))
+    }
+}
+
+/// Counts failures of one kind. Of the sends, only the retries are failures.
+pub fn failures(count: u8, kind: Budget) -> String {
+    match (kind, count) {
+        (Budget::Sends, 1) => "1 retry".into(),
+        (Budget::Sends, _) => format!("{count} retries"),
+        _ => counted(count.into(), kind.label()),
     }
 }
 

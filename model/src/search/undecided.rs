@@ -39,10 +39,7 @@ impl<'a> Undecided<'a> {
 fn is_decided(state: &State<'_>) -> bool {
     let image = &state.controller().image;
     let Some(leader) = image.leader.filter(|n| state.is_reachable(*n)) else { return false };
-    let log = &state.broker(leader).log;
-    let has = |(offset, value): (u8, u8)| {
-        log.get(usize::from(offset)).is_some_and(|it| it.value == value)
-    };
+    let has = |record| state.ghost().has_copy(state.broker(leader), record);
     let is_earlier = |message: &Message| match *message {
         Message::FetchAnswer { of_epoch, error: 0, .. } => of_epoch < image.leader_epoch,
         _ => false,
@@ -60,8 +57,9 @@ impl Space for Undecided<'_> {
         let state = self.0.state(row);
         if !is_decided(&state) {
             self.0.visit(worker, row, sink);
-        } else if state.ghost().outside_claim() {
-            sink.hit(Partition::OUTSIDE_CLAIM);
+        } else {
+            let tallies = Partition::tallies(state.ghost());
+            (0..Partition::TALLIES).filter(|n| tallies >> n & 1 == 1).for_each(|n| sink.hit(n));
         }
     }
 

@@ -38,6 +38,7 @@ impl SuiteRun {
             scenario: self.scenario.into(),
             protocol: self.protocol.clone(),
             bounds: scenario.bounds,
+            failures: None,
             only: self.only.map(|goal| goal.row().0),
             asked: self.asked,
             symmetry: self.symmetry,

@@ -9,8 +9,9 @@ use klog_trace::open::view::{ProcessState, Session};
 use klog_trace::open::{Action, BrokerView, Envelope};
 
 use super::Partition;
+use super::budgets::Budgets;
 use super::network::{self, InFlight};
-use super::state::{Budgets, State, StateExt as _};
+use super::state::{State, StateExt as _};
 use crate::open::protocol::broker::{isr, leader, leo, log_report};
 use crate::open::protocol::node::LogReport;
 use crate::open::protocol::rules::BrokerFacts;
@@ -126,9 +127,10 @@ impl Partition {
         } else if budgets.has(Budget::LagChecks) && isr::shrunk_isr(&self.actor, broker).is_some() {
             each(Action::LagCheck { broker: n });
         }
-        if budgets.has(Budget::Sends) {
-            let last = producers::last_to_send(broker, self.bounds.records);
-            (1..=last).for_each(|value| each(Action::Send { broker: n, value }));
+        if self.bounds.sends > 0 {
+            let values = 1..=producers::last_to_send(broker, self.bounds.records);
+            let values = values.filter(|value| budgets.allows_send(*value));
+            values.for_each(|value| each(Action::Send { broker: n, value }));
         }
         let may_delete = self.bounds.sends == 0 || self.bounds.has_two_producers();
         if budgets.has(Budget::Deletions) && may_delete {

@@ -15,8 +15,8 @@ use levelwise::system::{Footprint, Summary};
 
 use super::Partition;
 use crate::open::protocol::node::NodeState;
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network;
-use crate::open::system::state::Budgets;
 
 /// The largest number of brokers that footprints support. A set of queues is a `u64` with one bit
 /// per sender and receiver, which allows only 8 node ids; see [`network::ends`].

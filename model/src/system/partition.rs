@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use crate::open::protocol::goal::Goal;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Bounds;
+use klog_trace::open::ghost::Exemption;
 use klog_trace::open::property::{Checked, Kind, Property};
 use klog_trace::open::witness::Transition;
 use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message};
@@ -15,24 +16,28 @@ use levelwise::system::{
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
+use super::scope::Scope;
 use super::{footprint, symmetry};
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network::{self, InFlight, Networked, QueueItem};
-use crate::open::system::state::{Budgets, State, StateExt as _, StateView};
+use crate::open::system::state::{State, StateExt as _, StateView};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
 pub struct Partition {
     pub(crate) bounds: Bounds,
+    /// See [`Scope::failures`].
+    pub(super) failures: Option<u8>,
     pub(crate) actor: NodeActor,
     /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
-    /// The goals that a search can look for. The engine numbers them from 1, in this order.
+    /// The goals that a search can look for. The engine numbers them after the tallies.
     goals: Vec<Goal>,
     /// The goals that are checked on steps rather than states, one bit each.
     step_goals: u64,
@@ -130,6 +135,7 @@ impl Partition {
         let may_be_undecided = outside > u8::from(bounds.deletions == 0);
         let partition = Self {
             bounds: bounds.clone(),
+            failures: None,
             actor,
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
             up_to_symmetry: false,
@@ -145,12 +151,22 @@ impl Partition {
         Goal::all().filter(|goal| !is_on_request(goal)).fold(partition, Self::with_goal)
     }
 
+    /// Like [`Self::new`], with the scope's total.
+    pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
+        Self { failures: scope.failures, ..Self::new(protocol, &scope.bounds) }
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        Scope::new(self.bounds.clone(), self.failures)
+    }
+
     /// Adds a goal that a search can look for.
     #[must_use]
     pub(super) fn with_goal(mut self, goal: Goal) -> Self {
         self.goals.push(goal);
-        assert!(self.goals.len() < 64, "the engine has one bit of a u64 for each goal");
-        let bit = 1 << self.goals.len();
+        let number = Self::TALLIES + self.goals.len() - 1;
+        assert!(number < 64, "the engine has one bit of a u64 for each goal");
+        let bit = 1 << number;
         match goal {
             Goal::Witness(witness) if !witness.is_of_state() => self.step_goals |= bit,
             Goal::Lose(_) => self.progress_goals |= bit,
@@ -165,20 +181,20 @@ impl Partition {
     }
 
     pub(crate) fn numbered_goals(&self) -> impl Iterator<Item = (usize, Goal)> {
-        (Self::OUTSIDE_CLAIM + 1..).zip(self.goals.iter().copied())
+        (Self::TALLIES..).zip(self.goals.iter().copied())
     }
 
     /// Returns the bits of `open` whose goals are hit.
     #[inline]
     fn hits(&self, open: u64, is_hit: impl Fn(Goal) -> bool) -> u64 {
-        let mut open = open >> 1 & ((1 << self.goals.len()) - 1);
+        let mut open = open >> Self::TALLIES & ((1 << self.goals.len()) - 1);
         let mut hits = 0;
         while open != 0 {
             let index = open.trailing_zeros();
             hits |= u64::from(is_hit(self.goals[index as usize])) << index;
             open &= open - 1;
         }
-        hits << 1
+        hits << Self::TALLIES
     }
 
     #[must_use]
@@ -191,13 +207,23 @@ impl Partition {
         StateView { row: state, partition: self }
     }
 
-    /// The index of the goal that counts the states *outside the guarantee*.
-    ///
-    /// The protocol claims to keep committed records only under two assumptions: no leader is
-    /// elected uncleanly, and fewer than min ISR brokers lose the same committed record to power
-    /// losses. A state that breaks either is outside the guarantee ([`Ghost::outside_claim`]). Such
-    /// a state is still explored, but the properties about committed records hold there vacuously.
+    /// The number of the tally of states that are [outside the guarantee](Ghost::outside_claim).
     pub const OUTSIDE_CLAIM: usize = 0;
+    /// How many of the engine's goals only count states: that one, and the [`Self::exemptions`].
+    pub const TALLIES: usize = 1 + Exemption::ALL.len();
+
+    /// The number of the tally of each reason for which a property leaves out a record.
+    pub fn exemptions() -> impl Iterator<Item = (usize, Exemption)> {
+        (Self::OUTSIDE_CLAIM + 1..).zip(Exemption::ALL.iter().copied())
+    }
+
+    /// Returns the bits of the tallies that count a state with this history.
+    #[inline]
+    pub(crate) fn tallies(ghost: &Ghost) -> u64 {
+        let exempt = Self::exemptions().filter(|(_, reason)| ghost.has_exempted(*reason));
+        let exempt: u64 = exempt.map(|(number, _)| 1 << number).sum();
+        exempt | u64::from(ghost.outside_claim()) << Self::OUTSIDE_CLAIM
+    }
 
     /// Converts an actor's output into effects: a message, one metadata record per broker, or an
     /// immediate event. Client traffic and broker registrations are immediate; see docs/limits.md.
@@ -306,8 +332,8 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        // The last word holds only the budget of sends.
-        Budgets::WORDS - usize::from(self.bounds.sends == 0)
+        // The last word holds only the budget of sends, and the total.
+        Budgets::WORDS - usize::from(self.bounds.sends == 0 && self.failures.is_none())
     }
 
     fn start(&self) -> Start<Self> {
@@ -322,7 +348,7 @@ impl System for Partition {
             Effect::Send(item @ QueueItem::Message(_)) => Some(item),
             _ => None,
         });
-        let words = Budgets::of(&self.bounds).words()[..self.words()].to_vec();
+        let words = Budgets::within(&self.scope()).words()[..self.words()].to_vec();
         let checks_acknowledged =
             self.goals.contains(&Goal::Violate(Property::AcknowledgedSurvives));
         let world =
@@ -471,7 +497,9 @@ impl System for Partition {
             (id, Kind::Witness) => levelwise::Goal::sometimes(id),
             (id, Kind::Progress) => levelwise::Goal::tally(id),
         });
-        [levelwise::Goal::tally("outside-claim")].into_iter().chain(goals).collect()
+        let tallies =
+            ["outside-claim"].into_iter().chain(Exemption::ALL.iter().map(|reason| reason.id()));
+        tallies.map(levelwise::Goal::tally).chain(goals).collect()
     }
 
     fn step_goals(&self) -> u64 {
@@ -488,13 +516,12 @@ impl System for Partition {
     #[inline]
     fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
-        let outside_claim = u64::from(state.world().outside_claim()) << Self::OUTSIDE_CLAIM;
         let hits = self.hits(open, |goal| match goal {
             Goal::Violate(property) => property.check(&view).is_some(),
             Goal::Witness(witness) => witness.holds_in(&view),
             Goal::Lose(progress) => progress.is_done(&view),
         });
-        hits | outside_claim & open
+        hits | Self::tallies(state.world()) & open
     }
 
     fn judge_step(&self, (): &mut (), action: Action, step: &Step<'_, '_, Self>, open: u64) -> u64 {

@@ -1,95 +1,20 @@
 //! The global state of the model, and its accessors.
 
 use klog_trace::open::action::Node;
-use klog_trace::open::bounds::{Bounds, Budget};
 use klog_trace::open::view::{Policy, ProcessState, Role};
-use klog_trace::open::{Acks, Action, BrokerView, ControllerView, Ghost, Image, World};
-use levelwise::system::Step;
+use klog_trace::open::{Acks, BrokerView, ControllerView, Ghost, Image, World};
 
 use crate::open::protocol::broker::leo;
 use crate::open::protocol::node::{Client, NodeState};
 use crate::open::protocol::rules::BrokerFacts;
 use crate::open::system::Partition;
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network;
 
 /// A global state: the nodes (the controller, the brokers from 1 on, the clients), the network, the
 /// remaining budgets and the *ghost*, which holds the history variables. The engine stores a state
 /// as a *row* of `u32` words.
 pub type State<'a> = levelwise::system::State<'a, Partition>;
-
-/// How many disruptions of each kind may still happen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budgets([u8; Budgets::BYTES]);
-
-impl Budgets {
-    /// The number of words that the budgets occupy in a state.
-    pub const WORDS: usize = Budget::ALL.len().div_ceil(4);
-    const BYTES: usize = Self::WORDS * 4;
-
-    /// The initial budgets.
-    pub fn of(bounds: &Bounds) -> Self {
-        let mut left = [0; Self::BYTES];
-        left[..Budget::ALL.len()].copy_from_slice(&bounds.budgets());
-        Self(left)
-    }
-
-    /// Whether this budget is not used up.
-    #[inline]
-    pub fn has(&self, budget: Budget) -> bool {
-        self.0[budget as usize] > 0
-    }
-
-    pub(crate) fn left(self, budget: Budget) -> u8 {
-        self.0[budget as usize]
-    }
-
-    /// Charges a disruption to its budget; other actions are free.
-    pub fn charge(&mut self, action: Action) {
-        if let Some(budget) = Budget::spent_by(action) {
-            self.0[budget as usize] -= 1;
-        }
-    }
-
-    /// Caps each budget at the value that `most` returns for it.
-    pub(crate) fn capped(mut self, most: impl Fn(Budget) -> u8) -> Self {
-        for budget in Budget::ALL {
-            self.0[budget as usize] = self.0[budget as usize].min(most(budget));
-        }
-        self
-    }
-
-    /// Packs the budgets into the words of a state.
-    pub fn words(self) -> [u32; Self::WORDS] {
-        let mut words = [0; Self::WORDS];
-        for (word, bytes) in words.iter_mut().zip(self.0.chunks_exact(4)) {
-            *word = u32::from_le_bytes(bytes.try_into().expect("a chunk of four"));
-        }
-        words
-    }
-
-    /// Unpacks the budgets from the words of a state.
-    #[inline]
-    pub fn of_words(words: impl Fn(usize) -> u32) -> Self {
-        let mut left = [0; Self::BYTES];
-        for (n, bytes) in left.chunks_exact_mut(4).enumerate() {
-            bytes.copy_from_slice(&words(n).to_le_bytes());
-        }
-        Self(left)
-    }
-
-    /// Writes the budgets into the state after a step.
-    pub(crate) fn store(self, step: &mut Step<'_, '_, Partition>) {
-        for (n, word) in self.words().into_iter().enumerate().take(step.state.plain_words().len()) {
-            step.set_word(n, word);
-        }
-    }
-
-    /// Reads the budgets from the words of a state. A missing last word counts as zero.
-    #[inline]
-    pub(crate) fn in_state(words: &[u32]) -> Self {
-        Self::of_words(|n| words.get(n).copied().unwrap_or(0))
-    }
-}
 
 /// Typed access to the components of a [`State`].
 pub trait StateExt<'a> {

@@ -5,8 +5,9 @@ use klog_trace::open::bounds::Budget;
 use klog_trace::open::message::Kind;
 use klog_trace::open::{Action, Ghost, World as _};
 
+use super::budgets::Budgets;
 use super::network::{self, QueueItem};
-use super::state::{Budgets, StateExt as _};
+use super::state::StateExt as _;
 use super::{Partition, PartitionStep, footprint};
 use crate::open::protocol::node::{Event, LastImage};
 

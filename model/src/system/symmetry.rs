@@ -21,8 +21,9 @@ use levelwise::system::{CanonicalForm, Component, Step};
 
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::NodeState;
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network::{self, Flight, InFlight, QueueItem};
-use crate::open::system::state::{Budgets, State, StateExt as _};
+use crate::open::system::state::{State, StateExt as _};
 use crate::open::system::{LocalEvent, Partition};
 
 /// The rules that can be replaced by any function without making symmetry reduction unsound. None

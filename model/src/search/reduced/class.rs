@@ -18,8 +18,9 @@ use super::traits::{Detail, Traits};
 use crate::open::protocol::node::{LastImage, NodeState};
 use crate::open::protocol::order::{NODES, ORDERS, Orders};
 use crate::open::system::Partition;
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network::QueueItem;
-use crate::open::system::state::{Budgets, StateExt as _};
+use crate::open::system::state::StateExt as _;
 
 /// The facts about a node that are cached with its hashes.
 #[derive(Clone, Copy, Default)]

@@ -20,8 +20,9 @@ use klog_trace::open::{Action, Image, Message};
 use smallvec::SmallVec;
 
 use crate::open::protocol::order::NODES;
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network::{self, QueueItem};
-use crate::open::system::state::{Budgets, State, StateExt as _};
+use crate::open::system::state::{State, StateExt as _};
 
 /// The event after which every leader must have the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -87,6 +87,7 @@ impl Spec {
     fn subject(&self) -> Subject {
         let faults = Vec::from_iter(self.without().map(|guard| format!("without-{guard}")));
         Subject {
+            failures: None,
             scenario: "twin".to_owned(),
             protocol: self.name().to_owned(),
             added: faults.clone(),

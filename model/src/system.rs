@@ -41,6 +41,7 @@ use crate::open::system::scope::Scope;
 use crate::open::system::state::{State, StateExt as _, StateView};
 
 pub use partition::{LocalEvent, Partition, StepOutput};
+pub use symmetry::Renaming;
 
 type PartitionStep<'b, 'a> = levelwise::system::Step<'b, 'a, Partition>;
 

@@ -125,7 +125,9 @@ impl System for Partition {
         let stimulus = match stimulus {
             Stimulus::Message(item) => Stimulus::Message(item),
             Stimulus::Event(&LocalEvent { event: Event::CountFrom { oldest }, .. }) => {
-                Stimulus::Event(&open::LocalEvent::Rebase { oldest })
+                Stimulus::Event(&open::LocalEvent::Rename(open::symmetry::Renaming::from_epoch(
+                    oldest,
+                )))
             }
             Stimulus::Event(LocalEvent { peer, event }) => {
                 Stimulus::Event(&open::LocalEvent::new(*peer, event.to_open()))

@@ -65,9 +65,10 @@ impl InFlight {
 }
 
 /// Cache keys for the rewrites of a queued message: `BROKEN` for `put_broken`, and `FROZEN` for
-/// `freeze_responses`. Symmetry reduction uses the keys 1 to 255.
+/// `freeze_responses`. Symmetry reduction uses the keys from `RENAMED` on.
 const BROKEN: u64 = 0;
-const FROZEN: u64 = 256;
+const FROZEN: u64 = 1;
+pub(super) const RENAMED: u64 = 2;
 
 /// The queue key of a connection. Messages are sorted by it.
 fn channel(from: Node, to: Node, connection: Connection, kind: Kind) -> u64 {

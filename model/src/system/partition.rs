@@ -16,8 +16,9 @@ use levelwise::system::{
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
+use super::footprint;
 use super::scope::Scope;
-use super::{footprint, symmetry};
+use super::symmetry::Renaming;
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
@@ -34,6 +35,8 @@ pub struct Partition {
     pub(crate) actor: NodeActor,
     /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
+    /// Whether no rule is changed.
+    pub(super) is_correct: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
@@ -60,11 +63,7 @@ pub enum LocalEvent {
         order: Order,
     },
     /// Symmetry reduction canonicalizes the node's state.
-    #[non_exhaustive]
-    Rebase {
-        /// The partition epoch that becomes 0.
-        oldest: u8,
-    },
+    Rename(Renaming),
 }
 
 impl LocalEvent {
@@ -138,6 +137,7 @@ impl Partition {
             failures: None,
             actor,
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
+            is_correct: protocol.is_correct(),
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
             goals: Vec::new(),
@@ -353,7 +353,7 @@ impl System for Partition {
             self.goals.contains(&Goal::Violate(Property::AcknowledgedSurvives));
         let world =
             if checks_acknowledged { Ghost::with_acknowledgements() } else { Ghost::default() };
-        Start { locals, world, words, messages: messages.collect() }
+        self.canonical_start(Start { locals, world, words, messages: messages.collect() })
     }
 
     fn queue(&self, item: &QueueItem) -> Option<u64> {
@@ -381,9 +381,8 @@ impl System for Partition {
                 }
                 (*peer, event.clone())
             }
-            Stimulus::Event(LocalEvent::Rebase { oldest }) => {
-                let local = Some(symmetry::canonical_local(local, *oldest));
-                return LocalUpdate { local, flag: false };
+            Stimulus::Event(LocalEvent::Rename(by)) => {
+                return LocalUpdate { local: Some(by.node(me, local)), flag: false };
             }
         };
         let mut state = Cow::Borrowed(local);
@@ -452,7 +451,7 @@ impl System for Partition {
     }
 
     fn flags(&self, component: Component<'_, Self>) -> u64 {
-        if self.up_to_symmetry { symmetry::flags(&component) } else { 0 }
+        if self.up_to_symmetry { self.flags_of(&component) } else { 0 }
     }
 
     #[inline]

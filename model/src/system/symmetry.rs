@@ -9,22 +9,31 @@
 //! - Once no more connections can break, the fetches on a broken connection are dropped if the
 //!   leader knows that all their broker epochs are stale.
 //!
+//! The correct rules allow two more, because a changed rule may read any number:
+//!
+//! - A broker epoch is only compared with those of the same broker, so it becomes its age.
+//! - Once no broker can crash any more, a running broker's checkpoint is cleared.
+//!
 //! In addition, the search may rename brokers (`search/reduced.rs`).
+
+mod renaming;
 
 use std::iter;
 
 use klog_trace::open::action::{Connection, Node};
 use klog_trace::open::bounds::Budget;
-use klog_trace::open::view::Role;
-use klog_trace::open::{BrokerView, ControllerView, Ghost, Message};
-use levelwise::system::{CanonicalForm, Component, Step};
+use klog_trace::open::view::{Role, Session};
+use klog_trace::open::{BrokerView, ControllerView, Ghost, Message, ProcessState};
+use levelwise::system::{CanonicalForm, Component, Start, Step};
 
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::NodeState;
 use crate::open::system::budgets::Budgets;
-use crate::open::system::network::{self, Flight, InFlight, QueueItem};
+use crate::open::system::network::{self, Flight, QueueItem};
 use crate::open::system::state::{State, StateExt as _};
 use crate::open::system::{LocalEvent, Partition};
+use renaming::REGISTERED;
+pub use renaming::Renaming;
 
 /// The rules that can be replaced by any function without making symmetry reduction unsound. None
 /// of these rules reads a value that the reduction clears, or can break the following assumptions:
@@ -92,6 +101,14 @@ pub(crate) fn is_replaceable(rule: &str) -> bool {
 const EPOCHS: u8 = 7;
 /// The flag of a ghost state whose history of power losses can be dropped.
 const LOSSES: u64 = 1 << EPOCHS;
+/// From this bit on, three bits of the controller's flags name a broker that has just registered.
+const JUST_REGISTERED: u32 = 32;
+/// The flag of a running broker with a checkpoint.
+const CHECKPOINT: u64 = 1 << 35;
+/// The flag of a controller that knows of a controlled shutdown.
+const SHUTTING_DOWN: u64 = 1 << 36;
+/// All flags that [`pair`] returns.
+const PAIRS: u64 = 0xffff_ff00;
 
 /// Returns the flag that marks a fetch from `follower` to `leader` on a broken connection. The same
 /// flag shifted left by 32 means that `leader` knows that `follower` has restarted.
@@ -99,36 +116,70 @@ fn pair(leader: Node, follower: Node) -> u64 {
     LOSSES << (1 + (leader * 5 + follower) % 24)
 }
 
-pub(crate) fn flags(component: &Component<'_, Partition>) -> u64 {
-    let epoch = |epoch: Option<u8>| epoch.filter(|n| *n < EPOCHS).map_or(0, |n| 1 << n);
-    match *component {
-        Component::World(ghost) => u64::from(has_harmless_losses(ghost)) * LOSSES,
-        Component::Message(item) => {
-            let broken = broken_fetch(item).map_or(0, |(to, from, _)| pair(to, from));
-            broken | epoch(partition_epoch_of(item))
-        }
-        Component::Local(me, node) => {
-            let mut flags = epoch(oldest_held(node));
-            if let NodeState::Broker(BrokerView { role: Role::Leader { known, .. }, .. }) = node {
-                let restarted = (1..).zip(known).filter(|(n, known)| known.epoch > *n);
-                restarted.for_each(|(n, _)| flags |= pair(me as Node, n) << 32);
-            }
-            flags
-        }
-    }
-}
-
-fn count_from(step: &mut Step<'_, '_, Partition>, actor: usize, oldest: u8) {
-    let event = |_: &_| LocalEvent::Rebase { oldest };
-    step.react_to_own_event(actor, oldest.into(), event);
+fn rename_node(step: &mut Step<'_, '_, Partition>, actor: usize, by: Renaming) {
+    step.react_to_own_event(actor, by.key(), |_| LocalEvent::Rename(by));
 }
 
 impl Partition {
+    /// Gives every broker the same broker epoch at the start, if broker epochs become ages.
+    pub(super) fn canonical_start(&self, mut start: Start<Self>) -> Start<Self> {
+        if !self.up_to_symmetry || !self.is_correct {
+            return start;
+        }
+        for (me, local) in (0..).zip(&mut start.locals) {
+            renaming::broker_epochs_of_node(me, local, &|_, _| REGISTERED);
+            if let NodeState::Controller(controller) = local {
+                controller.last_broker_epoch = REGISTERED;
+            }
+        }
+        for item in &mut start.messages {
+            *item = renaming::with_broker_epochs(item, &|_, _| REGISTERED);
+        }
+        start
+    }
+
+    pub(super) fn flags_of(&self, component: &Component<'_, Self>) -> u64 {
+        let epoch = |epoch: Option<u8>| epoch.filter(|n| *n < EPOCHS).map_or(0, |n| 1 << n);
+        match *component {
+            Component::World(ghost) => u64::from(has_harmless_losses(ghost)) * LOSSES,
+            Component::Message(item) => {
+                let broken = broken_fetch(item).filter(|(.., epoch)| *epoch != REGISTERED);
+                broken.map_or(0, |(to, from, _)| pair(to, from)) | epoch(partition_epoch_of(item))
+            }
+            Component::Local(me, node) => {
+                epoch(oldest_held(node)) | self.flags_of_node(me as Node, node)
+            }
+        }
+    }
+
+    fn flags_of_node(&self, me: Node, node: &NodeState) -> u64 {
+        match node {
+            NodeState::Controller(controller) => {
+                let registered = u64::from(just_registered(controller)) << JUST_REGISTERED;
+                registered | (u64::from(is_shutting_down(controller)) * SHUTTING_DOWN)
+            }
+            NodeState::Broker(broker) => {
+                let restarted =
+                    (1..=self.bounds.brokers).filter(|n| self.knows_restart(broker, *n));
+                let pairs = restarted.fold(0, |pairs, n| pairs | pair(me, n) << 32);
+                pairs | (u64::from(has_checkpoint(broker)) * CHECKPOINT)
+            }
+            NodeState::Client(_) => 0,
+        }
+    }
+
+    /// Whether this broker leads, and may know a later broker epoch of `n` than a fetch has.
+    fn knows_restart(&self, broker: &BrokerView, n: Node) -> bool {
+        let Role::Leader { known, .. } = &broker.role else { return false };
+        let epoch = known[usize::from(n) - 1].epoch;
+        if self.is_correct { epoch == REGISTERED } else { epoch > n }
+    }
+
     /// Canonicalizes each broker that the step changed, without reading the rest of the state.
     pub(crate) fn clear_dead_values(&self, step: &mut Step<'_, '_, Self>) {
         for actor in 1..=usize::from(self.bounds.brokers) {
             if step.state.local_number(actor) != step.before.local_number(actor) {
-                count_from(step, actor, 0);
+                rename_node(step, actor, Renaming::default());
             }
         }
     }
@@ -137,29 +188,52 @@ impl Partition {
     /// `flags` is the bitwise OR of the flags of all the state's components.
     #[inline]
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
-        let drops = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses)
-            || flags & flags >> 32 != 0 && !self.may_break(budgets);
-        match flags.trailing_zeros() as u8 {
-            0 if !drops => CanonicalForm::Same,
-            oldest @ ..EPOCHS if !drops => CanonicalForm::Renamed(oldest),
-            _ => CanonicalForm::Unknown,
+        let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
+        let drops_fetches =
+            flags & flags >> 32 & PAIRS != 0 && flags & SHUTTING_DOWN == 0 && !may_break(budgets);
+        let by = Renaming {
+            oldest: flags.trailing_zeros() as u8,
+            registered: (flags >> JUST_REGISTERED) as Node & 7,
+            forgets_checkpoints: flags & CHECKPOINT != 0 && self.are_checkpoints_dead(budgets),
+        };
+        if drops_losses || drops_fetches || by.oldest >= EPOCHS {
+            return CanonicalForm::Unknown;
+        }
+        match by.key() {
+            0 => CanonicalForm::Same,
+            key => CanonicalForm::Renamed(key as u8),
         }
     }
 
     /// Drops stale fetches and the history of power losses, once they can no longer matter. Then
-    /// makes the partition epochs relative to the oldest one in use. This reads the whole state.
+    /// renumbers the epochs. This reads the whole state.
     pub(crate) fn drop_history(&self, step: &mut Step<'_, '_, Self>) {
+        let by = self.renaming(step.state);
+        if by != Renaming::default() {
+            (0..=self.bounds.brokers.into()).for_each(|actor| rename_node(step, actor, by));
+            let key = network::RENAMED + u64::from(by.key());
+            network::replace_all(step, key, |_| true, |item| by.item(item));
+        }
         network::take_all(step, |state, flight| self.is_ignored(state, flight));
         if let Some(ghost) = without_losses(step.state) {
             step.set_world(ghost);
         }
-        let oldest = oldest_partition_epoch(step.state);
-        if oldest > 0 {
-            (0..=self.bounds.brokers.into()).for_each(|actor| count_from(step, actor, oldest));
-            let has_epoch = |flight: Flight<'_>| partition_epoch_of(flight.message()).is_some();
-            let make = |item: &QueueItem| rebase_item(item, oldest);
-            network::replace_all(step, oldest.into(), has_epoch, make);
+    }
+
+    fn renaming(&self, state: &State<'_>) -> Renaming {
+        let mut brokers = (1..=self.bounds.brokers).map(|n| state.broker(n));
+        Renaming {
+            oldest: oldest_partition_epoch(state),
+            registered: just_registered(state.controller()),
+            forgets_checkpoints: self.are_checkpoints_dead(state.budgets())
+                && brokers.any(has_checkpoint),
         }
+    }
+
+    /// Whether no running broker reads its checkpoint again. A clean shutdown overwrites it.
+    fn are_checkpoints_dead(&self, budgets: Budgets) -> bool {
+        let readers = [Budget::Crashes, Budget::PowerLosses, Budget::Checkpoints];
+        self.is_correct && !readers.into_iter().any(|budget| budgets.has(budget))
     }
 
     /// Whether this is a fetch on a broken connection that the leader will reject for its stale
@@ -172,17 +246,31 @@ impl Partition {
         let broker_epochs = same_queue
             .filter_map(|other| broken_fetch(other.message()))
             .map(|(_, _, broker_epoch)| broker_epoch);
-        !self.may_break(state.budgets())
+        !may_break(state.budgets())
+            && !is_shutting_down(state.controller())
+            && self.knows_restart(state.broker(to), from)
             && broker_epochs.max() < Some(known[usize::from(from) - 1].epoch)
     }
+}
 
-    /// Whether a connection can still break.
-    fn may_break(&self, budgets: Budgets) -> bool {
-        let breaks = [Budget::Crashes, Budget::PowerLosses, Budget::Resets];
-        // For controlled shutdowns, test the bound instead of the remaining budget. A shutdown
-        // spends its budget when it begins, but breaks connections only when it completes.
-        self.bounds.shutdowns > 0 || breaks.into_iter().any(|budget| budgets.has(budget))
-    }
+/// Whether the budgets let a connection break. So does a shutdown that has already begun.
+fn may_break(budgets: Budgets) -> bool {
+    let breaks = [Budget::Crashes, Budget::PowerLosses, Budget::Resets, Budget::Shutdowns];
+    breaks.into_iter().any(|budget| budgets.has(budget))
+}
+
+fn is_shutting_down(controller: &ControllerView) -> bool {
+    controller.image.brokers.iter().any(|broker| broker.state == Session::ShuttingDown)
+}
+
+/// The broker whose new broker epoch has not been renumbered yet, or 0.
+fn just_registered(controller: &ControllerView) -> Node {
+    let mut brokers = (1..).zip(&controller.image.brokers);
+    brokers.find(|(_, broker)| broker.epoch > REGISTERED).map_or(0, |(n, _)| n)
+}
+
+fn has_checkpoint(broker: &BrokerView) -> bool {
+    broker.life == ProcessState::Up && broker.hw_checkpoint > 0
 }
 
 /// The oldest partition epoch held by a leader, a controller or a message.
@@ -248,75 +336,12 @@ fn partition_epoch_of(item: &QueueItem) -> Option<u8> {
     }
 }
 
-fn rebase_item(item: &QueueItem, oldest: u8) -> QueueItem {
-    match item {
-        QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
-        QueueItem::Record(n, image) => {
-            let mut image = (**image).clone();
-            image.partition_epoch -= oldest;
-            QueueItem::Record(*n, image.into())
-        }
-        QueueItem::Message(in_flight) => {
-            let mut message = Message::clone(&in_flight.envelope.message);
-            match &mut message {
-                Message::AlterPartition { partition_epoch, .. } => *partition_epoch -= oldest,
-                Message::AlterPartitionAnswer {
-                    of_partition_epoch,
-                    error,
-                    partition_epoch,
-                    ..
-                } => {
-                    *of_partition_epoch -= oldest;
-                    // A rejection carries no partition epoch.
-                    *partition_epoch -= if *error == 0 { oldest } else { 0 };
-                }
-                _ => {}
-            }
-            let mut in_flight = InFlight::clone(in_flight);
-            in_flight.envelope.message = message.into();
-            QueueItem::Message(in_flight)
-        }
-    }
-}
-
-/// Returns a node's state with partition epochs relative to `oldest`. Values that will never be
-/// read are cleared.
-pub(crate) fn canonical_local(local: &NodeState, oldest: u8) -> NodeState {
-    let mut local = local.clone();
-    match &mut local {
-        NodeState::Controller(ControllerView { image, old, .. }) => {
-            let images = iter::once(image).chain(old);
-            images.for_each(|image| image.partition_epoch -= oldest);
-        }
-        NodeState::Broker(broker) => canonicalize_broker(broker, oldest),
-        NodeState::Client(_) => {}
-    }
-    local
-}
-
-fn canonicalize_broker(broker: &mut BrokerView, oldest: u8) {
-    if let Some((_, version)) = &mut broker.proposed_at {
-        *version -= oldest;
-    }
-    let Role::Leader { isr, pending, followers, .. } = &mut broker.role else {
-        broker.partition_epoch = 0;
-        return;
-    };
-    broker.partition_epoch -= oldest;
-    let proposed =
-        |n| pending.iter().flat_map(|proposal| &proposal.isr).any(|member| member.0 == n);
-    for follower in followers.iter_mut().filter(|follower| follower.heard.is_none()) {
-        if !isr.contains(&follower.broker) && !proposed(follower.broker) {
-            (follower.leo, follower.broker_epoch) = (None, None);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
     use std::hash::{DefaultHasher, Hash, Hasher};
 
+    use klog_trace::open::Action;
     use klog_trace::open::bounds::Bounds;
 
     use super::*;
@@ -325,17 +350,36 @@ mod tests {
     use crate::open::search::scenario;
     use crate::open::system::System;
 
-    /// Identifies a state's symmetry class: the hash of all its components, canonicalized.
-    fn class(partition: &Partition, state: &State<'_>) -> u64 {
-        let oldest = oldest_partition_epoch(state);
-        let locals: Vec<_> =
-            (0..state.actors()).map(|n| canonical_local(state.local(n), oldest)).collect();
-        let message = |flight: &Flight<'_>| match partition_epoch_of(flight.message()) {
-            Some(_) => rebase_item(flight.message(), oldest),
-            None => flight.message().clone(),
+    /// Identifies a state's symmetry class: the hash of all its components, canonicalized. `lives`
+    /// has the broker epochs that each broker has had.
+    fn class(partition: &Partition, state: &State<'_>, lives: &[Vec<u8>]) -> u64 {
+        let age = |n: Node, epoch: u8| {
+            let later = lives[usize::from(n)].iter().filter(|life| **life > epoch);
+            if partition.up_to_symmetry { epoch } else { REGISTERED - later.count() as u8 }
         };
-        let relevant =
-            state.in_flight().iter().filter(|flight| !partition.is_ignored(state, **flight));
+        let by = partition.renaming(state);
+        let mut locals: Vec<_> =
+            (0..state.actors()).map(|n| by.node(n as Node, state.local(n))).collect();
+        for (me, local) in (0..).zip(&mut locals) {
+            renaming::broker_epochs_of_node(me, local, &age);
+            if let NodeState::Controller(controller) = local {
+                controller.last_broker_epoch = 0;
+            }
+        }
+        let is_ignored = |flight: &Flight<'_>| {
+            let Some((to, from, _)) = broken_fetch(flight.message()) else { return false };
+            let Role::Leader { known, .. } = &state.broker(to).role else { return false };
+            let registered = state.controller().image.registered(from).epoch;
+            let same_queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
+            let mut fetches = same_queue.filter_map(|other| broken_fetch(other.message()));
+            !may_break(state.budgets())
+                && !is_shutting_down(state.controller())
+                && known[usize::from(from) - 1].epoch == registered
+                && fetches.all(|(.., epoch)| epoch < registered)
+        };
+        let relevant = state.in_flight().iter().filter(|flight| !is_ignored(flight));
+        let message =
+            |flight: &Flight<'_>| renaming::with_broker_epochs(&by.item(flight.message()), &age);
         let messages: Vec<_> = relevant.map(message).collect();
         let ghost = without_losses(state).unwrap_or_else(|| state.ghost().clone());
         let mut hasher = DefaultHasher::new();
@@ -348,17 +392,22 @@ mod tests {
         let make = if up_to_symmetry { System::up_to_symmetry } else { System::with_seed };
         let system = make(Protocol::klog(), bounds.clone(), 0);
         let first = system.initial().row();
+        let first = (first, (0..=bounds.brokers).map(|n| vec![n]).collect::<Vec<_>>());
         let (mut seen, mut next) = (BTreeSet::from([first.clone()]), vec![first]);
         let (mut classes, mut actions) = (BTreeSet::new(), Vec::new());
-        while let Some(row) = next.pop() {
+        while let Some((row, lives)) = next.pop() {
             let state = system.state(&row);
-            classes.insert(class(system.space().system(), &state));
+            classes.insert(class(system.space().system(), &state, &lives));
             actions.clear();
             system.enabled(&state, &mut actions);
             for action in &actions {
-                let after = system.step_with_witnesses(&state, *action).0.row();
-                if seen.insert(after.clone()) {
-                    next.push(after);
+                let after = system.step_with_witnesses(&state, *action).0;
+                let mut lives = lives.clone();
+                if let (Action::Restart { broker }, false) = (*action, up_to_symmetry) {
+                    lives[usize::from(broker)].push(after.broker(broker).broker_epoch);
+                }
+                if seen.insert((after.row(), lives.clone())) {
+                    next.push((after.row(), lives));
                 }
             }
         }
@@ -389,6 +438,8 @@ mod tests {
             "retry-power",
             "reassign",
             "reassign-twice",
+            "shutdown",
+            "checkpoint",
         ] {
             let bounds = scenario::by_name(name).expect("a scenario").bounds;
             let (states, all) = classes(&bounds, false);

@@ -74,7 +74,7 @@ impl Partition {
         for n in reaction.effects() {
             match step.effect(n) {
                 Effect::Send(number) => self.send(step, number),
-                Effect::Event(LocalEvent::Rebase { .. }) => unreachable!("no actor sends it"),
+                Effect::Event(LocalEvent::Rename(_)) => unreachable!("no actor sends it"),
                 Effect::Event(LocalEvent::Protocol { peer, event, .. }) => {
                     if let Event::Answer(response) = event {
                         step.told.answers.push(response);

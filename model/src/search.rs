@@ -64,6 +64,11 @@ impl Target {
         matches!(self, Self::All(Checks::Progress) | Self::One(Goal::Lose(_)))
     }
 
+    /// Whether a goal depends on which produces have completed in earlier steps.
+    pub(crate) fn reads_completed_produces(self) -> bool {
+        self.needs_graph() || self.goal() == Some(Goal::Violate(Property::AcknowledgedSurvives))
+    }
+
     /// The goals, in the order of a report.
     pub(crate) fn goals(self, system: &System) -> Vec<Goal> {
         let is_wanted = |goal: &Goal| match (self, *goal) {

@@ -107,6 +107,13 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
+    /// See [`Partition::keeping_produces`].
+    #[must_use]
+    pub(crate) fn keeping_produces(self) -> Self {
+        let partition = self.space.system().clone().keeping_produces();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
     /// Returns a system in which a search can look for this goal. That is this one, unless the goal
     /// is checked only on request. A path is valid in both.
     pub fn with_goal(self: &Arc<Self>, goal: Goal) -> Arc<Self> {

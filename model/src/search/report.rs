@@ -476,8 +476,10 @@ fn run_once(
     let is_erased = job.protocol.asymmetric_rule().is_none() || !job.can_rename_brokers();
     let make = if job.symmetry && is_erased { System::up_to_symmetry } else { System::with_seed };
     let system = make(job.protocol.clone(), job.scope(), is_audit.into());
-    let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let target = job.target();
+    let keeps_produces = job.symmetry && !target.reads_completed_produces();
+    let system = if keeps_produces { system.keeping_produces() } else { system };
+    let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let mut goals = target.goals(&system);
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
     let search = |target, files: &Files| {

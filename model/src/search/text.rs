@@ -249,16 +249,13 @@ pub fn bounds_text(report: &Report) -> String {
 pub fn scope(scope: &Scope) -> String {
     let Some(total) = scope.failures else { return within(&scope.bounds) };
     let mut words = vec![within(&scope.bounds.with_budgets(|_| 0)), any_failures(total)];
-    let required = scope.reserved().iter().map(|kind| failures(1, *kind));
-    let required = required.collect::<Vec<_>>().join(" and ");
-    words.extend((!required.is_empty()).then(|| format!("among them {required}")));
-    // Retries, and deletions beside them, are the subject of other searches.
-    let is_elsewhere =
-        |kind| kind == Budget::Sends || kind == Budget::Deletions && scope.bounds.sends > 0;
+    words.extend(required(scope).map(|required| format!("among them {required}")));
     let all = Scope::each_kind(&scope.bounds, total);
     for kind in Budget::ALL {
         match scope.most(kind) {
-            0 if is_elsewhere(kind) || all.never_spent().any(|never| never == kind) => {}
+            // Other searches have the runs with a retry or a deletion.
+            0 if matches!(kind, Budget::Sends | Budget::Deletions) => {}
+            0 if all.never_spent().any(|never| never == kind) => {}
             most if most == total => {}
             0 => words.push(format!("no {}", kind.label())),
             most => words.push(format!("at most {}", failures(most, kind))),
@@ -267,12 +264,22 @@ pub fn scope(scope: &Scope) -> String {
     words.join(", ")
 }
 
-/// Names the combinations of failures that none of these searches has, if there are any.
+/// Names the failures that are set aside in this search: "1 retry and 1 deletion".
+pub fn required(scope: &Scope) -> Option<String> {
+    let each: Vec<String> = scope.reserved().into_iter().map(|kind| failures(1, kind)).collect();
+    (!each.is_empty()).then(|| each.join(" and "))
+}
+
+/// Names the kinds and the combinations of failures that none of these searches has, if any.
 pub fn excluded(scopes: &[Scope]) -> Option<String> {
     let name = |kind| if kind == Budget::Sends { "retries" } else { Budget::label(kind) };
-    let pairs = never_together(scopes).into_iter();
-    let pairs: Vec<String> = pairs.map(|pair| pair.map(name).join(" with ")).collect();
-    (!pairs.is_empty()).then(|| format!("No search combines {}.", pairs.join(", or ")))
+    let has_failures = scopes.iter().any(|scope| scope.failures > Some(0));
+    let is_absent =
+        |kind: &Budget| has_failures && scopes.iter().all(|scope| scope.most(*kind) == 0);
+    let absent = Budget::ALL.into_iter().filter(is_absent).map(|kind| name(kind).to_owned());
+    let pairs = never_together(scopes).into_iter().map(|pair| pair.map(name).join(" with "));
+    let each: Vec<String> = absent.chain(pairs).collect();
+    (!each.is_empty()).then(|| format!("Not searched: {}.", each.join("; ")))
 }
 
 /// Describes a total: "any 2 failures".
@@ -285,7 +292,7 @@ pub fn any_failures(total: u8) -> String {
 }
 
 /// Counts failures of one kind. Of the sends, only the retries are failures.
-pub fn failures(count: u8, kind: Budget) -> String {
+fn failures(count: u8, kind: Budget) -> String {
     match (kind, count) {
         (Budget::Sends, 1) => "1 retry".into(),
         (Budget::Sends, _) => format!("{count} retries"),

@@ -56,11 +56,10 @@ impl Space for Undecided<'_> {
     fn visit(&self, worker: &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Action>) {
         let state = self.0.state(row);
         if !is_decided(&state) {
-            self.0.visit(worker, row, sink);
-        } else {
-            let tallies = Partition::tallies(state.ghost());
-            (0..Partition::TALLIES).filter(|n| tallies >> n & 1 == 1).for_each(|n| sink.hit(n));
+            return self.0.visit(worker, row, sink);
         }
+        let tallies = Partition::tallies(state.ghost());
+        (0..Partition::TALLIES).filter(|n| tallies >> n & 1 == 1).for_each(|n| sink.hit(n));
     }
 
     fn worker(&self) -> Self::Worker {

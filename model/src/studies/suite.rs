@@ -1,13 +1,16 @@
 //! The standard and deep suites: their runs, and the expected result of each.
 
+use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::property::Property;
+use klog_trace::open::witness::Witness;
 
 use crate::open::protocol::Protocol;
 use crate::open::protocol::fault::{Detection, Fault};
 use crate::open::search::report::{Expectation, Job};
 use crate::open::search::scenario::{self, Scenario, Suite, by_name};
 use crate::open::search::{Checks, Goal};
+use crate::open::system::scope::Scope;
 
 /// One run of a suite, with its expected violations. Every other property that the run checks must
 /// hold in the whole state space, or up to the depth limit if `levels` is set.
@@ -74,6 +77,31 @@ pub fn suite() -> Vec<SuiteRun> {
     rows.extend(klog.map(|scenario| of_klog(&scenario, Checks::Progress)));
     rows.extend(Fault::ALL.iter().flat_map(|fault| of_fault(*fault)));
     rows
+}
+
+/// The clusters in which the standard suite and a sweep search every combination of failures, as
+/// (brokers, records, failures), fewest failures first.
+pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
+
+/// Lists the searches of `check`: the [`suite`], and then the [`ANY_FAILURES`] under `klog`.
+pub fn standard() -> Vec<Job> {
+    // Erased values change no step, and can only take states from the target of a progress
+    // property. So a property that holds with them holds without them.
+    let named = suite().into_iter().map(|run| run.job().symmetry(run.protocol.is_correct()));
+    let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
+    let scopes =
+        clusters.flat_map(|(brokers, records, total)| Scope::usual(brokers, records, total));
+    let any = scopes.map(|scope| {
+        let expected =
+            Expectation { witnesses: vec![Witness::Acknowledged], ..Expectation::default() };
+        Job::new(scope.name(), Protocol::klog(), scope).symmetry(true).expected(Some(expected))
+    });
+    named.chain(any).collect()
+}
+
+/// Whether a cluster of the same size has more failures.
+fn is_covered((brokers, records, failures): (Node, u8, u8)) -> bool {
+    ANY_FAILURES.iter().any(|other| (other.0, other.1) == (brokers, records) && other.2 > failures)
 }
 
 /// The large scenarios under the correct rules. They check safety only, because the state graph

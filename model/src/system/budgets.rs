@@ -42,7 +42,7 @@ impl Budgets {
         let mut budgets = Self::of(&scope.bounds).capped(|kind| scope.most(kind));
         budgets.0[TOTAL] = total;
         budgets.0[UNSENT] = (scope.bounds.sends > 0).into();
-        budgets.0[RESERVED] = scope.reserved().iter().copied().map(reserved_bit).sum();
+        budgets.0[RESERVED] = scope.reserved().into_iter().map(reserved_bit).sum();
         budgets.within_total()
     }
 

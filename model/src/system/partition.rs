@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::open::protocol::goal::Goal;
 use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Bounds;
+use klog_trace::open::bounds::{Bounds, Elr};
 use klog_trace::open::ghost::Exemption;
 use klog_trace::open::property::{Checked, Kind, Property};
 use klog_trace::open::witness::Transition;
@@ -28,6 +28,7 @@ use crate::open::system::state::{State, StateExt as _, StateView};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Partition {
     pub(crate) bounds: Bounds,
     /// See [`Scope::failures`].
@@ -35,11 +36,15 @@ pub struct Partition {
     pub(crate) actor: NodeActor,
     /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
+    /// See [`World::elects_only_intact_logs`](klog_trace::open::World::elects_only_intact_logs).
+    pub(super) elects_only_intact_logs: bool,
     /// Whether no rule is changed.
     pub(super) is_correct: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
+    /// See [`Self::keeping_produces`].
+    keeps_produces: bool,
     /// The goals that a search can look for. The engine numbers them after the tallies.
     goals: Vec<Goal>,
     /// The goals that are checked on steps rather than states, one bit each.
@@ -137,9 +142,11 @@ impl Partition {
             failures: None,
             actor,
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
+            elects_only_intact_logs: false,
             is_correct: protocol.is_correct(),
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
+            keeps_produces: false,
             goals: Vec::new(),
             step_goals: 0,
             progress_goals: 0,
@@ -199,7 +206,20 @@ impl Partition {
 
     #[must_use]
     pub(super) fn up_to_symmetry(self) -> Self {
-        Self { up_to_symmetry: true, ..self }
+        // This stronger claim also saves states, because no power loss needs to be remembered.
+        let elects_only_intact_logs = self.is_correct && self.bounds.elr == Elr::On;
+        Self { up_to_symmetry: true, elects_only_intact_logs, ..self }
+    }
+
+    /// Lets a leader complete its delayed produces without forgetting them, if that is sound.
+    ///
+    /// The step then changes no state, unless its response violates a property. It stays enabled,
+    /// so every moment at which the leader could respond is still checked. Under the correct rules
+    /// only a deletion waits for a produce to complete. A progress property does too, and so does
+    /// the history of acknowledgements, so the search must need neither.
+    #[must_use]
+    pub(super) fn keeping_produces(self) -> Self {
+        Self { keeps_produces: self.is_correct && self.bounds.deletions == 0, ..self }
     }
 
     /// Returns the view of a state on which properties are evaluated.
@@ -385,13 +405,14 @@ impl System for Partition {
                 return LocalUpdate { local: Some(by.node(me, local)), flag: false };
             }
         };
+        let is_kept = self.keeps_produces && event == Event::Verdict;
         let mut state = Cow::Borrowed(local);
         let mut out = Out::new();
         actor.on_msg(id(me), &mut state, id(src), event, &mut out);
         self.push_effects(me, out, effects);
         let local = match state {
-            Cow::Owned(state) => Some(state),
-            Cow::Borrowed(_) => None,
+            Cow::Owned(state) if !is_kept => Some(state),
+            _ => None,
         };
         LocalUpdate { local, flag: false }
     }

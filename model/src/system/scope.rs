@@ -2,8 +2,10 @@
 //!
 //! A *failure* is any step that spends a [`Budget`], except the first send of a batch. All kinds
 //! draw on one count, so runs with different kinds share their states. Only the settings that
-//! change the actors need searches of their own: the clock, and the kind of producer.
+//! change the actors need searches of their own: the clock, and the kind of producer. The runs with
+//! a deletion are apart too, because all others allow one more reduction.
 
+use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Budget, Clock};
 use klog_trace::open::{Acks, Action};
 
@@ -42,7 +44,10 @@ impl Scope {
     pub fn any(failures: u8, most: &Bounds, clocks: &[Clock]) -> Vec<Self> {
         let all = Self::each_kind(most, failures);
         let most = most.with_budgets(|kind| most.budget(kind).min(all.budget(kind)));
-        let mut producers = vec![Bounds { sends: 0, ..most.clone() }];
+        let mut producers = vec![Bounds { sends: 0, deletions: 0, ..most.clone() }];
+        if most.deletions > 0 {
+            producers.push(Bounds { sends: 0, ..most.clone() });
+        }
         // Kafka allows an idempotent producer only with acks=all.
         if most.sends > most.records && most.records > 0 && most.acks.contains(&Acks::All) {
             let retries = Bounds { acks: vec![Acks::All], ..most };
@@ -63,6 +68,27 @@ impl Scope {
         scopes
     }
 
+    /// Returns the searches for any `failures` failures with producers that use acks=all, under
+    /// min ISR 1 and 2.
+    pub fn usual(brokers: Node, records: u8, failures: u8) -> Vec<Self> {
+        let under = |min_isr| {
+            let cluster =
+                Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };
+            Self::any(failures, &Self::each_kind(&cluster, failures), &Self::CLOCKS)
+        };
+        [1, 2].into_iter().flat_map(under).collect()
+    }
+
+    /// A name that tells the searches of [`Self::usual`] apart.
+    pub fn name(&self) -> String {
+        let Bounds { brokers, min_isr, records, clock, .. } = self.bounds;
+        let total = self.failures.unwrap_or(0);
+        let clock = if clock == Clock::Exact { "-exact" } else { "" };
+        let name = |kind| if kind == Budget::Sends { "-retry" } else { "-deletion" };
+        let with: String = self.reserved().into_iter().map(name).collect();
+        format!("any-{total}-brokers-{brokers}-isr-{min_isr}-records-{records}{clock}{with}")
+    }
+
     /// How many failures of this kind a run may have, if it has no others.
     pub fn most(&self, kind: Budget) -> u8 {
         let budget = self.bounds.budget(kind);
@@ -70,14 +96,11 @@ impl Scope {
         budget.saturating_sub(first_sends(&self.bounds, kind)).min(total)
     }
 
-    /// The kinds for which one failure of the total is set aside. These are the kinds that need
-    /// other producers. Another search of [`Self::any`] covers the runs that lack them.
-    pub fn reserved(&self) -> &'static [Budget] {
-        match (self.failures, self.bounds.sends, self.bounds.has_two_producers()) {
-            (None, ..) | (_, 0, _) => &[],
-            (_, _, false) => &[Budget::Sends],
-            (_, _, true) => &[Budget::Sends, Budget::Deletions],
-        }
+    /// The kinds for which one failure of the total is set aside. Another search of [`Self::any`]
+    /// covers the runs that lack them.
+    pub fn reserved(&self) -> Vec<Budget> {
+        let kinds = [Budget::Sends, Budget::Deletions].into_iter();
+        kinds.filter(|kind| self.failures.is_some() && self.bounds.budget(*kind) > 0).collect()
     }
 
     /// Returns bounds that allow this path without a total: those of the failures that it has.
@@ -88,7 +111,8 @@ impl Scope {
         self.bounds.with_budgets(|kind| {
             let spent = path.iter().filter(|action| Budget::spent_by(**action) == Some(kind));
             // A budget of zero would select other producers.
-            (spent.count() as u8).max(self.reserved().contains(&kind).into())
+            let selects_producers = self.bounds.sends > 0 && self.reserved().contains(&kind);
+            (spent.count() as u8).max(selects_producers.into())
         })
     }
 }

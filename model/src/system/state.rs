@@ -1,7 +1,6 @@
 //! The global state of the model, and its accessors.
 
 use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Elr;
 use klog_trace::open::view::{Policy, ProcessState, Role};
 use klog_trace::open::{Acks, BrokerView, ControllerView, Ghost, Image, World};
 
@@ -133,7 +132,7 @@ impl World for StateView<'_, '_> {
         self.row.client().produced
     }
     fn elects_only_intact_logs(&self) -> bool {
-        self.partition.is_correct && self.partition.bounds.elr == Elr::On
+        self.partition.elects_only_intact_logs
     }
     fn always_recovers(&self) -> bool {
         self.partition.always_recovers

@@ -107,6 +107,9 @@ const JUST_REGISTERED: u32 = 32;
 const CHECKPOINT: u64 = 1 << 35;
 /// The flag of a controller that knows of a controlled shutdown.
 const SHUTTING_DOWN: u64 = 1 << 36;
+/// The flag of a fetch on a broken connection whose sender has restarted twice since. [`pair`]
+/// covers only a leader that knows the latest restart.
+const OLD_FETCH: u64 = 1 << 37;
 /// All flags that [`pair`] returns.
 const PAIRS: u64 = 0xffff_ff00;
 
@@ -144,7 +147,10 @@ impl Partition {
             Component::World(ghost) => u64::from(has_harmless_losses(ghost)) * LOSSES,
             Component::Message(item) => {
                 let broken = broken_fetch(item).filter(|(.., epoch)| *epoch != REGISTERED);
-                broken.map_or(0, |(to, from, _)| pair(to, from)) | epoch(partition_epoch_of(item))
+                let is_old =
+                    self.is_correct && broken.is_some_and(|(.., life)| life < REGISTERED - 1);
+                let flags = broken.map_or(0, |(to, from, _)| pair(to, from));
+                flags | (u64::from(is_old) * OLD_FETCH) | epoch(partition_epoch_of(item))
             }
             Component::Local(me, node) => {
                 epoch(oldest_held(node)) | self.flags_of_node(me as Node, node)
@@ -189,8 +195,8 @@ impl Partition {
     #[inline]
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
         let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
-        let drops_fetches =
-            flags & flags >> 32 & PAIRS != 0 && flags & SHUTTING_DOWN == 0 && !may_break(budgets);
+        let has_stale_fetch = flags & flags >> 32 & PAIRS != 0 || flags & OLD_FETCH != 0;
+        let drops_fetches = has_stale_fetch && flags & SHUTTING_DOWN == 0 && !may_break(budgets);
         let by = Renaming {
             oldest: flags.trailing_zeros() as u8,
             registered: (flags >> JUST_REGISTERED) as Node & 7,
@@ -248,7 +254,6 @@ impl Partition {
             .map(|(_, _, broker_epoch)| broker_epoch);
         !may_break(state.budgets())
             && !is_shutting_down(state.controller())
-            && self.knows_restart(state.broker(to), from)
             && broker_epochs.max() < Some(known[usize::from(from) - 1].epoch)
     }
 }
@@ -366,18 +371,8 @@ mod tests {
                 controller.last_broker_epoch = 0;
             }
         }
-        let is_ignored = |flight: &Flight<'_>| {
-            let Some((to, from, _)) = broken_fetch(flight.message()) else { return false };
-            let Role::Leader { known, .. } = &state.broker(to).role else { return false };
-            let registered = state.controller().image.registered(from).epoch;
-            let same_queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
-            let mut fetches = same_queue.filter_map(|other| broken_fetch(other.message()));
-            !may_break(state.budgets())
-                && !is_shutting_down(state.controller())
-                && known[usize::from(from) - 1].epoch == registered
-                && fetches.all(|(.., epoch)| epoch < registered)
-        };
-        let relevant = state.in_flight().iter().filter(|flight| !is_ignored(flight));
+        let relevant =
+            state.in_flight().iter().filter(|flight| !partition.is_ignored(state, **flight));
         let message =
             |flight: &Flight<'_>| renaming::with_broker_epochs(&by.item(flight.message()), &age);
         let messages: Vec<_> = relevant.map(message).collect();
@@ -389,8 +384,9 @@ mod tests {
 
     /// Returns the number of reachable states, and the set of their symmetry classes.
     fn classes(bounds: &Bounds, up_to_symmetry: bool) -> (usize, BTreeSet<u64>) {
-        let make = if up_to_symmetry { System::up_to_symmetry } else { System::with_seed };
-        let system = make(Protocol::klog(), bounds.clone(), 0);
+        let mut partition = Partition::new(&Protocol::klog(), bounds).up_to_symmetry();
+        partition.up_to_symmetry = up_to_symmetry;
+        let system = System::of(Protocol::klog(), partition, 0);
         let first = system.initial().row();
         let first = (first, (0..=bounds.brokers).map(|n| vec![n]).collect::<Vec<_>>());
         let (mut seen, mut next) = (BTreeSet::from([first.clone()]), vec![first]);

@@ -137,7 +137,7 @@ pub(super) fn with_broker_epochs(item: &QueueItem, renumber: Renumber<'_>) -> Qu
             let from = in_flight.envelope.from;
             match Arc::make_mut(&mut in_flight.envelope.message) {
                 Message::Fetch { broker_epoch, .. } => {
-                    *broker_epoch = renumber(from, *broker_epoch)
+                    *broker_epoch = renumber(from, *broker_epoch);
                 }
                 Message::AlterPartition { broker_epoch, isr, .. } => {
                     *broker_epoch = renumber(from, *broker_epoch);

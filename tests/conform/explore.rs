@@ -158,7 +158,7 @@ impl Library for WithCode {
         if rules != CODE {
             return self.models.open(scenario, rules);
         }
-        let bounds = self.models.bounds(scenario)?;
+        let bounds = self.models.scope(scenario)?;
         self.navigators
             .get_or_open(scenario, rules, || ModelSide::new("klog", scenario, bounds).map(CodeSide))
     }

@@ -10,9 +10,10 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::search::report::{Job, Report};
 use klog_model::open::search::{Limits, ModelPanic};
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::Action;
-use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::bounds::Budget;
 use klog_trace::open::usage::print_error;
 use levelwise::{ResumeError, panic_message};
 
@@ -69,12 +70,12 @@ pub fn guard<T>(command: impl FnOnce() -> T) -> Result<T, Option<&'static str>> 
 /// Whether a short search can make an epoch overflow, which indicates an infinite state space. The
 /// search prefers high partition epochs, because a breadth-first search could run out of memory
 /// first. `false` does not prove that the state space is finite.
-pub fn is_endless(protocol: &Protocol, bounds: &Bounds) -> bool {
+pub fn is_endless(protocol: &Protocol, scope: &Scope) -> bool {
     if protocol.own.is_empty() && !protocol.faults.iter().any(|fault| fault.info().is_unbounded) {
         return false;
     }
     let climb = |applies_until: u8| {
-        let system = System::new(protocol.clone(), bounds.clone());
+        let system = System::new(protocol.clone(), scope.clone());
         let mut seen = BTreeSet::new();
         // Prefer paths with few failures and produces. Both are bounded, so an infinite loop
         // contains neither.
@@ -120,7 +121,7 @@ pub fn cut_short(
     let is_limited = limits.states.is_some() || limits.depth.is_some() || limits.deadline.is_some();
     // Symmetry reduction renumbers partition epochs, so the reduced state space may be finite even
     // if those epochs grow without bound.
-    if is_limited || job.symmetry || !is_endless(&job.protocol, &job.bounds) {
+    if is_limited || job.symmetry || !is_endless(&job.protocol, &job.scope()) {
         return search(limits);
     }
     let mut report = search(&Limits { states: Some(ENDLESS_STATES), ..limits.clone() })?;

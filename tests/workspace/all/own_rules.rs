@@ -168,7 +168,7 @@ fn the_probe_tells_an_endless_search_from_a_finite_one() {
     ] {
         let protocol = names::protocol(protocol).expect("a protocol");
         let bounds = names::scenario(scenario).expect("a scenario").bounds;
-        assert_eq!(is_endless(&protocol, &bounds), expected, "{scenario}");
+        assert_eq!(is_endless(&protocol, &bounds.clone().into()), expected, "{scenario}");
     }
 }
 

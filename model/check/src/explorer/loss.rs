@@ -22,7 +22,7 @@ const MAX_STATES: u64 = 3_000_000;
 /// any other loss, then any violation. Fails if a custom rule aborts the search first.
 pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<SearchResult, String> {
     let search = |only, states| {
-        let job = Job::new(String::new(), system.protocol.clone(), system.bounds.clone())
+        let job = Job::new(String::new(), system.protocol.clone(), system.scope())
             .only(only)
             .symmetry(symmetry && system.protocol.asymmetric_rule().is_none());
         run(&job, &limits(states), &Files::default()).expect("only files can fail")

@@ -9,6 +9,7 @@ use klog_model::open::search::record::{Purpose, record, start_of, step_of};
 use klog_model::open::search::scenario::scenarios;
 use klog_model::open::system::System;
 use klog_model::open::system::network;
+use klog_model::open::system::scope::Scope;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::trace::{Header, Start};
 use klog_trace::open::{Action, Connection, Envelope, Step, Trace};
@@ -30,8 +31,8 @@ pub struct ModelSide {
 impl ModelSide {
     /// Creates the model. `rules` is a protocol with optional faults, such as
     /// `klog+truncate-to-hw`.
-    pub fn new(rules: &str, scenario: &str, bounds: Bounds) -> Result<Self, String> {
-        let system = System::new(names::protocol(rules)?, bounds);
+    pub fn new(rules: &str, scenario: &str, scope: impl Into<Scope>) -> Result<Self, String> {
+        let system = System::new(names::protocol(rules)?, scope.into());
         Ok(Self { name: protocol_spec(&system.protocol), scenario: scenario.into(), system })
     }
 }
@@ -89,6 +90,8 @@ impl Side for ModelSide {
 pub struct Models {
     scenarios: Vec<Item>,
     bounds: BTreeMap<String, Bounds>,
+    /// The limit on all failures together in the first scenario.
+    failures: Option<u8>,
     rules: Vec<Item>,
     stories: Vec<Arc<Story>>,
     imports: Mutex<Vec<Import>>,
@@ -110,7 +113,8 @@ const MAX_IMPORTS: usize = 100;
 impl Models {
     /// Creates the library with `scenario` as its default scenario. `first` replaces that
     /// scenario's bounds.
-    pub fn new(scenario: &str, first: Bounds) -> Self {
+    pub fn new(scenario: &str, first: impl Into<Scope>) -> Self {
+        let Scope { bounds: first, failures, .. } = first.into();
         let item =
             |name: &str, sentence: &str| Item { name: name.into(), sentence: sentence.into() };
         let mut all = scenarios();
@@ -144,7 +148,7 @@ impl Models {
         }));
         let scenarios = all.iter().map(|s| item(s.name, s.sentence)).collect();
         let (imports, opened) = (Mutex::default(), NavigatorCache::default());
-        Self { scenarios, bounds, rules, stories: all_stories, imports, opened }
+        Self { scenarios, bounds, failures, rules, stories: all_stories, imports, opened }
     }
 
     fn imported<T>(&self, name: &str, of: impl Fn(&Import) -> T) -> Option<T> {
@@ -152,8 +156,13 @@ impl Models {
         imports.iter().find(|import| import.story.name == name).map(of)
     }
 
-    /// Returns the bounds of a scenario, story or imported trace.
-    pub fn bounds(&self, scenario: &str) -> Result<Bounds, String> {
+    /// Returns what a scenario, story or imported trace allows.
+    pub fn scope(&self, scenario: &str) -> Result<Scope, String> {
+        let failures = self.failures.filter(|_| self.scenarios[0].name == scenario);
+        Ok(Scope::new(self.bounds(scenario)?, failures))
+    }
+
+    fn bounds(&self, scenario: &str) -> Result<Bounds, String> {
         let of_config = || config::scenario(scenario).map(|(settings, set)| set.bounds(settings));
         let known = self.bounds.get(scenario).cloned().or_else(of_config);
         known.or_else(|| self.imported(scenario, |import| import.bounds.clone())).ok_or_else(|| {
@@ -207,12 +216,12 @@ impl Library for Models {
     }
 
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
-        let bounds = self.bounds(scenario)?;
+        let scope = self.scope(scenario)?;
         let name = self.imported(scenario, |import| import.scenario.clone());
         let is_config = scenario.starts_with(config::PREFIX);
         let name =
             name.unwrap_or_else(|| if is_config { finding::SCENARIO } else { scenario }.into());
-        self.opened.get_or_open(scenario, rules, || ModelSide::new(rules, &name, bounds))
+        self.opened.get_or_open(scenario, rules, || ModelSide::new(rules, &name, scope))
     }
 }
 

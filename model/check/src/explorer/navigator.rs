@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_model::open::system::System;
+use klog_model::open::system::budgets::Budgets;
+use klog_model::open::system::scope::Scope;
 use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
-use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::bounds::Bounds;
 use klog_trace::open::property::{Property, Reason, violations};
 use klog_trace::open::trace::Start;
 use klog_trace::open::witness::{Transition, WITNESSES, Witness};
@@ -71,6 +73,9 @@ pub trait Navigator: Send + Sync {
     /// See [`Side::bounds`].
     fn bounds(&self) -> &Bounds;
 
+    /// The bounds, with the limit on all failures together.
+    fn scope(&self) -> Scope;
+
     /// Replays the path, and keeps up to `recent` of its last steps.
     fn follow(&self, path: &[StepCode], recent: usize) -> Position;
 
@@ -124,7 +129,7 @@ pub struct Position {
     /// The number of the first step that was not enabled, from 1.
     pub first_skipped: Option<usize>,
     /// How much of each budget the path has used.
-    pub spent: [u8; Budget::ALL.len()],
+    pub left: Budgets,
 }
 
 impl Position {
@@ -185,7 +190,7 @@ struct PathNode<T> {
     parent: Option<(ReplayedStep, Arc<Self>)>,
     depth: usize,
     first_skipped: Option<usize>,
-    spent: [u8; Budget::ALL.len()],
+    left: Budgets,
     /// The witnesses seen along the path.
     witnesses: BTreeSet<Witness>,
     history: History,
@@ -241,14 +246,14 @@ impl<S: Side> CachingNavigator<S> {
         let (at, mut node) = known.unwrap_or_else(|| {
             let (state, start) = self.side.start();
             let view = ClusterView::at(&start, self.side.bounds().policy());
-            let (spent, witnesses) = ([0; Budget::ALL.len()], BTreeSet::new());
+            let (left, witnesses) = (Budgets::within(&self.scope()), BTreeSet::new());
             let node = PathNode {
                 state,
                 view,
                 parent: None,
                 depth: 0,
                 first_skipped: None,
-                spent,
+                left,
                 witnesses,
                 history: History::default(),
                 blames: Mutex::default(),
@@ -265,7 +270,7 @@ impl<S: Side> CachingNavigator<S> {
 
     fn step(&self, before: Arc<PathNode<S::State>>, code: StepCode) -> PathNode<S::State> {
         let depth = before.depth + 1;
-        let (mut spent, mut first_skipped) = (before.spent, before.first_skipped);
+        let (mut left, mut first_skipped) = (before.left, before.first_skipped);
         let enabled = self.side.enabled(&before.state);
         let action = enabled.into_iter().find(|action| StepCode::of(*action) == code);
         let taken = action.and_then(|action| {
@@ -274,9 +279,7 @@ impl<S: Side> CachingNavigator<S> {
         });
         let mut witnesses = before.witnesses.clone();
         let (state, view, replayed) = if let Some((action, state, step)) = taken {
-            if let Some(budget) = Budget::spent_by(action) {
-                spent[budget as usize] += 1;
-            }
+            left.charge(action);
             let view = before.view.after(&step);
             witnesses.extend(witnessed(&before.view, &view, &step));
             (state, view, ReplayedStep::Taken(Box::new(step)))
@@ -296,7 +299,7 @@ impl<S: Side> CachingNavigator<S> {
             parent: Some((replayed, before)),
             depth,
             first_skipped,
-            spent,
+            left,
             witnesses,
         }
     }
@@ -309,6 +312,10 @@ impl<S: Side> Navigator for CachingNavigator<S> {
 
     fn bounds(&self) -> &Bounds {
         self.side.bounds()
+    }
+
+    fn scope(&self) -> Scope {
+        self.side.system().scope()
     }
 
     fn follow(&self, path: &[StepCode], recent: usize) -> Position {
@@ -332,7 +339,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
             recent: last,
             before: first.view.clone(),
             first_skipped: node.first_skipped,
-            spent: node.spent,
+            left: node.left,
         }
     }
 

@@ -98,7 +98,7 @@ fn obstacle(
     };
     match page.navigator.bounds().budget(budget) {
         0 => "this scenario allows none".to_owned(),
-        all if here.spent[budget as usize] >= all => {
+        all if !here.left.has(budget) => {
             format!("this scenario allows {all}, and that budget is spent")
         }
         _ if next.is_empty() => "no step is enabled within this scenario's bounds".to_owned(),

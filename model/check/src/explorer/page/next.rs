@@ -1,8 +1,10 @@
 //! Lists the enabled steps of a state, and the preconditions of the disabled ones.
 
+use klog_model::open::search::text::any_failures;
+use klog_model::open::system::scope::Scope;
 use klog_show::gist::gist;
 use klog_trace::open::Action;
-use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::bounds::Budget;
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;
@@ -38,22 +40,25 @@ pub fn enabled_steps(page: &PageState, here: &Position, next: &[Successor]) -> M
                 }
             }
             (budgets(page, here))
-            (disabled_steps(page.navigator.bounds(), here, next))
+            (disabled_steps(&page.navigator.scope(), here, next))
         }
     }
 }
 
 fn budgets(page: &PageState, here: &Position) -> Markup {
-    let bounds = page.navigator.bounds();
+    let Scope { bounds, failures, .. } = page.navigator.scope();
+    if let Some(total) = failures {
+        return html! {
+            p.quiet { "Remaining budget: " (here.left.total()) " of " (any_failures(total)) "." }
+        };
+    }
     let allowed = Budget::ALL.into_iter().filter(|budget| bounds.budget(*budget) > 0);
-    let remaining =
-        |budget: Budget| bounds.budget(budget).saturating_sub(here.spent[budget as usize]);
     html! {
         p.quiet {
             "Remaining budget: "
             @for (number, budget) in allowed.enumerate() {
                 @if number > 0 { ", " }
-                (remaining(budget)) " of " (bounds.budget(budget)) " " (budget.label())
+                (here.left.left(budget)) " of " (bounds.budget(budget)) " " (budget.label())
             }
             "."
         }
@@ -61,16 +66,16 @@ fn budgets(page: &PageState, here: &Position) -> Markup {
 }
 
 /// Lists each kind of action that is not enabled, with what it requires.
-fn disabled_steps(bounds: &Bounds, here: &Position, next: &[Successor]) -> Markup {
+fn disabled_steps(scope: &Scope, here: &Position, next: &[Successor]) -> Markup {
     let is_enabled = |kind: usize| next.iter().any(|next| next.step.action.kind_index() == kind);
     let rows = PRECONDITIONS.iter().enumerate().filter(|(kind, _)| !is_enabled(*kind));
     let rows = rows.map(|(_, (name, precondition, budget))| {
         let Some(budget) = *budget else { return (*name, (*precondition).to_owned()) };
-        let (all, spent) = (bounds.budget(budget), here.spent[budget as usize]);
-        let why = match (all, all > spent) {
+        let why = match (scope.bounds.budget(budget), here.left.has(budget)) {
             (0, _) => "a budget above zero".to_owned(),
             (_, true) => (*precondition).to_owned(),
-            (_, false) => format!("more {} than the {all} in the budget", budget.label()),
+            _ if scope.failures.is_some() => "more failures than remain in the budget".to_owned(),
+            (all, false) => format!("more {} than the {all} in the budget", budget.label()),
         };
         (*name, why)
     });

@@ -6,7 +6,7 @@
 // Input.
 mod args;
 mod command;
-mod model_args;
+pub mod model_args;
 pub mod traces;
 
 // Subcommands.

@@ -1,6 +1,9 @@
 //! A sweep checks changed rules in one scenario after another, cheapest first, until a committed
 //! record is lost.
 //!
+//! `check run` also searches every combination of failures: any one failure before the scenarios,
+//! and any two after them.
+//!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
 //! no scenario loses a record.
 //!
@@ -15,6 +18,7 @@ use klog_model::open::search::report::{self, Job, Outcome, Report, Row, RunBound
 use klog_model::open::search::scenario::{self, Scenario};
 use klog_model::open::search::{Checks, Files, Goal, Limits, Observer};
 use klog_model::open::studies::suite::{self, SuiteRun};
+use klog_model::open::system::scope::Scope;
 use klog_trace::open::Acks;
 use klog_trace::open::property::Kind;
 use klog_trace::open::property::Property;
@@ -48,7 +52,53 @@ pub struct Sweep {
     pub symmetry: bool,
 }
 
+/// One search of a sweep.
+#[derive(Clone, Debug)]
+pub struct Stage {
+    name: String,
+    scope: Scope,
+    /// Whether a write with acks=all must succeed.
+    writes: bool,
+    /// An estimate of the number of states.
+    pub size: u64,
+}
+
+impl From<Scenario> for Stage {
+    fn from(Scenario { name, bounds, witnesses, .. }: Scenario) -> Self {
+        let writes = witnesses.contains(&Acknowledged);
+        Self { name: name.into(), scope: bounds.into(), writes, size: size(name, "klog") }
+    }
+}
+
+impl From<Scope> for Stage {
+    fn from(scope: Scope) -> Self {
+        let free = scope.failures.unwrap_or(0).saturating_sub(scope.reserved().len() as u8);
+        // Each further failure multiplies the states by about a hundred.
+        let size = 200 * 100_u64.saturating_pow(free.into());
+        Self { name: scope.name(), scope, writes: true, size }
+    }
+}
+
+impl Stage {
+    /// Whether the search is too large to check progress, or to look for a second violation.
+    fn is_large(&self) -> bool {
+        self.scope.failures > Some(1)
+    }
+}
+
 impl Sweep {
+    /// Returns the searches for any one failure, the [`Self::scenarios`], and those for any two.
+    pub fn with_any_failures(&self) -> Vec<Stage> {
+        let usual = |(brokers, records, failures)| Scope::usual(brokers, records, failures);
+        let any = suite::ANY_FAILURES.into_iter().flat_map(usual).map(Stage::from);
+        let (large, small): (Vec<_>, Vec<_>) = any.partition(Stage::is_large);
+        small
+            .into_iter()
+            .chain(self.scenarios().into_iter().map(Stage::from))
+            .chain(large)
+            .collect()
+    }
+
     /// Returns the standard scenarios, plus any that catch a known fault in a changed rule. The
     /// default scenario comes first, then those that catch an injected fault in leader recovery,
     /// then the rest by state count.
@@ -79,23 +129,25 @@ impl Sweep {
         self.run_in(self.scenarios(), limits, search)
     }
 
-    /// Like [`Self::run`], but searches the given scenarios.
+    /// Like [`Self::run`], but searches the given scenarios or stages.
     pub fn run_in(
         &self,
-        scenarios: Vec<Scenario>,
+        stages: Vec<impl Into<Stage>>,
         limits: &Limits,
         search: &mut Search<'_>,
     ) -> Result<Vec<Report>, ResumeError> {
+        let stages = stages.into_iter().map(Into::into);
+        let (large, small): (Vec<Stage>, Vec<Stage>) = stages.partition(Stage::is_large);
         let (mut runs, mut postponed) = (Vec::new(), Vec::new());
-        for scenario in scenarios {
+        for stage in small {
             // A changed rule can make a small scenario huge. Cap its states, so that it does not
             // delay the other scenarios.
-            let cap = 2 * size(scenario.name, "klog") + 100_000;
-            let states = Some(limits.states.map_or(cap, |states| states.min(cap)));
+            let cap = 2 * stage.size + 100_000;
+            let capped = Some(limits.states.map_or(cap, |limit| limit.min(cap)));
             let report =
-                self.search(&scenario, &runs, &Limits { states, ..limits.clone() }, search)?;
-            if report.bounded_by == Some("states") && states != limits.states {
-                postponed.push((runs.len(), scenario));
+                self.search(&stage, &runs, &Limits { states: capped, ..limits.clone() }, search)?;
+            if report.bounded_by == Some("states") && capped != limits.states {
+                postponed.push((runs.len(), stage));
             }
             let is_last = self.ends_with(&report);
             runs.push(report);
@@ -103,30 +155,36 @@ impl Sweep {
                 return Ok(runs);
             }
         }
-        for (at, scenario) in postponed {
+        for (at, stage) in postponed {
             if decisive(&runs).is_some() {
                 break;
             }
-            runs[at] = self.search(&scenario, &runs, limits, search)?;
+            runs[at] = self.search(&stage, &runs, limits, search)?;
             if self.ends_with(&runs[at]) {
+                return Ok(runs);
+            }
+        }
+        for stage in large {
+            if decisive(&runs).is_some() || runs.last().is_some_and(|run| self.ends_with(run)) {
                 break;
             }
+            runs.push(self.search(&stage, &runs, limits, search)?);
         }
         Ok(runs)
     }
 
-    /// Searches one scenario, and records the expected results in the report.
+    /// Runs one search, and records the expected results in the report.
     fn search(
         &self,
-        scenario: &Scenario,
+        stage: &Stage,
         earlier: &[Report],
         limits: &Limits,
         search: &mut Search<'_>,
     ) -> Result<Report, ResumeError> {
-        let job = self.job(scenario, earlier);
+        let job = self.job(stage, earlier);
         let mut report = search(&job, limits)?;
         let is_explained = hits(&report, CommittedSurvives.id());
-        let writes = self.only.is_none() && scenario.witnesses.contains(&Acknowledged);
+        let writes = self.only.is_none() && stage.writes;
         for row in &mut report.properties {
             let is_loss = row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
             if is_loss && !is_explained && is_unreachable_unchanged(&job, row.id, limits)? {
@@ -144,19 +202,18 @@ impl Sweep {
         of_rules.chain(self.protocol.faults.iter().copied()).flat_map(suite::of_fault).collect()
     }
 
-    fn job(&self, scenario: &Scenario, earlier: &[Report]) -> Job {
+    fn job(&self, stage: &Stage, earlier: &[Report]) -> Job {
         // Progress checks are costly, so skip them once a violation has been found. The exception
         // is a scenario that catches a known liveness fault in one of the changed rules.
-        let stalls = |run: &SuiteRun| {
-            run.scenario == scenario.name && matches!(run.only, Some(Goal::Lose(_)))
-        };
+        let stalls =
+            |run: &SuiteRun| run.scenario == stage.name && matches!(run.only, Some(Goal::Lose(_)));
         let is_open = decisive(earlier).is_none() || self.catching().iter().any(stalls);
-        let asked = if is_open { self.checks } else { Checks::Safety };
+        let asked = if is_open && !stage.is_large() { self.checks } else { Checks::Safety };
         let needs_graph = match self.only {
             Some(id) => Goal::needs_graph(Goal::of(id), Checks::Safety),
             None => asked == Checks::Progress,
         };
-        Job::new(scenario.name, self.protocol.clone(), scenario.bounds.clone())
+        Job::new(&stage.name, self.protocol.clone(), stage.scope.clone())
             .only(self.only)
             .asked(asked)
             .symmetry(self.symmetry && !needs_graph && self.protocol.asymmetric_rule().is_none())
@@ -186,9 +243,7 @@ fn is_unreachable_unchanged(
 ) -> Result<bool, ResumeError> {
     let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::klog());
     let symmetry = protocol.asymmetric_rule().is_none();
-    let job = Job::new(&job.scenario, protocol, job.bounds.clone())
-        .only(Some(witness))
-        .symmetry(symmetry);
+    let job = Job::new(&job.scenario, protocol, job.scope()).only(Some(witness)).symmetry(symmetry);
     let limits = Limits { watch: Observer::default(), ..limits.clone() };
     let unchanged = report::run(&job, &limits, &Files::default())?;
     Ok(unchanged.exhausted() && !hits(&unchanged, witness))
@@ -218,6 +273,22 @@ pub fn decisive(runs: &[Report]) -> Option<&Report> {
         is_vacuous,
     ];
     kinds.iter().find_map(|is_of_kind| runs.iter().find(|run| is_of_kind(run)))
+}
+
+/// Whether these are the searches of one `--failures`, rather than of a sweep.
+pub fn is_one_question(runs: &[Report]) -> bool {
+    let is_stage = |run: &Report| run.scope().is_some_and(|scope| scope.name() == run.scenario);
+    runs.iter().all(|run| run.failures.is_some() && !is_stage(run))
+}
+
+/// Returns the index of the run whose trace is shown: the [`decisive`] one, or else the one with
+/// the shortest loss after any N failures.
+pub fn answering(runs: &[Report]) -> Option<usize> {
+    let of_failures = runs.iter().filter(|_| is_one_question(runs));
+    let losses = of_failures.filter_map(|run| Some((run, run.loss()?.steps?)));
+    let shortest = losses.min_by_key(|(_, steps)| *steps).map(|(run, _)| run);
+    let shown = decisive(runs).or(shortest)?;
+    runs.iter().position(|run| std::ptr::eq(run, shown))
 }
 
 /// Whether the run violates this property, or shows this witness.

@@ -406,7 +406,7 @@ fn a_trace_is_exported_in_each_format() {
 /// The keys of the JSON report, of a run in it, and of a result row. docs/check.schema.json
 /// describes them.
 pub const DOCUMENT: [&str; 4] = ["schema", "runs", "answers", "exit"];
-pub const RUN: [&str; 24] = [
+pub const RUN: [&str; 25] = [
     "scenario",
     "protocol",
     "faults",
@@ -423,6 +423,7 @@ pub const RUN: [&str; 24] = [
     "refused",
     "boundary_cut",
     "outside_claim",
+    "exempt",
     "symmetry",
     "collision_probability",
     "memo_hit_rate",
@@ -579,6 +580,13 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let line = |run: &Value| columns.map(|key| run[key].to_string().replace('"', "")).join(",");
     let versions =
         runs.iter().filter(|run| run["protocol"] != "klog" || run["faults"][0].is_null());
-    let lines: Vec<String> = [columns.join(",")].into_iter().chain(versions.map(line)).collect();
+    // The suite searches klog's scenarios up to symmetry, but a changed rule may have every state.
+    let counted = versions.map(|run| match run["scenario"].as_str() {
+        Some(name) if run["symmetry"] == true && run["failures"].is_null() => {
+            line(&self::document(&["run", "--scenario", name, "--no-symmetry"])["runs"][0])
+        }
+        _ => line(run),
+    });
+    let lines: Vec<String> = [columns.join(",")].into_iter().chain(counted).collect();
     golden("model/check/state-counts.csv", &(lines.join("\n") + "\n"));
 }

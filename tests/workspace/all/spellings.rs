@@ -38,7 +38,7 @@ fn own_bounds_have_no_hidden_failures() {
     };
     assert_eq!(of(" --brokers 2"), json!(["custom", 0, 0]));
     assert_eq!(of(" --crashes 1"), json!(["custom", 1, 0]));
-    assert_eq!(of(" --fault KIP-101"), of(" --scenario one-crash --brokers 2"));
+    assert_eq!(of(""), of(" --scenario one-crash --brokers 2"));
 }
 
 #[test]

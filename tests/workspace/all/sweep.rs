@@ -70,7 +70,8 @@ fn a_scenario_a_bound_or_a_checkpoint_means_one_search() {
 #[test]
 fn one_property_ends_the_sweep_where_it_is_violated() {
     let (code, scenarios) = tried(&["--protocol=klog+KIP-101", "--property=candidates-complete"]);
-    assert_eq!((code, scenarios.last().map(String::as_str)), (Some(12), Some("fast-failover")));
+    let last = scenarios.last().map(String::as_str);
+    assert_eq!((code, last), (Some(12), Some("any-1-brokers-2-isr-2-records-2")));
 }
 
 #[test]
@@ -134,8 +135,10 @@ fn a_harmless_rule_exhausts_every_scenario() {
     let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--property", "hw-in-log"]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
     let all = scenario::standard().len();
-    let verdict =
-        format!("All {all} scenarios were exhausted: within their bounds hw-in-log holds.");
+    let verdict = format!(
+        "All {all} scenarios were exhausted, and so were the searches for any 2 failures: within \
+         their bounds hw-in-log holds."
+    );
     assert!(unwrapped(&ran.out).ends_with(&verdict), "{}", ran.out);
 }
 

@@ -11,6 +11,8 @@ use klog_model::open::search::text::{self, counted};
 use klog_model::open::system::System;
 use klog_trace::open::Acks;
 use klog_trace::open::acks::{Loss, weak_acks};
+use klog_trace::open::bounds::Elr;
+use klog_trace::open::ghost::Exemption;
 use klog_trace::open::progress::PROGRESS;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::{Kind, Property};
@@ -66,6 +68,17 @@ pub fn causes<'a>(runs: impl IntoIterator<Item = &'a Report>) -> Option<String> 
     Some(each.collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
 }
 
+/// Counts the states in which a property left out some record, by reason.
+pub fn exempt(runs: &[Report]) -> Option<String> {
+    let states = |reason: &Exemption| {
+        let each = runs.iter().filter_map(|run| run.exempt.get(reason.id()));
+        let states: u64 = each.sum();
+        (states > 0).then(|| format!("{} after {}", counted(states, "states"), reason.cause()))
+    };
+    let each: Vec<String> = Exemption::ALL.iter().filter_map(states).collect();
+    (!each.is_empty()).then(|| format!("Some record was exempt in {}.", each.join("; in ")))
+}
+
 /// Returns the faults and custom rules that were added to a Kafka release or to `klog`.
 pub fn changes(run: &Report) -> &[String] {
     &run.added
@@ -75,10 +88,11 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     let length = |row: &Row| row.steps.map_or("?".into(), |steps| counted(steps as u64, "steps"));
     let mut lines = vec![format!("VIOLATED {} in {}{}.", row.id, length(row), meaning(run, row))];
     let culprits = culprits(run, row);
-    if culprits.is_empty() && row.id == CommittedSurvives.id() {
+    let has_elr = matches!(&run.bounds, RunBounds::Scenario(bounds) if bounds.elr == Elr::On);
+    let is_loss = row.id == CommittedSurvives.id();
+    if culprits.is_empty() && is_loss && !has_elr {
         lines.extend(cause_of(run, row).map(explain));
-    }
-    if culprits.is_empty() && row.id == Property::OneCopySuffices.id() {
+    } else if culprits.is_empty() && (is_loss || row.id == Property::OneCopySuffices.id()) {
         lines.push("klog's rules do this too; see the corner cases in docs/recovery.md.".into());
     }
     lines.extend(blame(run, &culprits));
@@ -219,7 +233,12 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     }
     lines.extend(cause.map(|_| GUARANTEE.to_owned()));
     let keeps = |it: &Row| it.id == Property::OneCopySuffices.id() && it.result == Outcome::Holds;
-    if cause == Some(Cause::EveryCopyLostPower) && run.properties.iter().any(keeps) {
+    let none_was_removed = run.exempt.get(Exemption::LastCopyReassigned.id()) == Some(&0);
+    if cause == Some(Cause::EveryCopyLostPower)
+        && none_was_removed
+        && run.properties.iter().any(keeps)
+        && run.failures.is_none()
+    {
         lines.push("Even outside the guarantee, one surviving copy was always enough.".into());
     }
     lines

@@ -46,7 +46,7 @@ pub const MODELS: &[PublicModel] = &[
                   ReplicationQuorumSuperset are isr-sound; that a reassignment completes, and a \
                   write is answered and reaches every replica, is no-fair-livelock. These hold \
                   within the guarantee under klog, exhausted without symmetry, in reassign (41,293 \
-                  states), put-back (127,505 states) and reassign-twice (10,518 states); the \
+                  states), put-back (129,439 states) and reassign-twice (10,518 states); the \
                   invariants also in deep-reassign (2,525,987 states with symmetry). Not checked \
                   as such: NoCommittedRecordLostGlobally, MinIsrRecoveryQuorum, the other \
                   liveness properties. TLC was not run on these bounds",

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
+use klog_model::open::search::report::{Outcome, Report, Row};
 use klog_model::open::search::{scenario, text};
 use klog_show::gist::gist;
 use klog_trace::open::acks::losses;
@@ -13,7 +13,7 @@ use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, quoted};
 use super::model_args::model_flags;
-use super::saving::file_name;
+use super::saving::{file_name, scenario_of};
 use crate::explorer::link::StepCode;
 use crate::explorer::models::ModelSide;
 use crate::explorer::navigator::{
@@ -52,21 +52,20 @@ fn navigator_and_path(
     run: &Report,
     path: &[Action],
 ) -> Option<(CachingNavigator<ModelSide>, Vec<StepCode>)> {
-    let RunBounds::Scenario(bounds) = &run.bounds else { return None };
-    let side = ModelSide::new(&text::protocol(run), &run.scenario, bounds.clone()).ok()?;
+    let bounds = run.scope()?.bounds_for(path);
+    let side = ModelSide::new(&text::protocol(run), &run.scenario, bounds).ok()?;
     Some((CachingNavigator::new(side), path.iter().copied().map(StepCode::of).collect()))
 }
 
 /// Formats the commands that open, record and replay the path of a result row.
 pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> String {
     let Invocation { check, conform, install_conform } = programs;
-    let (RunBounds::Scenario(bounds), Some(path)) = (&run.bounds, &row.path) else {
-        return String::new();
-    };
+    let (Some(scope), Some(path)) = (run.scope(), &row.path) else { return String::new() };
+    let bounds = &scope.bounds_for(path);
     let rules = text::protocol(run);
-    let flags = model_flags(&run.scenario, &rules, bounds);
+    let flags = model_flags(scenario_of(run), &rules, bounds);
     let codes: String = path.iter().map(|action| StepCode::of(*action).to_string()).collect();
-    let (of, at) = (&run.scenario, path.len());
+    let (of, at) = (scenario_of(run), path.len());
     let link = crate::explorer::query::percent_encode(&rules);
     // Different bounds produce a different trace with the same file name, so use a subfolder.
     let is_named = scenario::by_name(of).is_some_and(|named| named.bounds == *bounds);

@@ -2,6 +2,7 @@
 //!
 //! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
 
+mod failures;
 mod junit;
 mod run;
 pub(super) mod suite;
@@ -18,6 +19,7 @@ use serde::Serialize;
 use super::answer::answer;
 use super::counterexample::counterexample;
 use super::exit::{self, Criterion, RowStatus, has_internal_error};
+use crate::sweep::is_one_question;
 
 /// The results of `check run`, `check twin` or a suite.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +83,9 @@ impl fmt::Debug for Format {
 
 fn human(results: &Results<'_>) -> String {
     match results.criterion {
+        Criterion::Properties if is_one_question(results.runs) => {
+            failures::text(results.runs, results.verbose)
+        }
         Criterion::Properties => run::text(results.runs, results.verbose),
         Criterion::Expectations => suite::text(results.runs, results.exit),
     }

@@ -2,21 +2,25 @@
 
 use std::sync::Arc;
 
+use klog_model::open::search::text::{self, excluded};
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
 use klog_show::export::html::{AnnotatedTrace, report};
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::usage::print_error;
 use klog_trace::open::{ClusterView, Step, Trace};
 use stateright::Model as _;
 
 use super::args::{Explain, Explore, Export, Find, Show, ShowAs};
 use super::counterexample::{QuietSteps, describe_losses, describe_steps, final_view};
-use super::exit::{self, CommandResult};
+use super::exit::{self, CommandResult, UsageError};
 use super::formats::colourize;
-use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO};
+use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
 use super::traces::{expand, read_trace};
 use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
@@ -106,21 +110,28 @@ pub fn find(command: &Find) -> CommandResult {
     let predicate = Predicate::parse_among(text, bounds.brokers)
         .map_err(|error| format!("invalid predicate:\n{error}"))?;
     let rules = protocol_spec(&protocol);
-    let navigator = CachingNavigator::new(ModelSide::new(&rules, scenario.name, bounds)?);
-    match navigator.find(&[], command.max_states, &|view| predicate.holds(view)) {
-        SearchResult::Path(path) => {
-            let title = format!("{text}\n{} steps of {} under {rules}", path.len(), scenario.name);
-            let end = navigator.follow(&path, usize::MAX);
-            Ok((exit::OK, describe_path(&title, &end.before, &taken(end.recent))))
+    let scopes = command.model.scopes(bounds)?;
+    let (mut found, mut states, mut is_bounded) = (Vec::new(), 0, false);
+    for scope in &scopes {
+        let side = ModelSide::new(&rules, scenario.name, scope.clone())?;
+        let navigator = CachingNavigator::new(side);
+        match navigator.find(&[], command.max_states, &|view| predicate.holds(view)) {
+            SearchResult::Path(path) => found.push((navigator, path)),
+            SearchResult::Exhausted(all) => states += all,
+            SearchResult::Bounded(explored) => (states, is_bounded) = (states + explored, true),
         }
-        SearchResult::Exhausted(all) => {
-            Ok((exit::NO_WITNESS, format!("{text}: false in all {all} reachable states\n")))
-        }
-        SearchResult::Bounded(explored) => Ok((
-            exit::INCOMPLETE,
-            format!("{text}: false in the first {explored} states; raise --max-states\n"),
-        )),
     }
+    if let Some((navigator, path)) = found.iter().min_by_key(|(_, path)| path.len()) {
+        let title = format!("{text}\n{} steps of {} under {rules}", path.len(), scenario.name);
+        let end = navigator.follow(path, usize::MAX);
+        return Ok((exit::OK, describe_path(&title, &end.before, &taken(end.recent))));
+    }
+    if is_bounded {
+        let said = format!("{text}: false in the first {states} states; raise --max-states\n");
+        return Ok((exit::INCOMPLETE, said));
+    }
+    let excluded = excluded(&scopes).map(|sentence| wrap("", &sentence)).unwrap_or_default();
+    Ok((exit::NO_WITNESS, format!("{text}: false in all {states} reachable states\n{excluded}")))
 }
 
 /// Describes each step with its effects, then the final state.
@@ -137,18 +148,19 @@ pub fn explore(command: &Explore) -> CommandResult {
     if command.trace.is_some() && !(is_default && bounds == scenario.bounds) {
         return Err("a trace sets its own scenario and protocol; remove the other options".into());
     }
+    let scope = scope_to_explore(&command.model, bounds)?;
     let server = Server::bind(command.address)?;
     if command.stock {
         let address = server.announce("")?;
         // stateright binds the address itself and panics on failure. Our listener only checked that
         // the address is free.
         drop(server);
-        let model = StockModel(Arc::new(System::new(protocol, bounds)));
+        let model = StockModel(Arc::new(System::new(protocol, scope)));
         let stock = std::thread::spawn(move || model.checker().serve(address));
         stock.join().map_err(|_| format!("the Explorer on {address} ended"))?;
         return Ok((exit::OK, String::new()));
     }
-    let models = Models::new(scenario.name, bounds);
+    let models = Models::new(scenario.name, scope);
     let page = match &command.trace {
         Some(file) => format!("?of={}", models.import(&read_trace(file)?)?),
         None if is_default && command.model.scenario.is_none() => String::new(),
@@ -159,4 +171,20 @@ pub fn explore(command: &Explore) -> CommandResult {
     server.announce(&page)?;
     server.serve(Arc::new(models))?;
     Ok((exit::OK, String::new()))
+}
+
+/// Selects one search, because the Explorer steps through one system.
+fn scope_to_explore(model: &ModelArgs, bounds: Bounds) -> Result<Scope, UsageError> {
+    let mut scopes = model.scopes(bounds)?;
+    if model.deletions > Some(0) && scopes.iter().any(|scope| scope.bounds.deletions > 0) {
+        scopes.retain(|scope| scope.bounds.deletions > 0);
+    }
+    if scopes.len() > 1 {
+        print_error(&format!(
+            "check: note: this explores {}. --clock, --sends and --deletions select the other \
+             combinations",
+            text::scope(&scopes[0])
+        ));
+    }
+    Ok(scopes.swap_remove(0))
 }

@@ -7,6 +7,7 @@ use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::scenario::Scenario;
+use klog_model::open::system::scope::Scope;
 use klog_trace::open::bounds::{self, Bounds};
 
 use klog_trace::open::usage::print_error;
@@ -47,6 +48,13 @@ pub struct ModelArgs {
     /// Replace a rule (`check list rules`) with 'NAME: EXPRESSION'; repeatable.
     #[arg(long = "rule", value_name = "RULE", help_heading = WHAT, display_order = 3)]
     pub rules: Vec<String>,
+    /// Any N failures, of any kinds and in any order, in place of the scenario's.
+    ///
+    /// Every kind under "Failure budgets" counts, and so does each retry of a batch. The flag of a
+    /// kind then limits that kind. Both clocks are searched, unless you give --clock.
+    #[arg(long, value_name = "N", value_parser = in_range(0..=20))]
+    #[arg(help_heading = WHAT, display_order = 4)]
+    pub failures: Option<u8>,
     /// Number of brokers, 1 to 5.
     #[arg(long, help_heading = CLUSTER, value_parser = in_range(1..=5))]
     pub brokers: Option<u8>,
@@ -270,12 +278,32 @@ impl ModelArgs {
             names::remove_line(&mut protocol, line.rule(), &of_file);
             protocol = line.add_to(protocol)?;
         }
-        let bounds = self.apply(scenario.bounds.clone());
-        validate_clock(&bounds)?;
+        let mut bounds = self.apply(scenario.bounds.clone());
+        match self.failures {
+            Some(total) => bounds = self.apply(Scope::each_kind(&bounds, total)),
+            None => validate_clock(&bounds)?,
+        }
         if bounds.spares >= bounds.brokers {
             return Err("every broker is a spare; lower --spares or raise --brokers".into());
         }
         Ok((scenario, protocol, bounds))
+    }
+
+    /// Returns the searches that the [resolved](Self::resolve) bounds need. That is one, unless
+    /// `--failures` is given.
+    pub fn scopes(&self, bounds: Bounds) -> Result<Vec<Scope>, UsageError> {
+        let Some(total) = self.failures else { return Ok(vec![bounds.into()]) };
+        let clocks = self.clock.map_or(Scope::CLOCKS.into(), |clock| vec![clock.into()]);
+        let mut scopes = Scope::any(total, &bounds, &clocks);
+        // As without --failures, the idempotent producer replaces the others.
+        if self.sends > Some(0) {
+            scopes.retain(|scope| scope.bounds.sends > 0);
+        }
+        if scopes.is_empty() {
+            let needs = "a failure, a record, acks=all, and more sends than records";
+            return Err(format!("a retry needs {needs}; give these, or remove --sends"));
+        }
+        Ok(scopes)
     }
 
     /// Whether neither a scenario nor a bound is given.

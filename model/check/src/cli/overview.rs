@@ -10,6 +10,7 @@ use klog_model::open::search::scenario;
 use klog_model::open::search::text::{self, counted, thousands};
 use klog_model::open::search::{Checks, Files, Limits};
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
 use klog_show::history::Removal;
 use klog_show::scene::Scene;
 use klog_show::table::table;
@@ -113,11 +114,35 @@ pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
         0 => String::new(),
         cut => format!("So far, with {cut} of {} searches unfinished: ", runs.len()),
     };
-    text += &wrap("  klog    ", &klog(&correct));
+    let (any, named): (Vec<&Report>, Vec<&Report>) =
+        correct.into_iter().partition(|run| run.failures.is_some());
+    text += &wrap("  klog    ", &format!("{} {}", any_failures(&any), klog(&named)));
     text += &wrap("  Kafka   ", &(so_far(&releases) + &kafka(&releases)));
     text += &wrap("  faults  ", &(so_far(&faulty) + &faults(&faulty)));
     text.extend(runs.iter().filter_map(unexpected));
     text + "\n" + &next(&Invocation::current())
+}
+
+/// Gives the verdict on every combination of failures, for the largest number of them.
+fn any_failures(runs: &[&Report]) -> String {
+    let most = runs.iter().filter_map(|run| run.failures).max();
+    let runs: Vec<&Report> = runs.iter().copied().filter(|run| run.failures == most).collect();
+    let Some(Scope { bounds, .. }) = runs.first().and_then(|run| run.scope()) else {
+        return String::new();
+    };
+    let verdict = if runs.iter().any(|run| run.violated().next().is_some()) {
+        "VIOLATED".to_owned()
+    } else if runs.iter().all(|run| run.exhausted()) {
+        format!("no violation in all {} states", thousands(runs.iter().map(|run| run.unique).sum()))
+    } else {
+        "not finished".to_owned()
+    };
+    format!(
+        "With {}, {} and {}: {verdict}.",
+        counted(bounds.brokers.into(), "brokers"),
+        counted(bounds.records.into(), "records"),
+        text::any_failures(most.unwrap_or(0))
+    )
 }
 
 fn klog(runs: &[&Report]) -> String {

@@ -235,7 +235,8 @@ fn search(protocol: &Protocol, threads: usize) -> Result<Vec<Report>, UsageError
     let sweep =
         Sweep { protocol: protocol.clone(), only: None, checks: Checks::Safety, symmetry: true };
     let limits = Limits { states: Some(4_000_000), threads, ..Limits::default() };
-    run_sweep(&sweep, ShowProgress::Auto, &limits, &|job, limits| {
+    let stages = sweep.scenarios().into_iter().map(Into::into).collect();
+    run_sweep(&sweep, stages, ShowProgress::Auto, &limits, &|job, limits| {
         refusal::cut_short(job, limits, &|limits| run(job, limits, &Files::default()))
     })
 }

@@ -11,6 +11,7 @@ use klog_model::open::search::report::{Job, Report, run, run_twice};
 use klog_model::open::search::{
     CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
 };
+use klog_model::open::studies::suite;
 use klog_trace::open::property::Kind;
 use klog_trace::open::usage::print_error;
 use levelwise::ResumeError;
@@ -23,7 +24,7 @@ use super::progress::ProgressReporter;
 use super::saving;
 use crate::parallel::threads;
 use crate::refusal;
-use crate::sweep::{Sweep, decisive, size};
+use crate::sweep::{Stage, Sweep, answering, decisive, is_one_question, size};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,11 +35,23 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     validate_progress(command, only, asked)?;
-    let expected = klog_model::open::studies::suite::expectation(scenario.name, &protocol, &bounds);
-    let scenario = scenario.name.to_owned();
-    let job = Job::new(scenario, protocol, bounds).only(only).asked(asked).expected(expected);
-    let symmetry = uses_symmetry(command, &job)?;
-    let job = job.symmetry(symmetry);
+    let expected = suite::expectation(scenario.name, &protocol, &bounds);
+    let mut jobs = Vec::new();
+    for scope in command.model.scopes(bounds)? {
+        let expected = expected.clone().filter(|_| scope.failures.is_none());
+        let job = Job::new(scenario.name, protocol.clone(), scope);
+        let job = job.only(only).asked(asked).expected(expected);
+        let symmetry = uses_symmetry(command, &job)?;
+        jobs.push(job.symmetry(symmetry));
+    }
+    let job = &jobs[0];
+    if jobs.len() > 1 && needs_single_search(command) {
+        let remedy = "select one, for example with --clock slow --sends 0 --deletions 0";
+        return Err(format!(
+            "checkpoints and hosts serve one search, not {}; {remedy}",
+            jobs.len()
+        ));
+    }
     let identity = job.identity();
     let files = search_files(&command.files, &command.options, &identity)?;
     if let Some(folder) = &command.record {
@@ -49,24 +62,64 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let search = |job: &Job, limits: &Limits| {
         refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
     };
-    if let Some(sweep) = sweep_of(command, &job) {
-        let runs = run_sweep(&sweep, command.options.show_progress, &limits, &search)?;
-        return Ok(conclude(command, &job.protocol, runs));
+    if let Some(sweep) = sweep_of(command, job) {
+        let runs = run_sweep(
+            &sweep,
+            sweep.with_any_failures(),
+            command.options.show_progress,
+            &limits,
+            &search,
+        )?;
+        return Ok(conclude(command, &protocol, runs));
+    }
+    if jobs.len() > 1 {
+        let runs = run_each(&jobs, command.options.show_progress, &limits, &search)?;
+        return Ok(conclude(command, &protocol, runs));
     }
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
     limits.watch = ProgressReporter::new(command.options.show_progress).watch(&job.scenario);
-    let result = search(&job, &limits);
+    let result = search(job, &limits);
     drop(limits);
-    finish(result, |report| conclude(command, &job.protocol, vec![report]))
+    finish(result, |report| conclude(command, &protocol, vec![report]))
+}
+
+fn needs_single_search(command: &args::Run) -> bool {
+    let files = &command.files;
+    [&files.checkpoint, &files.resume, &command.hosts.hosts].into_iter().any(Option::is_some)
+}
+
+/// Runs the searches of `--failures` in turn, until one finds a violation or its only goal.
+fn run_each(
+    jobs: &[Job],
+    mode: args::ShowProgress,
+    limits: &Limits,
+    search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
+) -> Result<Vec<Report>, UsageError> {
+    let mut runs = Vec::new();
+    for (number, job) in (1..).zip(jobs) {
+        let watch =
+            ProgressReporter::new(mode).watch(&format!("search {number} of {}", jobs.len()));
+        let report = search(job, &Limits { watch, ..limits.clone() });
+        let report = refusal::review(report.map_err(|error| error.to_string())?)?;
+        if let Some(error) = &report.disk {
+            print_error(&format!("check: {error}"));
+        }
+        let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
+        let is_last = !may_go_on || report.violated().next().is_some();
+        runs.push(report);
+        if is_last {
+            break;
+        }
+    }
+    Ok(runs)
 }
 
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
 /// for a single search by giving a scenario, bounds, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
     let is_changed = !job.protocol.added().is_empty() || !job.protocol.own.is_empty();
-    let files = &command.files;
-    let is_single = [&files.checkpoint, &files.resume, &command.hosts.hosts].map(Option::is_some);
-    let is_swept = is_changed && command.model.leaves_scenario_open() && !is_single.contains(&true);
+    let is_swept =
+        is_changed && command.model.leaves_scenario_open() && !needs_single_search(command);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
     is_swept.then(|| Sweep {
         protocol: job.protocol.clone(),
@@ -80,14 +133,17 @@ fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
 /// returning an invalid value. That is an error only if the sweep reaches no verdict.
 pub fn run_sweep(
     sweep: &Sweep,
+    stages: Vec<Stage>,
     mode: args::ShowProgress,
     limits: &Limits,
     search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
 ) -> Result<Vec<Report>, UsageError> {
-    let sizes: Vec<u64> = sweep.scenarios().iter().map(|it| size(it.name, "klog")).collect();
+    let sizes: Vec<u64> = stages.iter().map(|stage| stage.size).collect();
     let reporter = ProgressReporter::of_searches(mode, &sizes);
-    let runs = sweep.run(limits, &mut |job, limits| {
-        let task = reporter.start(&job.scenario, size(&job.scenario, "klog"));
+    let runs = sweep.run_in(stages, limits, &mut |job, limits| {
+        let of_failures = job.failures.map(|_| Stage::from(job.scope()).size);
+        let task =
+            reporter.start(&job.scenario, of_failures.unwrap_or(size(&job.scenario, "klog")));
         let report = search(job, &Limits { watch: task.watch(), ..limits.clone() })?;
         if report.violated().next().is_some() {
             reporter.note("violated; looking for a loss");
@@ -110,9 +166,9 @@ pub fn run_sweep(
 fn conclude(command: &args::Run, protocol: &Protocol, mut runs: Vec<Report>) -> (u8, String) {
     let (criterion, options) = (Criterion::Properties, &command.options);
     let mut exit = criterion.exit(&runs);
-    let answering = decisive(&runs).map(|run| run.scenario.clone());
-    let at = runs.iter().position(|run| Some(&run.scenario) == answering.as_ref());
-    let at = at.unwrap_or(runs.len() - 1);
+    // The first search of `--failures` is the largest. A search for one goal ends at the last.
+    let is_first = is_one_question(&runs) && runs.iter().all(Report::exhausted);
+    let at = answering(&runs).unwrap_or(if is_first { 0 } else { runs.len() - 1 });
     // A search may have taken hours, so print its result even if recording fails.
     if let Some(folder) = &command.record
         && let Err(error) = saving::record_paths(protocol, &mut runs[at], folder)

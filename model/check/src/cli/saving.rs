@@ -7,7 +7,7 @@ use std::path::Path;
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::report::{Report, RunBounds};
+use klog_model::open::search::report::Report;
 use klog_model::open::search::text;
 use klog_model::open::system::System;
 use klog_trace::open::property::Kind;
@@ -31,16 +31,17 @@ pub fn record_paths(
     report: &mut Report,
     folder: &Path,
 ) -> Result<(), UsageError> {
-    let RunBounds::Scenario(bounds) = &report.bounds else { return Ok(()) };
-    let system = System::new(rules.clone(), bounds.clone());
+    let Some(scope) = report.scope() else { return Ok(()) };
+    let system = System::new(rules.clone(), scope);
     let protocol = text::protocol(report);
+    let scenario = scenario_of(report).to_owned();
     let mut result = Ok(());
     for row in &mut report.properties {
         let Some(path) = &row.path else { continue };
         let verdict = if row.kind == Kind::Witness.name() { "witnessed" } else { "violated" };
-        let purpose = Purpose { scenario: &report.scenario, property: row.id, verdict };
+        let purpose = Purpose { scenario: &scenario, property: row.id, verdict };
         let trace = record(&system, path, &purpose);
-        let file = folder.join(file_name(&report.scenario, &protocol, row.id));
+        let file = folder.join(file_name(&scenario, &protocol, row.id));
         if check_header(&trace).is_err() {
             print_error(&format!(
                 "check: note: {} does not show `{}`, and cannot be replayed, because a trace does \
@@ -55,6 +56,12 @@ pub fn record_paths(
         }
     }
     result
+}
+
+/// The scenario in which a path of this run is repeated. A path of any N failures needs only its
+/// own failures.
+pub fn scenario_of(run: &Report) -> &str {
+    if run.failures.is_some() { names::CUSTOM } else { &run.scenario }
 }
 
 /// Returns the file name for a recorded trace. A custom rule appears as its name and a hash of its

@@ -45,7 +45,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
             options.show_progress = ShowProgress::None;
         }
     }
-    let jobs: Vec<Job> = suite::suite().iter().map(suite::SuiteRun::job).collect();
+    let jobs = suite::standard();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
     let reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
     if !options.format.is_human() {
@@ -56,10 +56,17 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
 }
 
 /// Estimates the state count of a search in the standard suite. A search for a fault is smaller,
-/// because it stops at the first counterexample.
+/// because it stops at the first counterexample. So is one up to symmetry.
 fn size(job: &Job) -> u64 {
+    if job.failures.is_some() {
+        return sweep::Stage::from(job.scope()).size;
+    }
     let whole = sweep::size(&job.scenario, &job.protocol.name);
-    if job.only.is_some() && job.protocol.name == DEFAULT_PROTOCOL { whole / 4 } else { whole }
+    if job.only.is_some() && job.protocol.name == DEFAULT_PROTOCOL || job.symmetry {
+        whole / 4
+    } else {
+        whole
+    }
 }
 
 /// Runs the deep suite sequentially: each search needs all threads and all memory.
@@ -86,10 +93,16 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
 /// Runs the suite in a file, for `check suite`.
 pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let rows = read(&command.file)?;
-    let job = |at| job(&rows[at], ModelArgs::resolve_quietly).expect("the row was validated");
-    let options = &command.options;
-    let reports = run_all(&job, &vec![1; rows.len()], options, &limits(options, interrupted));
-    let reports = (1..).zip(&rows).zip(reports).map(|((number, row), mut report)| {
+    let (mut numbered, mut all) = (Vec::new(), Vec::new());
+    for (number, row) in (1..).zip(&rows) {
+        for job in jobs(row, ModelArgs::resolve_quietly)? {
+            numbered.push((number, row));
+            all.push(job);
+        }
+    }
+    let (options, sizes) = (&command.options, vec![1; all.len()]);
+    let reports = run_all(&|at| all[at].clone(), &sizes, options, &limits(options, interrupted));
+    let reports = numbered.into_iter().zip(reports).map(|((number, row), mut report)| {
         if let Some(sentence) = refusal::take(&mut report) {
             print_error(&format!("check: {}: row {number}: {sentence}", command.file.display()));
         }
@@ -129,13 +142,13 @@ fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
     for (row, line) in rows.iter_mut().zip(lines) {
         let at_line = |error| format!("{name}: line {line}: {error}");
         row.protocol = protocol_spec(&protocol_or_file(&row.protocol, folder).map_err(at_line)?);
-        job(row, ModelArgs::resolve).map_err(at_line)?;
+        jobs(row, ModelArgs::resolve).map_err(at_line)?;
     }
     Ok(rows)
 }
 
 /// Parses the row like the flags of `check run`.
-fn job(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Job, UsageError> {
+fn jobs(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Vec<Job>, UsageError> {
     #[derive(Parser)]
     struct Flags {
         #[command(flatten)]
@@ -152,8 +165,14 @@ fn job(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Job, Usage
     // state space without it.
     let is_sound =
         protocol.asymmetric_rule().is_none() && goal.is_none_or(|it| it.1 != Kind::Progress);
-    let symmetry = is_sound && !protocol.own.is_empty();
-    Ok(Job::new(scenario.name, protocol, bounds).only(goal.map(|(id, _)| id)).symmetry(symmetry))
+    let symmetry = is_sound && (!protocol.own.is_empty() || flags.model.failures.is_some());
+    let scopes = flags.model.scopes(bounds)?;
+    if scopes.len() > 1 && matches!(row.expect, Expect::Violated | Expect::Witnessed) {
+        let remedy = "select one with `clock`, and 0 for `sends` and `deletions`";
+        return Err(format!("`failures` makes several searches, and a path is in one; {remedy}"));
+    }
+    let job = |scope| Job::new(scenario.name, protocol.clone(), scope).only(goal.map(|(id, _)| id));
+    Ok(scopes.into_iter().map(|scope| job(scope).symmetry(symmetry)).collect())
 }
 
 /// The input of `check suite FILE`: runs and their expected results. An expected violation passes;

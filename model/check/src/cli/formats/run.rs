@@ -13,7 +13,9 @@ use klog_trace::open::property::Kind;
 use klog_trace::open::property::Property::CommittedSurvives;
 
 use super::suite::table;
-use crate::cli::answer::{GUARANTEE, answer, causes, changes, loss_culprits, worst_violation};
+use crate::cli::answer::{
+    GUARANTEE, answer, causes, changes, exempt, loss_culprits, worst_violation,
+};
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::invocation::Invocation;
 use crate::cli::model_args::protocol_flags;
@@ -35,13 +37,8 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
 fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
     let title = format!("{} under {}", run.scenario, text::protocol(run));
     let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(run)))];
-    let asked = run.properties.first().filter(|_| run.properties.len() == 1);
-    let shown = worst_violation(run).or(new_loss(run)).or(run.loss()).or(asked);
-    let shown = shown.filter(|row| row.told.is_some());
-    if let Some(row) = shown {
-        let how = if row.result == Outcome::Violated { "violated" } else { "witnessed" };
-        parts.push(format!("{} is {how} by:\n\n{}", row.id, counterexample(run, row)));
-    }
+    let shown = shown_row(run);
+    parts.extend(shown.map(|row| headed(run, row)));
     let programs = Invocation::current();
     let mut next = String::new();
     for file in run.properties.iter().filter_map(|row| row.trace.as_ref()) {
@@ -64,14 +61,34 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
     let last = elsewhere(run, runs).or(doubt.map(|(_, doubt)| doubt));
     let is_new = new_loss(run).is_some() && run.violated().next().is_none();
     let contrast = is_new.then(|| format!("Unchanged, {} has no such loss here.", run.protocol));
-    let sentences = tried.into_iter().chain(answer(run)).chain(contrast).chain(last);
-    verdict.extend(sentences.map(|sentence| match sentence.strip_prefix("- ") {
-        Some(item) => wrap("- ", item),
-        None => wrap("", &sentence),
-    }));
+    let exempt = exempt(std::slice::from_ref(run)).filter(|_| run.violated().next().is_none());
+    let sentences = tried.into_iter().chain(exempt).chain(answer(run)).chain(contrast).chain(last);
+    verdict += &paragraphs(sentences);
     parts.push(verdict);
     parts.retain(|part| !part.is_empty());
     parts.join("\n")
+}
+
+/// Returns the row whose path answers the question, if it has one.
+pub fn shown_row(run: &Report) -> Option<&Row> {
+    let asked = run.properties.first().filter(|_| run.properties.len() == 1);
+    let shown = worst_violation(run).or(new_loss(run)).or(run.loss()).or(asked);
+    shown.filter(|row| row.told.is_some())
+}
+
+/// Formats a row's path under a heading.
+pub fn headed(run: &Report, row: &Row) -> String {
+    let how = if row.result == Outcome::Violated { "violated" } else { "witnessed" };
+    format!("{} is {how} by:\n\n{}", row.id, counterexample(run, row))
+}
+
+/// Wraps each sentence by itself. One that starts with a dash is an item of a list.
+pub fn paragraphs(sentences: impl IntoIterator<Item = String>) -> String {
+    let wrapped = sentences.into_iter().map(|sentence| match sentence.strip_prefix("- ") {
+        Some(item) => wrap("- ", item),
+        None => wrap("", &sentence),
+    });
+    wrapped.collect()
 }
 
 /// Suggests another search if the protocol has faults that this search did not expose. Returns the
@@ -99,7 +116,7 @@ fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
 fn tried(shown: &Report, runs: &[Report]) -> String {
     let sought_loss = runs[0].properties.iter().any(|row| row.id == CommittedSurvives.id());
     if !sought_loss || hits(shown, CommittedSurvives.id()) {
-        let count = counted(runs.len() as u64, "scenarios");
+        let count = counted_searches(runs);
         return format!("Tried {count}, cheapest first, and stopped at this one.");
     }
     format!(
@@ -108,9 +125,19 @@ fn tried(shown: &Report, runs: &[Report]) -> String {
     )
 }
 
+/// Counts the scenarios of a sweep, and says up to how many failures it tried every combination.
+fn counted_searches(runs: &[Report]) -> String {
+    let named = runs.iter().filter(|run| run.failures.is_none()).count() as u64;
+    match runs.iter().filter_map(|run| run.failures).max() {
+        None => counted(named, "scenarios"),
+        Some(most) if named == 0 => text::any_failures(most),
+        Some(most) => format!("{} and {}", text::any_failures(most), counted(named, "scenarios")),
+    }
+}
+
 /// Reports how many scenarios a sweep finished, and why it skipped any others.
 fn coverage(runs: &[Report]) -> String {
-    let count = counted(runs.len() as u64, "scenarios");
+    let count = counted_searches(runs);
     let ends = match runs.iter().filter(|run| !run.complete()).count() {
         0 if runs.iter().all(Report::exhausted) => ", all exhausted".to_owned(),
         0 => String::new(),
@@ -165,6 +192,7 @@ fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
             .push(format!("{some} scenarios go beyond the guarantee and lose a record: {causes}."));
         sentences.push(GUARANTEE.to_owned());
     }
+    sentences.extend(exempt(runs));
     sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
 }
@@ -196,7 +224,18 @@ fn all_hold(runs: &[Report]) -> String {
         }
         _ => "progress was not checked, and every invariant holds".into(),
     };
-    format!("All {} scenarios were exhausted: within their bounds {what}.", runs.len())
+    let named = runs.iter().filter(|run| run.failures.is_none()).count();
+    let most = runs.iter().filter_map(|run| run.failures).max().unwrap_or(0);
+    let any = text::any_failures(most);
+    let is_unchecked = |run: &Report| run.properties.len() < rows.len() && run.failures > Some(1);
+    let mut verdict = format!(
+        "All {named} scenarios were exhausted, and so were the searches for {any}: within their \
+         bounds {what}."
+    );
+    if runs.iter().any(is_unchecked) {
+        let _ = write!(verdict, " With {any}, progress was not checked.");
+    }
+    verdict
 }
 
 fn unfinished(bounded: &[&Report]) -> String {

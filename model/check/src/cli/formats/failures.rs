@@ -1,0 +1,73 @@
+//! Formats the searches of `check run --failures` as plain text.
+
+use klog_model::open::search::report::{Outcome, Report, Row};
+use klog_model::open::search::text::{self, thousands};
+use klog_model::open::system::scope::Scope;
+use klog_trace::open::bounds::{Budget, Clock};
+
+use super::run::{headed, paragraphs, shown_row};
+use crate::cli::answer::{answer, exempt};
+use crate::cli::counterexample::follow_up_commands;
+use crate::cli::invocation::Invocation;
+use crate::screen::wrap;
+use crate::sweep::answering;
+
+/// Formats the searches, which all have the same total and the same cluster.
+pub fn text(runs: &[Report], verbose: bool) -> String {
+    let scopes: Vec<Scope> = runs.iter().filter_map(Report::scope).collect();
+    let unfinished = runs.iter().find(|run| !run.exhausted());
+    let run = answering(runs).map(|at| &runs[at]).or(unfinished).unwrap_or(&runs[0]);
+    let total = text::any_failures(run.failures.unwrap_or(0));
+    let title = format!("{total} under {}", text::protocol(run));
+    let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(&runs[0])))];
+    let shown = shown_row(run);
+    if let Some(row) = shown {
+        parts.push(headed(run, row));
+        parts.push(follow_up_commands(run, row, &Invocation::current()));
+    }
+    parts.extend(runs.iter().filter(|_| verbose).map(text::details));
+    parts.push(table(runs, &scopes));
+    let is_violated = run.violated().next().is_some();
+    let mut sentences = answer(run);
+    sentences.splice(1..1, shown.and_then(|row| combination(run, row)));
+    if let Some(cut) = unfinished.filter(|cut| run.exhausted() && !is_violated && !cut.complete()) {
+        sentences
+            .push(format!("That is not the whole verdict: a search is {}.", text::verdict(cut)));
+    }
+    if !is_violated && run.bounded_by != Some("goal") {
+        sentences.splice(0..0, text::excluded(&scopes).into_iter().chain(exempt(runs)));
+    }
+    let notes: String = runs.iter().filter(|_| !verbose).map(text::notes).collect();
+    parts.push(notes + &paragraphs(sentences));
+    parts.join("\n")
+}
+
+/// Lists the failures in a row's path.
+fn combination(run: &Report, row: &Row) -> Option<String> {
+    let bounds = run.scope()?.bounds_for(row.path.as_ref()?);
+    let kinds = Budget::ALL.into_iter().filter(|kind| bounds.budget(*kind) > 0);
+    let each = kinds.map(|kind| text::counted(bounds.budget(kind).into(), kind.label()));
+    let each = each.collect::<Vec<_>>().join(", ");
+    (!each.is_empty()).then(|| format!("These steps need: {each}."))
+}
+
+fn table(runs: &[Report], scopes: &[Scope]) -> String {
+    let mut rows = vec![["clock", "among them", "search", "states", "seconds"].map(String::from)];
+    for (run, scope) in runs.iter().zip(scopes) {
+        let clock = if scope.bounds.clock == Clock::Slow { "slow" } else { "exact" };
+        let with = text::required(scope).unwrap_or("no retry or deletion".into());
+        let is_violated = run.properties.iter().any(|row| row.result == Outcome::Violated);
+        let ending = if is_violated { "VIOLATED".into() } else { text::ending(run) };
+        let seconds = format!("{:.1}", run.seconds);
+        rows.push([clock.into(), with, ending, thousands(run.unique), seconds]);
+    }
+    let states = thousands(runs.iter().map(|run| run.unique).sum());
+    let symmetry = if runs.iter().any(|run| run.symmetry) { " up to symmetry" } else { "" };
+    let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
+    let memory = runs.iter().map(|run| run.peak_rss_bytes >> 20).max().unwrap_or(0);
+    let memory = if memory > 0 { format!(", {memory} MiB") } else { String::new() };
+    format!(
+        "{}in all: {states} states{symmetry}, {seconds:.1} s{memory}\n",
+        text::align(&rows, &[3, 4])
+    )
+}

@@ -111,7 +111,7 @@ fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
         return Err(format!("{covered} of {edges} edges are covered; this is an internal error"));
     }
     let report =
-        |difference| edges::report_difference(scenario, difference, args.record.as_deref());
+        |difference| edges::report_difference(scenario.name, difference, args.record.as_deref());
     let exit = difference.as_ref().map_or(0, report);
     let steps = paths.iter().map(|path| path.len() as u64).sum();
     let seconds = took.as_secs_f64();

@@ -6,12 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use klog_check::refusal;
+use klog_check::cli::model_args::in_range;
+use klog_check::{names, refusal};
 use klog_model::open::protocol::Protocol;
-use klog_model::open::search::scenario::{Scenario, standard};
-use klog_model::open::search::text::thousands;
+use klog_model::open::search::scenario::standard;
+use klog_model::open::search::text::{self, thousands};
 use klog_model::open::search::{Limits, Statistics, search};
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::Bounds;
 use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
@@ -23,6 +27,8 @@ use super::{
 use crate::open::adapter;
 use crate::open::lockstep::{Difference, WalkSummary, walk_with_progress};
 
+const ANY: &str = "Every combination of failures";
+
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// A scenario from `check list scenarios`; repeatable [default: six varied ones].
@@ -31,6 +37,22 @@ pub struct Args {
     /// Run every scenario of the standard suite: tens of millions of steps.
     #[arg(long, conflicts_with = "scenario")]
     all: bool,
+    /// Any N failures, of any kinds and in any order, in place of a scenario.
+    #[arg(long, value_name = "N", conflicts_with_all = ["scenario", "all"])]
+    #[arg(value_parser = in_range(0..=20), allow_negative_numbers = true, help_heading = ANY)]
+    failures: Option<u8>,
+    /// The number of brokers for --failures [default: 2].
+    #[arg(long, value_name = "N", requires = "failures")]
+    #[arg(value_parser = in_range(1..=5), allow_negative_numbers = true, help_heading = ANY)]
+    brokers: Option<u8>,
+    /// The min ISR for --failures [default: first 1, then 2].
+    #[arg(long, value_name = "N", requires = "failures")]
+    #[arg(value_parser = in_range(1..=5), allow_negative_numbers = true, help_heading = ANY)]
+    min_isr: Option<u8>,
+    /// The number of records for --failures [default: 1].
+    #[arg(long, value_name = "N", requires = "failures")]
+    #[arg(value_parser = in_range(0..=20), allow_negative_numbers = true, help_heading = ANY)]
+    records: Option<u8>,
     /// Inject this fault into the model, to see how a difference is reported; repeatable.
     #[arg(long, value_name = "NAME")]
     fault: Vec<String>,
@@ -55,6 +77,9 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 struct Run {
     scenario: String,
+    /// The bounds in words, if they are those of `--failures`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    within: Option<String>,
     faults: Vec<&'static str>,
     edges: Count,
     /// Executions of the implementation, not counting cache hits.
@@ -83,9 +108,27 @@ struct Document<'a> {
     exit: u8,
 }
 
+/// Returns what to walk, each with the name of its scenario.
+fn scopes(args: &Args) -> Result<Vec<(&'static str, Scope)>, String> {
+    let Some(total) = args.failures else {
+        let named = if args.all { standard() } else { scenarios(&args.scenario)? };
+        return Ok(named.into_iter().map(|named| (named.name, named.bounds.into())).collect());
+    };
+    let mut scopes = Vec::new();
+    for min_isr in args.min_isr.map_or(1..=2, |only| only..=only) {
+        let (brokers, records) = (args.brokers.unwrap_or(2), args.records.unwrap_or(1));
+        let cluster =
+            Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };
+        scopes.extend(Scope::any(total, &Scope::each_kind(&cluster, total), &Scope::CLOCKS));
+    }
+    if let Some(excluded) = text::excluded(&scopes) {
+        print_error(&format!("conform: note: {excluded}"));
+    }
+    Ok(scopes.into_iter().map(|scope| (names::CUSTOM, scope)).collect())
+}
+
 pub fn run(args: &Args) -> u8 {
-    let found = if args.all { Ok(standard()) } else { scenarios(&args.scenario) };
-    let (scenarios, faults) = match (found, faults(&args.fault)) {
+    let (scenarios, faults) = match (scopes(args), faults(&args.fault)) {
         (Ok(scenarios), Ok(faults)) => (scenarios, faults),
         (Err(what), _) | (_, Err(what)) => return complain(&what),
     };
@@ -97,30 +140,29 @@ pub fn run(args: &Args) -> u8 {
     }
     let (mut runs, mut exit) = (Vec::new(), 0);
     let all = scenarios.len();
-    for (number, scenario) in (1..).zip(scenarios) {
-        let label = format!("{} ({number} of {all})", scenario.name);
+    for (number, (name, scope)) in (1..).zip(scenarios) {
+        let label = format!("{name} ({number} of {all})");
         progress::status(format!("{label}: counting its edges"));
-        let system = Arc::new(System::new(Protocol::klog_with(&faults), scenario.bounds.clone()));
+        let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
         let limits = Limits { threads: args.threads.count(), ..Limits::default() };
-        let is_endless = refusal::is_endless(&system.protocol, &system.bounds);
+        let is_endless = refusal::is_endless(&system.protocol, &system.scope());
         let found = (!is_endless).then(|| search(&system, None, &limits).figures);
         let ended = |found: &Statistics| {
             found.panic.as_ref().is_none_or(|it| refusal::sentence(&it.message).is_none())
         };
         let Some(found) = found.filter(ended) else {
-            exit = exit.max(complain(&format!("{}: {}", scenario.name, refusal::ENDLESS)));
+            exit = exit.max(complain(&format!("{name}: {}", refusal::ENDLESS)));
             continue;
         };
-        match run_one(&scenario, &label, &system, &found, args) {
+        match run_one(name, &label, &system, &found, args) {
             Ok((run, difference)) => {
                 runs.push(run);
                 if let Some(difference) = difference {
-                    exit =
-                        exit.max(report_difference(&scenario, &difference, args.record.as_deref()));
+                    exit = exit.max(report_difference(name, &difference, args.record.as_deref()));
                 }
             }
             Err(error) => {
-                print_error(&format!("{}: {error}; this is an internal error", scenario.name));
+                print_error(&format!("{name}: {error}; this is an internal error"));
                 exit = INTERNAL;
             }
         }
@@ -130,7 +172,7 @@ pub fn run(args: &Args) -> u8 {
 
 /// Walks every edge, and cross-checks the counts with an independent search.
 fn run_one(
-    scenario: &Scenario,
+    scenario: &str,
     label: &str,
     system: &System,
     found: &Statistics,
@@ -162,7 +204,8 @@ fn run_one(
     #[expect(clippy::cast_precision_loss, reason = "only for display")]
     let rate = steps as f64 / seconds.max(1e-9);
     let run = Run {
-        scenario: scenario.name.to_owned(),
+        scenario: scenario.to_owned(),
+        within: args.failures.map(|_| text::scope(&system.scope())),
         faults: system.protocol.faults.iter().map(|fault| fault.info().name).collect(),
         edges: Count { executed, total },
         executions,
@@ -178,18 +221,18 @@ fn run_one(
 
 /// Reports a difference, records its trace if asked to, and returns the exit code.
 pub(super) fn report_difference(
-    scenario: &Scenario,
+    scenario: &str,
     difference: &Difference,
     folder: Option<&Path>,
 ) -> u8 {
     let Difference { trace, failure } = difference;
     let nearest = nearest_step(trace, failure);
     let Some(folder) = folder else {
-        let report = failure.describe(scenario.name);
+        let report = failure.describe(scenario);
         print_error(&format!("{report}{nearest}  --record FOLDER saves the trace that leads here"));
         return failure.exit_code();
     };
-    let path = folder.join(format!("{}.jsonl", scenario.name));
+    let path = folder.join(format!("{scenario}.jsonl"));
     let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, trace.to_text()));
     let report = failure.report(&path.display().to_string(), "memory");
     print_error((report + &nearest).trim_end());
@@ -208,6 +251,7 @@ fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
         let Run { scenario, differences, seconds, edges_per_second, .. } = run;
         let Run { edges: Count { executed, total }, model_states: states, .. } = run;
         let Run { core_states, product_states, .. } = run;
+        let scenario = run.within.as_ref().map_or(scenario.clone(), |within| format!("{within}\n"));
         writeln!(
             out,
             "{scenario}  edges {executed}/{total}, differences {differences}  \

@@ -3,6 +3,7 @@
 mod across;
 #[path = "../../src/search/exact.rs"]
 mod exact;
+mod failures;
 mod mutants;
 mod own_rules;
 mod reductions;

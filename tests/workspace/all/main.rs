@@ -20,6 +20,7 @@ mod documents;
 mod edges;
 mod explorer;
 mod extending;
+mod failures;
 mod first_screen;
 mod formats;
 mod help_pages;

@@ -1,0 +1,179 @@
+//! One search for any N failures covers exactly what the searches of its combinations cover.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow::Continue;
+
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::search::bfs::Bfs;
+use klog_model::open::search::record::{Purpose, record, split_enabled};
+use klog_model::open::search::report::{Job, Report, run, run_twice};
+use klog_model::open::search::{Files, Limits};
+use klog_model::open::system::System;
+use klog_model::open::system::scope::{Scope, never_together};
+use klog_model::open::system::state::StateExt as _;
+use klog_trace::open::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_trace::open::{Acks, Action};
+use levelwise::fingerprint::{mix, of_value};
+
+fn cluster(records: u8) -> Bounds {
+    Bounds { records, acks: vec![Acks::All], ..Bounds::NOTHING }
+}
+
+fn any(failures: u8, cluster: &Bounds) -> Vec<Scope> {
+    Scope::any(failures, &Scope::each_kind(cluster, failures), &Scope::CLOCKS)
+}
+
+/// The hashes of the reachable states without their budgets, and the actions that are taken.
+fn reachable(scope: impl Into<Scope>) -> (BTreeSet<u64>, BTreeSet<Action>) {
+    let system = System::new(Protocol::klog(), scope);
+    let (mut states, mut taken) = (BTreeSet::new(), BTreeSet::new());
+    let start = system.initial().row();
+    Bfs::default().explore::<_, ()>((start.clone(), start), |row, at| {
+        let (state, mut actions) = (system.state(&row), Vec::new());
+        let nodes: Vec<_> = (0..state.actors()).map(|node| state.local(node)).collect();
+        let queued: Vec<_> = state.in_flight().iter().map(|flight| flight.message()).collect();
+        states.insert(of_value(&(nodes, queued, state.ghost()), 0));
+        system.enabled(&state, &mut actions);
+        for action in actions {
+            taken.insert(action);
+            let next = system.step(&state, action).row.row();
+            if let Some(number) = at.discover(action, next.clone()) {
+                at.enqueue(number, next);
+            }
+        }
+        Continue(())
+    });
+    (states, taken)
+}
+
+#[test]
+#[ignore = "slow"]
+fn any_two_failures_reach_the_states_of_all_pairs_and_no_others() {
+    for clock in Scope::CLOCKS {
+        let most = Bounds { clock, sends: 0, ..Scope::each_kind(&cluster(1), 2) };
+        let shared =
+            Scope::any(2, &most, &[clock]).into_iter().flat_map(|scope| reachable(scope).0);
+        let kinds: Vec<_> = Budget::ALL.into_iter().filter(|kind| most.budget(*kind) > 0).collect();
+        let mut union = BTreeSet::new();
+        for (at, one) in kinds.iter().enumerate() {
+            for other in &kinds[at..] {
+                let count = |kind| u8::from(kind == *one) + u8::from(kind == *other);
+                union.extend(reachable(most.with_budgets(count)).0);
+            }
+        }
+        assert!(shared.collect::<BTreeSet<_>>() == union, "{clock:?}");
+    }
+}
+
+#[test]
+fn any_one_failure_has_every_kind_that_one_failure_can_show() {
+    let taken = any(1, &cluster(1)).into_iter().flat_map(|scope| reachable(scope).1);
+    let spent: Vec<Budget> = taken.filter_map(Budget::spent_by).collect();
+    for kind in Budget::ALL {
+        assert!(spent.contains(&kind), "{kind:?}");
+    }
+}
+
+#[test]
+fn only_the_retry_of_a_batch_is_a_failure() {
+    let scope = any(2, &cluster(2)).swap_remove(2);
+    assert_eq!(scope.reserved(), [Budget::Sends]);
+    let system = System::new(Protocol::klog(), scope);
+    let send = |value| Action::Send { broker: 1, value };
+    let crash = |broker| Action::Crash { broker };
+    let skipped = |script: &[Action]| split_enabled(&system, script).1;
+    assert_eq!(skipped(&[send(1), send(2), send(1), send(2), send(1)]), [send(1)]);
+    assert_eq!(skipped(&[send(1), crash(2), send(1), send(2), send(2)]), [send(2)]);
+    assert_eq!(skipped(&[crash(2), crash(1)]), [crash(1)], "the other failure is a retry");
+}
+
+#[test]
+fn the_clocks_exclude_two_pairs() {
+    let lag = Budget::LagChecks;
+    let pairs = [[lag, Budget::ClockJumps], [lag, Budget::ClockSetbacks]];
+    assert_eq!(never_together(&any(2, &cluster(2))), pairs);
+    let retried = never_together(&any(2, &cluster(6)));
+    assert!(
+        retried.contains(&[Budget::Deletions, Budget::Sends]),
+        "a broker remembers five batches"
+    );
+}
+
+#[test]
+fn a_trace_has_the_bounds_of_its_own_failures() {
+    let system = System::new(Protocol::klog(), any(3, &cluster(1)).swap_remove(0));
+    let path = [Action::Move { to: 2 }, Action::Crash { broker: 1 }];
+    let purpose = Purpose { scenario: "custom", property: "none", verdict: "holds" };
+    let bounds = Bounds { moves: 1, crashes: 1, ..cluster(1) };
+    assert_eq!(record(&system, &path, &purpose).header.bounds, bounds);
+}
+
+/// Draws a protocol and a search with a few kinds of failure.
+fn drawn(seed: u64, most: u64) -> (Protocol, Scope) {
+    let mut state = seed;
+    let mut below = |count: u64| {
+        state = mix(state.wrapping_add(0x9e37_79b9_7f4a_7c15));
+        (state % count) as u8
+    };
+    let symmetric = Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault]));
+    let symmetric: Vec<_> =
+        symmetric.filter(|protocol| protocol.asymmetric_rule().is_none()).collect();
+    let protocol = match below(2) {
+        0 => Protocol::klog(),
+        _ => symmetric[usize::from(below(symmetric.len() as u64))].clone(),
+    };
+    let brokers = 2 + u8::from(below(4) == 0);
+    let failures = if brokers == 2 { 1 + below(most) } else { 1 };
+    let cluster = Bounds {
+        brokers,
+        min_isr: 1 + below(2),
+        elr: if below(6) == 0 { Elr::Off } else { Elr::On },
+        unclean: if below(6) == 0 { Unclean::Allowed } else { Unclean::Forbidden },
+        ..cluster(1)
+    };
+    let kinds: Vec<_> =
+        (0..5).map(|_| Budget::ALL[usize::from(below(Budget::ALL.len() as u64))]).collect();
+    let most = cluster.with_budgets(|kind| if kinds.contains(&kind) { u8::MAX } else { 0 });
+    let clock = if below(3) == 0 { Clock::Exact } else { Clock::Slow };
+    let mut scopes = Scope::any(failures, &most, &[clock]);
+    (protocol, scopes.swap_remove(usize::from(below(scopes.len() as u64))))
+}
+
+/// Compares the reduced search with the plain one, and with one that memoizes nothing.
+fn compare(seeds: std::ops::Range<u64>, most_failures: u64) {
+    let lengths = |report: &Report| -> Vec<_> {
+        report.properties.iter().map(|row| (row.id, row.steps)).collect()
+    };
+    let limits = Limits { states: Some(1_000_000), ..Limits::default() };
+    let (mut smaller, mut bounded, all) = (0, 0, seeds.clone().count());
+    for seed in seeds {
+        let (protocol, scope) = drawn(seed, most_failures);
+        let job = Job::new("drawn", protocol.clone(), scope.clone());
+        let plain = run(&job, &limits, &Files::default()).unwrap();
+        if !plain.exhausted() {
+            bounded += 1;
+            continue;
+        }
+        let reduced = run_twice(&job.symmetry(true), &limits, &Files::default()).unwrap();
+        assert_eq!(lengths(&reduced), lengths(&plain), "seed {seed}");
+        assert_eq!(format!("{:?}", reduced.audit), "Some(Same)", "seed {seed}");
+        let system = System::new(protocol, scope);
+        for path in reduced.properties.iter().filter_map(|row| row.path.as_ref()) {
+            assert_eq!(split_enabled(&system, path).1, [], "seed {seed}");
+        }
+        smaller += usize::from(reduced.unique < plain.unique);
+    }
+    assert!(smaller > all / 4 && bounded <= all / 10, "{smaller} and {bounded} of {all}");
+}
+
+#[test]
+fn reductions_change_no_result_on_random_bounds_and_faults() {
+    compare(0..20, 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn reductions_change_no_result_with_up_to_three_failures() {
+    compare(100..220, 3);
+}

@@ -1,0 +1,78 @@
+//! `--failures N` on the command line.
+
+use crate::support::{CommandResult, run, unwrapped};
+
+fn check(arguments: &[&str]) -> CommandResult {
+    run("check", arguments)
+}
+
+#[test]
+fn every_search_is_listed_with_what_is_exempt_and_excluded() {
+    let ran =
+        check(&["run", "--failures", "2", "--records", "1", "--min-isr", "2", "--shutdowns", "0"]);
+    let text = unwrapped(&ran.out);
+    assert_eq!(text.matches(" exhausted ").count(), 8, "{text}");
+    for said in [
+        "any 2 failures, no shutdowns",
+        "Some record was exempt in",
+        "Not searched: shutdowns; lag checks with clock jumps",
+    ] {
+        assert!(text.contains(said), "{said}: {text}");
+    }
+}
+
+#[test]
+fn a_violation_names_its_failures_and_repeats_without_the_total() {
+    let ran = check(&[
+        "run",
+        "--failures",
+        "2",
+        "--records",
+        "1",
+        "--min-isr",
+        "2",
+        "--fault",
+        "truncate-to-hw",
+        "--property",
+        "committed-survives",
+    ]);
+    assert_eq!(ran.code, Some(12), "{}", ran.out);
+    assert!(ran.out.contains("These steps need: "), "{}", ran.out);
+    let record = ran.out.lines().find(|line| line.starts_with("  record")).unwrap();
+    let flags = record.split_whitespace().skip_while(|word| *word != "run");
+    let flags: Vec<&str> = flags.take_while(|word| *word != "--record").collect();
+    assert!(!flags.contains(&"--failures"), "{record}");
+    let verdict =
+        |out: &str| out.lines().find(|line| line.starts_with("VIOLATED")).map(str::to_owned);
+    assert_eq!(verdict(&check(&flags).out), verdict(&ran.out));
+}
+
+#[test]
+fn find_searches_every_kind() {
+    let find = |failures| {
+        check(&["find", "controller.leader = b2", "--failures", failures, "--records", "0"]).code
+    };
+    assert_eq!((find("0"), find("1")), (Some(15), Some(0)));
+}
+
+#[test]
+fn a_checkpoint_needs_a_single_search() {
+    let ran = check(&["run", "--failures", "1", "--checkpoint", "unused"]);
+    assert!(ran.code == Some(2) && ran.err.contains("--clock slow --sends 0"), "{}", ran.err);
+}
+
+#[test]
+fn the_code_agrees_with_the_model_after_any_failure() {
+    let ran = run("conform", &["edges", "--failures", "1", "--min-isr", "2"]);
+    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    assert_eq!(ran.out.matches("differences 0").count(), 6, "{}", ran.out);
+}
+
+#[test]
+fn an_earlier_attempt_that_survives_is_no_lost_copy() {
+    for failures in ["--records 2 --power-losses 1 --fences 1", "--records 1 --power-losses 2"] {
+        let command = format!("run --sends 2 {failures} --property one-copy-suffices");
+        let ran = check(&command.split(' ').collect::<Vec<_>>());
+        assert_eq!(ran.code, Some(0), "{}", ran.out);
+    }
+}

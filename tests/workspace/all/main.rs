@@ -28,6 +28,7 @@ mod judge;
 mod kafka;
 mod klog_cli;
 mod layout;
+mod lineage;
 mod log_validation;
 mod losses;
 mod mutated;

@@ -143,6 +143,7 @@ impl<D: Disk> Partition<D> {
                 self.producers.read(&self.log, start_at)?;
             }
             ReplicaEffect::AdvanceLogStart { to } => self.advance_start(to)?,
+            ReplicaEffect::Flush => _ = self.log.flush()?,
             ReplicaEffect::StoreEpochs { ref entries, when: _ } => {
                 let start = |&(epoch, start)| EpochStart { epoch, start };
                 self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;

@@ -76,9 +76,12 @@ pub struct Replica {
     role: Role,
     /// The AlterPartition request awaiting a response, even if it has become obsolete (rule S3).
     in_flight: Option<io::AlterPartitionRequest>,
+    is_relied_on: bool,
+    doubts_log_start: bool,
 }
 
-/// A borrowed view of every field of a [`Replica`], for code that must inspect the whole state.
+/// A borrowed view of a [`Replica`], for code that must inspect the whole state. It lacks only
+/// [`Replica::is_relied_on`] and [`Replica::doubts_log_start`].
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Parts<'a> {
@@ -112,6 +115,8 @@ impl Replica {
             brokers: BTreeMap::new(),
             role: Role::Idle,
             in_flight: None,
+            is_relied_on: false,
+            doubts_log_start: false,
         };
         replica.assert_invariants();
         replica
@@ -140,7 +145,9 @@ impl Replica {
 
     fn dispatch(&mut self, input: ReplicaInput, effects: &mut Vec<ReplicaEffect>) {
         match input {
-            ReplicaInput::Metadata { now_ms, image } => self.on_metadata(now_ms, image, effects),
+            ReplicaInput::Metadata { now_ms, image, notice } => {
+                self.on_metadata(now_ms, image, notice, effects);
+            }
             ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms } => {
                 let produce = Produce { request, acks, records, timeout_ms };
                 self.on_produce(now_ms, produce, effects);
@@ -185,11 +192,30 @@ impl Replica {
     fn on_append_failed(&mut self, effects: &mut Vec<ReplicaEffect>) {
         self.fail_produces(ErrorCode::KafkaStorageError, effects);
         self.role = Role::Failed;
+        self.is_relied_on = false;
+    }
+
+    /// Flushes the log if a reassignment relies on it (rule J11). This follows every append, so the
+    /// replica acknowledges nothing that a power loss could take from it.
+    fn flush_if_relied_on(&mut self, effects: &mut Vec<ReplicaEffect>) {
+        if self.is_relied_on {
+            self.log.flush(effects);
+        }
     }
 
     /// Borrows all fields at once.
     pub fn parts(&self) -> Parts<'_> {
-        let Self { id, config, log, registration, brokers, role, in_flight } = self;
+        let Self {
+            is_relied_on: _,
+            doubts_log_start: _,
+            id,
+            config,
+            log,
+            registration,
+            brokers,
+            role,
+            in_flight,
+        } = self;
         Parts {
             id: *id,
             config,
@@ -250,6 +276,18 @@ impl Replica {
     /// The AlterPartition request awaiting a response.
     pub fn in_flight(&self) -> Option<&io::AlterPartitionRequest> {
         self.in_flight.as_ref()
+    }
+
+    /// Whether a reassignment is about to drop another replica, so that this one keeps its whole
+    /// log flushed (rule J11).
+    pub fn is_relied_on(&self) -> bool {
+        self.is_relied_on
+    }
+
+    /// Whether the log start may date from before an unclean election, and no record in common with
+    /// the leader has confirmed it yet (rule T11).
+    pub fn doubts_log_start(&self) -> bool {
+        self.doubts_log_start
     }
 
     /// Panics if an invariant is violated. This runs after every step, even in release builds,

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::replica::Replica;
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
-    MetadataImage, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId, StoreWhen,
+    MetadataImage, Notice, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
+    StoreWhen,
 };
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::Watch;
@@ -214,7 +215,7 @@ macro_rules! variant {
 conversions! {
     Input <=> ReplicaInput;
 
-    Metadata { now_ms, image };
+    Metadata { now_ms, image } as { now_ms, image, notice: Notice::NONE };
     Produce { now_ms, request, acks, records, timeout_ms };
     Fetch { now_ms, request, fetch };
     Reread { request, fetch };

@@ -35,6 +35,9 @@ impl Replica {
     ) {
         let Some(epoch) = self.epoch_if_current(from, request) else { return };
         match (response.error, response.diverging) {
+            (ErrorCode::None, Some(diverging)) if self.cannot_confirm_log_start(diverging) => {
+                self.log.truncate_fully(Offset(0), effects);
+            }
             (ErrorCode::None, Some((_, end))) if self.is_unsure_of(end, response.log_start) => {
                 self.log.truncate_fully(end, effects);
             }
@@ -68,6 +71,13 @@ impl Replica {
             && request.current_epoch == Some(partition.leader_epoch)
             && request.offset == self.log.leo;
         is_current.then_some(partition.leader_epoch)
+    }
+
+    /// Whether the log start is in doubt, and the truncation would leave no record that could
+    /// confirm it (rule T11).
+    fn cannot_confirm_log_start(&self, diverging: (Epoch, Offset)) -> bool {
+        self.doubts_log_start
+            && truncation_offset(diverging, &self.log.epochs, self.log.leo) <= self.log.start
     }
 
     /// Whether the logs may still diverge after a truncation to `end` (rule T9). This can happen if
@@ -127,6 +137,8 @@ impl Replica {
             self.log.discard(effects);
         }
         self.log.append_replicated(batches, effects);
+        self.flush_if_relied_on(effects);
+        self.doubts_log_start = false;
         let leader_hw = hw.map_or(self.log.start, |hw| hw.min(self.log.leo));
         self.log.hw = self.log.hw.max(leader_hw);
         if let Some(start) = log_start {

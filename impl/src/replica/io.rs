@@ -21,7 +21,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum ReplicaInput {
     /// A metadata update. Images arrive in order, but the caller may skip some.
     #[non_exhaustive]
-    Metadata { now_ms: i64, image: MetadataImage },
+    Metadata {
+        now_ms: i64,
+        image: MetadataImage,
+        #[serde(default)]
+        notice: Notice,
+    },
     /// A producer's batch (rules A1 to A5).
     #[non_exhaustive]
     Produce {
@@ -204,6 +209,9 @@ pub enum ReplicaEffect {
         /// first record.
         epoch: Option<Epoch>,
     },
+    /// Make the whole log durable (rule J11).
+    #[non_exhaustive]
+    Flush,
     /// Request an ISR change from the controller.
     #[non_exhaustive]
     SendAlterPartition { proposal: AlterPartitionRequest },
@@ -340,6 +348,23 @@ pub struct MetadataImage {
     pub partition: PartitionImage,
     /// Every registered broker.
     pub brokers: BTreeMap<BrokerId, BrokerImage>,
+}
+
+/// What the metadata tells one replica beyond the image. [`Controller::notice`] derives it.
+///
+/// [`Controller::notice`]: crate::controller::Controller::notice
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Notice {
+    /// A reassignment is about to drop another replica, and waits for this one to flush (rule J11).
+    pub is_relied_on: bool,
+    /// The partition has had an unclean election (rule T11).
+    pub had_unclean_election: bool,
+}
+
+impl Notice {
+    /// The notice of every image below metadata version 3.
+    pub const NONE: Self = Self { is_relied_on: false, had_unclean_election: false };
 }
 
 /// The partition's registration in the metadata.

@@ -53,10 +53,11 @@ impl Replica {
             effects.push(produce_error(request, error));
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return };
         let Some(partition) = &self.registration else { return };
         let epoch = partition.leader_epoch;
         let base = self.log.append(request, records, epoch, effects);
+        self.flush_if_relied_on(effects);
+        let Role::Leader(leader) = &mut self.role else { return };
         match acks {
             0 => {}
             1 => effects.push(ReplicaEffect::AnswerProduce {

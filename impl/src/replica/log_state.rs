@@ -18,8 +18,8 @@ pub struct LogState {
     pub hw: Offset,
     /// Where each epoch begins.
     pub epochs: EpochCache,
-    /// The offset below which the log was last reported to be durable. No protocol decision depends
-    /// on it (rule D2).
+    /// The offset below which the log is durable. It only saves a flush that has nothing to do
+    /// (rules D2, J11).
     pub flushed: Offset,
 }
 
@@ -137,6 +137,14 @@ impl LogState {
         effects.push(ReplicaEffect::AdvanceLogStart { to });
         if self.epochs.truncate_from_start(to) == CacheChange::Changed {
             self.store_epochs(StoreWhen::Lazily, effects);
+        }
+    }
+
+    /// Makes every record durable before the next effect.
+    pub(super) fn flush(&mut self, effects: &mut Vec<ReplicaEffect>) {
+        if self.flushed < self.leo {
+            self.flushed = self.leo;
+            effects.push(ReplicaEffect::Flush);
         }
     }
 

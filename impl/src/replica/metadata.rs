@@ -1,6 +1,6 @@
 //! Metadata updates, and the role changes that follow from them.
 
-use super::io::{MetadataImage, PartitionImage, ReplicaEffect};
+use super::io::{MetadataImage, Notice, PartitionImage, ReplicaEffect};
 use super::isr::IsrState;
 use super::leader::Leader;
 use super::{Replica, Role};
@@ -40,6 +40,7 @@ impl Replica {
         &mut self,
         now_ms: i64,
         image: MetadataImage,
+        notice: Notice,
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let MetadataImage { partition, brokers } = image;
@@ -52,13 +53,56 @@ impl Replica {
         }
         let brokers_changed = self.brokers != brokers;
         self.brokers = brokers;
+        self.update_reliance(&partition, notice, effects);
         match self.classify_update(&partition) {
             PartitionUpdate::Ignored if !brokers_changed => return,
             PartitionUpdate::Ignored => {}
             PartitionUpdate::SameEpoch => self.update_within_epoch(partition, effects),
-            PartitionUpdate::NewEpoch => self.enter_leader_epoch(now_ms, partition, effects),
+            PartitionUpdate::NewEpoch => {
+                self.doubt_log_start(&partition, notice, effects);
+                self.enter_leader_epoch(now_ms, partition, effects);
+            }
         }
         self.recompute_hw(now_ms);
+    }
+
+    /// Starts or stops flushing for a reassignment (rule J11). An image that is older than an
+    /// AlterPartition response is ignored, because the replica may already have reported for the
+    /// newer partition epoch.
+    fn update_reliance(
+        &mut self,
+        image: &PartitionImage,
+        notice: Notice,
+        effects: &mut Vec<ReplicaEffect>,
+    ) {
+        let known = self.registration.as_ref().map(|known| known.partition_epoch);
+        if Some(image.partition_epoch) < known || self.role == Role::Failed {
+            return;
+        }
+        self.is_relied_on = notice.is_relied_on;
+        self.flush_if_relied_on(effects);
+    }
+
+    /// An unclean election may reuse offsets that this replica has deleted, and a fetch from an
+    /// empty log would skip the new records (rule T11). So such a log starts over, unless the
+    /// replica has been in the ISR since.
+    fn doubt_log_start(
+        &mut self,
+        image: &PartitionImage,
+        notice: Notice,
+        effects: &mut Vec<ReplicaEffect>,
+    ) {
+        let is_candidate = image.isr.contains(&self.id) || image.elr.contains(&self.id);
+        let will_fetch = image.leader.is_some()
+            && image.replicas.contains(&self.id)
+            && self.role != Role::Failed;
+        self.doubts_log_start = notice.had_unclean_election
+            && will_fetch
+            && !is_candidate
+            && self.log.start > Offset(0);
+        if self.doubts_log_start && self.log.is_empty() {
+            self.log.truncate_fully(Offset(0), effects);
+        }
     }
 
     /// Decides whether to apply an image (rules L1, M1, gap X2). The image must have a newer

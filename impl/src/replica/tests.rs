@@ -14,7 +14,7 @@ mod scenarios;
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr};
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, FetchRequest, FetchResponse,
-    LogShape, MetadataImage, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
+    LogShape, MetadataImage, Notice, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::{Config, Leader, Replica};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
@@ -228,7 +228,8 @@ impl World {
                 assert_eq!(twice, None, "completed twice");
             }
             ReplicaEffect::SendAlterPartition { proposal } => self.proposals.push(proposal.clone()),
-            ReplicaEffect::AnswerFetch { .. }
+            ReplicaEffect::Flush
+            | ReplicaEffect::AnswerFetch { .. }
             | ReplicaEffect::AnswerEndOffset { .. }
             | ReplicaEffect::AnswerListOffset { .. } => {}
         }
@@ -268,7 +269,7 @@ impl World {
 
     pub fn apply_image(&mut self, id: i32, nth: usize) -> Vec<ReplicaEffect> {
         let image = self.images[nth].clone();
-        self.step(id, ReplicaInput::Metadata { now_ms: self.now, image })
+        self.step(id, ReplicaInput::Metadata { now_ms: self.now, image, notice: Notice::NONE })
     }
 
     /// Produces one record with a two-minute timeout, and returns the request id.

@@ -5,7 +5,7 @@ use crate::controller::ControllerInput;
 use crate::replica::Role;
 use crate::replica::follower::truncation_offset;
 use crate::replica::io::{
-    BatchShape, BrokerState, FetchRequest, FetchResponse, MetadataImage, ReplicaEffect,
+    BatchShape, BrokerState, FetchRequest, FetchResponse, MetadataImage, Notice, ReplicaEffect,
     ReplicaInput, StoreWhen,
 };
 use crate::replica::log_state::EpochCache;
@@ -50,7 +50,7 @@ fn following() -> World {
 fn image_with(w: &World, change: impl Fn(&mut MetadataImage)) -> ReplicaInput {
     let mut image = w.controller.image();
     change(&mut image);
-    ReplicaInput::Metadata { now_ms: w.now, image }
+    ReplicaInput::Metadata { now_ms: w.now, image, notice: Notice::NONE }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::{Record, World};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerImage, BrokerState,
-    FetchRequest, FetchResponse, LogShape, MetadataImage, OffsetSpec, PartitionImage,
+    FetchRequest, FetchResponse, LogShape, MetadataImage, Notice, OffsetSpec, PartitionImage,
     ReplicaEffect, ReplicaInput, RequestId,
 };
 use crate::replica::{Config, Replica, Role};
@@ -159,7 +159,7 @@ fn some_alter_response(rng: &mut ByteRng<'_>, replica: &Replica) -> AlterPartiti
 fn some_input(rng: &mut ByteRng<'_>, replica: &Replica) -> ReplicaInput {
     let now_ms = rng.now();
     match rng.below(16) {
-        0..=2 => ReplicaInput::Metadata { now_ms, image: some_image(rng) },
+        0..=2 => ReplicaInput::Metadata { now_ms, image: some_image(rng), notice: Notice::NONE },
         3..=8 => some_request(rng, replica, now_ms),
         9..=12 => some_response(rng, replica, now_ms),
         13 => ReplicaInput::CompleteProduces { now_ms },

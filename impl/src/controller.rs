@@ -10,12 +10,12 @@ mod reassignment;
 mod recovery;
 mod registry;
 
-pub use reassignment::{Reassignment, ReassignmentError};
+pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
 pub(crate) use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};
 
 use crate::replica::io::{
-    AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState, MetadataImage,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState, MetadataImage, Notice,
     PartitionImage,
 };
 use crate::replica::isr::effective_min_isr;
@@ -136,6 +136,17 @@ pub struct Controller {
     /// klog follows Kafka's rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery: Option<Recovery>,
+    /// It is `None` below metadata version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    safeguards: Option<Safeguards>,
+}
+
+/// The state of rules J12 and T11.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Safeguards {
+    /// The replicas that flush for the reassignment, with the partition epoch of their reports.
+    flushing: BTreeMap<BrokerId, PartitionEpoch>,
+    had_unclean_election: bool,
 }
 
 /// How a broker's process exited (rule D3).
@@ -204,6 +215,7 @@ impl Controller {
             sessions,
             last_epoch,
             recovery: None,
+            safeguards: None,
         }
     }
 
@@ -211,6 +223,16 @@ impl Controller {
     #[must_use]
     pub fn with_unclean_election(mut self, unclean: UncleanElection) -> Self {
         self.unclean = unclean;
+        self
+    }
+
+    /// Enables the rules of metadata version 3: a replica is dropped only after the remaining ones
+    /// have flushed (rules J11, J12), replicas learn of unclean elections (rule T11), and an
+    /// election doubts emptied logs (rule Y9). The caller must give each replica its
+    /// [`Self::notice`], and pass its reports to [`Self::confirm_flush`].
+    #[must_use]
+    pub fn with_safeguards(mut self) -> Self {
+        self.safeguards.get_or_insert_default();
         self
     }
 
@@ -474,7 +496,9 @@ impl Controller {
         lost: Option<BrokerId>,
         election: Election,
     ) {
-        placement.complete(&mut isr);
+        if self.safeguards.is_none() || placement.reassignment.removing.is_empty() {
+            placement.complete(&mut isr);
+        }
         let drops = self.partition.replicas.iter().any(|id| !placement.replicas.contains(id));
         let election = if drops { Election::Online } else { election };
         let moved = self.place(placement);
@@ -505,6 +529,9 @@ impl Controller {
                 isr = BTreeSet::from([leader]);
                 elr.clear();
                 self.forget_members();
+                if let Some(safeguards) = &mut self.safeguards {
+                    safeguards.had_unclean_election = true;
+                }
                 Some(leader)
             }
         };
@@ -575,6 +602,15 @@ impl Controller {
     /// The current metadata.
     pub fn image(&self) -> MetadataImage {
         MetadataImage { partition: self.partition.clone(), brokers: self.brokers.clone() }
+    }
+
+    /// What this broker's replica must be told with the current image.
+    pub fn notice(&self, broker: BrokerId) -> Notice {
+        let Some(safeguards) = &self.safeguards else { return Notice::NONE };
+        Notice {
+            is_relied_on: self.relied_on().contains(&broker),
+            had_unclean_election: safeguards.had_unclean_election,
+        }
     }
 
     /// The partition's replicas, leader, ISR, ELR and epochs.

@@ -1,7 +1,8 @@
 //! Partition reassignment (KIP-455): starting, cancelling and completing a move to other brokers.
 
 use super::{Controller, ControllerEffect, Election};
-use crate::types::BrokerId;
+use crate::replica::Replica;
+use crate::types::{BrokerId, PartitionEpoch};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -12,6 +13,25 @@ pub struct Reassignment {
     pub adding: BTreeSet<BrokerId>,
     /// The replicas that will be dropped when the reassignment completes.
     pub removing: BTreeSet<BrokerId>,
+}
+
+/// A replica's promise that its log is durable, and stays so until it learns of a newer partition
+/// epoch (rule J12).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct FlushReport {
+    pub broker: BrokerId,
+    pub partition_epoch: PartitionEpoch,
+}
+
+impl FlushReport {
+    /// Builds the replica's report. Returns `None` unless a reassignment relies on it.
+    pub fn of(replica: &Replica) -> Option<Self> {
+        let partition = replica.registration().filter(|_| replica.is_relied_on())?;
+        Some(Self { broker: replica.id(), partition_epoch: partition.partition_epoch })
+    }
 }
 
 /// Why a reassignment request was rejected. A rejected request changes nothing.
@@ -46,11 +66,16 @@ impl Placement {
         Self { replicas, reassignment: Reassignment { adding, removing } }
     }
 
-    /// Ends the reassignment if every target replica is in the ISR (rule J3).
-    pub fn complete(&mut self, isr: &mut BTreeSet<BrokerId>) {
+    /// Whether every target replica is in the ISR (rule J3).
+    fn is_in_sync(&self, isr: &BTreeSet<BrokerId>) -> bool {
         let removing = &self.reassignment.removing;
-        if self.replicas.iter().all(|id| isr.contains(id) || removing.contains(id)) {
-            self.end_without(&removing.clone(), isr);
+        self.replicas.iter().all(|id| isr.contains(id) || removing.contains(id))
+    }
+
+    /// Ends the reassignment if its target is in sync.
+    pub fn complete(&mut self, isr: &mut BTreeSet<BrokerId>) {
+        if self.is_in_sync(isr) {
+            self.end_without(&self.reassignment.removing.clone(), isr);
         }
     }
 
@@ -83,6 +108,11 @@ impl Controller {
         let placement = match target {
             Some(target) if self.is_valid_target(target) => self.placement().towards(target),
             Some(_) => return Err(ReassignmentError::InvalidTarget),
+            None if self.safeguards.is_some() => {
+                // The added replicas stay until the original ones have flushed (rule J12).
+                let original = self.placement().reverted(&mut isr.clone())?;
+                self.placement().towards(&original.replicas)
+            }
             None => self.placement().reverted(&mut isr)?,
         };
         self.apply_record(placement, isr, None, Election::Online);
@@ -92,6 +122,59 @@ impl Controller {
             effects.push(ControllerEffect::Metadata(self.image()));
         }
         Ok(())
+    }
+
+    /// Handles a replica's report, and drops the replicas that are being removed once every
+    /// remaining ISR member has reported (rule J12). Returns false if the report was ignored, in
+    /// which case nothing has changed.
+    pub fn confirm_flush(
+        &mut self,
+        report: FlushReport,
+        effects: &mut Vec<ControllerEffect>,
+    ) -> bool {
+        let counts = self.needs_flush(report);
+        let Some(safeguards) = self.safeguards.as_mut().filter(|_| counts) else { return false };
+        safeguards.flushing.insert(report.broker, report.partition_epoch);
+        if self.relied_on().iter().any(|id| self.awaits_flush_of(*id)) {
+            return true;
+        }
+        if let Some(safeguards) = &mut self.safeguards {
+            safeguards.flushing.clear();
+        }
+        let (mut placement, mut isr) = (self.placement(), self.partition.isr.clone());
+        placement.end_without(&self.reassignment.removing, &mut isr);
+        self.apply_record(placement, isr, None, Election::Online);
+        self.update_recovery();
+        self.assert_invariants();
+        effects.push(ControllerEffect::Metadata(self.image()));
+        true
+    }
+
+    /// Returns the ISR members that remain, if the reassignment waits only for them to flush
+    /// (rule J11). A cancellation does not wait for an original replica to catch up.
+    pub(crate) fn relied_on(&self) -> BTreeSet<BrokerId> {
+        let Reassignment { adding, removing } = &self.reassignment;
+        if self.safeguards.is_none() || removing.is_empty() {
+            return BTreeSet::new();
+        }
+        let is_cancelled = adding == removing;
+        if !is_cancelled && !self.placement().is_in_sync(&self.partition.isr) {
+            return BTreeSet::new();
+        }
+        &self.partition.isr - removing
+    }
+
+    pub(crate) fn needs_flush(&self, report: FlushReport) -> bool {
+        report.partition_epoch == self.partition.partition_epoch
+            && self.awaits_flush_of(report.broker)
+    }
+
+    /// Whether the reassignment relies on this replica, which has not reported for the current
+    /// partition epoch.
+    pub(crate) fn awaits_flush_of(&self, broker: BrokerId) -> bool {
+        let Some(safeguards) = &self.safeguards else { return false };
+        self.relied_on().contains(&broker)
+            && safeguards.flushing.get(&broker) != Some(&self.partition.partition_epoch)
     }
 
     /// The reassignment in progress. Brokers need only the replicas, so images do not carry it.

@@ -1,5 +1,5 @@
 //! Election by log comparison, for when no replica is known to have all committed records (rules Y2
-//! to Y8).
+//! to Y9).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,8 +178,8 @@ impl Controller {
         self.partition.replicas.iter().copied().filter(|id| !reports.contains_key(id)).collect()
     }
 
-    /// Returns the replica to elect (rules Y5 to Y7). The flag is false if that replica might lack
-    /// a committed record that another reported log has.
+    /// Returns the replica to elect (rules Y5 to Y7, Y9). The flag is false if that replica might
+    /// lack a committed record that another reported log has.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports, has_forked } = self.recovery.as_ref()?;
         let logs = self.partition.replicas.iter().filter_map(|id| reports.get(id));
@@ -195,12 +195,13 @@ impl Controller {
         }
         let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
         if longer.iter().all(|it| best.continues(it)) {
-            // `best` must extend `base`. If `base` has deleted all its records, it reports no
-            // epochs to compare with. The choice is then uncertain if `best` has records below the
-            // LEO of `base`.
-            let emptied = base.filter(|it| it.epochs.is_empty());
-            let overlaps =
-                emptied.zip(best.epochs.first()).is_some_and(|(base, it)| it.1 < base.leo);
+            // A log that has deleted all its records reports no epochs to compare with. The choice
+            // is then uncertain if `best` has records below the LEO of that log.
+            let hides = |log: &LogReport| {
+                log.epochs.is_empty() && best.epochs.first().is_some_and(|first| first.1 < log.leo)
+            };
+            let doubts_longer = self.safeguards.is_some() && longer.iter().copied().any(hides);
+            let overlaps = base.is_some_and(hides) || doubts_longer;
             return Some((best.broker, !overlaps));
         }
         let newest = longer.iter().min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?;

@@ -4,7 +4,8 @@
 use super::shell::{self, alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};
 use crate::controller::{
-    Controller, ControllerEffect, ControllerInput, MoveOutcome, ReassignmentError, RecoveryInput,
+    Controller, ControllerEffect, ControllerInput, FlushReport, MoveOutcome, ReassignmentError,
+    RecoveryInput,
 };
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, MetadataImage};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch};
@@ -96,6 +97,11 @@ impl ControllerNode {
     /// See [`Controller::recover`].
     pub fn recover(&mut self, input: RecoveryInput, out: &mut Vec<ControllerOutput>) {
         self.commit(|controller, effects| _ = controller.recover(input, effects), out);
+    }
+
+    /// See [`Controller::confirm_flush`].
+    pub fn confirm_flush(&mut self, report: FlushReport, out: &mut Vec<ControllerOutput>) {
+        self.commit(|controller, effects| _ = controller.confirm_flush(report, effects), out);
     }
 
     /// Handles a broker's request frame. Appends the resulting metadata updates to `out`, then the

@@ -31,7 +31,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::partition::Partition;
-use crate::replica::io::{MetadataImage, ReplicaInput};
+use crate::replica::io::{MetadataImage, Notice, ReplicaInput};
 use crate::replica::{self, Replica};
 use crate::server::steps::exchange::Exchange;
 use crate::server::steps::hosted::Hosted;
@@ -147,6 +147,8 @@ pub struct Node<D> {
     requests: u64,
     received: BTreeMap<u64, (Peer, Box<Exchange>)>,
     in_flight: InFlight,
+    /// Whether the log's own directory has its checkpoints, and not a data folder.
+    is_standalone: bool,
 }
 
 impl<D: Disk> Node<D> {
@@ -156,10 +158,10 @@ impl<D: Disk> Node<D> {
     /// (rule D3).
     pub fn open(mut disk: D, config: NodeConfig) -> Result<(Self, Recovery), NodeError> {
         forget_shutdown(&mut disk)?;
-        let (log, recovery) = Log::open(disk, config.log)?;
-        let mut checkpoints = checkpoint::read_offsets(log.disk(), checkpoint::HW_FILE)?;
-        let hw = checkpoints.remove(&(config.topic.clone(), config.partition));
-        Ok((Self::with_log(log, config, hw), recovery))
+        let (mut log, recovery) = Log::open(disk, config.log)?;
+        let hw = checkpoint::read_own_hw(log.disk(), &(config.topic.clone(), config.partition))?;
+        log.mind_own_checkpoint(hw.unwrap_or_default())?;
+        Ok((Self { is_standalone: true, ..Self::with_log(log, config, hw) }, recovery))
     }
 
     /// Creates a node from a recovered log and its checkpointed high watermark. It is idle until
@@ -171,7 +173,7 @@ impl<D: Disk> Node<D> {
         let mut shard = Shard::new(shard::Config::default());
         shard.host(id, Hosted::new((id, name), partition, &round_at(0)));
         let (requests, received, in_flight) = Default::default();
-        Self { config, shard, requests, received, in_flight }
+        Self { config, shard, requests, received, in_flight, is_standalone: false }
     }
 
     /// Handles one whole frame, length prefix included, and appends what to send to `out`.
@@ -191,7 +193,18 @@ impl<D: Disk> Node<D> {
 
     /// Applies a metadata update (rule M6).
     pub fn metadata(&mut self, image: MetadataImage, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(ReplicaInput::Metadata { now_ms, image }, now_ms, out);
+        self.metadata_with(image, Notice::NONE, now_ms, out);
+    }
+
+    /// Like [`Self::metadata`], with the controller's notice for this broker.
+    pub fn metadata_with(
+        &mut self,
+        image: MetadataImage,
+        notice: Notice,
+        now_ms: i64,
+        out: &mut Vec<Outgoing>,
+    ) {
+        self.step(ReplicaInput::Metadata { now_ms, image, notice }, now_ms, out);
     }
 
     /// Completes the delayed produces whose outcome is known (rules V1 to V3).
@@ -285,7 +298,12 @@ impl<D: Disk> Node<D> {
     /// Writes the high watermark to Kafka's `replication-offset-checkpoint`, durably (rule D1). An
     /// error does no harm: the checkpoint is a hint.
     pub fn checkpoint_hw(&mut self) -> Result<(), NodeError> {
-        self.checkpoint(checkpoint::HW_FILE, self.replica().hw())
+        let hw = self.replica().hw();
+        self.checkpoint(checkpoint::HW_FILE, hw)?;
+        if self.is_standalone {
+            self.log_mut().after_own_checkpoint(hw)?;
+        }
+        Ok(())
     }
 
     fn checkpoint(&mut self, name: &str, offset: Offset) -> Result<(), NodeError> {
@@ -353,6 +371,7 @@ impl<D: Disk> Node<D> {
             requests: self.requests,
             received: self.received.clone(),
             in_flight: self.in_flight.clone(),
+            is_standalone: self.is_standalone,
         }
     }
 

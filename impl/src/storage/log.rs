@@ -1072,8 +1072,24 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Records the truncation, so that the next startup does not mistake it for data loss
-    /// (rules D4, T6).
+    /// Tells the log which high watermark a standalone node has on disk. The log records if it ends
+    /// below that offset, now or after a truncation (rule D8).
+    pub(crate) fn mind_own_checkpoint(&mut self, high_watermark: Offset) -> Result<(), LogError> {
+        self.checkpointed_end = high_watermark;
+        self.note_truncation(self.leo)
+    }
+
+    /// Removes the `truncated-to` file, once a standalone node has written a newer checkpoint.
+    pub(crate) fn after_own_checkpoint(&mut self, high_watermark: Offset) -> Result<(), LogError> {
+        self.checkpointed_end = high_watermark;
+        if checkpoint::remove_if_there(&mut self.disk, checkpoint::TRUNCATED_FILE)? {
+            self.disk.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    /// Records the truncation, so that the next startup neither mistakes it for data loss nor
+    /// applies the checkpoint to other records (rules D4, D8, T6).
     fn note_truncation(&mut self, to: Offset) -> Result<(), LogError> {
         if to < self.checkpointed_end {
             checkpoint::write_offset(&mut self.disk, checkpoint::TRUNCATED_FILE, to)?;

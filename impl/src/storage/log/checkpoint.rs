@@ -153,6 +153,16 @@ pub fn read_own<D: Disk>(disk: &D) -> Result<Checkpoints, LogError> {
     Ok(Checkpoints { recovery_point, high_watermark, ..Checkpoints::default() })
 }
 
+/// Reads the high watermark that a standalone node has checkpointed, or the offset to which the log
+/// has been truncated since, if that is lower (rule D8).
+pub fn read_own_hw<D: Disk>(
+    disk: &D,
+    partition: &(String, i32),
+) -> Result<Option<Offset>, LogError> {
+    let end = read_offset(disk, TRUNCATED_FILE, OFFSETS_REMEDY)?.unwrap_or(Offset(u64::MAX));
+    Ok(read_offsets(disk, HW_FILE)?.get(partition).map(|hw| end.min(*hw)))
+}
+
 const COMPACTED_REMEDY: &str = "nothing was changed; empty this file";
 
 /// Holds the offset of a truncation that went below the checkpointed recovery point or high

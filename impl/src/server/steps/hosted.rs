@@ -19,14 +19,13 @@ use std::collections::BTreeMap;
 use super::fetcher::Answer;
 use super::parts::{Event, Outcome, Output, Proposal, Report, Round, Slot, Terms};
 use super::retention::Retention;
-use crate::controller::LogReport;
+use crate::controller::{FlushReport, LogReport};
 use crate::partition::{Partition, Payload};
 use crate::replica::Replica;
 use crate::replica::io::{FetchRequest, ReplicaEffect, ReplicaInput, RequestId};
 use crate::replica::isr::{Membership, Outcome as Proposed};
 use crate::server::settings::TopicConfig;
 use crate::storage::data::layout::TopicPartition;
-use crate::storage::data::stray::Stray;
 use crate::storage::disk::Disk;
 use crate::storage::log::batch::BatchHeader;
 use crate::storage::log::{Log, LogError};
@@ -64,8 +63,8 @@ pub struct Hosted<D> {
     pub keeping: Option<Keeping>,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,
-    /// The copies of truncated records that have not yet been reported to the operator.
-    strays: Vec<Stray>,
+    /// The copies of truncated records that have been neither reported nor deleted yet.
+    kept: Vec<keeping::Kept>,
     id: PartitionId,
     config: TopicConfig,
     retention: Retention,
@@ -104,7 +103,7 @@ impl<D: Disk> Hosted<D> {
             written: Vec::new(),
             keeping: None,
             damage: None,
-            strays: Vec::new(),
+            kept: Vec::new(),
             id,
             config: TopicConfig::default(),
             retention: Retention::default(),
@@ -136,7 +135,7 @@ impl<D: Disk> Hosted<D> {
             written: self.written.clone(),
             keeping: self.keeping,
             damage: self.damage.clone(),
-            strays: self.strays.clone(),
+            kept: self.kept.clone(),
             id: self.id,
             config: self.config,
             retention: self.retention.clone(),
@@ -173,7 +172,7 @@ impl<D: Disk> Hosted<D> {
         let hw = self.replica().hw();
         let mut keep = |after: &Replica, log: &Log<D>, from| {
             let Some(keeping) = self.keeping else { return Ok(()) };
-            keeping.keep((&self.name, hw), after, log, from).map(|it| self.strays.extend(it))
+            keeping.keep((&self.name, hw), after, log, from).map(|kept| self.kept.extend(kept))
         };
         self.partition.step(input, payload, watch, &mut keep, &mut self.held);
         let log = &self.partition.log;
@@ -245,6 +244,7 @@ impl<D: Disk> Hosted<D> {
             bytes: log.bytes(),
             lags: followers.map(|(id, it)| (*id, lag(it.leo))).collect(),
             is_uncleanable: self.retention.is_uncleanable,
+            flush: FlushReport::of(self.replica()).map(|report| (self.id, report)),
             holding: LogReport::of(self.replica()).map(|it| match log.first_base() {
                 Ok(Some(base)) => (self.id, it.since(base)),
                 _ => (self.id, it),
@@ -414,13 +414,6 @@ impl<D: Disk> Hosted<D> {
         let (leader, hw) = (self.replica().leader(), self.replica().hw());
         if leader.is_some_and(|leader| leader.waiting.values().any(|it| it.required <= hw)) {
             self.step(ReplicaInput::CompleteProduces { now_ms: round.now_ms }, round);
-        }
-    }
-
-    /// Emits an event for each backup that was made of records before they were truncated.
-    pub fn tell_strays(&mut self, round: &mut Round<'_>) {
-        for stray in self.strays.drain(..) {
-            round.out.push(Output::Event(Event::SetAside { name: self.name.clone(), stray }));
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use klog_host::File;
 
-use crate::controller::LogReport;
+use crate::controller::{FlushReport, LogReport};
 use crate::groups;
 use crate::partition::records::Rejection;
 use crate::replica::io::{AlterPartitionRequest, FetchRequest, OffsetSpec};
@@ -280,4 +280,6 @@ pub struct Report {
     /// A description of this replica's log, which the broker reports to the controller while the
     /// partition has no leader.
     pub holding: Option<(PartitionId, LogReport)>,
+    /// What the broker reports to the controller while a reassignment relies on this replica.
+    pub flush: Option<(PartitionId, FlushReport)>,
 }

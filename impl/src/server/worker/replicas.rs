@@ -137,13 +137,14 @@ impl Worker {
             round.now_ms = shared.now_ms();
         }
         if let Some(hosted) = self.shard.touch(id) {
-            let (now_ms, image) = (round.now_ms, controller.image());
+            let (now_ms, image, notice) = (round.now_ms, controller.image(), controller.notice(me));
             hosted.configure(topic.config);
             let forgotten = self.metadata.highest_forgotten_producer(topic, id.1);
             hosted.partition.producers.may_have_forgotten(forgotten);
             hosted.keeping = Some(keeping);
-            if is_new || known.is_none_or(|known| known.image() != image) {
-                hosted.step(ReplicaInput::Metadata { now_ms, image }, round);
+            let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
+            if is_new || known.is_none_or(differs) {
+                hosted.step(ReplicaInput::Metadata { now_ms, image, notice }, round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);

@@ -54,17 +54,32 @@ pub fn copy(
     from: Offset,
     high_watermark: Offset,
 ) -> Result<Stray, LogError> {
-    // The checksum keeps the name unique if another shard is copying a topic with the same
-    // shortened name.
-    let number = 2 * u64::from(crc_fast::crc32_iscsi(partition.0.as_bytes()));
-    let (own, unfinished) = (log.disk(), name(partition, number, "delete"));
-    let root = FsDisk::existing_on(own.system(), own.root().parent().unwrap_or(own.root()));
-    root.remove_directory(&unfinished, &name(partition, number + 1, "delete"))?;
+    let (own, [unfinished, discarded]) = (log.disk(), scratch_names(partition));
+    let root = folder_of(own);
+    root.remove_directory(&unfinished, &discarded)?;
     let mut disk = FsDisk::open_on(own.system(), root.path(&unfinished))?;
     log.copy_from(from, &mut disk)?;
     disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
     note_committed(&mut disk, partition, high_watermark)?;
     Ok(Stray { path: rename(&root, &unfinished, partition)?, offsets: from..log.leo() })
+}
+
+/// Deletes a stray directory that [`copy`] has made of the log on `own`.
+pub fn remove(partition: &TopicPartition, own: &FsDisk, stray: &Stray) -> Result<(), LogError> {
+    let directory = stray.path.file_name().unwrap_or_default().to_string_lossy();
+    let [_, discarded] = scratch_names(partition);
+    Ok(folder_of(own).remove_directory(&directory, &discarded)?)
+}
+
+fn folder_of(log: &FsDisk) -> FsDisk {
+    FsDisk::existing_on(log.system(), log.root().parent().unwrap_or(log.root()))
+}
+
+/// The names of a copy while it is made, and while it is deleted. The checksum keeps them unique if
+/// another shard is copying a topic with the same shortened name.
+fn scratch_names(partition: &TopicPartition) -> [String; 2] {
+    let number = 2 * u64::from(crc_fast::crc32_iscsi(partition.0.as_bytes()));
+    [number, number + 1].map(|number| name(partition, number, "delete"))
 }
 
 /// Stores the high watermark inside a stray directory, which the data folder's checkpoints do not

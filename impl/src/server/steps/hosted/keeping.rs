@@ -2,8 +2,15 @@
 //!
 //! The high watermark can understate what is committed: it lags on a follower, and falls back to
 //! the last checkpoint after a crash. The decision therefore also considers unclean elections.
+//!
+//! Any other truncation may be stale: its leader may have been deposed, and a later one may have
+//! committed the records (docs/recovery.md). Those get a *provisional* copy.
 
+use std::ops::Range;
+
+use super::Hosted;
 use crate::replica::Replica;
+use crate::server::steps::parts::{Event, Output, Round};
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::stray::{self, Stray};
 use crate::storage::disk::Disk;
@@ -28,25 +35,97 @@ impl Keeping {
         log.start() < log.leo() && (is_older || !self.has_leader)
     }
 
-    /// Saves the records that a step is about to truncate, which start at `from`. They are copied
-    /// to a stray directory if this log may be the last copy of committed records, or if an
-    /// assigned replica truncates below its high watermark. `hw` is the high watermark before the
-    /// step, and `after` is the replica's state after the step.
+    /// Saves the records that a step is about to truncate, which start at `from`. They are set
+    /// aside if this log may be the last copy of committed records, or if an assigned replica
+    /// truncates below its high watermark. `hw` is the high watermark before the step, and `after`
+    /// is the replica's state after the step.
     pub(super) fn keep<D: Disk>(
         self,
         (name, hw): (&TopicPartition, Offset),
         after: &Replica,
         log: &Log<D>,
         from: Offset,
-    ) -> Result<Option<Stray>, LogError> {
+    ) -> Result<Option<Kept>, LogError> {
         if from > log.start() {
             // Validate the batches around `from`, because a corrupt base offset would shift the
             // truncation point and drop committed records.
             log.check(from..from)?;
         }
+        let Some(directory) = log.disk().directory() else { return Ok(None) };
+        let copy = |from| stray::copy(name, &log.over(directory.clone()), from, hw);
         let is_committed = self.is_assigned && after.leo() < hw;
-        let is_due = from < log.leo() && (is_committed || self.may_be_last_copy(log));
-        let directory = log.disk().directory().filter(|_| is_due);
-        directory.map(|it| stray::copy(name, &log.over(it.clone()), from, hw)).transpose()
+        if from < log.leo() && (is_committed || self.may_be_last_copy(log)) {
+            return Ok(Some(Kept::SetAside(copy(from)?)));
+        }
+        let diverged = from.max(after.leo());
+        if !self.is_assigned || diverged >= log.leo() {
+            return Ok(None);
+        }
+        let first_epoch = log.epochs().iter().rfind(|entry| entry.start <= diverged);
+        Ok(Some(Kept::Provisional(Provisional {
+            stray: copy(diverged)?,
+            first_epoch: first_epoch.map(|entry| entry.epoch),
+            truncated_in: after.registration().map(|partition| partition.leader_epoch),
+        })))
+    }
+}
+
+/// A copy of truncated records.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Kept {
+    /// The operator must be told of it.
+    SetAside(Stray),
+    Provisional(Provisional),
+}
+
+/// A copy that is needed only if the truncation was stale, and every other copy is lost.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Provisional {
+    stray: Stray,
+    /// The leader epoch of the first truncated record.
+    first_epoch: Option<Epoch>,
+    truncated_in: Option<Epoch>,
+}
+
+impl Provisional {
+    /// Whether a leader that may lack committed records has been elected since the truncation.
+    fn may_be_last_copy(&self, keeping: Option<Keeping>) -> bool {
+        keeping.is_some_and(|keeping| keeping.unclean > self.truncated_in)
+    }
+
+    /// Whether the replica has the records again, or knows that they can never be committed.
+    fn is_obsolete(&self, replica: &Replica) -> bool {
+        let Range { start, end } = self.stray.offsets;
+        let epoch_now = replica.log().epochs.epoch_for_offset(start);
+        let is_replaced =
+            replica.hw() > start && epoch_now.is_some() && epoch_now != self.first_epoch;
+        is_replaced || replica.hw() >= end
+    }
+}
+
+impl<D: Disk> Hosted<D> {
+    /// Tells the operator of each copy that must stay, and deletes those that are obsolete.
+    pub fn tell_strays(&mut self, round: &mut Round<'_>) {
+        for kept in std::mem::take(&mut self.kept) {
+            let stray = match kept {
+                Kept::SetAside(stray) => stray,
+                Kept::Provisional(copy) if copy.may_be_last_copy(self.keeping) => copy.stray,
+                Kept::Provisional(copy) if copy.is_obsolete(self.replica()) => {
+                    self.remove_copy(&copy.stray);
+                    continue;
+                }
+                Kept::Provisional(_) => {
+                    self.kept.push(kept);
+                    continue;
+                }
+            };
+            round.out.push(Output::Event(Event::SetAside { name: self.name.clone(), stray }));
+        }
+    }
+
+    fn remove_copy(&mut self, copy: &Stray) {
+        let Some(own) = self.log().disk().directory() else { return };
+        let removed = stray::remove(&self.name, own, copy);
+        self.check(removed);
     }
 }

@@ -4,11 +4,11 @@
 use super::*;
 use crate::controller::{Controller, Elr};
 use crate::replica::Config;
-use crate::replica::io::FetchResponse;
+use crate::replica::io::{FetchResponse, Notice};
 use crate::storage::disk::{FsDisk, MemDisk};
 use crate::storage::log::LogConfig;
 use crate::storage::log::batch::{self, NewRecord};
-use crate::types::BrokerEpoch;
+use crate::types::{BrokerEpoch, PartitionEpoch};
 use crate::wire::TopicId;
 
 const LEADER: BrokerId = BrokerId(1);
@@ -17,6 +17,15 @@ const LEADER: BrokerId = BrokerId(1);
 /// `response`, or is removed from the partition if `response` is `None`. Returns the record counts
 /// of its log and its stray directory.
 fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bool) -> [u64; 2] {
+    drops_and_then(response, unclean, is_damaged, |_, _| ())
+}
+
+fn drops_and_then(
+    response: Option<FetchResponse>,
+    unclean: Option<Epoch>,
+    is_damaged: bool,
+    then: impl FnOnce(&mut Hosted<FsDisk>, &mut Round<'_>),
+) -> [u64; 2] {
     let (folder, me) = (tempfile::tempdir().unwrap(), BrokerId(2));
     let open = |name| {
         Log::open(FsDisk::open(folder.path().join(name)).unwrap(), LogConfig::default()).unwrap().0
@@ -45,10 +54,11 @@ fn drops(response: Option<FetchResponse>, unclean: Option<Epoch>, is_damaged: bo
     let mut image = Controller::new(vec![LEADER, me], 1, Elr::On).image();
     (image.partition.leader_epoch, image.partition.isr) = (Epoch(1), [LEADER].into());
     image.partition.replicas.retain(|it| *it == LEADER || response.is_some());
-    hosted.step(ReplicaInput::Metadata { now_ms: 0, image }, round);
+    hosted.step(ReplicaInput::Metadata { now_ms: 0, image, notice: Notice::NONE }, round);
     if let Some(ReplicaEffect::SendFetch { fetch, .. }) = hosted.held.pop() {
         hosted.fetched((LEADER, Answer { response, ..Answer::lost((id, fetch)) }, &[]), 0, round);
     }
+    then(&mut hosted, round);
     [hosted.log(), &open("t-0.1-stray")].map(|it| it.leo().0 - it.start().0)
 }
 
@@ -74,7 +84,7 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
     let mut hosted = Hosted::new(((TopicId([1; 16]), 0), ("t".to_owned(), 0)), partition, round);
     let mut image = Controller::new(vec![LEADER], 1, Elr::On).image();
     (image.partition.leader, image.partition.leader_epoch) = (None, Epoch(2));
-    hosted.step(ReplicaInput::Metadata { now_ms: 0, image }, round);
+    hosted.step(ReplicaInput::Metadata { now_ms: 0, image, notice: Notice::NONE }, round);
     assert_eq!(LogReport::of(hosted.replica()).unwrap().epochs, [(Epoch(1), Offset(74))]);
     assert_eq!(hosted.report().holding.unwrap().1.epochs, [(Epoch(1), Offset(93))]);
 }
@@ -85,19 +95,51 @@ fn a_log_is_not_truncated_at_a_damaged_offset() {
 }
 
 #[test]
-fn what_is_dropped_after_an_unclean_election_is_set_aside_and_nothing_else() {
+fn what_is_dropped_after_an_unclean_election_is_set_aside_and_otherwise_only_what_diverged() {
     let response = |error, start, end| Some(response(error, start, end));
     let ways = [
-        ("diverged", response(ErrorCode::None, 0, Some(1)), 1),
-        ("T9, diverged", response(ErrorCode::None, 2, Some(2)), 0),
-        ("T9, on a plain response", response(ErrorCode::None, 3, None), 0),
-        ("out of range", response(ErrorCode::OffsetOutOfRange, 5, None), 0),
-        ("reassigned away", None, 0),
+        ("diverged", response(ErrorCode::None, 0, Some(1)), 1, 2),
+        ("T9, diverged", response(ErrorCode::None, 2, Some(2)), 0, 1),
+        ("T9, on a plain response", response(ErrorCode::None, 3, None), 0, 0),
+        ("out of range", response(ErrorCode::OffsetOutOfRange, 5, None), 0, 0),
+        ("reassigned away", None, 0, 0),
     ];
-    for (way, response, left) in ways {
+    for (way, response, left, diverged) in ways {
         assert_eq!(drops(response.clone(), Some(Epoch(1)), false), [left, 3 - left], "{way}");
-        assert_eq!(drops(response, Some(Epoch(0)), false), [left, 0], "{way}");
+        assert_eq!(drops(response, Some(Epoch(0)), false), [left, diverged], "{way}");
     }
+}
+
+/// Applies epoch 2, in which the follower of [`drops`] leads alone, and commits a record.
+fn commit_another_record(hosted: &mut Hosted<FsDisk>, round: &mut Round<'_>) {
+    let mut image = Controller::new(vec![LEADER, BrokerId(2)], 1, Elr::On).image();
+    let partition = &mut image.partition;
+    (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
+    (partition.leader_epoch, partition.partition_epoch) = (Epoch(2), PartitionEpoch(1));
+    hosted.step(ReplicaInput::Metadata { now_ms: 0, image, notice: Notice::NONE }, round);
+    let bytes = &batch::build(&[NewRecord::default()]).unwrap();
+    let (request, payload) = (RequestId(0), Payload::Produced { bytes, records: 1 });
+    let produce = ReplicaInput::Produce { now_ms: 0, request, acks: 0, records: 1, timeout_ms: 0 };
+    hosted.partition.step(produce, payload, None, &mut |_, _, _| Ok(()), &mut Vec::new());
+    hosted.tell_strays(round);
+}
+
+#[test]
+fn a_truncated_record_is_kept_until_it_cannot_be_the_last_copy_of_a_committed_one() {
+    let diverged = || Some(response(ErrorCode::None, 0, Some(1)));
+    let undecided = drops_and_then(diverged(), None, false, |hosted, round| {
+        hosted.tell_strays(round);
+        assert!(round.out.is_empty(), "most truncations are no cause for a warning");
+    });
+    assert_eq!(undecided, [1, 2]);
+    assert_eq!(drops_and_then(diverged(), None, false, commit_another_record), [2, 0]);
+
+    let after_an_election_by_logs = drops_and_then(diverged(), None, false, |hosted, round| {
+        hosted.keeping.as_mut().unwrap().unclean = Some(Epoch(2));
+        commit_another_record(hosted, round);
+        assert!(matches!(round.out[..], [Output::Event(Event::SetAside { .. })]));
+    });
+    assert_eq!(after_an_election_by_logs, [2, 2]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::storage::log::cleaner::Policy;
 use crate::types::Offset;
 
 /// How long a replica flushes every write after it learns that another replica is about to be
-/// removed. After that removal, this replica may have the only copy of a record.
+/// removed. This is the only protection below metadata version 3, where rule J11 does not apply.
 const REMOVAL_MS: i64 = 10_000;
 
 impl<D: Disk> Hosted<D> {

@@ -14,13 +14,15 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
-use crate::controller::{Controller, ControllerEffect, ControllerInput, RecoveryInput};
+use crate::controller::{
+    Controller, ControllerEffect, ControllerInput, FlushReport, RecoveryInput,
+};
 use crate::replica::Replica;
-use crate::replica::io::{ReplicaEffect, ReplicaInput, RequestId};
+use crate::replica::io::{Notice, ReplicaEffect, ReplicaInput, RequestId};
 use crate::types::{BrokerId, Offset};
 use crate::wire::TopicId;
 pub use event::Event;
-use event::{Compactable, Compacted, Reassigned, Recovering, ReplicaStep};
+use event::{Compactable, Compacted, FlushConfirmed, Reassigned, Recovering, ReplicaStep};
 use file::LogFile;
 pub use file::{End, end_log, file_name, replace_disk};
 use line::{
@@ -163,9 +165,16 @@ impl Watch<'_> {
         let followers = after.leader().into_iter().flat_map(|leader| &leader.isr.followers);
         let followers = followers.map(Follower::of).collect();
         let waiting = after.leader().map_or(0, |leader| leader.waiting.len());
-        let logged =
-            effects.iter().filter(|effect| !matches!(effect, ReplicaEffect::StoreEpochs { .. }));
-        let in_version_2 = Step::express(input, logged.clone());
+        // The offsets and epochs after the step show these two writes. A notice follows from the
+        // controller's events, so the judge derives it and does not rely on the broker's word.
+        let logged = effects.iter().filter(|effect| {
+            !matches!(effect, ReplicaEffect::StoreEpochs { .. } | ReplicaEffect::Flush)
+        });
+        let mut took = input.clone();
+        if let ReplicaInput::Metadata { notice, .. } = &mut took {
+            *notice = Notice::NONE;
+        }
+        let in_version_2 = Step::express(&took, logged.clone());
         let current = Standing::of(after);
 
         let mut writer = self.witness.writer();
@@ -177,7 +186,6 @@ impl Watch<'_> {
         let event = if let Some((took, did)) = in_version_2 {
             Event::Line(Line::Step(Step { of, took, crcs, did, log, followers, waiting, standing }))
         } else {
-            let took = input.clone();
             let did = logged.cloned().collect();
             let step = ReplicaStep { of, took, crcs, did, log, followers, waiting, standing };
             Event::ReplicaStep(step)
@@ -267,6 +275,23 @@ impl Watch<'_> {
     ) {
         let (took, did, shows) = (input.clone(), effects.to_vec(), ControllerState::of(after));
         self.record(Event::Recovering(Recovering { of: self.partition, index, took, did, shows }));
+    }
+
+    /// Records that the command at `index` enabled the rules of metadata version 3.
+    pub fn safeguarded(self, index: u64) {
+        self.record(Event::Safeguarded((self.partition, index)));
+    }
+
+    /// Records that the controller accepted the report in the command at `index`.
+    pub fn flush_confirmed(
+        self,
+        index: u64,
+        took: FlushReport,
+        effects: &[ControllerEffect],
+        after: &Controller,
+    ) {
+        let (of, did, shows) = (self.partition, effects.to_vec(), ControllerState::of(after));
+        self.record(Event::FlushConfirmed(FlushConfirmed { of, index, took, did, shows }));
     }
 
     /// Records that the command at `index` deleted the partition.

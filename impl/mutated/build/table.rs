@@ -74,6 +74,9 @@ rows! {
             self.log.truncate(self.log.hw, effects);
         }\n";
 
+    "stale-log-start" "controller.rs"
+        "safeguards.had_unclean_election = true;" => "safeguards.had_unclean_election = !$on;";
+
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>
         "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {
@@ -137,6 +140,12 @@ rows! {
     "truncation-not-durable" "storage/log.rs"
         "self.disk.append(&segment.log_name, bytes)?;" =>
         "if $on { self.disk.truncate(&segment.log_name, segment.bytes)?; } $was";
+
+    "stale-checkpoint" "storage/log.rs"
+        "if to < self.checkpointed_end" => "$was && !$on";
+
+    "elect-past-emptied-log" "controller/recovery.rs"
+        "let doubts_longer = self.safeguards.is_some()" => "$was && !$on";
 
     "flush-result-without-epoch" "storage/log.rs"
         "self.flushes.iter_mut().for_each(|flush| flush.1 = flush.1.min(self.leo));" =>
@@ -631,6 +640,15 @@ rows! {
 
     "removal-without-leader-epoch" "controller.rs"
         "|| drops {" => "|| drops && !$on {";
+
+    "reassignment-without-flush" "controller.rs"
+        "if self.safeguards.is_none() ||" => "$was $on ||";
+
+    "reassignment-without-flush" "controller/reassignment.rs"
+        "None if self.safeguards.is_some()" => "$was && !$on";
+
+    "reassignment-without-flush" "controller/reassignment.rs"
+        "if self.safeguards.is_none() ||" => "$was $on ||";
 
     "complete-without-whole-target" "controller/reassignment.rs"
         "isr.contains(id) || removing.contains(id)" =>

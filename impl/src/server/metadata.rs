@@ -6,6 +6,7 @@
 
 mod configs;
 mod v2;
+mod v3;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use self::configs::Configs;
 pub(crate) use self::configs::{Edit, Edits, Profile};
 pub(crate) use self::v2::CommandV2;
+pub(crate) use self::v3::CommandV3;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
@@ -530,8 +532,15 @@ impl Metadata {
         let highest_earlier_producer = self.producer_id(self.last_deletion);
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
-        self.recover_by_logs(self.topics[&id].partition_ids(), witness);
+        self.enable_rules(id, 0, witness);
         Ok(Reply::Created(id))
+    }
+
+    /// Gives a topic's partitions from `first` on the rules of the cluster's metadata version.
+    fn enable_rules(&mut self, topic: TopicId, first: usize, witness: Option<&Witness>) {
+        let ids: Vec<_> = self.topics[&topic].partition_ids().skip(first).collect();
+        self.recover_by_logs(ids.clone(), witness);
+        self.safeguard(ids, witness);
     }
 
     fn delete_topic(&mut self, id: TopicId, witness: Option<&Witness>) -> Result<(), Refusal> {
@@ -575,7 +584,7 @@ impl Metadata {
             }
             self.names.insert(topic.name.clone(), id);
             self.topics.insert(id, Arc::new(topic));
-            self.recover_by_logs(self.topics[&id].partition_ids(), None);
+            self.enable_rules(id, 0, None);
         }
         self.legacy = Arc::new(legacy);
         Ok(())
@@ -595,7 +604,7 @@ impl Metadata {
         }
         let added = self.new_partitions((id, count as i32), placement, config, witness)?;
         self.existing(id)?.partitions.extend(added);
-        self.recover_by_logs(self.topics[&id].partition_ids().skip(count), witness);
+        self.enable_rules(id, count, witness);
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Reports this broker's log for each leaderless partition, so that the controller can elect a
-//! leader by comparing the logs (rule Y4). Also warns about partitions that stay leaderless.
+//! leader by comparing the logs (rule Y4). Also reports the logs that are flushed for a
+//! reassignment (rule J12), and warns about partitions that stay leaderless.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::error::ServerError;
-use super::metadata::{CommandV2, Metadata};
+use super::metadata::{CommandV2, CommandV3, Metadata};
 use super::shared::Shared;
 use crate::controller::{Awaited, RecoveryInput};
 use crate::witness::PartitionId;
@@ -31,6 +32,7 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
     loop {
         let metadata = shared.metadata();
         report(&shared, &metadata).await;
+        report_flushes(&shared, &metadata).await;
         tell(&shared, &metadata, &mut waits);
         let is_newer = |now: &Metadata| now.index != metadata.index;
         let has_changed = shared.await_metadata(pause, is_newer).await;
@@ -62,6 +64,23 @@ async fn report(shared: &Shared, metadata: &Metadata) {
     }
     if !inputs.is_empty() {
         shared.propose(&CommandV2::Recover(inputs)).await.ok();
+    }
+}
+
+/// Reports each local log whose flush a reassignment waits for. A lost report is resent on the next
+/// check.
+async fn report_flushes(shared: &Shared, metadata: &Metadata) {
+    let mut partitions = metadata.topics().flat_map(|topic| &topic.partitions);
+    if !partitions.any(|partition| partition.awaits_flush_of(shared.settings.node_id)) {
+        return;
+    }
+    let needed = shared.reports().await.into_iter().filter_map(|replica| {
+        let (id, report) = replica.flush?;
+        metadata.topic(id.0)?.partition(id.1)?.needs_flush(report).then_some((id, report))
+    });
+    let reports: Vec<_> = needed.take(COMMAND_ENTRIES).collect();
+    if !reports.is_empty() {
+        shared.propose(&CommandV3::ConfirmFlushes(reports)).await.ok();
     }
 }
 

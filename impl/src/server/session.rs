@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, LATEST_VERSION, Refusal, Reply, Versioned};
+use super::metadata::{Command, CommandV2, CommandV3, LATEST_VERSION, Refusal, Reply, Versioned};
 use super::shared::{Mail, Shared};
 use super::worker::Proposals;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
@@ -49,8 +49,12 @@ pub async fn join_cluster(
     await_admission(shared).await?;
     warn_of_stale_voters(shared);
     shared.quorum.name_cluster(&cluster_id).await;
-    if may_upgrade(shared).await {
+    let supported = supported_version(shared).await;
+    if (shared.metadata().version() + 1..=supported).contains(&2) {
         insist(shared, &CommandV2::Begin).await?.ok();
+    }
+    if (shared.metadata().version() + 1..=supported).contains(&3) {
+        insist(shared, &CommandV3::Begin).await?.ok();
     }
     if shared.metadata().version() < LATEST_VERSION {
         shared.spawn("upgrade", upgrade(shared.clone()))?;
@@ -70,15 +74,16 @@ fn warn_of_stale_voters(shared: &Shared) {
     }
 }
 
-/// Whether the cluster is below the latest metadata version and every voter supports that version.
-/// Asking the voters is enough, because at version 1 all brokers are voters. In a new cluster, a
-/// voter that does not respond is assumed to support the latest version.
-async fn may_upgrade(shared: &Shared) -> bool {
+/// Returns the highest metadata version that every member of the quorum is known to support. In a
+/// new cluster, a voter that does not respond is assumed to support the latest version.
+async fn supported_version(shared: &Shared) -> u32 {
     let metadata = shared.metadata();
-    let can =
-        |it: &Option<u32>| it.map_or(metadata.brokers().is_empty(), |it| it >= LATEST_VERSION);
-    metadata.version() < LATEST_VERSION
-        && shared.quorum.versions().await.is_some_and(|all| all.iter().all(can))
+    if metadata.version() == LATEST_VERSION {
+        return LATEST_VERSION;
+    }
+    let Some(versions) = shared.quorum.versions().await else { return metadata.version() };
+    let of_absent = if metadata.brokers().is_empty() { LATEST_VERSION } else { metadata.version() };
+    versions.into_iter().map(|version| version.unwrap_or(of_absent)).fold(LATEST_VERSION, u32::min)
 }
 
 async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
@@ -87,8 +92,12 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
             let message = format!("the cluster is at metadata version {LATEST_VERSION}");
             shared.info("metadata-version", json!({"version": LATEST_VERSION}), &message);
             break;
-        } else if may_upgrade(&shared).await {
-            shared.propose(&CommandV2::Begin).await.ok();
+        }
+        let supported = supported_version(&shared).await;
+        match shared.metadata().version() {
+            1 if supported >= 2 => _ = shared.propose(&CommandV2::Begin).await,
+            2 if supported >= 3 => _ = shared.propose(&CommandV3::Begin).await,
+            _ => {}
         }
     }
     Ok(())

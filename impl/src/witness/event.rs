@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PartitionId;
 use super::line::{ControllerState, Decision, Follower, Header, Line, Offsets, Standing};
-use crate::controller::{ControllerEffect, Reassignment, RecoveryInput};
+use crate::controller::{ControllerEffect, FlushReport, Reassignment, RecoveryInput};
 use crate::replica::io::{ReplicaEffect, ReplicaInput};
 use crate::types::{BrokerId, Offset};
 
@@ -48,6 +48,10 @@ pub enum Event {
     /// A replica's step that [`Line::Step`] cannot express, because its input or one of its effects
     /// is newer than version 2.
     ReplicaStep(ReplicaStep),
+    /// The rules of metadata version 3 are enabled for the partition as of this metadata log index.
+    Safeguarded((PartitionId, u64)),
+    /// The controller has accepted a replica's report that it flushes for a reassignment.
+    FlushConfirmed(FlushConfirmed),
     /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
@@ -77,6 +81,19 @@ pub struct Recovering {
     pub of: PartitionId,
     pub index: u64,
     pub took: RecoveryInput,
+    pub did: Vec<ControllerEffect>,
+    pub shows: ControllerState,
+}
+
+/// See [`Event::FlushConfirmed`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct FlushConfirmed {
+    pub of: PartitionId,
+    pub index: u64,
+    pub took: FlushReport,
     pub did: Vec<ControllerEffect>,
     pub shows: ControllerState,
 }
@@ -125,6 +142,8 @@ impl Event {
             Self::Reassigned(Reassigned { of, .. })
             | Self::RecoversByLogs((of, _))
             | Self::Recovering(Recovering { of, .. })
+            | Self::Safeguarded((of, _))
+            | Self::FlushConfirmed(FlushConfirmed { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
             | Self::ReplicaStep(ReplicaStep { of, .. })
@@ -141,6 +160,8 @@ impl Event {
             Self::Reassigned(Reassigned { index, .. })
             | Self::RecoversByLogs((_, index))
             | Self::Recovering(Recovering { index, .. })
+            | Self::Safeguarded((_, index))
+            | Self::FlushConfirmed(FlushConfirmed { index, .. })
             | Self::Compactable(Compactable { index, .. })
             | Self::Line(
                 Line::Created { index, .. }
@@ -175,6 +196,8 @@ impl<'de> Visitor<'de> for ByKind {
             "reassigned" => content.newtype_variant().map(Event::Reassigned),
             "recovers-by-logs" => content.newtype_variant().map(Event::RecoversByLogs),
             "recovering" => content.newtype_variant().map(Event::Recovering),
+            "safeguarded" => content.newtype_variant().map(Event::Safeguarded),
+            "flush-confirmed" => content.newtype_variant().map(Event::FlushConfirmed),
             "compactable" => content.newtype_variant().map(Event::Compactable),
             "compacted" => content.newtype_variant().map(Event::Compacted),
             "removed" => content.newtype_variant().map(Event::Removed),

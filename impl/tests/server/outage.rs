@@ -10,8 +10,11 @@ use tempfile::tempdir;
 
 use crate::cluster::{consume, kill_all, produce, start};
 use crate::operating::{metrics_listeners, run, sums, until};
+use crate::retention::delete;
 use crate::strays::{await_line, member, partition, serve};
-use crate::support::{Process, eventually, signal, skips_without_crash_detection, stop};
+use crate::support::{
+    Client, Process, eventually, klog, signal, skips_without_crash_detection, stop,
+};
 
 /// Starts three brokers, produces two records and kills all the brokers. Returns the brokers and
 /// their metrics addresses.
@@ -87,6 +90,30 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     eventually("nothing waits", || (run(&brokers[1], "elect").0 == 0).then_some(()));
     let _third = started(dir, [2]);
     await_line(dir, &member(2), "orders-0.1-stray");
+}
+
+#[test]
+fn after_a_forced_election_a_replica_fetches_the_offsets_that_it_had_deleted() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (mut cluster, brokers) = start(dir, &["min.insync.replicas=1"]);
+    let leader = produce(&brokers, "old");
+    assert_eq!(delete(&mut Client::to(&brokers[leader].0).connection(), 1, 30_000), Ok(1));
+    kill_all(&mut cluster, &brokers);
+    for index in [0, 1] {
+        fs::remove_dir_all(dir.join(partition(index))).unwrap();
+    }
+    let _two = started(dir, [0, 1]);
+    until(&brokers[0], &json!({"leader": null, "log_ends": [0, 0, null]}));
+    eventually("it elects", || {
+        (run(&brokers[0], "elect orders --accept-loss").0 == 0).then_some(())
+    });
+    produce(&brokers[..2], "acknowledged-later");
+
+    let _third = started(dir, [2]);
+    until(&brokers[0], &json!({"isr": [1, 2, 3]}));
+    let (_, records, _) = klog(dir, &["dump-log", &partition(2), "--records"]);
+    assert!(records.contains("acknowledged-later"), "{records}");
 }
 
 /// The paused broker's port stays open, so the metadata lists that broker as the leader until its

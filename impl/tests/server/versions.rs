@@ -81,7 +81,7 @@ impl StateMachine for Later {
     }
 }
 
-const OF_VERSION_3: &str = r#"{"metadata-version-3":"begin"}"#;
+const OF_VERSION_4: &str = r#"{"metadata-version-4":"begin"}"#;
 
 fn later_release(fleet: &Fleet, id: u64) -> Quorum {
     let address = |id: u64| fleet.addresses[&id][1].clone();
@@ -89,7 +89,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
         id,
         voters: fleet.voters.iter().map(|&id| (id, address(id))).collect(),
         cluster: None,
-        version: 3,
+        version: 4,
         listen: address(id),
         address: address(id),
         folder: fleet.dir.path().join("later"),
@@ -103,7 +103,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
 fn a_command_that_cannot_be_applied_is_not_appended() {
     let fleet = Fleet::started(CURRENT);
     let observer = later_release(&fleet, 4);
-    for command in [OF_VERSION_3, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
+    for command in [OF_VERSION_4, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
         let why = block_on(observer.propose(command.into(), PATIENCE)).unwrap_err().0;
         assert!(why.contains("has refused the command"), "{why}");
     }
@@ -115,8 +115,8 @@ fn a_broker_that_meets_a_later_version_stops_alone() {
     let mut fleet = Fleet::new(CURRENT);
     fleet.voters = vec![1];
     let voter = later_release(&fleet, 1);
-    block_on(voter.propose(OF_VERSION_3.into(), PATIENCE)).unwrap();
+    block_on(voter.propose(OF_VERSION_4.into(), PATIENCE)).unwrap();
     let (code, _, error) = klog(fleet.dir.path(), &["serve", "--config", &fleet.configure(2)]);
-    assert!(code == 2 && error.contains("applies up to 2; upgrade this broker"), "{error}");
-    block_on(voter.propose(OF_VERSION_3.into(), PATIENCE)).unwrap();
+    assert!(code == 2 && error.contains("applies up to 3; upgrade this broker"), "{error}");
+    block_on(voter.propose(OF_VERSION_4.into(), PATIENCE)).unwrap();
 }

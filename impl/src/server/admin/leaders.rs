@@ -121,6 +121,9 @@ async fn elect_anyway(changes: &Changes<'_>, id: PartitionId) -> Outcome<()> {
     }
 }
 
+/// How long a reassignment request waits for the brokers that keep a replica.
+const RESPONSE_TIME: Duration = Duration::from_secs(2);
+
 pub async fn alter_reassignments(
     shared: &Shared,
     request: &wire::AlterPartitionReassignmentsRequest<'_>,
@@ -136,6 +139,8 @@ pub async fn alter_reassignments(
         }
         outcomes.push(of_topic);
     }
+    // A client expects a removal that needs no copying to be done when it gets the response.
+    shared.await_metadata(RESPONSE_TIME, |now| !awaits_flush(now, request)).await;
     let topics = request.topics.iter().zip(&outcomes).map(|(topic, outcomes)| {
         let partitions = topic.partitions.iter().zip(outcomes).map(|(it, outcome)| {
             let (error, error_message) = status(outcome);
@@ -149,6 +154,19 @@ pub async fn alter_reassignments(
         error: ErrorCode::None,
         error_message: None,
         topics: topics.collect(),
+    })
+}
+
+/// Whether one of the requested reassignments waits only for a flush (rule J12).
+fn awaits_flush(
+    metadata: &Metadata,
+    request: &wire::AlterPartitionReassignmentsRequest<'_>,
+) -> bool {
+    request.topics.iter().any(|asked| {
+        let Some(topic) = metadata.topic_named(asked.name) else { return false };
+        let mut partitions =
+            asked.partitions.iter().filter_map(|one| topic.partition(one.partition));
+        partitions.any(|partition| !partition.relied_on().is_empty())
     })
 }
 
@@ -172,7 +190,7 @@ async fn reassign(
     let partition = (topic.id, asked.partition);
     let command = Command::Reassign { partition, target };
     for broker in relied_on(changes.draft()?, partition, &command).unwrap_or_default() {
-        if !serves(changes.shared, broker, partition, Duration::from_secs(2)).await {
+        if !serves(changes.shared, broker, partition, RESPONSE_TIME).await {
             let message = format!(
                 "not done, since it would delete a replica while broker {broker}, which keeps \
                  one, does not respond; try again"
@@ -183,13 +201,17 @@ async fn reassign(
     changes.make(command).await
 }
 
-/// If the reassignment would remove a replica at once, returns the ISR that would remain. The
-/// caller must check that those brokers still serve the partition, or the removed replica could be
-/// the last copy. (A broker that has lost its disk stays in the ISR until its session expires.)
+/// If the reassignment would remove a replica without copying, returns the ISR that would remain.
+/// The caller checks that those brokers still serve the partition. Otherwise the reassignment would
+/// wait for them, or below metadata version 3 remove what may be the last copy.
 fn relied_on(metadata: &Metadata, id: PartitionId, command: &Command) -> Option<Vec<BrokerId>> {
     let mut after = metadata.clone();
     after.apply(metadata.index + 1, command.clone(), None).ok()?;
     let [old, new] = [metadata, &after].map(|it| it.topic(id.0)?.partition(id.1));
+    let flushing = new?.relied_on();
+    if !flushing.is_empty() {
+        return Some(flushing.into_iter().collect());
+    }
     let (old, new) = (old?.partition(), new?.partition());
     let removes = old.replicas.iter().any(|it| !new.replicas.contains(it));
     removes.then(|| new.isr.iter().copied().collect())

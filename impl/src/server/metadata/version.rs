@@ -7,12 +7,12 @@ use std::io;
 
 use serde::Serialize;
 
-use super::{Command, CommandV2, Metadata, Refusal, Reply, refuse};
+use super::{Command, CommandV2, CommandV3, Metadata, Refusal, Reply, refuse};
 use crate::types::ErrorCode;
 use crate::witness::Witness;
 
 /// The highest metadata version that this release supports.
-pub const LATEST_VERSION: u32 = 2;
+pub const LATEST_VERSION: u32 = 3;
 
 const WRAPPER: &str = "{\"metadata-version-";
 
@@ -43,6 +43,14 @@ impl Versioned for CommandV2 {
     }
 }
 
+impl Versioned for CommandV3 {
+    const VERSION: u32 = 3;
+
+    fn needs(&self) -> u32 {
+        if *self == Self::Begin { 2 } else { 3 }
+    }
+}
+
 fn wrap(version: u32, body: &impl Serialize) -> Vec<u8> {
     let body = serde_json::to_string(body).expect("plain data");
     if version == 1 { body } else { format!("{WRAPPER}{version}\":{body}}}") }.into_bytes()
@@ -69,8 +77,8 @@ fn unknown(error: impl std::fmt::Display) -> io::Error {
 }
 
 impl Metadata {
-    /// Returns the metadata version, which selects the commands and rules in effect. It is 1 until
-    /// every broker supports version 2.
+    /// Returns the metadata version, which selects the commands and rules in effect. It rises once
+    /// every broker supports the next version.
     pub fn version(&self) -> u32 {
         self.version
     }
@@ -99,9 +107,17 @@ impl Metadata {
         if version == 1 {
             return Ok(self.apply(index, serde_json::from_slice(body).map_err(unknown)?, witness));
         }
-        let command: CommandV2 = serde_json::from_slice(body).map_err(unknown)?;
+        if version == 2 {
+            let command: CommandV2 = serde_json::from_slice(body).map_err(unknown)?;
+            self.index = index;
+            return Ok(self
+                .require(command.needs())
+                .and_then(|()| self.apply_v2(command, witness)));
+        }
+        let command: CommandV3 = serde_json::from_slice(body).map_err(unknown)?;
         self.index = index;
-        Ok(self.require(command.needs()).and_then(|()| self.apply_v2(command, witness)))
+        let applied = self.require(command.needs()).map(|()| self.apply_v3(command, witness));
+        Ok(applied.map(|()| Reply::Done))
     }
 
     pub(crate) fn to_snapshot(&self) -> Vec<u8> {

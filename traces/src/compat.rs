@@ -9,6 +9,7 @@ pub mod acks;
 pub mod action;
 mod convert;
 pub mod ghost;
+pub mod message;
 pub mod progress;
 pub mod property;
 pub mod trace;
@@ -26,20 +27,6 @@ pub use view::{
     BrokerView, ClusterView, ControllerView, EpochStart, Life, ProcessState, Record, Role, World,
     open_world,
 };
-
-pub mod message {
-    pub use crate::open::message::*;
-
-    #[deprecated(note = "renamed to `ClientResponse`")]
-    pub type ClientAnswer = ClientResponse;
-
-    impl Message {
-        #[deprecated(note = "renamed to `is_error`")]
-        pub fn refuses(&self) -> bool {
-            self.is_error()
-        }
-    }
-}
 
 pub mod told {
     pub use super::check_header;

@@ -5,27 +5,19 @@ use crate::open::bounds::{Elr, Unclean};
 use crate::open::ghost::Ghost;
 use crate::open::message::{ClientResponse, Image};
 use crate::open::view::{
-    BrokerState, BrokerView, ClusterView, ControllerView, FollowerState, Policy, ProcessState,
-    Proposal, Record, Role, Session,
+    BrokerState, BrokerView, ClusterView, ControllerView, FollowerState, Policy, Proposal, Record,
+    Role, Session,
 };
 
 /// Two brokers that violate nothing: b1 leads in epoch 1, both hold two committed records.
 pub fn healthy() -> ClusterView {
     let follower = BrokerView {
-        life: ProcessState::Up,
-        broker_epoch: 2,
         role: Role::Follower { epoch: 1, leader: Some(1), truncating: false },
         partition_epoch: 1,
         log: vec![(0, 1).into(), (1, 2).into()],
-        log_start: 0,
         epochs: vec![(0, 0).into(), (1, 1).into()],
         hw: 1,
-        hw_checkpoint: 0,
-        proposed_at: None,
-        waiting: Vec::new(),
-        diverged: None,
-        cut_off: Vec::new(),
-        flushing: None,
+        ..BrokerView::new(2)
     };
     let registered = |epoch| BrokerState { epoch, state: Session::Active };
     let brokers = vec![registered(1), registered(2)];
@@ -54,6 +46,7 @@ pub fn healthy() -> ClusterView {
         min_isr: 2,
         brokers,
         assignment: None,
+        had_unclean_election: false,
     };
     let controller = ControllerView::new(image, 2);
     let policy = Policy { elr: Elr::On, unclean: Unclean::Forbidden };

@@ -139,6 +139,7 @@ pub struct Envelope {
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Image {
     /// The leader; none while the partition is offline.
     pub leader: Option<Node>,
@@ -160,9 +161,36 @@ pub struct Image {
     /// no reassignment is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assignment: Option<Assignment>,
+    /// Whether the partition has ever had an unclean election (rule T11).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub had_unclean_election: bool,
 }
 
 impl Image {
+    /// The first image of a partition. Every replica is in the ISR, and the first one leads.
+    pub fn new(assignment: Assignment, min_isr: u8, brokers: Vec<BrokerState>) -> Self {
+        let mut isr = assignment.replicas.clone();
+        isr.sort_unstable();
+        Self {
+            leader: assignment.replicas.first().copied(),
+            leader_epoch: 0,
+            partition_epoch: 0,
+            isr,
+            elr: Vec::new(),
+            last_leader: None,
+            min_isr,
+            assignment: assignment.unless_all(brokers.len() as Node),
+            brokers,
+            had_unclean_election: false,
+        }
+    }
+
+    /// Whether the broker is in the ISR or the ELR, and so may win a clean election.
+    #[inline]
+    pub fn is_candidate(&self, broker: Node) -> bool {
+        self.isr.contains(&broker) || self.elr.contains(&broker)
+    }
+
     /// Whether this broker has a replica, and is not still being added.
     pub fn is_settled_replica(&self, n: Node) -> bool {
         self.assignment

@@ -17,6 +17,7 @@ use crate::open::trace::{CommittedRecord, Start, Step};
     Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct BrokerView {
     /// Whether the process runs.
     pub life: ProcessState,
@@ -56,9 +57,42 @@ pub struct BrokerView {
     /// or above the flush's `uncut` offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flushing: Option<PendingFlush>,
+    /// Whether the broker flushes every append, because a reassignment is about to drop another
+    /// replica (rule J11).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub flushes_appends: bool,
+    /// The records below this offset were flushed for a reassignment, and survive a power loss.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub flushed: u8,
+    /// Whether the follower's log start may date from before an unclean election (rule T11).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub doubts_log_start: bool,
 }
 
 impl BrokerView {
+    /// A running broker with an empty log, which has applied no metadata.
+    pub fn new(broker_epoch: u8) -> Self {
+        Self {
+            life: ProcessState::Up,
+            broker_epoch,
+            role: Role::None,
+            partition_epoch: 0,
+            log: Vec::new(),
+            log_start: 0,
+            epochs: Vec::new(),
+            hw: 0,
+            hw_checkpoint: 0,
+            proposed_at: None,
+            waiting: Vec::new(),
+            diverged: None,
+            cut_off: Vec::new(),
+            flushing: None,
+            flushes_appends: false,
+            flushed: 0,
+            doubts_log_start: false,
+        }
+    }
+
     /// Returns the records at or above the log start offset, each with its offset.
     pub fn records(&self) -> impl Iterator<Item = (usize, &Record)> {
         self.log.iter().enumerate().skip(self.log_start.into())
@@ -419,6 +453,16 @@ pub trait World {
     /// Whether a broker that has lost power never wins a clean election. A power loss then excuses
     /// no record by itself, however many copies it destroys.
     fn elects_only_intact_logs(&self) -> bool {
+        false
+    }
+    /// Whether a replica is dropped only once the remaining ones have flushed (rule J12). A
+    /// reassignment then excuses no record.
+    fn drops_after_flush(&self) -> bool {
+        false
+    }
+    /// Whether the truncation of a last copy violates `no-stale-truncation` alone, and no longer
+    /// `one-copy-suffices` as well.
+    fn names_stale_truncation(&self) -> bool {
         false
     }
     /// The offset below which consumers may read from this broker.

@@ -1,5 +1,8 @@
 //! Conversion between the closed types of a release and the open ones.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 /// A closed type of a release, which stands for an open type.
 pub trait Released: Sized {
     /// The open type.
@@ -59,6 +62,30 @@ impl<T: Released> Released for Box<T> {
 
     fn from_open(open: &Self::Open) -> Self {
         Box::new(T::from_open(open))
+    }
+}
+
+impl<T: Released> Released for Arc<T> {
+    type Open = Arc<T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        Arc::new(T::to_open(self))
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        Arc::new(T::from_open(open))
+    }
+}
+
+impl<Key: Copy + Ord, T: Released> Released for BTreeMap<Key, T> {
+    type Open = BTreeMap<Key, T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        self.iter().map(|(key, value)| (*key, value.to_open())).collect()
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        open.iter().map(|(key, value)| (*key, released(value))).collect()
     }
 }
 
@@ -198,3 +225,17 @@ macro_rules! closed_table {
 }
 
 pub(super) use closed_table;
+
+/// Gives a closed type the methods of its open type that take and return no closed type.
+macro_rules! same_methods {
+    ($name:ident: $(fn $method:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {
+        impl $name {$(
+            #[inline]
+            pub fn $method(&self $(, $arg: $type)*) -> $result {
+                $crate::Released::to_open(self).$method($($arg),*)
+            }
+        )*}
+    };
+}
+
+pub(super) use same_methods;

@@ -1,4 +1,5 @@
-//! The closed trace, which has formats 1 and 2. A trace of format 3 loses its last known ELR.
+//! The closed trace, which has formats 1 and 2. A trace of format 3 loses its last known ELR, and
+//! one of format 4 is refused.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +45,7 @@ crate::closed! {
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
     #[serde(deny_unknown_fields)]
     pub struct Start for open::Start {
-        brokers: BTreeMap<Node, BrokerView>,
+        brokers: BTreeMap<Node, BrokerView> as open,
         controller: ControllerView as open,
         in_flight: Vec<Envelope>,
     }
@@ -56,7 +57,7 @@ crate::closed! {
     pub struct Step for open::Step {
         step: usize,
         action: Action as open,
-        brokers: BTreeMap<Node, BrokerView>,
+        brokers: BTreeMap<Node, BrokerView> as open,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         controller: Option<ControllerView> as open,
         sent: Vec<Envelope>,
@@ -110,11 +111,19 @@ impl Released for Trace {
 
 impl Trace {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, TraceError> {
-        Ok(released(&open::Trace::from_bytes(bytes)?))
+        Self::of_file(&open::Trace::from_bytes(bytes)?)
     }
 
     pub fn parse(text: &str) -> Result<Self, TraceError> {
-        Ok(released(&open::Trace::parse(text)?))
+        Self::of_file(&open::Trace::parse(text)?)
+    }
+
+    fn of_file(trace: &open::Trace) -> Result<Self, TraceError> {
+        if trace.header.version <= open::LAST_KNOWN_ELR_VERSION {
+            return Ok(released(trace));
+        }
+        let what = format!("version {} is newer than the closed `Trace`", trace.header.version);
+        Err(TraceError { line: 1, column: 0, what, remedy: "read it with `open::Trace`" })
     }
 
     pub fn needed_version(&self) -> u32 {

@@ -1,16 +1,17 @@
-//! The closed state of the controller, which has no last known ELR, and the worlds that hold it.
+//! The closed states of a broker and of the controller, and the worlds that hold them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::action::Node;
+use super::convert::same_methods;
 use super::trace::Start;
 use super::{Acks, Action, ClientResponse, Ghost, Image, Released, Step, released};
-use crate::open;
 pub use crate::open::view::{
-    BrokerState, BrokerView, DelayedProduce, EpochStart, FetchRecency, FollowerState, Outcome,
-    PendingFlush, Policy, ProcessState, ProcessState as Life, Proposal, Record, Role, Session,
+    BrokerState, DelayedProduce, EpochStart, FetchRecency, FollowerState, Outcome, PendingFlush,
+    Policy, ProcessState, ProcessState as Life, Proposal, Record, Role, Session,
 };
+use crate::open::{self, is_default};
 
 #[deprecated(note = "renamed to `PendingFlush`")]
 pub type Flushing = PendingFlush;
@@ -28,11 +29,58 @@ crate::closed! {
     #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
     #[derive(Serialize, Deserialize, JsonSchema)]
     #[serde(deny_unknown_fields)]
+    pub struct BrokerView for open::BrokerView {
+        life: ProcessState,
+        broker_epoch: u8,
+        role: Role,
+        partition_epoch: u8,
+        log: Vec<Record>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        log_start: u8,
+        epochs: Vec<EpochStart>,
+        hw: u8,
+        hw_checkpoint: u8,
+        proposed_at: Option<(u8, u8)>,
+        waiting: Vec<DelayedProduce>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        diverged: Option<EpochStart>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        cut_off: Vec<Record>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        flushing: Option<PendingFlush>,
+    } else {
+        flushes_appends: false,
+        flushed: 0,
+        doubts_log_start: false,
+    }
+}
+
+same_methods! {
+    BrokerView:
+    fn known_min_isr(brokers: Node) -> Option<u8>;
+    fn leads() -> Option<u8>;
+}
+
+impl BrokerView {
+    pub fn records(&self) -> impl Iterator<Item = (usize, &Record)> {
+        self.log.iter().enumerate().skip(self.log_start.into())
+    }
+
+    #[inline]
+    pub fn first_difference(&self, other: &Self, upto: u8) -> Option<usize> {
+        self.to_open().first_difference(&other.to_open(), upto)
+    }
+}
+
+crate::closed! {
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    #[derive(Serialize, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields)]
     pub struct ControllerView for open::ControllerView {
-        image: Image,
+        image: Image as open,
         last_broker_epoch: u8,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        old: Option<Image>,
+        old: Option<Image> as open,
     } else {
         last_known_elr: Vec::new(),
     }
@@ -99,6 +147,7 @@ pub fn open_world(world: &impl World) -> impl open::World {
 /// A closed world as an open one.
 pub(super) struct Opened<'a, W> {
     world: &'a W,
+    brokers: Vec<open::BrokerView>,
     controller: open::ControllerView,
     ghost: open::Ghost,
     pub(super) acks: &'a [Acks],
@@ -108,7 +157,9 @@ pub(super) struct Opened<'a, W> {
 impl<'a, W: World> Opened<'a, W> {
     pub(super) fn new(world: &'a W) -> Self {
         let controller = world.controller().to_open();
-        Self { world, controller, ghost: world.ghost().to_open(), acks: &[Acks::All], appended: 0 }
+        let brokers = (1..=world.brokers()).map(|n| world.broker(n).to_open()).collect();
+        let ghost = world.ghost().to_open();
+        Self { world, brokers, controller, ghost, acks: &[Acks::All], appended: 0 }
     }
 }
 
@@ -121,6 +172,10 @@ macro_rules! forward {
 }
 
 impl<W: World> open::World for Opened<'_, W> {
+    fn broker(&self, broker: Node) -> &open::BrokerView {
+        &self.brokers[usize::from(broker) - 1]
+    }
+
     fn controller(&self) -> &open::ControllerView {
         &self.controller
     }
@@ -139,7 +194,6 @@ impl<W: World> open::World for Opened<'_, W> {
 
     forward! {
         brokers() -> Node;
-        broker(broker) -> &BrokerView;
         policy() -> Policy;
         is_up(broker) -> bool;
         log(broker) -> &[Record];
@@ -169,14 +223,14 @@ impl Released for ClusterView {
 
     fn to_open(&self) -> Self::Open {
         let mut view =
-            Self::Open::new(self.brokers.clone(), self.controller.to_open(), self.policy);
+            Self::Open::new(self.brokers.to_open(), self.controller.to_open(), self.policy);
         view.ghost = self.ghost.to_open();
         view
     }
 
     fn from_open(open: &Self::Open) -> Self {
         Self {
-            brokers: open.brokers.clone(),
+            brokers: released(&open.brokers),
             controller: released(&open.controller),
             policy: open.policy,
             ghost: released(&open.ghost),

@@ -16,7 +16,8 @@ pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     let mut promised = ghost.surviving().filter(|record| !may_elect_any || ghost.covers(*record));
     promised.find(|&record| {
         let has = |n: Node| ghost.has_copy(world.broker(n), record);
-        let is_kept = |n: Node| has(n) && world.controller().image.is_settled_replica(n);
+        let is_settled = |n: Node| world.controller().image.is_settled_replica(n);
+        let is_kept = |n: Node| has(n) && (world.drops_after_flush() || is_settled(n));
         !world.nodes().any(has)
             || world.nodes().any(|n| world.leads_now(n) && !has(n)) && world.nodes().any(is_kept)
     })

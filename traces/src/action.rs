@@ -166,6 +166,9 @@ pub enum Action {
     /// leader. Batches may arrive in any order and more than once. The batch has sequence number
     /// `value - 1` and uses acks=all (rules A8, A9).
     Send { broker: Node, value: u8 },
+    /// The replicas that remain after a reassignment report that they flush, and the controller
+    /// drops the others (rule J12).
+    CompleteReassignment,
 }
 
 impl Action {
@@ -205,6 +208,7 @@ impl Action {
         "reassign",
         "send",
         "elect-by-logs",
+        "complete-reassignment",
     ];
 
     /// Index of this action's kind in [`Action::KINDS`].
@@ -245,6 +249,7 @@ impl Action {
             Self::Reassign { .. } => 31,
             Self::Send { .. } => 32,
             Self::ElectByLogs => 33,
+            Self::CompleteReassignment => 34,
         }
     }
 
@@ -279,6 +284,7 @@ impl Action {
             | Self::ClockSetback
             | Self::ControllerFailover
             | Self::ElectByLogs
+            | Self::CompleteReassignment
             | Self::StepDown => [None, None],
             Self::Reset { one, other }
             | Self::DeliverFetch { from: one, to: other, .. }
@@ -385,6 +391,12 @@ impl fmt::Display for Action {
             Self::Flush { broker } => write!(f, "b{broker} begins to flush its log"),
             Self::Reassign { to: BrokerSet::EMPTY } => write!(f, "the reassignment is cancelled"),
             Self::Reassign { to } => write!(f, "the partition is reassigned to {to}"),
+            Self::CompleteReassignment => {
+                write!(
+                    f,
+                    "the remaining replicas have flushed, and the controller drops the others"
+                )
+            }
             Self::Send { broker, value } => {
                 write!(f, "idempotent producer sends value {value} to b{broker}")
             }

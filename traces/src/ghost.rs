@@ -187,10 +187,11 @@ impl Ghost {
         let is_unclean = match new.leader.filter(|_| elects) {
             Some(leader) if action == Action::ElectByLogs => {
                 // A former leader that a reassignment has removed may still commit records, but the
-                // controller does not see that broker's log. So the election also counts as unclean
-                // if a removed replica still has records.
+                // controller does not see that broker's log. Unless the remaining replicas have
+                // flushed those records, the election may lose them.
                 let is_unheard = |n: Node| !new.is_replica(n) && !after.log(n).is_empty();
-                !self.is_complete(after.broker(leader)) || after.nodes().any(is_unheard)
+                !self.is_complete(after.broker(leader))
+                    || !after.drops_after_flush() && after.nodes().any(is_unheard)
             }
             Some(_) => is_unclean(old, new, unclean_registration(before, action), after.policy()),
             None => false,
@@ -272,23 +273,17 @@ impl Ghost {
         self.dishonest |= !replicated || !acker.iter().any(own) || is_other;
     }
 
-    /// Forgets each committed record whose last copy a power loss or a reassignment destroyed in
-    /// this step. A reassignment is the cause if the copy was on a replica that has been removed or
-    /// is still being added.
+    /// Forgets each committed record whose last copy this step destroyed, if that is exempt.
     fn forget_destroyed<W: World>(&mut self, before: &W, after: &W, action: Action) {
-        let image = &after.controller().image;
-        let is_power_loss = matches!(action, Action::PowerLoss { .. });
         for record in self.surviving().collect::<Vec<_>>() {
             let has_copy = |world: &W, n: Node| self.has_copy(world.broker(n), record);
-            let is_excused = |n: Node| is_power_loss || !image.is_settled_replica(n);
-            let is_gone = !after.nodes().any(|n| has_copy(after, n));
-            if is_gone && before.nodes().any(|n| has_copy(before, n) && is_excused(n)) {
+            if after.nodes().any(|n| has_copy(after, n)) {
+                continue;
+            }
+            let mut holders = before.nodes().filter(|n| has_copy(before, *n));
+            if let Some(reason) = holders.find_map(|holder| excuse(after, action, holder)) {
                 self.surviving[usize::from(record.0)] = None;
-                self.exempt(if is_power_loss {
-                    Exemption::LastCopyLostPower
-                } else {
-                    Exemption::LastCopyReassigned
-                });
+                self.exempt(reason);
             }
         }
     }
@@ -382,6 +377,19 @@ impl Ghost {
             held.push(by);
         }
         self.held = held;
+    }
+}
+
+/// Returns why `one-copy-suffices` leaves out a last copy that `holder` has lost in this step.
+fn excuse<W: World>(world: &W, action: Action, holder: Node) -> Option<Exemption> {
+    let is_moving = !world.controller().image.is_settled_replica(holder);
+    match action {
+        Action::PowerLoss { .. } => Some(Exemption::LastCopyLostPower),
+        _ if is_moving && !world.drops_after_flush() => Some(Exemption::LastCopyReassigned),
+        Action::DeliverFetchAnswer { .. } if world.names_stale_truncation() => {
+            Some(Exemption::StaleTruncation)
+        }
+        _ => None,
     }
 }
 

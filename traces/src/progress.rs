@@ -66,7 +66,7 @@ const DELIVERIES: [&str; 9] = [
 ];
 
 /// [`DELIVERIES`] and the steps that recover from a disruption.
-const RECOVERY: [&str; 15] = [
+const RECOVERY: [&str; 16] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -82,6 +82,7 @@ const RECOVERY: [&str; 15] = [
     "tick",
     "elect-by-logs",
     "step-down",
+    "complete-reassignment",
 ];
 
 impl Progress {

@@ -7,7 +7,8 @@ use std::fmt;
 
 use crate::open::acks::{given_up, weak_acks};
 use crate::open::action::{Acks, Node};
-use crate::open::bounds::{Bounds, Elr};
+use crate::open::bounds::{Bounds, Elr, Unclean};
+use crate::open::ghost::Exemption;
 use crate::open::view::{BrokerView, Record, Role, World};
 
 /// When a search for all properties includes this one. A search can always ask for it alone.
@@ -494,8 +495,8 @@ properties! {
     OneCopySuffices {
         id: "one-copy-suffices",
         sentence: "a committed record is in some log and in every current leader's, however many \
-            brokers fail, unless a power loss or a reassignment took its last copy from the \
-            replicas, or an operator allowed an unclean election",
+            brokers fail, unless a power loss took its last copy, or an operator allowed an \
+            unclean election",
         checked: Checked::If(|bounds| bounds.elr == Elr::On),
         within_claim_only: false,
         check: |world| {
@@ -546,6 +547,26 @@ properties! {
             SeenMissing { leader: Node, offset: u8, value: u8 } =>
                 "consumers could read value {value} at offset {offset} and the current leader \
                  b{leader} does not have it there",
+        },
+    }
+
+    NoStaleTruncation {
+        id: "no-stale-truncation",
+        sentence: "no follower truncates the last copy of a committed record on the response of a \
+            deposed leader",
+        checked: Checked::If(|bounds| {
+            bounds.elr == Elr::On && bounds.unclean == Unclean::Forbidden
+        }),
+        within_claim_only: false,
+        check: |world| {
+            let ghost = world.ghost();
+            let has_copy = |record| world.nodes().any(|n| ghost.has_copy(world.broker(n), record));
+            let is_gone = ghost.has_exempted(Exemption::StaleTruncation)
+                || !world.names_stale_truncation() && !ghost.surviving().all(has_copy);
+            is_gone.then_some(Reason::LastCopyTruncated)
+        },
+        reasons: {
+            LastCopyTruncated => "a follower has truncated the last copy of a committed record",
         },
     }
 }

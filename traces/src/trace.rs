@@ -24,9 +24,11 @@ pub const VERSION: u32 = 1;
 /// The format version of a trace that depends on klog's recovery rules. Its fields are the same as
 /// in [`VERSION`].
 pub const RECOVERY_VERSION: u32 = 2;
-/// The format version of a trace in which the controller has a last known ELR, and the newest
-/// version that this crate reads.
+/// The format version of a trace in which the controller has a last known ELR.
 pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
+/// The format version of a trace that depends on rules D8, J11, J12, T11 or Y9, and the newest
+/// version that this crate reads.
+pub const LATEST_VERSION: u32 = 4;
 
 /// How formats 1 and 2 write [`Action::ElectByLogs`].
 const FORMER_ELECTION: Action = Action::Tick { broker: CONTROLLER };
@@ -66,8 +68,9 @@ pub enum Expect {
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
-    /// The format version: 3 if the controller ever has a last known ELR, or else 2 if the trace
-    /// depends on klog's recovery rules, and otherwise 1.
+    /// The format version. It is the highest that applies: 4 if the trace depends on the rules of
+    /// [`LATEST_VERSION`], 3 if the controller ever has a last known ELR, 2 if the trace depends on
+    /// klog's recovery rules, and otherwise 1.
     pub version: u32,
     /// The protocol that the model ran, as in `check list protocols`.
     pub protocol: String,
@@ -297,7 +300,13 @@ impl Trace {
 
     /// Returns the format version in which to record this trace. The trace depends on the recovery
     /// rules if the ISR and ELR are ever both empty, or if an ELR member restarts after a crash.
+    ///
+    /// The steps do not always show under which rules a reassignment was recorded, so the recorder
+    /// asks for [`LATEST_VERSION`] in the header.
     pub fn needed_version(&self) -> u32 {
+        if self.header.version == LATEST_VERSION && self.meets_latest_rules() {
+            return LATEST_VERSION;
+        }
         if self.has_last_known_elr() {
             return LAST_KNOWN_ELR_VERSION;
         }
@@ -313,6 +322,39 @@ impl Trace {
             meets
         });
         if meets_recovery { RECOVERY_VERSION } else { VERSION }
+    }
+
+    fn meets_latest_rules(&self) -> bool {
+        let has = |is_it: fn(&Action) -> bool| self.steps.iter().any(|step| is_it(&step.action));
+        let deletes = has(|action| matches!(action, Action::DeleteRecords { .. }));
+        self.reassigns_or_elects_uncleanly()
+            || self.ends_a_log_below_its_checkpoint()
+            || deletes && has(|action| *action == Action::ElectByLogs)
+    }
+
+    fn ends_a_log_below_its_checkpoint(&self) -> bool {
+        let mut checkpoints = BTreeMap::new();
+        self.steps.iter().flat_map(|step| &step.brokers).any(|(broker, view)| {
+            let before = checkpoints.insert(broker, view.hw_checkpoint).unwrap_or(0);
+            usize::from(before) > view.log.len()
+        })
+    }
+
+    fn reassigns_or_elects_uncleanly(&self) -> bool {
+        let mut before = &self.start.controller.image;
+        self.steps.iter().any(|step| {
+            let after = step.controller.as_ref().map_or(before, |controller| &controller.image);
+            let is_outside = after.leader.is_some_and(|leader| !before.is_candidate(leader));
+            before = after;
+            matches!(step.action, Action::Reassign { .. })
+                || is_outside && step.action != Action::ElectByLogs
+        })
+    }
+
+    /// Whether the trace would depend on the rules of [`LATEST_VERSION`], but was recorded without
+    /// them. It then shows klog at a metadata version below 3.
+    pub fn lacks_latest_rules(&self) -> bool {
+        self.header.version < LATEST_VERSION && self.meets_latest_rules()
     }
 
     fn has_last_known_elr(&self) -> bool {
@@ -444,9 +486,9 @@ fn parse_header(line: &str) -> Result<Header, TraceError> {
             let what = format!("format `{}`, expected `{FORMAT}`", label.format);
             return fail(what, "name a trace written by `check record`");
         }
-        if !(VERSION..=LAST_KNOWN_ELR_VERSION).contains(&label.version) {
+        if !(VERSION..=LATEST_VERSION).contains(&label.version) {
             let what = format!(
-                "version {}, this program reads versions {VERSION} to {LAST_KNOWN_ELR_VERSION}",
+                "version {}, this program reads versions {VERSION} to {LATEST_VERSION}",
                 label.version
             );
             return fail(what, "use the program that wrote it, or record it again");

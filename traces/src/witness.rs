@@ -396,9 +396,13 @@ witnesses! {
 
     Reassigned {
         id: "reassigned",
-        sentence: "a reassignment completes, because a replica joins the ISR",
+        sentence: "a reassignment completes in a later step than the one that began it",
         occurs: |step| {
-            matches!(step.action, Action::DeliverAlterPartition { .. })
+            let completes = matches!(
+                step.action,
+                Action::DeliverAlterPartition { .. } | Action::CompleteReassignment
+            );
+            completes
                 && image(step.before).is_reassigning()
                 && !image(step.after).is_reassigning()
         },

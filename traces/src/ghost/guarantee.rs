@@ -29,16 +29,19 @@ pub enum Exemption {
     LastCopyLostPower,
     /// The last copy was on a replica that a reassignment removed, or had not finished adding.
     LastCopyReassigned,
+    /// A follower truncated the last copy, which `no-stale-truncation` reports.
+    StaleTruncation,
 }
 
 impl Exemption {
-    /// Every reason. The last two concern `one-copy-suffices`, and the others the guarantee.
+    /// Every reason. The last three concern `one-copy-suffices`, and the others the guarantee.
     pub const ALL: &[Self] = &[
         Self::MinIsrCopiesLostPower,
         Self::UncleanElection,
         Self::ElectionByLogs,
         Self::LastCopyLostPower,
         Self::LastCopyReassigned,
+        Self::StaleTruncation,
     ];
 
     /// The name in reports.
@@ -58,6 +61,7 @@ impl Exemption {
             Self::ElectionByLogs => ("election-by-logs", "an election by logs that may lose one"),
             Self::LastCopyLostPower => ("last-copy-lost-power", "a last copy lost power"),
             Self::LastCopyReassigned => ("last-copy-reassigned", "a reassignment took a last copy"),
+            Self::StaleTruncation => ("stale-truncation", "a stale truncation of a last copy"),
         }
     }
 }

@@ -118,6 +118,15 @@ pub const KAFKA_ALONE: &[Fault] = &[
 /// The faults of recovery that every release of Kafka has, as has klog at metadata version 1.
 pub const KAFKA_RECOVERY: &[Fault] = &[Fault::CrashCountsAsPowerLoss, Fault::ElectLastKnownLeader];
 
+/// The faults that every release of Kafka has, as has klog below metadata version 3. The format of
+/// a trace implies them, so its header does not list them.
+pub const FORMER_RULES: &[Fault] = &[
+    Fault::ReassignmentWithoutFlush,
+    Fault::StaleLogStart,
+    Fault::StaleCheckpoint,
+    Fault::ElectPastEmptiedLog,
+];
+
 impl Protocol {
     /// Returns the version of [`LADDER`] with this name.
     pub fn by_name(name: &str) -> Option<Self> {
@@ -132,7 +141,7 @@ impl Protocol {
             faults.extend(KAFKA_ALONE);
         }
         if at + 1 < LADDER.len() {
-            faults.extend(KAFKA_RECOVERY);
+            faults.extend(KAFKA_RECOVERY.iter().chain(FORMER_RULES));
         }
         Some(Self::klog_with(&faults).named(name))
     }
@@ -228,15 +237,50 @@ impl Protocol {
         Self { name: "klog".into(), inherited: Vec::new(), ..self.clone() }
     }
 
+    /// Returns the same protocol, but based on a version that has the [`FORMER_RULES`].
+    #[must_use]
+    pub fn with_former_rules(mut self) -> Self {
+        for &fault in FORMER_RULES {
+            if !self.inherits(fault) {
+                self.inherited.push(fault.info().name.to_owned());
+            }
+        }
+        self.with_faults(FORMER_RULES)
+    }
+
+    /// Whether the protocol is based on a version that has the [`FORMER_RULES`].
+    pub fn has_former_rules(&self) -> bool {
+        FORMER_RULES.iter().all(|fault| self.faults.contains(fault) && self.inherits(*fault))
+    }
+
+    /// Returns the protocol without the [`FORMER_RULES`] of the version that it is based on.
+    #[must_use]
+    pub fn without_former_rules(&self) -> Self {
+        self.keeping(|fault| !self.has_former_rules() || !FORMER_RULES.contains(fault))
+    }
+
+    fn inherits(&self, fault: Fault) -> bool {
+        self.inherited.iter().any(|name| name == fault.info().name)
+    }
+
+    /// The version of `klog` whose code replays this protocol's traces.
+    #[must_use]
+    pub fn corrected(&self) -> Self {
+        if self.has_former_rules() { Self::klog().with_former_rules() } else { Self::klog() }
+    }
+
     /// `klog` at metadata version 1, which recovers as Kafka does.
     pub fn former_klog() -> Self {
-        Self::klog_with(KAFKA_RECOVERY)
+        Self::klog_with(KAFKA_RECOVERY).with_former_rules()
     }
 
     /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
     /// header applies to that version.
     pub fn klog_for(trace: &Trace) -> Self {
-        if trace.has_former_rules() { Self::former_klog() } else { Self::klog() }
+        if trace.has_former_rules() {
+            return Self::former_klog();
+        }
+        if trace.lacks_latest_rules() { Self::klog().with_former_rules() } else { Self::klog() }
     }
 
     /// Returns the faults that a trace was recorded with, but that its header may not list. Older
@@ -254,18 +298,21 @@ impl Protocol {
         let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
         let faults = listed.collect::<Option<_>>()?;
         let version = Self::by_name(name).unwrap_or_else(|| Self::klog().named(name));
-        Some(Self { faults, ..version }.with_faults(Self::implied_by(trace)))
+        let is_former = version.has_former_rules() || trace.lacks_latest_rules();
+        let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
+        Some(if is_former { protocol.with_former_rules() } else { protocol })
     }
 
-    /// Whether no rule is broken or replaced.
+    /// Whether no rule of the version of `klog` that the protocol is based on is broken or
+    /// replaced.
     pub fn is_correct(&self) -> bool {
-        self.faults.is_empty() && self.own.is_empty()
+        self.without_former_rules().faults.is_empty() && self.own.is_empty()
     }
 
     /// Whether the named version promises that one surviving copy of a record suffices. One that
     /// elects the last known leader does not.
     pub fn promises_one_copy(&self) -> bool {
-        !self.inherited.iter().any(|name| name == Fault::ElectLastKnownLeader.info().name)
+        !self.inherits(Fault::ElectLastKnownLeader)
     }
 
     /// Returns the rules in force: the correct ones, changed by the faults and then the custom

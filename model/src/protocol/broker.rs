@@ -1,10 +1,10 @@
 //! A broker's log and epoch cache, and the dispatch of events to its leader or follower role.
 
-use crate::open::protocol::controller;
 use klog_trace::open::action::Node;
 use klog_trace::open::view::{PendingFlush, ProcessState, Role};
 use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
+use crate::open::protocol::controller::{self, reassignment};
 use crate::open::protocol::node::{Event, LastImage, LogReport, NodeActor, Outbox, id};
 use crate::open::protocol::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
@@ -15,22 +15,7 @@ pub mod leader;
 /// Returns a broker's initial state, after the first metadata record. Broker 1 leads in epoch 0,
 /// and every other broker has sent its first fetch. This state is the same under every protocol.
 pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
-    let mut broker = BrokerView {
-        life: ProcessState::Up,
-        broker_epoch: me,
-        role: Role::None,
-        partition_epoch: 0,
-        log: Vec::new(),
-        log_start: 0,
-        epochs: Vec::new(),
-        hw: 0,
-        hw_checkpoint: 0,
-        proposed_at: None,
-        waiting: Vec::new(),
-        diverged: None,
-        cut_off: Vec::new(),
-        flushing: None,
-    };
+    let mut broker = BrokerView::new(me);
     let correct = NodeActor { rules: Rules::correct(), ..actor.clone() };
     apply_metadata(&correct, me, &mut broker, &controller::initial(actor).image, None, out);
     broker
@@ -93,7 +78,7 @@ pub fn on_event(
     }
 }
 
-/// Starts the process again, and registers with the controller (rules B1, D1, D3, Y1).
+/// Starts the process again, and registers with the controller (rules B1, D1, D3, D8, Y1).
 fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let is_clean = match broker.life {
         ProcessState::Stopped => true,
@@ -107,6 +92,7 @@ fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker), BrokerFacts::of(broker));
     // Records may have been deleted since the checkpoint was written.
     broker.hw = hw.max(broker.log_start);
+    lower_checkpoint(actor, broker);
     out.send(id(0), Event::Register { marker });
 }
 
@@ -180,7 +166,9 @@ fn apply_delta(
         if applies_now || broker.role == Role::None { image.min_isr } else { before.min_isr };
     let changed = image.partition_epoch != before.partition_epoch;
     let changed = (!rules.reads_whole_image()).then_some(changed);
-    apply_metadata(actor, me, broker, &Image { min_isr, ..image.clone() }, changed, out);
+    let mut first = image.clone();
+    first.min_isr = min_isr;
+    apply_metadata(actor, me, broker, &first, changed, out);
     // Finish the partition change and its delayed produces before applying the new min ISR.
     if changed.is_some() && min_isr != image.min_isr {
         leader::complete_delayed_produces(actor, broker, out);
@@ -218,7 +206,12 @@ fn apply_metadata(
         }
         brokers_changed = leader::apply_broker_states(broker, image);
     } else if newer || is_idle && is_added(me, image) {
+        follower::doubt_log_start(actor, me, broker, image);
         follower::follow(actor, broker, image, out);
+    }
+    if image.partition_epoch >= broker.partition_epoch {
+        broker.flushes_appends = reassignment::relied_on(actor, image).contains(&me);
+        flush_if_relied_on(broker);
     }
     let registered = newer || image.partition_epoch > broker.partition_epoch;
     // Rule L1: the leader may know a newer partition epoch from an AlterPartition response. It
@@ -242,7 +235,8 @@ fn stop_replica(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: 
     leader::resign(actor, broker, out);
     broker.role = Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false };
     broker.diverged = None;
-    truncate_fully(broker, 0);
+    broker.doubts_log_start = false;
+    truncate_fully(actor, broker, 0);
 }
 
 /// Returns the broker's leader epoch, if the broker knows that this epoch has no leader.
@@ -284,6 +278,14 @@ fn append(broker: &mut BrokerView, records: &[Record]) {
         assign(&mut broker.epochs, record.epoch, offset);
         broker.log.push(*record);
     }
+    flush_if_relied_on(broker);
+}
+
+/// Flushes the log if a reassignment is about to drop another replica (rule J11).
+fn flush_if_relied_on(broker: &mut BrokerView) {
+    if broker.flushes_appends {
+        broker.flushed = leo(broker);
+    }
 }
 
 /// Truncates a follower's log (rule T6). If truncation is not durable, the removed records stay on
@@ -294,6 +296,15 @@ fn truncate(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
         broker.cut_off = [removed, &broker.cut_off].concat();
     }
     shorten_log(actor, broker, to);
+    lower_checkpoint(actor, broker);
+}
+
+/// Keeps the checkpointed high watermark from covering offsets that will be written again
+/// (rule D8).
+fn lower_checkpoint(actor: &NodeActor, broker: &mut BrokerView) {
+    if actor.rules.lowers_checkpoint() {
+        broker.hw_checkpoint = broker.hw_checkpoint.min(leo(broker));
+    }
 }
 
 /// Shortens the log and the epoch cache to `to`, and caps the high watermark and the log start
@@ -309,8 +320,9 @@ fn shorten_log(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
     broker.log_start = broker.log_start.min(to);
 }
 
-/// Excludes the offsets at or above `to` from any flush in progress (rule T6).
+/// Excludes the offsets at or above `to` from any flush, finished or not (rule T6).
 fn cap_flush(broker: &mut BrokerView, to: u8) {
+    broker.flushed = broker.flushed.min(to);
     if let Some(flush) = &mut broker.flushing {
         flush.uncut = flush.uncut.min(to);
     }
@@ -328,13 +340,15 @@ fn delete(broker: &mut BrokerView, start: u8) {
 }
 
 /// Empties the log and restarts it at `start`, below which everything was committed (rule T7).
-fn truncate_fully(broker: &mut BrokerView, start: u8) {
+fn truncate_fully(actor: &NodeActor, broker: &mut BrokerView, start: u8) {
     broker.log = vec![Record::DELETED; start.into()];
     broker.epochs.clear();
     broker.cut_off.clear();
     cap_flush(broker, start);
     broker.log_start = start;
     broker.hw = start;
+    lower_checkpoint(actor, broker);
+    flush_if_relied_on(broker);
 }
 
 /// Returns the latest flush if the broker wrongly believes that this flush covers the whole log.
@@ -354,6 +368,8 @@ fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
 /// clean shutdown, since nothing on disk marks them as truncated.
 fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8) {
     let keep = keep.max(broker.log_start);
+    broker.flushes_appends = false;
+    broker.doubts_log_start = false;
     let left = std::mem::take(&mut broker.cut_off);
     let is_whole = keep == leo(broker);
     shorten_log(actor, broker, keep);
@@ -441,7 +457,8 @@ mod tests {
         let before = broker(&state).clone();
         assert_eq!(before.partition_epoch, 2);
         for (partition_epoch, isr) in [(1, vec![1]), (2, vec![1, 2])] {
-            let late = klog_trace::open::Image { partition_epoch, isr, ..image.clone() };
+            let mut late = image.clone();
+            (late.partition_epoch, late.isr) = (partition_epoch, isr);
             react(&actor, &mut state, 0, Event::Metadata(late.into()));
             assert_eq!(*broker(&state), before, "partition epoch {partition_epoch}");
         }
@@ -458,7 +475,8 @@ mod tests {
         react(&actor, &mut state, 4, Event::Produce { to: 1, acks: Acks::Leader, value: 1 });
         react(&actor, &mut state, 1, Event::LagCheck);
         assert_eq!(broker(&state).proposed_at, Some((0, 0)));
-        let settled = klog_trace::open::Image { partition_epoch: 1, isr: vec![1, 2], ..image };
+        let mut settled = image;
+        (settled.partition_epoch, settled.isr) = (1, vec![1, 2]);
         react(&actor, &mut state, 0, Event::Metadata(settled.into()));
         react(&actor, &mut state, 1, Event::LagCheck);
         let Role::Leader { pending, .. } = &broker(&state).role else { panic!("b1 leads") };
@@ -484,7 +502,8 @@ mod tests {
         let record = Record { epoch: 0, value: 7 };
         for event in [Event::Crash, Event::Stop, Event::PowerLoss { keep: 0 }] {
             let (actor, state) = leader_of_three();
-            let truncated = BrokerView { cut_off: vec![record], ..broker(&state).clone() };
+            let mut truncated = broker(&state).clone();
+            truncated.cut_off = vec![record];
             let mut state = NodeState::Broker(truncated);
             react(&actor, &mut state, 1, event.clone());
             assert_eq!(broker(&state).log, [record], "{event:?}");

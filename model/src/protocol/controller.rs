@@ -1,7 +1,10 @@
-//! The controller of one partition: broker registrations, elections, ISR changes, reassignments.
+//! The controller of one partition: broker registrations, elections and ISR changes.
+
+pub mod reassignment;
 
 use std::sync::Arc;
 
+use crate::open::protocol::rules::recovery::may_diverge_unseen;
 use klog_trace::open::action::Node;
 use klog_trace::open::assignment::{Assignment, BrokerSet};
 use klog_trace::open::bounds::{Elr, Unclean};
@@ -20,17 +23,8 @@ use crate::open::protocol::rules::{
 pub fn initial(actor: &NodeActor) -> ControllerView {
     let replicas: Vec<Node> = (1..=actor.replicas).collect();
     let active = |epoch| BrokerState { epoch, state: Session::Active };
-    let image = Image {
-        leader: Some(1),
-        leader_epoch: 0,
-        partition_epoch: 0,
-        isr: replicas.clone(),
-        elr: Vec::new(),
-        last_leader: None,
-        min_isr: actor.min_isr,
-        brokers: (1..=actor.brokers).map(active).collect(),
-        assignment: Assignment::of(replicas).unless_all(actor.brokers),
-    };
+    let brokers = (1..=actor.brokers).map(active).collect();
+    let image = Image::new(Assignment::of(replicas), actor.min_isr, brokers);
     ControllerView::new(image, actor.brokers)
 }
 
@@ -93,10 +87,14 @@ fn dispatch(
         }
         Event::Reassign { to } => {
             if to == BrokerSet::EMPTY {
-                cancel(actor, controller);
+                reassignment::cancel(actor, controller);
             } else {
-                reassign(actor, controller, to.into());
+                reassignment::reassign(actor, controller, to.into());
             }
+            publish(controller, out);
+        }
+        Event::CompleteReassignment => {
+            reassignment::complete(actor, controller);
             publish(controller, out);
         }
         _ => unreachable!("the system sends the controller no {event:?}"),
@@ -110,7 +108,7 @@ fn elect(actor: &NodeActor, controller: &mut ControllerView, leader: Node, out: 
     publish(controller, out);
 }
 
-/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7).
+/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7, Y9).
 fn elect_by_logs(
     actor: &NodeActor,
     controller: &mut ControllerView,
@@ -119,9 +117,11 @@ fn elect_by_logs(
 ) {
     let Some(logs) = awaited_logs(actor, controller, reports) else { return };
     let at = ControllerFacts::of(&controller.image);
-    if let Some(leader) = actor.rules.leader_by_logs(&logs, at) {
-        elect(actor, controller, leader, out);
+    let Some(leader) = actor.rules.leader_by_logs(&logs, at) else { return };
+    if actor.rules.doubts_emptied_logs() && may_diverge_unseen(&logs, leader) {
+        return;
     }
+    elect(actor, controller, leader, out);
 }
 
 /// Returns the logs to compare, if the controller must elect by logs and has every report that it
@@ -181,58 +181,6 @@ enum Election {
     This(Node),
 }
 
-/// Lists the reassignment targets that the controller accepts and that change something. The empty
-/// set stands for a cancellation.
-pub(crate) fn reassignments(image: &Image) -> impl Iterator<Item = BrokerSet> {
-    let assigned = image.assigned();
-    let cancels = assigned.is_changing() && !minus(&image.isr, &assigned.adding).is_empty();
-    let target = assigned.target();
-    let is_new = move |to: &BrokerSet| !to.nodes().eq(target.iter().copied());
-    BrokerSet::subsets(image.brokers.len() as Node)
-        .filter(is_new)
-        .chain(cancels.then_some(BrokerSet::EMPTY))
-}
-
-/// Starts a reassignment to `replicas`, replacing any that is in progress (rules J1, J2).
-fn reassign(actor: &NodeActor, controller: &mut ControllerView, mut replicas: Vec<Node>) {
-    let old = controller.image.assigned();
-    let original = minus(&old.replicas, &old.adding);
-    let kept = if actor.rules.keeps_adding_replicas() { &old.replicas } else { &original };
-    let mut removing = minus(kept, &replicas);
-    removing.sort_unstable();
-    replicas.extend(&removing);
-    let mut adding = minus(&replicas, &original);
-    adding.sort_unstable();
-    let assignment = Assignment { replicas, adding, removing };
-    let isr = controller.image.isr.clone();
-    change_to(actor, controller, assignment, isr, &[], Election::IfNeeded);
-}
-
-/// Cancels the reassignment in progress (rule J4).
-fn cancel(actor: &NodeActor, controller: &mut ControllerView) {
-    let Assignment { replicas, adding, .. } = controller.image.assigned();
-    let original = minus(&replicas, &adding);
-    let isr = minus(&controller.image.isr, &adding);
-    change_to(actor, controller, Assignment::of(original), isr, &[], Election::IfNeeded);
-}
-
-/// Whether this ISR completes a reassignment that is in progress (rule J3).
-fn completes(
-    actor: &NodeActor,
-    assignment: &Assignment,
-    isr: &[Node],
-    at: ControllerFacts,
-) -> bool {
-    let Assignment { adding, removing, .. } = assignment;
-    if !assignment.is_changing() || minus(isr, removing).is_empty() {
-        return false;
-    }
-    let missing = minus(&assignment.target(), isr);
-    let has_added = !missing.iter().any(|n| adding.contains(n));
-    let shrinks = adding.len() < removing.len();
-    actor.rules.reassignment_completes(missing.is_empty(), has_added, shrinks, at)
-}
-
 /// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, B7, Z1 to
 /// Z3). The partition epoch is bumped only if something changes.
 fn change(
@@ -256,7 +204,7 @@ fn change_to(
 ) {
     let before = controller.image.clone();
     let at = ControllerFacts::of(&before);
-    if completes(actor, &assignment, &target, at) {
+    if reassignment::completes_at_once(actor, &assignment, &target, at) {
         target = minus(&target, &assignment.removing);
         assignment = Assignment::of(assignment.target());
     }
@@ -286,6 +234,9 @@ fn change_to(
         // Rules O4, O5: a leader elected from outside the ISR becomes its only member. After an
         // unclean election no replica is known to be complete, so the ELR is cleared.
         let clean = controller.image.elr.contains(&leader);
+        let is_unclean = !clean && elect == Election::IfNeeded;
+        controller.image.had_unclean_election |=
+            is_unclean && actor.rules.announces_unclean_election();
         controller.image.isr = vec![leader];
         controller.image.elr.retain(|member| clean && *member != leader && min_isr > 1);
     }

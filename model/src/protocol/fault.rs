@@ -192,6 +192,10 @@ faults! {
         "a follower whose log ends before the leader's log start keeps retrying the same fetch"
         By("deletion", Lose(CanSettle), 6);
         full_truncation_offset "none" = |_, _, _| None;
+    StaleLogStart "stale-log-start" "Kafka 4.4, klog 0.2" "T11"
+        "after an unclean election, a replica joins the ISR with a log start from the lost history"
+        By("unclean-deletion", Violate(CandidatesComplete), 15);
+        announces_unclean_election "false" = || false;
     DeletePastHw "delete-past-hw" "KAFKA-5634" "G5"
         "a leader deletes records that are not committed"
         By("deletion", Violate(HwInLog), 6);
@@ -377,6 +381,11 @@ faults! {
         "a restarted broker uses a checkpointed high watermark that is past its log end"
         By("checkpoint", Violate(HwInLog), 8);
         hw_at_restart "checkpoint" = |checkpoint, _, _| checkpoint;
+    StaleCheckpoint "stale-checkpoint" "derived (D8)" "D8"
+        "a checkpoint stays past the log end, and a later restart applies it to other records"
+        Never(&["checkpoint"],
+            "a violation takes four failures, as in traces/diverge/stale-checkpoint.jsonl");
+        lowers_checkpoint "false" = || false;
     HwGoesBack "hw-goes-back" "KAFKA-3978 (B64)" "H3"
         "a leader lowers its high watermark to the log end of the slowest follower"
         By("isr-race", Violate(LeaderHwMonotone), 6);
@@ -562,7 +571,7 @@ faults! {
         keeps_adding_replicas "false" = || false;
     RemovalWithoutEpoch "removal-without-leader-epoch" "KAFKA-12803 (B113)" "J6"
         "a replica that is removed and put back joins the ISR by a fetch from its former log"
-        By("put-back", Violate(CommittedSurvives), 11);
+        By("put-back", Violate(CommittedSurvives), 15);
         removal_bumps_epoch "false" = || false;
     CompleteWithoutWholeTarget "complete-without-whole-target" "Kafka 4.4, read and not run" "J3"
         "a reassignment that does not shrink the partition waits only for the added replicas"
@@ -570,6 +579,10 @@ faults! {
             "the ISR that remains has every committed record, though it may be under min ISR");
         reassignment_completes "has_target or has_added and not shrinks" =
             |has_target, has_added, shrinks, _| has_target || has_added && !shrinks;
+    ReassignmentWithoutFlush "reassignment-without-flush" "Kafka 4.4, klog 0.2" "J12"
+        "a replica is dropped although those that remain may have lost records in a power loss"
+        By("reassign-power", Violate(CommittedSurvives), 15);
+        drops_after_flush "false" = || false;
 
     // Recovery.
     CrashCountsAsPowerLoss "crash-counts-as-power-loss" "Kafka 4.4" "Y1"
@@ -599,6 +612,12 @@ faults! {
             let known = logs.iter().filter(|log| log.standing() != Standing::Outside);
             recovery::elects(&known.cloned().collect::<Vec<_>>())
         };
+    ElectPastEmptiedLog "elect-past-emptied-log" "derived (Y9)" "Y9"
+        "the elected log may diverge from committed records that a longer log has deleted"
+        Never(&["deletion-power"],
+            "a violation takes three brokers and four failures, as in \
+             traces/diverge/elect-past-emptied-log.jsonl");
+        doubts_emptied_logs "false" = || false;
 }
 
 impl Fault {

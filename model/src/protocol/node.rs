@@ -93,6 +93,8 @@ pub enum Event {
     Send { value: u8 },
     /// Controller: compare these logs, and elect a leader if they determine one.
     ElectByLogs(Vec<LogReport>),
+    /// Controller: every replica that the reassignment relies on has reported that it flushes.
+    CompleteReassignment,
 }
 
 /// What a broker that knows of no leader tells the controller about its log (rule Y4).
@@ -118,7 +120,7 @@ pub struct LastImage {
 
 impl LastImage {
     /// Extracts the fields from an image.
-    pub fn of(image: &Image) -> Self {
+    pub fn in_image(image: &Image) -> Self {
         Self { partition_epoch: image.partition_epoch, min_isr: image.min_isr }
     }
 }

@@ -266,6 +266,8 @@ rules! {
 
     /// Rule D1: the high watermark of a broker that starts with this checkpoint and LEO.
     hw_at_restart: fn(checkpoint: u8, leo: u8; at: BrokerFacts) -> u8 = follower::hw_at_restart,
+    /// Rule D8: whether a restart or a truncation lowers a checkpoint that is past the log end.
+    lowers_checkpoint: fn() -> bool = follower::lowers_checkpoint,
     /// Rule M2: whether a follower restarts its fetcher on a new leader epoch of the same leader.
     restarts_fetcher: fn() -> bool = follower::restarts_fetcher,
     /// KIP-101 to KIP-595: whether a follower sends OffsetForLeaderEpoch and truncates before its
@@ -442,6 +444,10 @@ rules! {
         controller::reassignment_completes,
     /// Rule J6: whether dropping a replica bumps the leader epoch although the leader stays.
     removal_bumps_epoch: fn() -> bool = controller::removal_bumps_epoch,
+    /// Rules J11, J12: whether a replica is dropped only after the remaining ones have flushed.
+    drops_after_flush: fn() -> bool = controller::drops_after_flush,
+    /// Rule T11: whether the metadata says that the partition has had an unclean election.
+    announces_unclean_election: fn() -> bool = controller::announces_unclean_election,
 
     /// Rule Y1: whether a crash without a power loss counts as a clean shutdown.
     crash_is_clean: fn() -> bool = recovery::crash_is_clean,
@@ -453,6 +459,8 @@ rules! {
     /// Rules Y5 to Y7: the leader, given the reported logs in the order of the assignment; none if
     /// they do not determine one.
     leader_by_logs: fn(logs: &[Holding]; at: ControllerFacts) -> Option<Node> = recovery::elects,
+    /// Rule Y9: whether the election waits if a longer log has deleted the records to compare.
+    doubts_emptied_logs: fn() -> bool = recovery::doubts_emptied_logs,
 }
 
 #[cfg(test)]

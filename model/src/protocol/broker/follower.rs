@@ -46,6 +46,19 @@ impl<'a> FetchResponse<'a> {
     }
 }
 
+/// Decides whether the log start may stem from the history that an unclean election lost
+/// (rule T11). Only a record in common with the leader can confirm it, so an empty log starts over.
+/// A candidate has been confirmed since that election.
+pub(super) fn doubt_log_start(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
+    broker.doubts_log_start = image.had_unclean_election
+        && image.leader.is_some()
+        && !image.is_candidate(me)
+        && broker.log_start > 0;
+    if broker.doubts_log_start && is_empty(broker) {
+        truncate_fully(actor, broker, 0);
+    }
+}
+
 /// Makes the broker a follower in the image's epoch, and restarts its fetcher (rules M1 to M4).
 pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &mut Outbox) {
     let rules = &actor.rules;
@@ -100,7 +113,7 @@ pub fn on_fetch_response(
     if let Some(end) = diverging {
         match rules.on_diverging(broker.hw, response.hw, leo(broker), BrokerFacts::of(broker)) {
             DivergenceAction::CutAtOnce => match restart_offset(actor, broker, response) {
-                Some(start) => truncate_fully(broker, start),
+                Some(start) => truncate_fully(actor, broker, start),
                 None => truncate_divergent(actor, broker, end),
             },
             DivergenceAction::CutLater(hw) => {
@@ -113,11 +126,12 @@ pub fn on_fetch_response(
     } else if response.error == 0 {
         let any = !response.records.is_empty();
         append_fetched(actor, broker, epoch, response);
+        broker.doubts_log_start = false;
         taken = if any { LastResponse::Changed } else { LastResponse::Empty };
     } else if response.error == OFFSET_OUT_OF_RANGE
         && let Some(start) = restart_out_of_range(actor, broker, response.log_start)
     {
-        truncate_fully(broker, start);
+        truncate_fully(actor, broker, start);
         taken = LastResponse::Changed;
     } else if response.error == FENCED_LEADER_EPOCH && !rules.fetches_when_fenced() {
         return;
@@ -143,10 +157,14 @@ fn restart_offset(
         return None;
     }
     let end = if let Some(end) = response.diverging {
+        let to = divergence_offset(actor, broker, end);
+        // Rule T11: no record is left to confirm the log start.
+        if broker.doubts_log_start && to <= broker.log_start {
+            return Some(0);
+        }
         // Rule T10: even an empty log can diverge, because its cached epoch may come from records
         // that were never committed. The follower does not truncate below its log start, because
         // all offsets below it are committed.
-        let to = divergence_offset(actor, broker, end);
         if is_empty(broker) && to < broker.log_start {
             return Some(broker.log_start);
         }
@@ -243,7 +261,7 @@ fn append_fetched(
 ) {
     let restart = restart_offset(actor, broker, response);
     if let Some((start, last)) = restart.zip(broker.epochs.last().copied()) {
-        truncate_fully(broker, start);
+        truncate_fully(actor, broker, start);
         // Keep the follower's last epoch in the cache, at the new log start, as a deletion would.
         assign(&mut broker.epochs, last.epoch, start);
     }

@@ -181,3 +181,15 @@ pub fn reassignment_completes(has_target: bool, _has_added: bool, _shrinks: bool
 pub fn removal_bumps_epoch() -> bool {
     true
 }
+
+/// Rules J11, J12: a replica in the ISR may have lost power before the controller knows of it. So a
+/// replica is dropped only after those that remain have flushed.
+pub fn drops_after_flush() -> bool {
+    true
+}
+
+/// Rule T11: an unclean election may reuse offsets that an absent replica has deleted. That replica
+/// must learn of the election, or it would never fetch the new records at those offsets.
+pub fn announces_unclean_election() -> bool {
+    true
+}

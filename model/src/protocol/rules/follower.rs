@@ -30,6 +30,12 @@ pub fn hw_at_restart(checkpoint: u8, leo: u8) -> u8 {
     checkpoint.min(leo)
 }
 
+/// Rule D8: the offsets above the log end will be written again. A checkpoint that still covered
+/// them would make the next restart treat uncommitted records as committed.
+pub fn lowers_checkpoint() -> bool {
+    true
+}
+
 /// Rule M2 (KAFKA-7164): the fetcher restarts in a newer epoch even if the leader is the same,
 /// because that leader's log may have changed in between.
 pub fn restarts_fetcher() -> bool {

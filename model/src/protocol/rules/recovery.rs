@@ -117,14 +117,39 @@ pub fn awaits(_: Standing) -> bool {
 /// one, so no leader is elected. The same applies if a longer log cannot be compared with the base,
 /// because the base has deleted all its records.
 pub fn elects(logs: &[Holding]) -> Option<Node> {
-    let with = |standing| logs.iter().filter(move |log| log.standing == standing);
-    let last = with(Standing::LastLeader).next()?;
-    let base = longest(last, with(Standing::LastKnownElr).filter(|log| log.continues(last)));
-    let mut others = with(Standing::Outside).filter(|log| log.continues(base));
+    let base = base(logs)?;
+    let mut others = extending(logs, base);
     let best = longest(base, others.clone());
     let is_covered = |log: &Holding| log.end() == base.end() || best.continues(log);
     let is_decided = others.all(is_covered) && !best.may_diverge_from(base);
     is_decided.then_some(best.replica)
+}
+
+/// Rule Y9: deleted records were committed, so the elected log must not diverge from them.
+pub fn doubts_emptied_logs() -> bool {
+    true
+}
+
+/// Whether the leader's log cannot be compared with a log that is longer than the base, because
+/// that log has deleted all its records (rule Y9).
+pub(crate) fn may_diverge_unseen(logs: &[Holding], leader: Node) -> bool {
+    let elected = logs.iter().find(|log| log.replica == leader);
+    let Some((base, elected)) = base(logs).zip(elected) else { return false };
+    extending(logs, base).any(|log| log.end() > base.end() && elected.may_diverge_from(log))
+}
+
+fn base(logs: &[Holding]) -> Option<&Holding> {
+    let with = |standing| logs.iter().filter(move |log| log.standing == standing);
+    let last = with(Standing::LastLeader).next()?;
+    Some(longest(last, with(Standing::LastKnownElr).filter(|log| log.continues(last))))
+}
+
+/// Returns the logs outside the last known ELR that continue the base.
+fn extending<'a>(
+    logs: &'a [Holding],
+    base: &'a Holding,
+) -> impl Iterator<Item = &'a Holding> + Clone {
+    logs.iter().filter(|log| log.standing == Standing::Outside && log.continues(base))
 }
 
 /// Returns the longest log. The first wins a tie.

@@ -114,6 +114,13 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
+    /// See [`Partition::naming_stale_truncation`].
+    #[must_use]
+    pub(crate) fn naming_stale_truncation(self) -> Self {
+        let partition = self.space.system().clone().naming_stale_truncation();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
     /// Returns a system in which a search can look for this goal. That is this one, unless the goal
     /// is checked only on request. A path is valid in both.
     pub fn with_goal(self: &Arc<Self>, goal: Goal) -> Arc<Self> {
@@ -146,7 +153,7 @@ impl System {
 
     /// Returns the same system with the recovery rules of metadata version 1, which are Kafka's.
     pub fn with_former_recovery(&self) -> &Self {
-        let protocol = || self.protocol.clone().with_faults(KAFKA_RECOVERY);
+        let protocol = || self.protocol.clone().with_faults(KAFKA_RECOVERY).with_former_rules();
         self.former.get_or_init(|| Box::new(Self::new(protocol(), self.scope())))
     }
 
@@ -169,6 +176,9 @@ impl System {
     pub fn checks(&self, property: Property) -> bool {
         if property == Property::OneCopySuffices && !self.protocol.promises_one_copy() {
             return false;
+        }
+        if property == Property::NoStaleTruncation {
+            return self.space.system().names_stale_truncation;
         }
         match property.checked() {
             Checked::Everywhere => true,

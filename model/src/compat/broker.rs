@@ -1,33 +1,63 @@
-//! The broker's functions for a closed actor.
+//! The broker's functions for a closed actor and a closed state.
 
 use klog_trace::action::Node;
-use klog_trace::{BrokerView, Released as _};
+use klog_trace::{BrokerView, Released as _, released};
 
 use super::node::{Event, NodeActor, Outbox, sending};
 use crate::open::protocol::broker as open;
-pub use crate::open::protocol::broker::leo;
+
+/// Runs open code on a closed broker.
+#[inline]
+fn changing<R>(
+    broker: &mut BrokerView,
+    change: impl FnOnce(&mut klog_trace::open::BrokerView) -> R,
+) -> R {
+    let mut opened = broker.to_open();
+    let result = change(&mut opened);
+    *broker = released(&opened);
+    result
+}
 
 /// Forwards each function to the module `open`. Its first argument is the actor, and `out` adds an
-/// outbox as the last.
+/// outbox as the last. The broker is the argument that is marked `mut` or `ref`, and an argument
+/// `as open` is converted.
 macro_rules! forward {
-    ($(fn $name:ident($($arg:ident: $of:ty),*) $(-> $result:ty)? $(, $out:ident)?;)*) => {$(
+    ($(fn $name:ident($($me:ident: Node,)? [$access:tt $broker:ident: $view:ty]
+        $(, $arg:ident: $of:ty $(as $mark:ident)?)*) $(-> $result:ty)? $(, $out:ident)?;)*) => {$(
         #[inline]
         pub fn $name(
             actor: &$crate::compat::node::NodeActor,
+            $($me: Node,)?
+            $broker: $view,
             $($arg: $of,)*
             $($out: &mut $crate::compat::node::Outbox)?
         ) $(-> $result)? {
-            forward!(@call $name(&actor.opened(), $($arg),*) $($out)?)
+            forward!(@$access $broker, forward!(@call $name(
+                &actor.opened(), $($me,)? $broker $(, forward!(@argument $arg $($mark)?))*
+            ) $($out)?))
         }
     )*};
+    (@mut $broker:ident, $call:expr) => { super::changing($broker, |$broker| $call) };
+    (@ref $broker:ident, $call:expr) => {{
+        let $broker = &$broker.to_open();
+        $call
+    }};
+    (@argument $arg:ident) => { $arg };
+    (@argument $arg:ident open) => { &$arg.to_open() };
     (@call $name:ident($($arg:expr),*)) => { open::$name($($arg),*) };
     (@call $name:ident($($arg:expr),*) $out:ident) => {
         $crate::compat::node::sending($out, |out| open::$name($($arg,)* out))
     };
 }
 
-forward! {
-    fn initial(me: Node) -> BrokerView, out;
+#[inline]
+pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
+    released(&sending(out, |out| open::initial(&actor.opened(), me, out)))
+}
+
+#[inline]
+pub fn leo(broker: &BrokerView) -> u8 {
+    open::leo(&broker.to_open())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the released signature")]
@@ -40,7 +70,9 @@ pub fn on_event(
     event: Event,
     out: &mut Outbox,
 ) {
-    sending(out, |out| open::on_event(&actor.opened(), me, broker, src, event.to_open(), out));
+    changing(broker, |broker| {
+        sending(out, |out| open::on_event(&actor.opened(), me, broker, src, event.to_open(), out));
+    });
 }
 
 pub mod follower {
@@ -57,12 +89,13 @@ pub mod follower {
     };
 
     forward! {
-        fn follow(broker: &mut BrokerView, image: &Image), out;
-        fn on_fetch_response(broker: &mut BrokerView, src: Node, response: &FetchResponse<'_>), out;
-        fn on_epoch_end_response(broker: &mut BrokerView, src: Node, response: (u8, i16,
+        fn follow([mut broker: &mut BrokerView], image: &Image as open), out;
+        fn on_fetch_response([mut broker: &mut BrokerView], src: Node,
+            response: &FetchResponse<'_>), out;
+        fn on_epoch_end_response([mut broker: &mut BrokerView], src: Node, response: (u8, i16,
             Option<EpochStart>)), out;
-        fn reconcile(broker: &mut BrokerView), out;
-        fn send_request(broker: &BrokerView, after: LastResponse), out;
+        fn reconcile([mut broker: &mut BrokerView]), out;
+        fn send_request([ref broker: &BrokerView], after: LastResponse), out;
     }
 
     #[inline]
@@ -70,64 +103,78 @@ pub mod follower {
         if matches!(event, Event::CountFrom { .. }) {
             return None;
         }
-        open::restarts_at(&actor.opened(), broker, &event.to_open())
+        open::restarts_at(&actor.opened(), &broker.to_open(), &event.to_open())
     }
 }
 
 pub mod isr {
-    use klog_trace::BrokerView;
     use klog_trace::action::Node;
     use klog_trace::view::FollowerState;
+    use klog_trace::{BrokerView, Released as _};
 
     use crate::compat::node::NodeActor;
     use crate::open::protocol::broker::isr as open;
-    pub use crate::open::protocol::broker::isr::lost_its_proposal;
     use crate::open::protocol::rules::Trigger;
     pub use {maybe_advance_hw as try_hw, on_alter_partition_response as alter_partition_answer};
 
     forward! {
-        fn maybe_expand(me: Node, broker: &mut BrokerView, follower: FollowerState), out;
-        fn laggards(broker: &BrokerView) -> Vec<Node>;
-        fn shrink(me: Node, broker: &mut BrokerView), out;
-        fn lose_proposal(broker: &mut BrokerView);
-        fn resend(me: Node, broker: &mut BrokerView), out;
-        fn on_alter_partition_response(me: Node, broker: &mut BrokerView, of: (u8, u8), error: i16,
-            new_partition_epoch: u8, new_isr: &[Node]);
-        fn maybe_advance_hw(me: Node, broker: &mut BrokerView, trigger: Trigger);
+        fn maybe_expand(me: Node, [mut broker: &mut BrokerView], follower: FollowerState), out;
+        fn laggards([ref broker: &BrokerView]) -> Vec<Node>;
+        fn shrink(me: Node, [mut broker: &mut BrokerView]), out;
+        fn lose_proposal([mut broker: &mut BrokerView]);
+        fn resend(me: Node, [mut broker: &mut BrokerView]), out;
+        fn on_alter_partition_response(me: Node, [mut broker: &mut BrokerView], of: (u8, u8),
+            error: i16, new_partition_epoch: u8, new_isr: &[Node]);
+        fn maybe_advance_hw(me: Node, [mut broker: &mut BrokerView], trigger: Trigger);
     }
 
     #[inline]
     pub fn age(broker: &mut BrokerView, stays: fn(bool) -> bool) {
-        open::age(broker, stays);
+        super::changing(broker, |broker| open::age(broker, stays));
+    }
+
+    #[inline]
+    pub fn lost_its_proposal(broker: &BrokerView) -> bool {
+        open::lost_its_proposal(&broker.to_open())
     }
 
     #[inline]
     pub fn may_propose(actor: &NodeActor, broker: &BrokerView) -> bool {
         // No closed rule sees the size of the proposed ISR.
-        open::may_propose(&actor.opened(), broker, 0)
+        open::may_propose(&actor.opened(), &broker.to_open(), 0)
     }
 }
 
 pub mod leader {
     use klog_trace::action::Node;
-    use klog_trace::{Acks, BrokerView, Image, Message};
+    use klog_trace::{Acks, BrokerView, Image, Message, Released as _};
 
     use crate::open::protocol::broker::leader as open;
-    pub use crate::open::protocol::broker::leader::{Fetch, apply_broker_states, apply_isr};
+    pub use crate::open::protocol::broker::leader::Fetch;
     pub use {
         apply_broker_states as learn_brokers, apply_isr as learn_isr, become_leader as take_over,
         complete_delayed_produces as verdict,
     };
 
     forward! {
-        fn become_leader(me: Node, broker: &mut BrokerView, image: &Image);
-        fn resign(broker: &mut BrokerView), out;
-        fn produce(me: Node, broker: &mut BrokerView, acks: Acks, value: u8), out;
-        fn send(me: Node, broker: &mut BrokerView, value: u8), out;
-        fn complete_delayed_produces(broker: &mut BrokerView), out;
-        fn time_out(broker: &mut BrokerView), out;
-        fn delete_records(broker: &mut BrokerView, to: u8);
-        fn fetch(me: Node, broker: &mut BrokerView, src: Node, fetch: Fetch) -> Message, out;
-        fn epoch_end(broker: &BrokerView, epoch: u8, requested: u8) -> Message;
+        fn become_leader(me: Node, [mut broker: &mut BrokerView], image: &Image as open);
+        fn resign([mut broker: &mut BrokerView]), out;
+        fn produce(me: Node, [mut broker: &mut BrokerView], acks: Acks, value: u8), out;
+        fn send(me: Node, [mut broker: &mut BrokerView], value: u8), out;
+        fn complete_delayed_produces([mut broker: &mut BrokerView]), out;
+        fn time_out([mut broker: &mut BrokerView]), out;
+        fn delete_records([mut broker: &mut BrokerView], to: u8);
+        fn fetch(me: Node, [mut broker: &mut BrokerView], src: Node, fetch: Fetch) -> Message, out;
+        fn epoch_end([ref broker: &BrokerView], epoch: u8, requested: u8) -> Message;
+    }
+
+    #[inline]
+    pub fn apply_isr(broker: &mut BrokerView, image: &Image) {
+        super::changing(broker, |broker| open::apply_isr(broker, &image.to_open()));
+    }
+
+    #[inline]
+    pub fn apply_broker_states(broker: &mut BrokerView, image: &Image) -> bool {
+        super::changing(broker, |broker| open::apply_broker_states(broker, &image.to_open()))
     }
 }

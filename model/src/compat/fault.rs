@@ -31,7 +31,11 @@ impl Fault {
     #[inline]
     pub fn info(self) -> FaultInfo {
         let open::FaultInfo { name, report, rule, sentence, caught, .. } = self.to_open().info();
-        let caught = released(&caught);
+        let mut caught = released(&caught);
+        if let (Self::RemovalWithoutEpoch, Detection::By(.., steps)) = (self, &mut caught) {
+            // The former rules drop a replica without waiting for a flush.
+            *steps = 11;
+        }
         FaultInfo { name, report, rule, sentence, replace: self.replace(), caught }
     }
 

@@ -1,19 +1,62 @@
 //! The network's functions for a closed state.
 
+use std::sync::Arc;
+
 use klog_trace::action::Node;
 use klog_trace::message::Kind;
-use klog_trace::{Action, Connection, Released as _};
+use klog_trace::{Action, Connection, Image, Released as _};
 use levelwise::system::Step;
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::node::LastImage;
 use super::state::{State, StateExt as _};
 use super::system::Partition;
 use crate::open::system::network as open;
-pub use crate::open::system::network::{Flight, InFlight, QueueItem, image_of};
+pub use crate::open::system::network::InFlight;
 pub use {
     QueueItem as Flying, disconnect as cut_off, freeze_responses as send_out,
     replace_all as make_anew,
 };
+
+klog_trace::closed! {
+    #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+    pub enum QueueItem for open::QueueItem {
+        Message(message: InFlight),
+        Record(broker: Node, image: Arc<Image> as open),
+        Applied(broker: Node, image: LastImage),
+    }
+}
+
+pub type Flight<'a> = open::Flight<'a, QueueItem>;
+
+impl QueueItem {
+    #[inline]
+    pub fn queue(&self) -> u64 {
+        self.to_open().queue()
+    }
+
+    pub fn message(&self) -> Option<&InFlight> {
+        if let Self::Message(message) = self { Some(message) } else { None }
+    }
+}
+
+impl From<InFlight> for QueueItem {
+    fn from(message: InFlight) -> Self {
+        Self::Message(message)
+    }
+}
+
+impl open::Queued for QueueItem {
+    fn message(&self) -> Option<&InFlight> {
+        self.message()
+    }
+}
+
+pub fn image_of(record: Flight<'_>) -> &Image {
+    let QueueItem::Record(_, image) = record.message() else { panic!("not a metadata record") };
+    image
+}
 
 #[inline]
 pub fn messages<'a>(state: &State<'a>) -> impl Iterator<Item = &'a InFlight> {
@@ -99,6 +142,10 @@ pub fn delivered<'a>(state: &State<'a>, action: Action) -> Option<&'a InFlight> 
 
 #[inline]
 pub fn read_again<'a>(step: &mut Step<'_, 'a, Partition>, flight: Flight<'a>) -> Flight<'a> {
-    let state = step.state.clone();
-    open::read_again(step, flight, |broker| state.broker(broker))
+    let Some(message) = flight.message().message() else { return flight };
+    if message.kind() != Kind::FetchAnswer {
+        return flight;
+    }
+    let sender = step.state.broker(message.envelope.from).to_open();
+    open::read_again(step, flight, |_| &sender)
 }

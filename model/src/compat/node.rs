@@ -67,6 +67,8 @@ macro_rules! same_events {
                 match self.clone() {
                     $(Self::$variant $({ $($field),* })? $(($($item),*))? =>
                         open::Event::$variant $({ $($field),* })? $(($($item),*))?,)*
+                    Self::Metadata(image) => open::Event::Metadata(image.to_open()),
+                    Self::Delta(last, image) => open::Event::Delta(last, image.to_open()),
                     Self::CountFrom { .. } => panic!("no actor takes {self:?}"),
                 }
             }
@@ -76,6 +78,8 @@ macro_rules! same_events {
                 match open.clone() {
                     $(open::Event::$variant $({ $($field),* })? $(($($item),*))? =>
                         Self::$variant $({ $($field),* })? $(($($item),*))?,)*
+                    open::Event::Metadata(image) => Self::Metadata(released(&image)),
+                    open::Event::Delta(last, image) => Self::Delta(last, released(&image)),
                     _ => panic!("{open:?} is newer than the closed `Event`"),
                 }
             }
@@ -84,11 +88,11 @@ macro_rules! same_events {
 }
 
 same_events! {
-    Peer(value), Metadata(value), Produce { to, acks, value }, Answer(value), Verdict, LagCheck,
+    Peer(value), Produce { to, acks, value }, Answer(value), Verdict, LagCheck,
     Crash, PowerLoss { keep }, Stop, Restart, Register { marker }, Registered { epoch },
     Fence { broker }, Unfence { broker }, Move { to }, ShutDown { broker }, ChangeMinIsr { to },
     Checkpoint, Disconnected { from }, Resend, TimeOut, Truncate, DeleteRecords { to }, Flush, Tick,
-    ClockJump, ClockSetback, TakeOver, AskOld(value), StepDown, Delta(last, image), Reassign { to },
+    ClockJump, ClockSetback, TakeOver, AskOld(value), StepDown, Reassign { to },
     Send { value },
 }
 
@@ -96,7 +100,7 @@ klog_trace::closed! {
     #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
     pub enum NodeState for open::NodeState {
         Controller(controller: ControllerView as open),
-        Broker(broker: BrokerView),
+        Broker(broker: BrokerView as open),
         Client(client: Client),
     }
 }
@@ -161,6 +165,14 @@ impl Actor for NodeActor {
         let mut opened = Cow::Owned(state.to_open());
         sending(out, |out| self.opened().on_msg(me, &mut opened, src, event.to_open(), out));
         *state = Cow::Owned(released(&*opened));
+    }
+}
+
+impl LastImage {
+    /// [`Self::in_image`] for a closed image.
+    #[inline]
+    pub fn of(image: &Image) -> Self {
+        Self::in_image(&image.to_open())
     }
 }
 

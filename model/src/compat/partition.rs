@@ -13,12 +13,12 @@ use klog_trace::{Action, Ghost, Released as _, released};
 use levelwise::Space as _;
 use levelwise::system::{Effect, LocalUpdate, Start, Step, StepOutcome, Stimulus, System, Worker};
 
+use super::network::QueueItem;
 use super::node::{Event, NodeState};
 use super::protocol::Protocol;
 use super::search::Goal;
 use super::state::{Budgets, State, StateView, closed_parts, opened};
 use crate::open::protocol::goal::Goal as OpenGoal;
-use crate::open::system::network::QueueItem;
 use crate::open::system::{self as open, StepOutput};
 
 #[derive(Clone)]
@@ -123,7 +123,7 @@ impl System for Partition {
         effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
     ) -> LocalUpdate<NodeState> {
         let stimulus = match stimulus {
-            Stimulus::Message(item) => Stimulus::Message(item),
+            Stimulus::Message(item) => Stimulus::Message(&item.to_open()),
             Stimulus::Event(&LocalEvent { event: Event::CountFrom { oldest }, .. }) => {
                 Stimulus::Event(&open::LocalEvent::Rename(open::symmetry::Renaming::from_epoch(
                     oldest,
@@ -136,7 +136,7 @@ impl System for Partition {
         let mut open_effects = Vec::new();
         let update = self.open().react(actor, &local.to_open(), stimulus, &mut open_effects);
         effects.extend(open_effects.into_iter().map(|effect| match effect {
-            Effect::Send(item) => Effect::Send(item),
+            Effect::Send(item) => Effect::Send(released(&item)),
             Effect::Event(open::LocalEvent::Protocol { peer, event, .. }) => {
                 Effect::Event(LocalEvent { peer, event: released(&event) })
             }
@@ -158,7 +158,7 @@ impl System for Partition {
         self.open().take(&mut open_step, action.to_open());
         let mut told = std::mem::take(&mut open_step.told);
         for number in told.sent.iter_mut().chain(&mut told.discarded) {
-            *number = step.intern_message(open_step.message(*number).clone());
+            *number = step.intern_message(released(open_step.message(*number)));
         }
         step.told = told;
         step.assign(closed_parts(open_step.state));

@@ -1,5 +1,6 @@
 //! The closed protocol. Its custom rules also hold the faults of recovery, and a name that starts
-//! with `kafka` implies two of those.
+//! with `kafka` implies two of those. It always has the former rules, since no closed state can
+//! show a flush for a reassignment.
 
 use std::fmt;
 use std::hint::black_box;
@@ -97,6 +98,7 @@ impl Released for Protocol {
         let mut protocol = open::Protocol::by_name(&self.name).unwrap_or_else(unknown);
         protocol.faults = all_open(&self.faults);
         protocol = protocol.with_faults(&all_open(&self.recovery_faults()));
+        protocol = protocol.with_former_rules();
 
         // A closed rule may call the one that it replaces, so they are all applied here.
         let before = self.with_faults(black_box(Rules::correct()));
@@ -120,7 +122,7 @@ impl Released for Protocol {
 
     #[inline]
     fn from_open(open: &open::Protocol) -> Self {
-        Self::with_names(&open.name, &open.fault_names()).expect("only faults of the release")
+        Self::with_faults_of(open).expect("only faults of the release")
     }
 }
 
@@ -148,12 +150,18 @@ impl Protocol {
     }
 
     pub(super) fn can_express(open: &open::Protocol) -> bool {
-        Self::with_names(&open.name, &open.fault_names()).is_some()
+        Self::with_faults_of(open).is_some()
+    }
+
+    /// Converts a protocol, if the release had all of its faults and it has no custom rule.
+    pub(super) fn with_faults_of(open: &open::Protocol) -> Option<Self> {
+        Self::with_names(&open.name, &open.without_former_rules().fault_names())
     }
 
     /// Converts a protocol with its custom rules, if the release had all of its faults.
     #[inline]
     pub(super) fn of_open(open: &open::Protocol) -> Option<Self> {
+        let open = open.without_former_rules();
         let names = open.fault_names();
         let (faults, custom) = names.split_at(open.faults.len());
         let mut protocol = Self::with_names(&open.name, faults)?;

@@ -31,7 +31,7 @@ pub(super) fn closed_parts(state: &open::state::State<'_>) -> Start<Partition> {
         locals: (0..state.actors()).map(|actor| released(state.local(actor))).collect(),
         world: released(state.world()),
         words: words.into(),
-        messages: state.in_flight().iter().map(|flight| flight.message().clone()).collect(),
+        messages: state.in_flight().iter().map(|flight| released(flight.message())).collect(),
     }
 }
 
@@ -47,7 +47,7 @@ pub(super) fn opened<'a>(system: &'a open::System, state: &State<'_>) -> open::s
     if let OpenNode::Controller(controller) = &mut locals[0] {
         controller.last_known_elr = (1..=8).filter(|n| known >> (n - 1) & 1 == 1).collect();
     }
-    let messages = state.in_flight().iter().map(|flight| flight.message().clone()).collect();
+    let messages = state.in_flight().iter().map(|flight| flight.message().to_open()).collect();
     system.space().assemble(Start { locals, world: state.world().to_open(), words, messages })
 }
 
@@ -101,7 +101,7 @@ impl<'a> StateExt<'a> for State<'a> {
 
     #[inline]
     fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool {
-        isr::shrunk_isr(&actor.opened(), self.broker(n)).is_some()
+        isr::shrunk_isr(&actor.opened(), &self.broker(n).to_open()).is_some()
     }
 
     fn has_metadata(&self, n: Node) -> bool {
@@ -146,19 +146,19 @@ impl World for StateView<'_, '_> {
     }
 
     fn readable(&self, broker: Node) -> u8 {
-        let view = self.row.broker(broker);
+        let view = &self.row.broker(broker).to_open();
         self.partition.open().actor.rules.readable(view.hw, leo(view), view.leads().is_some())
     }
 
     fn told_end(&self, broker: Node) -> Option<u8> {
-        let view = self.row.broker(broker);
+        let view = &self.row.broker(broker).to_open();
         let Role::Leader { epoch_start, .. } = view.role else { return None };
         let rules = &self.partition.open().actor.rules;
         rules.reported_end_offset(view.hw, epoch_start, BrokerFacts::of(view))
     }
 
     fn loaded(&self, broker: Node) -> Option<u8> {
-        let view = self.row.broker(broker);
+        let view = &self.row.broker(broker).to_open();
         view.leads()?;
         self.partition.open().actor.rules.loaded_offset(view.hw, leo(view), BrokerFacts::of(view))
     }

@@ -129,7 +129,7 @@ pub mod catalogue {
             let entry = self.to_open();
             let mut files: Vec<TraceFile> = released(&entry.record()?);
             for file in &mut files {
-                if file.trace.header.faults == entry.protocol.fault_names() {
+                if file.trace.header.faults == entry.protocol.without_former_rules().fault_names() {
                     file.trace = under(&self.protocol, file.trace.clone());
                 }
             }
@@ -161,7 +161,7 @@ pub mod suite {
     use klog_trace::bounds::Bounds;
     use klog_trace::{Released as _, released};
 
-    use crate::compat::fault::Fault;
+    use crate::compat::fault::{Detection, Fault};
     use crate::compat::protocol::Protocol;
     use crate::compat::report::{Expectation, Job};
     use crate::compat::search::{Checks, Goal, closed_pairs, open_pairs};
@@ -202,11 +202,12 @@ pub mod suite {
     #[inline]
     fn closed(runs: Vec<open::SuiteRun>) -> Vec<SuiteRun> {
         let closed = |run: open::SuiteRun| {
-            let protocol = Protocol::with_names(&run.protocol.name, &run.protocol.fault_names());
+            let protocol = Protocol::with_faults_of(&run.protocol);
+            let protocol = protocol.filter(|protocol| protocol.own.is_empty())?;
             Some(SuiteRun {
                 scenario: run.scenario,
-                protocol: protocol.filter(|protocol| protocol.own.is_empty())?,
-                violated: closed_pairs(&run.violated),
+                violated: with_former_length(&protocol, closed_pairs(&run.violated)),
+                protocol,
                 only: released(&run.only),
                 asked: run.asked,
                 symmetry: run.symmetry,
@@ -221,7 +222,17 @@ pub mod suite {
         if !protocol.own.is_empty() {
             return None;
         }
-        released(&open::expectation(name, &protocol.to_open(), bounds))
+        let mut expected: Expectation =
+            released(&open::expectation(name, &protocol.to_open(), bounds)?);
+        expected.violated = with_former_length(protocol, expected.violated);
+        Some(expected)
+    }
+
+    /// A fault's shortest counterexample may be shorter under the former rules.
+    fn with_former_length(protocol: &Protocol, violated: Vec<(Goal, usize)>) -> Vec<(Goal, usize)> {
+        let [fault] = protocol.faults[..] else { return violated };
+        let Detection::By(_, goal, steps) = fault.info().caught else { return violated };
+        violated.into_iter().map(|hit| if hit.0 == goal { (goal, steps) } else { hit }).collect()
     }
 
     #[inline]

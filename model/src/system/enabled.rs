@@ -13,6 +13,7 @@ use super::budgets::Budgets;
 use super::network::{self, InFlight};
 use super::state::{State, StateExt as _};
 use crate::open::protocol::broker::{isr, leader, leo, log_report};
+use crate::open::protocol::controller::reassignment;
 use crate::open::protocol::node::LogReport;
 use crate::open::protocol::rules::BrokerFacts;
 use crate::open::protocol::{controller, producers};
@@ -190,7 +191,12 @@ impl Partition {
             others.for_each(|to| each(Action::ChangeMinIsr { to }));
         }
         if budgets.has(Budget::Reassignments) {
-            controller::reassignments(image).for_each(|to| each(Action::Reassign { to }));
+            reassignment::targets(&self.actor, image).for_each(|to| each(Action::Reassign { to }));
+        }
+        // The reports and the completion are one step. A change of the partition voids a report,
+        // and a failure that the controller has not noticed commutes with the completion.
+        if reassignment::has_flushed(&self.actor, image, |n| state.broker(n)) {
+            each(Action::CompleteReassignment);
         }
         match state.controller().old {
             Some(_) => each(Action::StepDown),
@@ -218,7 +224,7 @@ impl Partition {
     }
 
     /// Enables one power loss for each log prefix that may survive. At least `least` records
-    /// survive.
+    /// survive, and so do the flushed ones.
     #[inline]
     fn enabled_power_losses(
         &self,
@@ -231,6 +237,7 @@ impl Partition {
         if !budgets.has(Budget::PowerLosses) {
             return;
         }
+        let least = least.max(broker.flushed);
         let all = leo(broker);
         for keep in least..=all {
             if self.bounds.flush == Flush::Any || keep == least || keep == all {

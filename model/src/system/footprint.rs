@@ -113,7 +113,8 @@ impl Partition {
                     (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));
                 let exposed = of_value(image, 0);
                 let waits = image.has_no_candidate().then_some((exposed, last_known_elr));
-                let enabling = of_value(&(read, requests, waits), 0);
+                let completes = image.is_reassigning().then_some(exposed);
+                let enabling = of_value(&(read, requests, waits, completes), 0);
                 let wide = of_value(&image.assignment, 0);
                 Summary { enabling, wide, exposed, ..Summary::default() }
             }
@@ -133,8 +134,9 @@ impl Partition {
         self.enabled_locally(budgets, 1, broker, &mut |action| own.push(pack(action)));
         let enabling = (own, is_up, broker.leads().is_some(), epoch.is_some(), broker.broker_epoch);
         let min_isr = broker.known_min_isr(self.bounds.brokers);
+        let flushes_in = broker.flushes_appends.then_some(broker.partition_epoch);
         Summary {
-            enabling: of_value(&(enabling, leaderless_epoch(broker)), 0),
+            enabling: of_value(&(enabling, leaderless_epoch(broker), flushes_in), 0),
             narrow: u64::from(is_up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),
             wide: of_value(&(&broker.log, &broker.waiting), 0),
             exposed: of_value(&(without_isr(broker.clone()), min_isr), 0),

@@ -29,6 +29,7 @@ pub struct InFlight {
 
 /// An element of one of the network's queues.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum QueueItem {
     /// A message between nodes.
     Message(InFlight),
@@ -39,13 +40,19 @@ pub enum QueueItem {
     Applied(Node, LastImage),
 }
 
+/// What the network needs of a queued item.
+pub trait Queued: From<InFlight> + 'static {
+    /// Returns the message, if the item is one.
+    fn message(&self) -> Option<&InFlight>;
+}
+
 /// A queued item, with its interned number and its queue's key.
-pub type Flight<'a> = system::MessageRef<'a, QueueItem>;
+pub type Flight<'a, Item = QueueItem> = system::MessageRef<'a, Item>;
 
 /// A system that has this network.
-pub trait Networked: System<Message = QueueItem> {}
+pub trait Networked: System<Message: Queued> {}
 
-impl<S: System<Message = QueueItem>> Networked for S {}
+impl<S: System<Message: Queued>> Networked for S {}
 
 impl InFlight {
     /// A message on an open connection.
@@ -115,6 +122,19 @@ impl QueueItem {
     }
 }
 
+impl From<InFlight> for QueueItem {
+    fn from(message: InFlight) -> Self {
+        Self::Message(message)
+    }
+}
+
+impl Queued for QueueItem {
+    #[inline]
+    fn message(&self) -> Option<&InFlight> {
+        self.message()
+    }
+}
+
 /// Every message in flight, ordered by connection, then oldest first.
 pub fn messages<'a, S: Networked>(state: &State<'a, S>) -> impl Iterator<Item = &'a InFlight> {
     state.in_flight().iter().filter_map(|flight| flight.message().message())
@@ -154,7 +174,7 @@ pub fn take<'a, S: Networked>(
     to: Node,
     on: Connection,
     kind: Kind,
-) -> Option<Flight<'a>> {
+) -> Option<Flight<'a, S::Message>> {
     let channel = channel(from, to, on, kind);
     let at = step.state.in_flight().iter().position(|flight| flight.key() == channel)?;
     Some(step.remove(at))
@@ -163,7 +183,7 @@ pub fn take<'a, S: Networked>(
 /// Removes the selected items, and returns their interned numbers.
 pub fn take_all<S: Networked>(
     step: &mut Step<'_, '_, S>,
-    selected: impl Fn(&State<'_, S>, Flight<'_>) -> bool,
+    selected: impl Fn(&State<'_, S>, Flight<'_, S::Message>) -> bool,
 ) -> SmallVec<[u32; 4]> {
     let flights = step.state.in_flight().iter().enumerate();
     let indices = flights.filter(|(_, flight)| selected(step.state, **flight)).map(|(at, _)| at);
@@ -175,12 +195,12 @@ pub fn take_all<S: Networked>(
 /// Re-reads the records of a fetch response from the sender's current log, just before delivery
 /// (bug B08). The response is unchanged if its sender has died since. It is also unchanged if the
 /// log start has moved past its offset, because deleted records are still in the segment file.
-pub fn read_again<'a, S: Networked>(
+pub fn read_again<'a, 'b, S: Networked>(
     step: &mut Step<'_, 'a, S>,
-    flight: Flight<'a>,
-    broker: impl Fn(Node) -> &'a BrokerView,
-) -> Flight<'a> {
-    let QueueItem::Message(in_flight) = flight.message() else { return flight };
+    flight: Flight<'a, S::Message>,
+    broker: impl Fn(Node) -> &'b BrokerView,
+) -> Flight<'a, S::Message> {
+    let Some(in_flight) = flight.message().message() else { return flight };
     let Envelope { from, to, ref message } = in_flight.envelope;
     let mut response = Message::clone(message);
     let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return flight };
@@ -190,7 +210,7 @@ pub fn read_again<'a, S: Networked>(
     }
     let now = sender.log.iter().skip((*of_offset).into());
     *records = now.take(records.len()).copied().collect();
-    let sent = step.intern_message(QueueItem::Message(InFlight::open(from, to, response.into())));
+    let sent = step.intern_message(InFlight::open(from, to, response.into()).into());
     step.send(sent);
     let at = step.state.in_flight().iter().rposition(|flight| flight.number() == sent);
     step.remove(at.expect("it was put there"))
@@ -199,7 +219,7 @@ pub fn read_again<'a, S: Networked>(
 /// Marks a dying broker's responses as sent, so that its next incarnation cannot alter them
 /// (bug B08).
 pub fn freeze_responses<S: Networked>(step: &mut Step<'_, '_, S>, broker: Node) {
-    let is_its_response = |flight: Flight<'_>| {
+    let is_its_response = |flight: Flight<'_, S::Message>| {
         let message = flight.message().message();
         message.is_some_and(|in_flight| {
             in_flight.envelope.from == broker
@@ -209,7 +229,7 @@ pub fn freeze_responses<S: Networked>(step: &mut Step<'_, '_, S>, broker: Node) 
     };
     replace_all(step, FROZEN, is_its_response, |item| {
         let in_flight = item.message().expect("a response is a message").clone();
-        QueueItem::Message(InFlight { is_out: true, ..in_flight })
+        InFlight { is_out: true, ..in_flight }.into()
     });
 }
 
@@ -218,8 +238,8 @@ pub fn freeze_responses<S: Networked>(step: &mut Step<'_, '_, S>, broker: Node) 
 pub fn replace_all<S: Networked>(
     step: &mut Step<'_, '_, S>,
     tag: u64,
-    selected: impl Fn(Flight<'_>) -> bool,
-    make: impl Fn(&QueueItem) -> QueueItem,
+    selected: impl Fn(Flight<'_, S::Message>) -> bool,
+    make: impl Fn(&S::Message) -> S::Message,
 ) {
     let mut taken = SmallVec::<[u32; 8]>::new();
     step.retain(|flight| {
@@ -245,7 +265,7 @@ pub fn disconnect<S: Networked>(
 ) {
     let mut orphaned = Vec::new();
     step.retain(|flight| {
-        let QueueItem::Message(in_flight) = flight.message() else {
+        let Some(in_flight) = flight.message().message() else {
             return flight.key() != records_of(broker) && flight.key() != applied_by(broker);
         };
         let Envelope { from, to, .. } = in_flight.envelope;
@@ -266,7 +286,7 @@ pub fn disconnect<S: Networked>(
 pub fn reset<S: Networked>(step: &mut Step<'_, '_, S>, one: Node, other: Node) {
     let mut orphaned = Vec::new();
     step.retain(|flight| {
-        let QueueItem::Message(in_flight) = flight.message() else { return true };
+        let Some(in_flight) = flight.message().message() else { return true };
         let open = in_flight.connection == Connection::Open;
         if !open || !between(in_flight, one, other) {
             return true;
@@ -306,7 +326,7 @@ fn put_broken<S: Networked>(step: &mut Step<'_, '_, S>, orphaned: Vec<u32>) {
     for number in orphaned {
         let broken = step.map_message(number, BROKEN, |item| {
             let in_flight = item.message().expect("only messages have a connection").clone();
-            QueueItem::Message(InFlight { connection: Connection::Broken, ..in_flight })
+            InFlight { connection: Connection::Broken, ..in_flight }.into()
         });
         step.send(broken);
     }
@@ -316,7 +336,7 @@ fn put_broken<S: Networked>(step: &mut Step<'_, '_, S>, orphaned: Vec<u32>) {
 pub fn unread<'a, S: Networked>(
     state: &State<'a, S>,
     broker: Node,
-) -> impl DoubleEndedIterator<Item = Flight<'a>> {
+) -> impl DoubleEndedIterator<Item = Flight<'a, S::Message>> {
     let mine = records_of(broker);
     state.in_flight().iter().copied().filter(move |flight| flight.key() == mine)
 }
@@ -334,7 +354,7 @@ pub fn read<'a, S: Networked>(
     step: &mut Step<'_, 'a, S>,
     broker: Node,
     records: u8,
-) -> Option<Flight<'a>> {
+) -> Option<Flight<'a, S::Message>> {
     let newest = unread(step.state, broker).nth(usize::from(records).checked_sub(1)?)?;
     let mut left = records;
     step.retain(|flight| {
@@ -346,7 +366,7 @@ pub fn read<'a, S: Networked>(
 }
 
 /// Stores `now` as the broker's last applied image, and returns the previous one.
-pub(crate) fn replace_applied<S: Networked>(
+pub(crate) fn replace_applied<S: System<Message = QueueItem>>(
     step: &mut Step<'_, '_, S>,
     broker: Node,
     at_start: LastImage,

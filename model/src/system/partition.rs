@@ -23,7 +23,7 @@ use crate::open::protocol::Protocol;
 use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
 use crate::open::system::budgets::Budgets;
-use crate::open::system::network::{self, InFlight, Networked, QueueItem};
+use crate::open::system::network::{self, InFlight, Networked, QueueItem, Queued as _};
 use crate::open::system::state::{State, StateExt as _, StateView};
 
 /// A partition's brokers, controller and clients under the rules of a protocol.
@@ -40,6 +40,10 @@ pub struct Partition {
     pub(super) elects_only_intact_logs: bool,
     /// Whether no rule is changed.
     pub(super) is_correct: bool,
+    /// See [`World::drops_after_flush`](klog_trace::open::World::drops_after_flush).
+    pub(super) drops_after_flush: bool,
+    /// See [`World::names_stale_truncation`](klog_trace::open::World::names_stale_truncation).
+    pub(super) names_stale_truncation: bool,
     /// Whether each step canonicalizes its result.
     pub(crate) up_to_symmetry: bool,
     pub(super) memoizes_steps: bool,
@@ -140,6 +144,8 @@ impl Partition {
         let partition = Self {
             bounds: bounds.clone(),
             failures: None,
+            drops_after_flush: actor.rules.drops_after_flush(),
+            names_stale_truncation: false,
             actor,
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
             elects_only_intact_logs: false,
@@ -220,6 +226,15 @@ impl Partition {
     #[must_use]
     pub(super) fn keeping_produces(self) -> Self {
         Self { keeps_produces: self.is_correct && self.bounds.deletions == 0, ..self }
+    }
+
+    /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's
+    /// rules are in force. Under those, any other leader that lacks a surviving record violates
+    /// `one-copy-suffices` before it can respond to a fetch.
+    #[must_use]
+    pub(super) fn naming_stale_truncation(self) -> Self {
+        let is_klog = self.is_correct && self.drops_after_flush && self.actor.elects_by_logs();
+        Self { names_stale_truncation: is_klog, ..self }
     }
 
     /// Returns the view of a state on which properties are evaluated.

@@ -79,6 +79,17 @@ impl Scope {
         [1, 2].into_iter().flat_map(under).collect()
     }
 
+    /// Whether the searches of [`Self::usual`] together have every run within these bounds.
+    pub fn usual_covers((brokers, records, failures): (Node, u8, u8), bounds: &Bounds) -> bool {
+        let Bounds { min_isr, clock, flush, leader_epochs, .. } = *bounds;
+        let acks = vec![Acks::All];
+        let usual =
+            Bounds { brokers, min_isr, acks, clock, flush, leader_epochs, ..Bounds::NOTHING };
+        let cluster = Bounds { records: 0, ..bounds.with_budgets(|_| 0) };
+        let total: u8 = Budget::ALL.into_iter().map(|kind| bounds.budget(kind)).sum();
+        cluster == usual && min_isr <= 2 && bounds.records <= records && total <= failures
+    }
+
     /// A name that tells the searches of [`Self::usual`] apart.
     pub fn name(&self) -> String {
         let Bounds { brokers, min_isr, records, clock, .. } = self.bounds;

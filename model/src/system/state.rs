@@ -134,6 +134,12 @@ impl World for StateView<'_, '_> {
     fn elects_only_intact_logs(&self) -> bool {
         self.partition.elects_only_intact_logs
     }
+    fn drops_after_flush(&self) -> bool {
+        self.partition.drops_after_flush
+    }
+    fn names_stale_truncation(&self) -> bool {
+        self.partition.names_stale_truncation
+    }
     fn always_recovers(&self) -> bool {
         self.partition.always_recovers
     }

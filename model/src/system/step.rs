@@ -72,6 +72,9 @@ impl Partition {
             Action::StepDown => self.react_controller(step, Event::StepDown),
             Action::Flush { broker } => self.react(step, broker, broker, Event::Flush),
             Action::Reassign { to } => self.react_controller(step, Event::Reassign { to }),
+            Action::CompleteReassignment => {
+                self.react_controller(step, Event::CompleteReassignment);
+            }
             _ => unreachable!("the system has no step for `{action}`"),
         }
         Self::spend(step, action);
@@ -97,7 +100,7 @@ impl Partition {
         }
         let QueueItem::Record(_, image) = newest.message() else { unreachable!("it is a record") };
         let at_start = LastImage { partition_epoch: 0, min_isr: self.bounds.min_isr };
-        let before = network::replace_applied(step, broker, at_start, LastImage::of(image));
+        let before = network::replace_applied(step, broker, at_start, LastImage::in_image(image));
         self.react(step, broker, CONTROLLER, Event::Delta(before, image.clone()));
     }
 

@@ -3,7 +3,8 @@
 //! - Partition epochs are only compared with each other, so they are rebased to the oldest in use.
 //! - A leader forgets the progress of a follower outside the maximal ISR. The follower's next fetch
 //!   overwrites that progress before any rule reads it (rules E1, U3).
-//! - A follower's partition epoch is cleared. It is not read in a newer leader epoch (rule L1).
+//! - A follower's partition epoch is cleared. It is not read in a newer leader epoch (rule L1),
+//!   and within one only while a reassignment relies on the follower (rule J12).
 //! - Once no more power losses are possible, their history is dropped, unless they have destroyed
 //!   more copies than replication tolerates.
 //! - Once no more connections can break, the fetches on a broken connection are dropped if the
@@ -83,6 +84,10 @@ const REPLACEABLE: &[&str] = &[
     "elects_by_logs",
     "awaits_log",
     "leader_by_logs",
+    "drops_after_flush",
+    "announces_unclean_election",
+    "lowers_checkpoint",
+    "doubts_emptied_logs",
 ];
 
 impl Protocol {
@@ -220,7 +225,7 @@ impl Partition {
             let key = network::RENAMED + u64::from(by.key());
             network::replace_all(step, key, |_| true, |item| by.item(item));
         }
-        network::take_all(step, |state, flight| self.is_ignored(state, flight));
+        network::take_all(step, Self::is_ignored);
         if let Some(ghost) = without_losses(step.state) {
             step.set_world(ghost);
         }
@@ -245,7 +250,7 @@ impl Partition {
     /// Whether this is a fetch on a broken connection that the leader will reject for its stale
     /// broker epoch (rule U1). Returns true only if every fetch in the same queue is stale, and no
     /// further fetch can enter that queue.
-    fn is_ignored(&self, state: &State<'_>, flight: Flight<'_>) -> bool {
+    fn is_ignored(state: &State<'_>, flight: Flight<'_>) -> bool {
         let Some((to, from, _)) = broken_fetch(flight.message()) else { return false };
         let Role::Leader { known, .. } = &state.broker(to).role else { return false };
         let same_queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
@@ -278,7 +283,7 @@ fn has_checkpoint(broker: &BrokerView) -> bool {
     broker.life == ProcessState::Up && broker.hw_checkpoint > 0
 }
 
-/// The oldest partition epoch held by a leader, a controller or a message.
+/// The oldest partition epoch held by a broker, a controller or a message.
 fn oldest_partition_epoch(state: &State<'_>) -> u8 {
     let held = (0..state.actors()).filter_map(|n| oldest_held(state.local(n)));
     let sent = state.in_flight().iter().filter_map(|flight| partition_epoch_of(flight.message()));
@@ -291,8 +296,8 @@ fn oldest_held(node: &NodeState) -> Option<u8> {
             iter::once(image).chain(old).map(|image| image.partition_epoch).min()
         }
         NodeState::Broker(broker) => {
-            let leads = broker.leads().map(|_| broker.partition_epoch);
-            leads.into_iter().chain(broker.proposed_at.map(|at| at.1)).min()
+            let known = renaming::reads_partition_epoch(broker).then_some(broker.partition_epoch);
+            known.into_iter().chain(broker.proposed_at.map(|at| at.1)).min()
         }
         NodeState::Client(_) => None,
     }
@@ -372,7 +377,7 @@ mod tests {
             }
         }
         let relevant =
-            state.in_flight().iter().filter(|flight| !partition.is_ignored(state, **flight));
+            state.in_flight().iter().filter(|flight| !Partition::is_ignored(state, **flight));
         let message =
             |flight: &Flight<'_>| renaming::with_broker_epochs(&by.item(flight.message()), &age);
         let messages: Vec<_> = relevant.map(message).collect();

@@ -62,11 +62,9 @@ impl Renaming {
         if let Some((_, version)) = &mut broker.proposed_at {
             *version -= self.oldest;
         }
-        let Role::Leader { isr, pending, followers, .. } = &mut broker.role else {
-            broker.partition_epoch = 0;
-            return;
-        };
-        broker.partition_epoch -= self.oldest;
+        broker.partition_epoch =
+            if reads_partition_epoch(broker) { broker.partition_epoch - self.oldest } else { 0 };
+        let Role::Leader { isr, pending, followers, .. } = &mut broker.role else { return };
         let proposed =
             |n| pending.iter().flat_map(|proposal| &proposal.isr).any(|member| member.0 == n);
         for follower in followers.iter_mut().filter(|follower| follower.heard.is_none()) {
@@ -99,6 +97,10 @@ impl Renaming {
         }
         item
     }
+}
+
+pub(super) fn reads_partition_epoch(broker: &BrokerView) -> bool {
+    broker.leads().is_some() || broker.flushes_appends
 }
 
 /// Gives the new number of a broker epoch, from the broker and the old number.

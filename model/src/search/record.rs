@@ -4,10 +4,11 @@
 
 use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::diff::{Difference, diff};
-use klog_trace::open::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
+use klog_trace::open::trace::{
+    DiscardedMessage, Divergence, Expect, Header, LATEST_VERSION, Start,
+};
 use klog_trace::open::{Action, Step, Trace};
 
-use crate::open::protocol::Protocol;
 use crate::open::system::network;
 use crate::open::system::state::{State, StateExt as _};
 use crate::open::system::{Outcome, System};
@@ -44,7 +45,7 @@ pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace 
 /// Records the actions of `path` under the correct protocol. Actions that are not enabled there are
 /// skipped, and listed in the header.
 pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
-    let correct = System::new(Protocol::klog(), system.scope());
+    let correct = System::new(system.protocol.corrected(), system.scope());
     let (taken, skipped) = split_enabled(&correct, path);
     let mut trace = record(&correct, &taken, purpose);
     trace.header.skipped = skipped;
@@ -79,7 +80,10 @@ fn assemble(
     let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
     header.protocol.clone_from(&system.protocol.name);
-    header.faults = system.protocol.fault_names();
+    header.faults = system.protocol.without_former_rules().fault_names();
+    if !system.protocol.has_former_rules() {
+        header.version = LATEST_VERSION;
+    }
     header.property = purpose.property.into();
     header.verdict = purpose.verdict.into();
     header.expect = expect;
@@ -130,7 +134,7 @@ pub fn step_of(
 /// The faulty run decides which stale messages both runs drop. So the correct protocol may receive
 /// a stale message, which it ignores.
 pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
-    let correct = System::new(Protocol::klog(), system.scope());
+    let correct = System::new(system.protocol.corrected(), system.scope());
     let (mut faulty_state, mut correct_state) = (system.initial(), correct.initial());
     for (index, action) in path.iter().enumerate() {
         let faulty = system.step(&faulty_state, *action);

@@ -26,7 +26,7 @@ use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
 use super::{Goal::Violate, Target};
 use crate::open::protocol::fault::Fault;
 use crate::open::protocol::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
-use crate::open::protocol::{KAFKA_ALONE, KAFKA_RECOVERY, LADDER, Protocol};
+use crate::open::protocol::{FORMER_RULES, KAFKA_ALONE, KAFKA_RECOVERY, LADDER, Protocol};
 use crate::open::system::state::{State, StateExt as _};
 use crate::open::system::{Partition, System};
 use class::Classes;
@@ -70,7 +70,7 @@ impl Reductions {
         let is_since = |name: &str| {
             let versions = LADDER.iter().skip_while(|version| version.0 != name);
             let mut known: Vec<&Fault> = versions.flat_map(|version| version.2).collect();
-            known.extend(KAFKA_ALONE);
+            known.extend(KAFKA_ALONE.iter().chain(FORMER_RULES));
             known.extend(KAFKA_RECOVERY.iter().filter(|_| recovers_as_kafka));
             protocol.own.is_empty() && protocol.faults.iter().all(|fault| known.contains(&fault))
         };

@@ -479,6 +479,9 @@ fn run_once(
     let target = job.target();
     let keeps_produces = job.symmetry && !target.reads_completed_produces();
     let system = if keeps_produces { system.keeping_produces() } else { system };
+    // Asked for alone, `one-copy-suffices` includes the stale truncation.
+    let is_alone = matches!(target, Target::One(Goal::Violate(Property::OneCopySuffices)));
+    let system = if is_alone { system } else { system.naming_stale_truncation() };
     let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let mut goals = target.goals(&system);
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();

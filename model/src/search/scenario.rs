@@ -5,7 +5,7 @@ use klog_trace::open::Acks;
 use klog_trace::open::bounds::{Bounds, Clock, Elr, Flush, Unclean};
 use klog_trace::open::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, BegunAnew, BelowEpochStart, Coalesced, Diverging,
-    ElrElection, Error19, Error20, Error108, Fenced, FlushCutShort, FrozenUnderMinIsr, IsrExpanded,
+    ElrElection, Error19, Error20, Fenced, FlushCutShort, FrozenUnderMinIsr, IsrExpanded,
     IsrShrunk, LagOfOneRound, LastMemberStands, NotController, ReadToTheEnd, Reassigned,
     RecordsLost, RoundBehind, SameReElected, TargetAwaited, TimedOut, Truncation, TwoRounds,
     UncleanLeavesElr, UnknownEpoch, WaitedFor,
@@ -26,6 +26,9 @@ pub struct Scenario {
     /// The smallest suite that includes the scenario.
     pub suite: Suite,
 }
+
+/// The scenario in which `klog` violates `no-stale-truncation` (docs/recovery.md).
+pub const STALE_TRUNCATION: &str = "stale-truncation";
 
 /// Which suite a scenario is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -305,6 +308,11 @@ fn isr_changes() -> Vec<Scenario> {
             witnesses: shows(&[], &[BegunAnew]),
             suite: Suite::Ci,
         },
+        Scenario::new(
+            "unclean-deletion",
+            "a leader deletes its records, and an unclean election reuses their offsets",
+            Bounds { acks: all(), fences: 2, deletions: 1, unclean: Unclean::Allowed, ..PLAIN },
+        ),
         Scenario {
             name: "deletion-power",
             sentence: "a machine loses power after the start of its log was deleted",
@@ -669,7 +677,7 @@ fn retries() -> Vec<Scenario> {
 /// An operator may ask for any set of brokers, at any time (KIP-455).
 fn reassignments() -> Vec<Scenario> {
     let once = Bounds { min_isr: 2, records: 1, acks: vec![Acks::All], reassignments: 1, ..PLAIN };
-    let moved: &[Witness] = &[Reassigned, Error108, SameReElected];
+    let moved: &[Witness] = &[Reassigned, SameReElected];
     let spare = Bounds { brokers: 3, spares: 1, ..once.clone() };
     vec![
         Scenario {
@@ -678,25 +686,15 @@ fn reassignments() -> Vec<Scenario> {
             bounds: Bounds { lag_checks: 1, ..spare.clone() },
             witnesses: shows(
                 &[],
-                &[
-                    moved,
-                    &[
-                        Error19,
-                        Error20,
-                        BelowEpochStart,
-                        FrozenUnderMinIsr,
-                        ElrElection,
-                        TargetAwaited,
-                    ],
-                ]
-                .concat(),
+                &[moved, &[Error19, Error20, BelowEpochStart, FrozenUnderMinIsr, TargetAwaited]]
+                    .concat(),
             ),
             suite: Suite::Ci,
         },
         Scenario {
             name: "put-back",
             sentence: "a replica is removed and put back, and a machine loses power",
-            bounds: Bounds { reassignments: 2, power_losses: 1, ..once },
+            bounds: Bounds { reassignments: 2, power_losses: 1, ..once.clone() },
             witnesses: shows(
                 &[],
                 &[moved, UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
@@ -713,6 +711,11 @@ fn reassignments() -> Vec<Scenario> {
             ),
             suite: Suite::Ci,
         },
+        Scenario::new(
+            "reassign-power",
+            "a reassignment, a move of the leadership and a power loss",
+            Bounds { moves: 1, power_losses: 1, ..once.clone() },
+        ),
         Scenario {
             name: "deep-reassign",
             sentence: "two replicas and a spare broker: a reassignment, lag and a power loss",
@@ -926,6 +929,11 @@ fn outages() -> Vec<Scenario> {
             "outage-diverged",
             "the leadership moves, and both machines lose power",
             Bounds { power_losses: 2, moves: 1, ..PLAIN },
+        ),
+        outage(
+            STALE_TRUNCATION,
+            "two leaders crash and a third loses power, while a response is delayed",
+            Bounds { brokers: 3, records: 1, crashes: 2, power_losses: 1, ..PLAIN },
         ),
     ]
 }

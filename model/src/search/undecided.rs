@@ -31,7 +31,12 @@ impl<'a> Undecided<'a> {
         let is_of_recovery = |rule| Rules::info(rule).is_some_and(RuleInfo::is_of_recovery);
         let applies = system.space().system().up_to_symmetry
             && others.all(|it| system.bounds.budget(it) == 0)
-            && system.protocol.replaced_rules().into_iter().all(is_of_recovery);
+            && system
+                .protocol
+                .without_former_rules()
+                .replaced_rules()
+                .into_iter()
+                .all(is_of_recovery);
         applies.then_some(Self(system.space()))
     }
 }

@@ -72,6 +72,7 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     };
     let version = |name| Protocol::by_name(name).expect("a version in the ladder");
     let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
+    let former = Protocol::klog().with_former_rules();
     let mut searched: Vec<_> = Fault::ALL.iter().filter_map(of_fault).collect();
     searched.extend([
         (
@@ -98,6 +99,8 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
             Protocol::klog_with(&[Fault::JoinBeforeForgetting]),
             Goal::Violate(Property::AcknowledgedHonestly),
         ),
+        // Under rule J12 no proposal completes a reassignment that removes a replica.
+        ("reassign-error-108", "reassign", former, Goal::Witness(Witness::Error108)),
         ("kip279-a-b-a", "fast-failover", exact, Goal::Violate(Property::LogsMatch)),
     ]);
     searched

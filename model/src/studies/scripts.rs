@@ -51,16 +51,33 @@ pub fn scripts() -> Vec<Script> {
     ]
 }
 
-/// Scripts in which the `klog` protocol loses records in a way that no recovery rule can prevent.
+/// Scripts in which `klog` loses records in a way that no recovery rule can prevent, and violations
+/// of its former rules. The last two take too many failures for a quick search.
 pub(crate) fn corners() -> Vec<Script> {
     let one_loss = Bounds { records: 2, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };
     let three = || Bounds { brokers: 3, fences: 2, ..one_loss.clone() };
     let moving = Bounds { min_isr: 2, reassignments: 1, ..one_loss.clone() };
+    let twice = Bounds { min_isr: 2, power_losses: 2, ..one_loss.clone() };
+    let former = Protocol::klog().with_former_rules();
     let (cut, loss) = (Witness::RecordsLost.id(), Property::DataLoss.id());
     vec![
         ("undecidable-older-committed", Protocol::klog(), cut, three(), undecidable(1)),
         ("undecidable-newer-committed", Protocol::klog(), cut, three(), undecidable(2)),
-        ("reassigned-to-lost-copy", Protocol::klog(), loss, moving, reassigned_to_lost_copy()),
+        ("reassigned-to-lost-copy", former, loss, moving, reassigned_to_lost_copy()),
+        (
+            "stale-checkpoint",
+            Protocol::klog_with(&[Fault::StaleCheckpoint]),
+            Property::OneCopySuffices.id(),
+            Bounds { checkpoints: 1, crashes: 1, ..twice },
+            stale_checkpoint(),
+        ),
+        (
+            "elect-past-emptied-log",
+            Protocol::klog_with(&[Fault::ElectPastEmptiedLog]),
+            Property::CandidatesComplete.id(),
+            Bounds { deletions: 1, ..three() },
+            elect_past_emptied_log(),
+        ),
     ]
 }
 
@@ -76,13 +93,61 @@ fn undecidable(copied: u8) -> Vec<Action> {
         }
         steps.extend([Action::FenceRunning { broker }, apply(1, 1), apply(2, 1), apply(3, 1)]);
     }
-    steps.extend([
+    steps.extend(last_leader_loses_its_log());
+    steps
+}
+
+/// Broker 3 leads alone and loses power. The controller then compares all three logs.
+fn last_leader_loses_its_log() -> Vec<Action> {
+    let mut steps = vec![
         Action::PowerLoss { broker: 3, keep: 0 },
         Action::Fence { broker: 3 },
         Action::Restart { broker: 3 },
-    ]);
+    ];
     steps.extend((1..=3).flat_map(|broker| [apply(broker, 1), Action::Unfence { broker }]));
     steps.push(Action::ElectByLogs);
+    steps
+}
+
+/// Rule Y9: broker 1 has a record that was never committed. Broker 2 commits another at that offset
+/// and deletes it. Broker 1 is elected and commits its own, and broker 2 joins the ISR without it.
+fn elect_past_emptied_log() -> Vec<Action> {
+    let leaves = |broker| [Action::FenceRunning { broker }, apply(1, 1), apply(2, 1), apply(3, 1)];
+    let mut steps = vec![produce(1, Acks::All)];
+    steps.extend(leaves(1));
+    steps.extend([produce(2, Acks::All), fetch(3, 2), response(2, 3), fetch(3, 2)]);
+    steps.extend([Action::Verdict { broker: 2 }, Action::DeleteRecords { broker: 2, to: 1 }]);
+    steps.extend(leaves(2));
+    steps.extend(last_leader_loses_its_log());
+    steps.extend([apply(1, 1), apply(2, 1), fetch(2, 1), response(1, 2), fetch(2, 1)]);
+    steps.push(Action::DeliverAlterPartition { from: 1, connection: Connection::Open });
+    steps
+}
+
+/// Rule D8: both brokers lose a record that broker 1's checkpoint covers. Broker 1 appends another
+/// at that offset, and crashes. After its restart the checkpoint makes that record look committed.
+fn stale_checkpoint() -> Vec<Action> {
+    let mut steps = vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), fetch(2, 1)];
+    steps.push(Action::Checkpoint { broker: 1 });
+    steps.extend([1, 2].map(|broker| Action::PowerLoss { broker, keep: 0 }));
+    for broker in [2, 1] {
+        steps.extend([Action::Fence { broker }, Action::Restart { broker }]);
+    }
+    steps.extend([apply(1, 1), apply(2, 2)]);
+    steps.extend([1, 2].map(|broker| Action::Unfence { broker }));
+    steps.extend([
+        Action::ElectByLogs,
+        apply(1, 1),
+        apply(2, 1),
+        fetch(2, 1),
+        Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
+        Action::DeliverAlterPartitionAnswer { to: 1 },
+        produce(1, Acks::All),
+        Action::Crash { broker: 1 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(2, 1),
+    ]);
     steps
 }
 

@@ -61,7 +61,8 @@ pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<E
         return None;
     }
     let scenario = by_name(name).filter(|scenario| scenario.bounds == *bounds)?;
-    let same = |e: &SuiteRun| e.scenario == name && e.protocol.faults == protocol.faults;
+    let faults = |protocol: &Protocol| protocol.without_former_rules().faults;
+    let same = |row: &SuiteRun| row.scenario == name && faults(&row.protocol) == faults(protocol);
     let row = suite().iter().find(|row| same(row)).and_then(|row| row.job().expected);
     let klog = protocol.is_correct();
     let witnesses = scenario.witnesses.clone();
@@ -83,20 +84,36 @@ pub fn suite() -> Vec<SuiteRun> {
 /// (brokers, records, failures), fewest failures first.
 pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
 
-/// Lists the searches of `check`: the [`suite`], and then the [`ANY_FAILURES`] under `klog`.
+/// The clusters in which the deep suite searches every combination of failures.
+pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
+
+/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, and the one
+/// violation that `klog` is known to have.
 pub fn standard() -> Vec<Job> {
     // Erased values change no step, and can only take states from the target of a progress
     // property. So a property that holds with them holds without them.
     let named = suite().into_iter().map(|run| run.job().symmetry(run.protocol.is_correct()));
     let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
-    let scopes =
-        clusters.flat_map(|(brokers, records, total)| Scope::usual(brokers, records, total));
-    let any = scopes.map(|scope| {
+    named.chain(clusters.flat_map(any_failures)).chain([stale_truncation()]).collect()
+}
+
+/// Lists the searches for every combination of failures in a cluster, under `klog`.
+pub fn any_failures((brokers, records, failures): (Node, u8, u8)) -> Vec<Job> {
+    let job = |scope: Scope| {
         let expected =
             Expectation { witnesses: vec![Witness::Acknowledged], ..Expectation::default() };
         Job::new(scope.name(), Protocol::klog(), scope).symmetry(true).expected(Some(expected))
-    });
-    named.chain(any).collect()
+    };
+    Scope::usual(brokers, records, failures).into_iter().map(job).collect()
+}
+
+fn stale_truncation() -> Job {
+    let scenario = by_name(scenario::STALE_TRUNCATION).expect("it exists");
+    let goal = Goal::Violate(Property::NoStaleTruncation);
+    let expected =
+        Expectation { violated: vec![(goal, 14)], only: Some(goal), witnesses: Vec::new() };
+    let job = Job::new(scenario.name, Protocol::klog(), scenario.bounds);
+    job.only(Some(goal.row().0)).symmetry(true).expected(Some(expected))
 }
 
 /// Whether a cluster of the same size has more failures.

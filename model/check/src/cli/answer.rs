@@ -58,6 +58,11 @@ pub fn worst_violation(run: &Report) -> Option<&Row> {
     run.violated().min_by_key(rank)
 }
 
+/// Whether the run has a violation other than the stale truncation, which `klog` is known to have.
+pub fn has_unknown_violation(run: &Report) -> bool {
+    run.violated().any(|row| row.id != Property::NoStaleTruncation.id())
+}
+
 /// Lists the causes of losses that violate no property, with the number of runs for each cause.
 pub fn causes<'a>(runs: impl IntoIterator<Item = &'a Report>) -> Option<String> {
     let mut counts: BTreeMap<Cause, u64> = BTreeMap::new();
@@ -90,9 +95,12 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     let culprits = culprits(run, row);
     let has_elr = matches!(&run.bounds, RunBounds::Scenario(bounds) if bounds.elr == Elr::On);
     let is_loss = row.id == CommittedSurvives.id();
+    let is_of_last_copy = [Property::OneCopySuffices, Property::NoStaleTruncation]
+        .map(Property::id)
+        .contains(&row.id);
     if culprits.is_empty() && is_loss && !has_elr {
         lines.extend(cause_of(run, row).map(explain));
-    } else if culprits.is_empty() && (is_loss || row.id == Property::OneCopySuffices.id()) {
+    } else if culprits.is_empty() && (is_loss || is_of_last_copy) {
         lines.push("klog's rules do this too; see the corner cases in docs/recovery.md.".into());
     }
     lines.extend(blame(run, &culprits));

@@ -114,9 +114,12 @@ pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
         0 => String::new(),
         cut => format!("So far, with {cut} of {} searches unfinished: ", runs.len()),
     };
+    let (known, correct): (Vec<&Report>, Vec<&Report>) =
+        correct.into_iter().partition(|run| run.scenario == scenario::STALE_TRUNCATION);
     let (any, named): (Vec<&Report>, Vec<&Report>) =
         correct.into_iter().partition(|run| run.failures.is_some());
-    text += &wrap("  klog    ", &format!("{} {}", any_failures(&any), klog(&named)));
+    let known: String = known.into_iter().filter_map(stale_truncation).collect();
+    text += &wrap("  klog    ", &format!("{} {}{known}", any_failures(&any), klog(&named)));
     text += &wrap("  Kafka   ", &(so_far(&releases) + &kafka(&releases)));
     text += &wrap("  faults  ", &(so_far(&faulty) + &faults(&faulty)));
     text.extend(runs.iter().filter_map(unexpected));
@@ -159,6 +162,11 @@ fn klog(runs: &[&Report]) -> String {
         ),
         None => exhausted,
     }
+}
+
+fn stale_truncation(run: &Report) -> Option<String> {
+    let row = run.violated().next()?;
+    Some(format!(" One violation is known: {} in {} steps.", row.id, row.steps?))
 }
 
 fn kafka(runs: &[&Report]) -> String {
@@ -216,7 +224,7 @@ fn next(programs: &Invocation) -> String {
          with epochs:\n{install}  \
          {conform} replay {TRACE_WITHOUT_EPOCHS}\n  \
          {conform} replay {TRACE_WITH_EPOCHS}\n\
-         `{check} prove` proves it for any number of brokers and failures.\n"
+         `{check} prove` proves it for any number of brokers, under stated assumptions.\n"
     )
 }
 

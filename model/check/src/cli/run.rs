@@ -17,6 +17,7 @@ use klog_trace::open::usage::print_error;
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
+use super::answer::has_unknown_violation;
 use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, CommandResult, Criterion, UsageError};
 use super::formats::{Format, Results, colourize};
@@ -105,7 +106,7 @@ fn run_each(
             print_error(&format!("check: {error}"));
         }
         let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
-        let is_last = !may_go_on || report.violated().next().is_some();
+        let is_last = !may_go_on || has_unknown_violation(&report);
         runs.push(report);
         if is_last {
             break;

@@ -13,6 +13,7 @@ use klog_model::open::search::report::{Job, Outcome, Report, run, run_twice};
 use klog_model::open::search::text;
 use klog_model::open::search::{Files, Limits};
 use klog_model::open::studies::suite;
+use klog_model::open::system::scope::Scope;
 use klog_trace::open::property::Kind;
 use klog_trace::open::usage::{one_line, print_error, spelled};
 use schemars::JsonSchema;
@@ -73,15 +74,20 @@ fn size(job: &Job) -> u64 {
 pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
     let limits = limits(options, interrupted);
     let run = if options.audit { run_twice } else { run };
-    let rows = suite::deep();
+    let is_redundant = |job: &Job| {
+        suite::DEEP_FAILURES.into_iter().any(|cluster| Scope::usual_covers(cluster, &job.bounds))
+    };
+    let named = suite::deep().into_iter().map(|row| (row.job(), row.levels));
+    let any = suite::DEEP_FAILURES.into_iter().flat_map(suite::any_failures).map(|job| (job, None));
+    let rows: Vec<_> = any.chain(named.filter(|(job, _)| !is_redundant(job))).collect();
     let reporter = ProgressReporter::of_searches(options.show_progress, &vec![1; rows.len()]);
     let mut reports = Vec::new();
-    for row in rows {
-        let (job, depth) = (row.job(), [limits.depth, row.levels].into_iter().flatten().min());
+    for (job, levels) in rows {
+        let depth = [limits.depth, levels].into_iter().flatten().min();
         let task = reporter.start(&job.scenario, 1);
         let limits = Limits { depth, watch: task.watch(), ..limits.clone() };
         let mut report = run(&job, &limits, &Files::default()).expect("only files can fail");
-        report.levels = row.levels;
+        report.levels = levels;
         reporter.clear_line();
         // The suite takes long, so report each result as it arrives.
         print_error(&format!("check: {}", text::brief(&report)));

@@ -50,8 +50,17 @@ impl StepCode {
                 text = text.replace(&format!("{name} {{"), &format!("{frozen} {{"));
             }
         }
-        // Omit `assignment` if it is `None`, to match the hashes in saved links.
-        Self::of_text(&text.replace(", assignment: None", ""))
+        // Omit the newer fields wherever a former release had the same state without them, to match
+        // the hashes in saved links.
+        for newer in [
+            ", assignment: None",
+            ", flushes_appends: false, flushed: 0, doubts_log_start: false",
+            ", had_unclean_election: false",
+            ", had_unclean_election: true",
+        ] {
+            text = text.replace(newer, "");
+        }
+        Self::of_text(&text)
     }
 
     fn of_text(text: &str) -> Self {

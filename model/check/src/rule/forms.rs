@@ -130,8 +130,12 @@ static SWITCHES: &[Form] = switches! {
     min_isr_change_bumps_epoch: true,
     keeps_adding_replicas: true,
     removal_bumps_epoch: true,
+    drops_after_flush: true,
+    announces_unclean_election: true,
+    lowers_checkpoint: true,
     crash_is_clean: true,
     elects_by_logs: true,
+    doubts_emptied_logs: true,
 };
 
 macro_rules! forms {

@@ -108,6 +108,7 @@ fn broker(view: &BrokerView) -> Value {
         diverged,
         cut_off,
         flushing,
+        ..
     } = view;
     let life = match life {
         ProcessState::Up => "up",
@@ -132,6 +133,9 @@ fn broker(view: &BrokerView) -> Value {
         "flushing": set(flushing.map(|PendingFlush { upto, uncut }| {
             json!({ "upto": int(upto), "uncut": int(uncut) })
         })),
+        "flushes_appends": view.flushes_appends,
+        "flushed": int(view.flushed),
+        "doubts_log_start": view.doubts_log_start,
     })
 }
 
@@ -217,7 +221,7 @@ fn image(image: &Image) -> Value {
         last_leader,
         min_isr,
         brokers,
-        assignment: _,
+        ..
     } = image;
     let assigned = image.assigned();
     json!({
@@ -232,6 +236,7 @@ fn image(image: &Image) -> Value {
         "last_leader": optional(*last_leader),
         "min_isr": int(*min_isr),
         "brokers": list(brokers.iter().copied().map(registration)),
+        "had_unclean_election": image.had_unclean_election,
     })
 }
 

@@ -6,7 +6,7 @@ use klog_model::open::system::scope::Scope;
 use klog_trace::open::bounds::{Budget, Clock};
 
 use super::run::{headed, paragraphs, shown_row};
-use crate::cli::answer::{answer, exempt};
+use crate::cli::answer::{answer, exempt, has_unknown_violation};
 use crate::cli::counterexample::follow_up_commands;
 use crate::cli::invocation::Invocation;
 use crate::screen::wrap;
@@ -16,7 +16,8 @@ use crate::sweep::answering;
 pub fn text(runs: &[Report], verbose: bool) -> String {
     let scopes: Vec<Scope> = runs.iter().filter_map(Report::scope).collect();
     let unfinished = runs.iter().find(|run| !run.exhausted());
-    let run = answering(runs).map(|at| &runs[at]).or(unfinished).unwrap_or(&runs[0]);
+    let failed = runs.iter().find(|run| has_unknown_violation(run));
+    let run = failed.or(answering(runs).map(|at| &runs[at])).or(unfinished).unwrap_or(&runs[0]);
     let total = text::any_failures(run.failures.unwrap_or(0));
     let title = format!("{total} under {}", text::protocol(run));
     let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(&runs[0])))];
@@ -27,7 +28,7 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     }
     parts.extend(runs.iter().filter(|_| verbose).map(text::details));
     parts.push(table(runs, &scopes));
-    let is_violated = run.violated().next().is_some();
+    let is_violated = failed.is_some();
     let mut sentences = answer(run);
     sentences.splice(1..1, shown.and_then(|row| combination(run, row)));
     if let Some(cut) = unfinished.filter(|cut| run.exhausted() && !is_violated && !cut.complete()) {
@@ -36,6 +37,9 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     }
     if !is_violated && run.bounded_by != Some("goal") {
         sentences.splice(0..0, text::excluded(&scopes).into_iter().chain(exempt(runs)));
+    }
+    if run.violated().next().is_some() && !is_violated && unfinished.is_none() {
+        sentences.push("Every search is exhausted, and no other property is violated.".into());
     }
     let notes: String = runs.iter().filter(|_| !verbose).map(text::notes).collect();
     parts.push(notes + &paragraphs(sentences));

@@ -135,6 +135,11 @@ const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
     ("reassignment", "another set of brokers to move to", Some(Budget::Reassignments)),
     ("idempotent send", "a running broker that believes it leads", Some(Budget::Sends)),
     ("election by logs", "an empty ISR and ELR, and a report from every replica", None),
+    (
+        "end of a reassignment",
+        "a target in sync, whose replicas all know that they must flush",
+        None,
+    ),
 ];
 
 #[cfg(test)]

@@ -117,9 +117,9 @@ pub struct Allowed {
     pub elections: u64,
     /// Records that a leader acknowledged with acks=all.
     pub acknowledged: u64,
-    /// Acknowledged records that a later leader lacks. Such a loss is allowed only after an
-    /// election from outside the ISR and ELR, or if at least min ISR brokers have lost records to
-    /// power losses or disk failures.
+    /// Acknowledged records that a later leader lacks. Such a loss is allowed only if an election
+    /// from outside the ISR and ELR came after the acknowledgement, or if at least min ISR brokers
+    /// have lost records to power losses or disk failures.
     pub lost: u64,
 }
 

@@ -1,15 +1,17 @@
 //! Runs the model's controller on one input, with the ids and epochs of a real cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klog::controller::{
-    ControllerEffect, ControllerInput, Elr, MoveOutcome, Reassignment, RecoveryInput,
+    ControllerEffect, ControllerInput, Elr, FlushReport, MoveOutcome, Reassignment, RecoveryInput,
     UncleanElection,
 };
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
+use klog_model::open::protocol::controller::on_event;
+use klog_model::open::protocol::controller::reassignment::relied_on;
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
 use klog_model::open::protocol::rules::Rules;
 use klog_trace::open::action::{CONTROLLER, Node};
@@ -19,6 +21,7 @@ use klog_trace::open::view::{Policy, Session};
 use klog_trace::open::{ControllerView, Message};
 
 use super::election::Election;
+use super::images::Extras;
 use super::window::{Window, error_code, sent};
 
 /// The most replicas that the model can reassign a partition to.
@@ -28,10 +31,18 @@ pub const MAX_TARGET: usize = 8;
 #[derive(Clone)]
 pub struct State {
     pub shows: ControllerState,
-    pub in_progress: Reassignment,
+    pub extras: Extras,
+    /// The partition epoch of each replica's last flush report.
+    pub flush_reports: BTreeMap<BrokerId, PartitionEpoch>,
     /// The state for electing a leader by comparing the replicas' logs. It is `None` at metadata
     /// version 1.
     pub election: Option<Election>,
+}
+
+impl State {
+    pub fn new(shows: ControllerState) -> Self {
+        Self { shows, extras: Extras::default(), flush_reports: BTreeMap::new(), election: None }
+    }
 }
 
 /// Returns the expected initial state of a partition. The model starts with every replica active. A
@@ -71,7 +82,7 @@ pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<Controller
         return rejection(&state.shows, input).map(|response| vec![response]);
     }
     let mut outbox = Outbox::new();
-    klog_model::open::protocol::controller::on_event(&actor, &mut view, from, event, &mut outbox);
+    on_event(&actor, &mut view, from, event, &mut outbox);
     adopt(state, &view, false, &mut window);
     let effect = |(to, event)| effect_of(input, to, &event, &window);
     let mut effects: Vec<_> = sent(outbox).map(effect).collect();
@@ -87,7 +98,8 @@ pub fn reassign(
     state: &mut State,
     target: Option<&[BrokerId]>,
 ) -> Result<Vec<ControllerEffect>, String> {
-    let (before, Reassignment { adding, removing }) = (&state.shows.image, &state.in_progress);
+    let (before, Reassignment { adding, removing }) =
+        (&state.shows.image, &state.extras.in_progress);
     let is_enabled = target.map_or_else(
         || !(adding.is_empty() && removing.is_empty() || before.partition.isr.is_subset(adding)),
         |target| {
@@ -106,16 +118,31 @@ pub fn reassign(
     let to = BrokerSet::try_from((1..=target.len() as Node).collect::<Vec<_>>())?;
     let (actor, version) = (actor_of(state, false, &window), view.image.partition_epoch);
     let event = Event::Reassign { to };
-    klog_model::open::protocol::controller::on_event(
-        &actor,
-        &mut view,
-        CONTROLLER,
-        event,
-        &mut Outbox::new(),
-    );
+    on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
     adopt(state, &view, false, &mut window);
     let published = || ControllerEffect::Metadata(state.shows.image.clone());
     Ok((view.image.partition_epoch != version).then(published).into_iter().collect())
+}
+
+/// Applies a flush report, and completes the reassignment if it is the last one (rule J12).
+pub fn confirm_flush(
+    state: &mut State,
+    report: FlushReport,
+) -> Result<Vec<ControllerEffect>, String> {
+    let (mut window, mut view) = Window::around(|window| view_of(state, window));
+    let actor = actor_of(state, false, &window);
+    let remaining = window.real_brokers(&relied_on(&actor, &view.image));
+    let current = state.shows.image.partition.partition_epoch;
+    if report.partition_epoch != current || !remaining.contains(&report.broker) {
+        return Err(format!("this report is not valid in {}", super::json(&state.shows.image)));
+    }
+    state.flush_reports.insert(report.broker, current);
+    if remaining.iter().any(|id| state.flush_reports.get(id) != Some(&current)) {
+        return Ok(Vec::new());
+    }
+    on_event(&actor, &mut view, CONTROLLER, Event::CompleteReassignment, &mut Outbox::new());
+    adopt(state, &view, false, &mut window);
+    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
 }
 
 /// Applies a log report or a forced election (rules Y4 to Y8). `shown` is the logged leader, which
@@ -134,13 +161,7 @@ pub fn recover(
     let (mut window, (mut view, to)) =
         Window::around(|window| (view_of(state, window), window.node(leader)));
     let (actor, event) = (actor_of(state, false, &window), Event::Move { to });
-    klog_model::open::protocol::controller::on_event(
-        &actor,
-        &mut view,
-        CONTROLLER,
-        event,
-        &mut Outbox::new(),
-    );
+    on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
     adopt(state, &view, *input != RecoveryInput::ElectAnyway, &mut window);
     Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
 }
@@ -150,22 +171,25 @@ fn actor_of(state: &State, is_new: bool, window: &Window) -> NodeActor {
     actor.policy = policy(&state.shows, is_new);
     let elects_by_logs = state.election.is_some();
     actor.rules.elects_by_logs = Arc::new(move || elects_by_logs);
+    let is_safeguarded = state.extras.is_safeguarded;
+    actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
     actor
 }
 
 fn adopt(state: &mut State, view: &ControllerView, is_by_logs: bool, window: &mut Window) {
     if let Some(election) = &mut state.election {
-        let before = window.image(&state.shows.image, &state.in_progress);
+        let before = window.image(&state.shows.image, &state.extras.in_progress);
         let is_outside = |it: Node| !before.isr.contains(&it) && !before.elr.contains(&it);
         let is_unclean = !is_by_logs && view.image.leader.is_some_and(is_outside);
+        state.extras.had_unclean_election |= is_unclean && state.extras.is_safeguarded;
         election.update([&before, &view.image], is_unclean, window);
     }
     state.shows.image = window.real_image(&view.image);
     state.shows.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
-    state.in_progress = window.real_reassignment(&view.image);
+    state.extras.in_progress = window.real_reassignment(&view.image);
 }
 
-fn view_of(State { shows: state, in_progress, .. }: &State, window: &mut Window) -> ControllerView {
+fn view_of(State { shows: state, extras, .. }: &State, window: &mut Window) -> ControllerView {
     // The model may increment each epoch. Give the next epochs a small number too, so that the
     // model's result can be converted back.
     let partition = &state.image.partition;
@@ -173,7 +197,7 @@ fn view_of(State { shows: state, in_progress, .. }: &State, window: &mut Window)
     window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));
     window.broker_epochs.small(BrokerEpoch(state.last_broker_epoch.0.saturating_add(1)));
     let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
-    ControllerView::new(window.image(&state.image, in_progress), last_broker_epoch)
+    ControllerView::new(window.image(&state.image, &extras.in_progress), last_broker_epoch)
 }
 
 fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event)> {

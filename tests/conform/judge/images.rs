@@ -11,12 +11,20 @@ use xxhash_rust::xxh3::Xxh3Default;
 #[derive(Default)]
 pub struct Images(Vec<Published>);
 
+/// The part of the model's image that a broker's image does not include.
+#[derive(Clone, Default)]
+pub struct Extras {
+    pub in_progress: Reassignment,
+    /// Whether rules J11, J12 and T11 apply, as they do from metadata version 3 on.
+    pub is_safeguarded: bool,
+    pub had_unclean_election: bool,
+}
+
 struct Published {
     digest: u64,
     leader_epoch: Epoch,
     replicas: Box<[BrokerId]>,
-    /// The reassignment in progress, which a broker's image does not include.
-    in_progress: Reassignment,
+    extras: Extras,
     /// The replicas outside the ISR and ELR, if the partition has a leader.
     catching_up: Box<[BrokerId]>,
 }
@@ -28,7 +36,7 @@ pub fn digest(value: &impl Hash) -> u64 {
 }
 
 impl Images {
-    pub fn publish(&mut self, image: &MetadataImage, in_progress: &Reassignment) {
+    pub fn publish(&mut self, image: &MetadataImage, extras: &Extras) {
         let it = &image.partition;
         let is_behind =
             |id: &BrokerId| it.leader.is_some() && !it.isr.contains(id) && !it.elr.contains(id);
@@ -36,7 +44,7 @@ impl Images {
             digest: digest(image),
             leader_epoch: it.leader_epoch,
             replicas: it.replicas.as_slice().into(),
-            in_progress: in_progress.clone(),
+            extras: extras.clone(),
             catching_up: it.replicas.iter().copied().filter(is_behind).collect(),
         });
     }
@@ -47,8 +55,8 @@ impl Images {
         self.first(from, |it| it.digest == wanted)
     }
 
-    pub fn in_progress(&self, at: usize) -> &Reassignment {
-        &self.0[at].in_progress
+    pub fn extras(&self, at: usize) -> &Extras {
+        &self.0[at].extras
     }
 
     /// Finds the first image at or after `from` that assigns a replica to this broker.
@@ -66,7 +74,7 @@ impl Images {
     pub fn sparing(&self, from: usize, broker: BrokerId, acts_in: Option<Epoch>) -> Option<usize> {
         self.first(from, |it| {
             it.catching_up.contains(&broker)
-                && it.in_progress.adding.contains(&broker)
+                && it.extras.in_progress.adding.contains(&broker)
                 && Some(it.leader_epoch) != acts_in
         })
     }

@@ -40,11 +40,12 @@ struct Merge<'a> {
     allowed: Allowed,
 }
 
-pub fn judge(Survey { logs, indexes, by_logs, .. }: Survey<'_>) -> Result<Allowed, JudgeError> {
-    let partitions = indexes
-        .into_iter()
-        .map(|(id, all)| (id, Partition::new(all, by_logs.get(&id).copied())))
-        .collect();
+pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
+    let Survey { logs, indexes, by_logs, safeguarded, .. } = survey;
+    let partition = |(id, all)| {
+        (id, Partition::new(all, by_logs.get(&id).copied(), safeguarded.get(&id).copied()))
+    };
+    let partitions = indexes.into_iter().map(partition).collect();
     let life = |log: &Process<'_>| Some(((log.broker, log.broker_epoch?), (log.ending, false)));
     let lives = logs.iter().filter_map(life).collect();
     let mut merge = Merge { logs: &logs, partitions, lives, allowed: Allowed::default() };
@@ -196,6 +197,9 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
             return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
         }
         (Event::Line(Line::Step(Step { took, .. })), Event::Recovering(later)) => {
+            return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
+        }
+        (Event::Line(Line::Step(Step { took, .. })), Event::FlushConfirmed(later)) => {
             return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
         }
         (Event::Compacted(_), later) => return matches!(later, Event::Compactable(_)),

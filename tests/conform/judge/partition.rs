@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::controller::{ControllerEffect, ControllerInput, Reassignment, RecoveryInput};
+use klog::controller::{ControllerEffect, ControllerInput, RecoveryInput};
 use klog::replica::io::{
     AlterPartitionResponse, BrokerState, Effect, FetchRequest, Input, RequestId,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::Event;
-use klog::witness::event::Recovering;
+use klog::witness::event::{FlushConfirmed, Recovering};
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
 
-use super::images::{Images, digest};
+use super::images::{Extras, Images, digest};
 use super::network::Network;
 use super::records::Records;
 use super::replica::Replica;
@@ -29,6 +29,8 @@ pub struct Partition {
     judged: Vec<u64>,
     /// The metadata log index from which the controller may elect a leader by comparing logs.
     by_logs: Option<u64>,
+    /// The metadata log index from which the rules of metadata version 3 apply.
+    safeguarded: Option<u64>,
     controller: Option<controller::State>,
     images: Images,
     is_deleted: bool,
@@ -42,14 +44,14 @@ pub struct Partition {
     records: Records,
     elections: u64,
     /// This field and the next two decide whether losing an acknowledged record is allowed.
-    has_elected_uncleanly: bool,
+    unclean_epochs: BTreeSet<Epoch>,
     have_lost_records: BTreeSet<BrokerId>,
     lowest_min_isr: Option<usize>,
 }
 
 impl Partition {
-    pub fn new(indexes: BTreeSet<u64>, by_logs: Option<u64>) -> Self {
-        Self { indexes: indexes.into_iter().collect(), by_logs, ..Self::default() }
+    pub fn new(indexes: BTreeSet<u64>, by_logs: Option<u64>, safeguarded: Option<u64>) -> Self {
+        Self { indexes: indexes.into_iter().collect(), by_logs, safeguarded, ..Self::default() }
     }
 
     /// Judges an event from this broker's log. After [`Objection::NotYet`] the state is unchanged.
@@ -75,6 +77,9 @@ impl Partition {
             }
             (Event::RecoversByLogs(_), index) => {
                 Ok(same("recovers by logs from index", &index, &self.by_logs)?)
+            }
+            (Event::Safeguarded(_), index) => {
+                Ok(same("has the rules of metadata version 3 from", &index, &self.safeguarded)?)
             }
             (_, Some(index)) => self.apply(index, event, lives),
             (_, None) => Err("the judge cannot follow this event".to_owned().into()),
@@ -144,7 +149,7 @@ impl Partition {
     fn step(&mut self, broker: BrokerId, step: &Step, place: Place) -> Result<(), Objection> {
         let replica = self.replicas.get_mut(&broker).filter(|it| it.runs());
         let replica = replica.ok_or_else(|| NOT_RESTORED.to_owned())?;
-        let mut in_progress = &Reassignment::default();
+        let mut extras = &Extras::default();
         match &step.took {
             Input::Metadata { image, .. } => {
                 let unknown = "the controller has not published this image since the one before";
@@ -152,7 +157,7 @@ impl Partition {
                 let at = at.ok_or(Objection::NotYet(unknown))?;
                 (replica.images_read, replica.newest_image) =
                     (at + 1, replica.newest_image.max(at));
-                in_progress = self.images.in_progress(at);
+                extras = self.images.extras(at);
             }
             Input::AlterPartitionAnswer {
                 answer: AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId),
@@ -162,7 +167,7 @@ impl Partition {
             _ => return Err(Objection::NotYet("this message was not sent, or arrives twice")),
         }
         let epoch = replica.state.standing.role.epoch();
-        replica.step(step, in_progress)?;
+        replica.step(step, extras)?;
         if let Role::Leader(leader) = &replica.state.standing.role
             && Some(leader.epoch) != epoch
         {
@@ -276,13 +281,14 @@ impl Partition {
         {
             state.election.get_or_insert_default();
         }
+        if let Some(state) = &mut self.controller {
+            state.extras.is_safeguarded = self.safeguarded.is_some_and(|from| from <= index);
+        }
         match (event, self.controller.clone()) {
             (Event::Line(Line::Created { shows, .. }), None) => {
                 same("begins as", shows, &controller::created(shows)?)?;
-                let in_progress = Reassignment::default();
-                self.images.publish(&shows.image, &in_progress);
-                self.controller =
-                    Some(controller::State { shows: shows.clone(), in_progress, election: None });
+                self.images.publish(&shows.image, &Extras::default());
+                self.controller = Some(controller::State::new(shows.clone()));
             }
             (Event::Line(Line::Decided(Decision { took, did, shows, .. })), Some(mut state))
                 if !self.is_deleted =>
@@ -295,10 +301,13 @@ impl Partition {
             (Event::Reassigned(it), Some(mut state)) if !self.is_deleted => {
                 state.shows.unclean = it.shows.unclean;
                 let effects = controller::reassign(&mut state, it.target.as_deref())?;
-                same("has the reassignment", &it.in_progress, &state.in_progress)?;
+                same("has the reassignment", &it.in_progress, &state.extras.in_progress)?;
                 self.settle((&it.shows, &it.did), (state, &effects))?;
             }
             (Event::Recovering(it), Some(state)) if !self.is_deleted => self.recover(it, state)?,
+            (Event::FlushConfirmed(confirmed), Some(state)) if !self.is_deleted => {
+                self.confirm_flush(confirmed, state)?;
+            }
             (Event::Line(Line::Deleted { .. }), Some(_)) if !self.is_deleted => {
                 self.is_deleted = true;
             }
@@ -310,6 +319,21 @@ impl Partition {
         }
         self.judged.push(digest(event));
         Ok(())
+    }
+
+    /// Checks that a report's sender has flushed in the partition epoch that it names (rule J12).
+    fn confirm_flush(
+        &mut self,
+        FlushConfirmed { took, did, shows, .. }: &FlushConfirmed,
+        mut state: controller::State,
+    ) -> Result<(), Objection> {
+        let sender = self.replicas.get(&took.broker);
+        if !sender.is_some_and(|sender| sender.has_flushed_in.contains(&took.partition_epoch)) {
+            return Err(Objection::NotYet("its sender has not flushed in this partition epoch"));
+        }
+        state.shows.unclean = shows.unclean;
+        let effects = controller::confirm_flush(&mut state, *took)?;
+        Ok(self.settle((shows, did), (state, &effects))?)
     }
 
     /// Checks a step of an election that compares the replicas' logs. A report must match its
@@ -336,9 +360,10 @@ impl Partition {
         }
         state.shows.unclean = it.shows.unclean;
         let effects = controller::recover(&mut state, &it.took, it.shows.image.partition.leader)?;
-        let is_excused = self.has_elected_uncleanly || it.took == RecoveryInput::ElectAnyway;
         self.settle((&it.shows, &it.did), (state, &effects))?;
-        self.has_elected_uncleanly = is_excused;
+        if it.took != RecoveryInput::ElectAnyway && !it.did.is_empty() {
+            self.unclean_epochs.remove(&it.shows.image.partition.leader_epoch);
+        }
         Ok(())
     }
 
@@ -389,7 +414,7 @@ impl Partition {
         for effect in did {
             self.network.send_response(effect);
             if let ControllerEffect::Metadata(image) = effect {
-                self.images.publish(image, &state.in_progress);
+                self.images.publish(image, &state.extras);
             }
         }
         let before = self.controller.replace(state).expect("it exists").shows.image.partition;
@@ -402,7 +427,7 @@ impl Partition {
         if let Some(leader) = shows.image.partition.leader.filter(|it| before.leader != Some(*it)) {
             self.elections += 1;
             let is_clean = before.isr.contains(&leader) || before.elr.contains(&leader);
-            self.has_elected_uncleanly |= !is_clean;
+            self.unclean_epochs.extend((!is_clean).then_some(now.leader_epoch));
         }
         Ok(())
     }
@@ -412,12 +437,12 @@ impl Partition {
     /// Adds the partition's counts to `allowed`. Fails if an acknowledged record is lost, except in
     /// the cases that [`Allowed::lost`] lists.
     pub fn conclude(&self, allowed: &mut Allowed) -> Result<(), (Place, String)> {
-        let acknowledged = self.records.acknowledged();
+        let acknowledged = self.records.acknowledged(&self.unclean_epochs);
         allowed.elections += self.elections;
         allowed.acknowledged += acknowledged.all;
         allowed.lost += acknowledged.lost;
-        let is_outside_claim = self.has_elected_uncleanly
-            || self.lowest_min_isr.is_some_and(|min_isr| self.have_lost_records.len() >= min_isr);
+        let is_outside_claim =
+            self.lowest_min_isr.is_some_and(|min_isr| self.have_lost_records.len() >= min_isr);
         match acknowledged.first_loss {
             Some((place, epoch, Offset(offset))) if !is_outside_claim => Err((
                 place,

@@ -3,7 +3,8 @@
 //! Only one process appends in a leader epoch, so an epoch and an offset identify a batch. A
 //! consumer may fetch any batch, so a small entry is kept for each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use klog::replica::io::{BatchShape, ReadRange};
 use klog::types::{Epoch, Offset};
@@ -18,6 +19,7 @@ pub struct Records {
 }
 
 struct LeaderEpoch {
+    epoch: Epoch,
     /// The log line at which this epoch's leader took over.
     place: Place,
     /// The leader's log start offset when it took over. `leo` was its log end offset at that time,
@@ -43,8 +45,8 @@ pub struct Acknowledged {
     pub all: u64,
     /// The acknowledged records that a later leader lacks.
     pub lost: u64,
-    /// The first loss found: the log line at which the leader took over, and the epoch and offset
-    /// of the batch that this leader lacks.
+    /// The first loss that no unclean election explains: the log line at which the leader took
+    /// over, and the epoch and offset of the batch that this leader lacks.
     pub first_loss: Option<(Place, Epoch, Offset)>,
 }
 
@@ -53,7 +55,7 @@ impl Records {
     pub fn begin(&mut self, epoch: Epoch, log: &Log, place: Place) -> Result<(), String> {
         let follows = log.epochs.iter().rev().nth(1).map(|entry| entry.0);
         let (start, leo) = (log.offsets.start, log.offsets.leo);
-        let begun = LeaderEpoch { place, start, leo, follows, batches: Vec::new() };
+        let begun = LeaderEpoch { epoch, place, start, leo, follows, batches: Vec::new() };
         let earlier = self.epochs.insert(epoch, begun);
         earlier.map_or(Ok(()), |_| Err(format!("leader epoch {epoch} has had a leader before")))
     }
@@ -170,12 +172,13 @@ impl Records {
         false
     }
 
-    /// Counts the acknowledged and the lost records.
+    /// Counts the acknowledged and the lost records. `unclean` has the leader epochs that began
+    /// with an unclean election, which explains only the loss of records from earlier epochs.
     ///
     /// Suppose that a new leader's log ends in epoch E. Any loss before E is found by checking the
     /// leader of E. So the new leader is checked only for the rest of E, and for the epochs between
     /// E and its own.
-    pub fn acknowledged(&self) -> Acknowledged {
+    pub fn acknowledged(&self, unclean: &BTreeSet<Epoch>) -> Acknowledged {
         let mut count = Acknowledged::default();
         let mut lacking = BTreeMap::<Epoch, Vec<(&LeaderEpoch, Offset)>>::new();
         for (epoch, later) in &self.epochs {
@@ -187,20 +190,22 @@ impl Records {
         for (epoch, earlier) in &self.epochs {
             let worst = lacking.get(epoch).and_then(|all| all.iter().min_by_key(|it| it.1));
             for batch in &earlier.batches {
-                let loser = match batch.acknowledged_in {
-                    None => continue,
-                    Some(it) if it == *epoch => worst.filter(|it| batch.next > it.1).map(|it| it.0),
+                let Some(acknowledged_in) = batch.acknowledged_in else { continue };
+                let loser = if acknowledged_in == *epoch {
+                    worst.filter(|(_, from)| batch.next > *from).map(|(leader, _)| *leader)
+                } else {
                     // The batch was acknowledged in a later epoch than it was written in. Only the
                     // leaders from that later epoch on are required to have it.
-                    Some(it) => {
-                        let mut later = self.epochs.range(it..).map(|it| it.1);
-                        later.find(|later| self.lacks(later, *epoch, batch.next))
-                    }
+                    let mut later = self.epochs.range(acknowledged_in..).map(|(_, leader)| leader);
+                    later.find(|later| self.lacks(later, *epoch, batch.next))
                 };
                 count.all += batch.next.0 - batch.base.0;
                 if let Some(later) = loser {
                     count.lost += batch.next.0 - batch.base.max(later.start).0;
-                    count.first_loss.get_or_insert((later.place, *epoch, batch.base));
+                    let between = (Bound::Excluded(acknowledged_in), Bound::Included(later.epoch));
+                    if unclean.range(between).next().is_none() {
+                        count.first_loss.get_or_insert((later.place, *epoch, batch.base));
+                    }
                 }
             }
         }
@@ -216,19 +221,29 @@ mod tests {
     /// acknowledges it.
     #[test]
     fn a_retry_binds_the_leaders_after_its_acknowledgement() {
-        let lost = |last_follows| {
-            let mut records = Records::default();
-            for (epoch, follows) in [(1, None), (2, None), (3, Some(1)), (4, Some(last_follows))] {
-                let (start, leo) = (Offset(0), Offset(follows.is_some().into()));
-                let (follows, place) = (follows.map(Epoch), Place::default());
-                let begun = LeaderEpoch { place, start, leo, follows, batches: Vec::new() };
-                records.epochs.insert(Epoch(epoch), begun);
-            }
-            let (base, next, acknowledged_in) = (Offset(0), Offset(1), Some(Epoch(3)));
-            let batch = Produced { base, next, crc: 0, acknowledged_in };
-            records.epochs.get_mut(&Epoch(1)).unwrap().batches.push(batch);
-            records.acknowledged().lost
-        };
+        let lost = |last_follows| run(last_follows).acknowledged(&BTreeSet::new()).lost;
         assert_eq!([1, 2, 3].map(lost), [0, 1, 0]);
+    }
+
+    #[test]
+    fn an_unclean_election_excuses_no_later_acknowledgement() {
+        let is_excused =
+            |unclean| run(2).acknowledged(&[Epoch(unclean)].into()).first_loss.is_none();
+        assert_eq!([2, 3, 4].map(is_excused), [false, false, true]);
+    }
+
+    fn run(last_follows: i32) -> Records {
+        let mut records = Records::default();
+        for (epoch, follows) in [(1, None), (2, None), (3, Some(1)), (4, Some(last_follows))] {
+            let (start, leo) = (Offset(0), Offset(follows.is_some().into()));
+            let (follows, place) = (follows.map(Epoch), Place::default());
+            let (epoch, batches) = (Epoch(epoch), Vec::new());
+            let begun = LeaderEpoch { epoch, place, start, leo, follows, batches };
+            records.epochs.insert(epoch, begun);
+        }
+        let (base, next, acknowledged_in) = (Offset(0), Offset(1), Some(Epoch(3)));
+        let batch = Produced { base, next, crc: 0, acknowledged_in };
+        records.epochs.get_mut(&Epoch(1)).unwrap().batches.push(batch);
+        records
     }
 }

@@ -1,12 +1,14 @@
 //! Checks each logged step and recovery of one replica against the model, across restarts.
 
-use klog::controller::Reassignment;
+use std::collections::BTreeSet;
+
 use klog::replica::io::{
     AlterPartitionRequest, BrokerState, Effect, FetchRequest, FetchResponse, Input,
 };
-use klog::types::{BrokerId, Offset};
+use klog::types::{BrokerId, Offset, PartitionEpoch};
 use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
 
+use super::images::Extras;
 use super::recovery::{Disk, Removal};
 use super::same;
 use super::state::{Log, State};
@@ -31,6 +33,8 @@ pub struct Replica {
     pub images_read: usize,
     /// The position of the newest image that any of the broker's processes has acted on.
     pub newest_image: usize,
+    /// The partition epochs in which any of the broker's processes has flushed for a reassignment.
+    pub has_flushed_in: BTreeSet<PartitionEpoch>,
     /// The current process's outstanding requests. `proposals` is a list because a removed
     /// replica's proposal can still be outstanding when the new replica sends its own.
     fetches: Vec<(BrokerId, FetchRequest)>,
@@ -52,13 +56,13 @@ impl Replica {
         self.disk.removal.is_some()
     }
 
-    /// Checks a logged step against the model. If the input is a metadata image, `in_progress` is
-    /// that image's reassignment.
-    pub fn step(&mut self, step: &Step, in_progress: &Reassignment) -> Result<(), String> {
+    /// Checks a logged step against the model. If the input is a metadata image, `extras` belongs
+    /// to that image.
+    pub fn step(&mut self, step: &Step, extras: &Extras) -> Result<(), String> {
         self.take(&step.took)?;
         let (log, had_failed) = (self.state.log.clone(), self.state.standing.role == Role::Failed);
         let (state, fetch_max_bytes) = (&mut self.state, self.fetch_max_bytes);
-        let effects = Stepper { state, fetch_max_bytes, in_progress }.step(&step.took);
+        let effects = Stepper { state, fetch_max_bytes, extras }.step(&step.took);
         for at in 0..effects.len().max(step.did.len()) {
             same("does", &step.did.get(at), &effects.get(at))?;
         }
@@ -77,6 +81,9 @@ impl Replica {
         if state.standing.role != Role::Failed {
             self.note_writes(step, log);
         }
+        if self.state.flushes_appends {
+            self.has_flushed_in.insert(self.state.standing.partition_epoch);
+        }
         self.disk.highest_hw = self.disk.highest_hw.max(self.state.log.offsets.hw);
         for effect in effects {
             match effect {
@@ -92,6 +99,12 @@ impl Replica {
     /// truncates fully if it must, then appends, and then advances its log start.
     fn note_writes(&mut self, step: &Step, before: Log) {
         self.disk.before_writes.clear();
+        if self.state.flushes_appends && before.offsets.flushed < self.state.log.offsets.flushed {
+            // Rule J11: the flush is the last write.
+            let mut unflushed = self.state.log.clone();
+            unflushed.offsets.flushed = before.offsets.flushed;
+            self.disk.before_writes.push(unflushed);
+        }
         let restart = step.did.iter().find_map(|effect| match *effect {
             Effect::TruncateFully { start_at: at } => {
                 Some(Offsets { start: at, leo: at, hw: at, flushed: at })
@@ -106,11 +119,11 @@ impl Replica {
             // advance. The response keeps its log start only if a full truncation needs it.
             let log_start = restart.and(answer.log_start);
             let answer = FetchResponse { hw: None, log_start, ..answer.clone() };
-            let (standing, in_progress) = (self.state.standing.clone(), &Reassignment::default());
+            let (standing, extras) = (self.state.standing.clone(), &Extras::default());
             let state = &mut State { log: before.clone(), standing, ..State::default() };
             (state.id, state.broker_epoch) = (self.state.id, self.state.broker_epoch);
             let appends = Input::FetchAnswer { now_ms, from, request, answer };
-            Stepper { state, fetch_max_bytes: 0, in_progress }.step(&appends);
+            Stepper { state, fetch_max_bytes: 0, extras }.step(&appends);
             self.disk.before_writes.push(state.log.clone());
         }
         self.disk.before_writes.extend(restart.map(|offsets| Log { offsets, ..Log::default() }));
@@ -216,6 +229,7 @@ impl Replica {
         let disk = Disk { highest_hw: before.disk.highest_hw, ..Disk::default() };
         let (newest_image, logged) = (before.newest_image, state.standing.clone());
         *self = Self { state, logged, fetch_max_bytes, disk, newest_image, ..Self::default() };
+        self.has_flushed_in = before.has_flushed_in;
         if is_hosted_again {
             (self.state.now_ms, self.images_read) = (before.state.now_ms, before.images_read);
             (self.fetches, self.proposals) = (before.fetches, before.proposals);

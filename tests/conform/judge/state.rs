@@ -11,7 +11,7 @@ use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
 use klog_trace::open::action::Node;
-use klog_trace::open::view::{self, DelayedProduce, FetchRecency, FollowerState, ProcessState};
+use klog_trace::open::view::{self, DelayedProduce, FetchRecency, FollowerState};
 use klog_trace::open::{BrokerView, Record};
 
 use super::window::{Window, sent};
@@ -46,6 +46,9 @@ pub struct State {
     pub followers: Vec<Follower>,
     /// The delayed produces, in offset order.
     pub waiting: VecDeque<Waiting>,
+    /// These two are the fields of the same name in the model's broker.
+    pub flushes_appends: bool,
+    pub doubts_log_start: bool,
 }
 
 /// The model's broker and the event that it is about to handle. `window` maps their small offsets
@@ -146,23 +149,20 @@ impl State {
         let ends = if self.waiting.is_empty() { 0 } else { leo };
         let waiting =
             (0..ends).filter(waits).map(|offset| DelayedProduce { offset, value: 1, epoch });
-        BrokerView {
-            waiting: waiting.collect(),
-            life: ProcessState::Up,
-            broker_epoch: window.broker_epochs.small(self.broker_epoch),
-            role,
-            partition_epoch: window.partition_epochs.small(standing.partition_epoch),
-            // Placeholders suffice, because no rule reads a record that is already in the log.
-            log: vec![Record { epoch: 0, value: 1 }; leo.into()],
-            log_start: window.offsets.small(start),
-            epochs: shown.iter().map(|at| window.entry(self.log.epochs[*at])).collect(),
-            hw: window.offsets.small(hw),
-            hw_checkpoint: 0,
-            proposed_at,
-            diverged: None,
-            cut_off: Vec::new(),
-            flushing: None,
-        }
+        let waiting = waiting.collect();
+        let mut view = BrokerView::new(window.broker_epochs.small(self.broker_epoch));
+        view.waiting = waiting;
+        view.role = role;
+        view.partition_epoch = window.partition_epochs.small(standing.partition_epoch);
+        // Placeholders suffice, because no rule reads a record that is already in the log.
+        view.log = vec![Record { epoch: 0, value: 1 }; leo.into()];
+        view.log_start = window.offsets.small(start);
+        view.epochs = shown.iter().map(|at| window.entry(self.log.epochs[*at])).collect();
+        view.hw = window.offsets.small(hw);
+        view.proposed_at = proposed_at;
+        view.flushes_appends = self.flushes_appends;
+        view.doubts_log_start = self.doubts_log_start;
+        view
     }
 
     /// Returns the indices of the delayed produces that end within the model's record at `offset`.
@@ -219,6 +219,8 @@ impl State {
     /// Copies the model's state back after its step, except for the delayed produces.
     pub fn adopt(&mut self, reaction: &Reaction) {
         let Reaction { window, view, .. } = reaction;
+        self.flushes_appends = view.flushes_appends;
+        self.doubts_log_start = view.doubts_log_start;
         self.adopt_log(reaction);
         self.standing.partition_epoch = window.partition_epochs.real(view.partition_epoch);
         self.standing.proposed_at = view.proposed_at.map(|(epoch, partition_epoch)| {
@@ -277,7 +279,7 @@ impl State {
     fn adopt_log(&mut self, Reaction { window, view, shown, .. }: &Reaction) {
         let [start, leo, hw] =
             [view.log_start, view.log.len() as u8, view.hw].map(|it| window.offsets.real(it));
-        let flushed = self.log.offsets.flushed.min(leo);
+        let flushed = if view.flushes_appends { leo } else { self.log.offsets.flushed.min(leo) };
         self.log.offsets = Offsets { start, leo, hw, flushed };
         self.log.cleaned = self.log.cleaned.min(leo);
         let (cache, after) =

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use klog::controller::Reassignment;
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, Effect, FetchRequest, FetchResponse,
     Input, MetadataImage, OffsetSpec, ReadRange, RequestId,
@@ -17,6 +16,7 @@ use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::view::{self, FollowerState};
 use klog_trace::open::{Acks, ClientResponse, Message, Record};
 
+use super::images::Extras;
 use super::state::{Reaction, State, Waiting};
 use super::window::{Window, error_code};
 
@@ -27,8 +27,8 @@ const EPOCHS_AT_ONCE: usize = 32;
 pub struct Stepper<'a> {
     pub state: &'a mut State,
     pub fetch_max_bytes: u32,
-    /// The image's reassignment, if the input is a metadata image.
-    pub in_progress: &'a Reassignment,
+    /// What belongs to the image, if the input is a metadata image.
+    pub extras: &'a Extras,
 }
 
 impl Stepper<'_> {
@@ -99,8 +99,12 @@ impl Stepper<'_> {
 
     /// Handles an event that appends nothing, and returns its writes and messages.
     fn take(&mut self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Vec<Effect> {
+        self.write_and_send(self.state.before(event_of))
+    }
+
+    fn write_and_send(&mut self, reaction: Reaction) -> Vec<Effect> {
         let before = self.state.log.offsets;
-        let messages = self.react(self.state.before(event_of));
+        let messages = self.react(reaction);
         let mut effects = self.writes(before, &[]);
         effects.extend(messages);
         effects
@@ -195,15 +199,20 @@ impl Stepper<'_> {
         if image.brokers.get(&self.state.id).is_none_or(|it| it.epoch != self.state.broker_epoch) {
             return Vec::new();
         }
-        let (in_progress, log) = (self.in_progress, &self.state.log);
-        let event =
-            |it: &mut Window| (CONTROLLER, Event::Metadata(Arc::new(it.image(image, in_progress))));
+        let Extras { ref in_progress, is_safeguarded, had_unclean_election } = *self.extras;
+        let mut reaction = self.state.before(|window| {
+            let mut small = window.image(image, in_progress);
+            small.had_unclean_election = had_unclean_election;
+            (CONTROLLER, Event::Metadata(Arc::new(small)))
+        });
+        reaction.actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
         if image.partition.replicas.contains(&self.state.id) {
-            return self.take(event);
+            return self.write_and_send(reaction);
         }
         // Rule J9: the broker resigns before it deletes its log.
+        let log = &self.state.log;
         let had_log = log.offsets.leo > Offset(0) || !log.epochs.is_empty();
-        let mut effects = self.react(self.state.before(event));
+        let mut effects = self.react(reaction);
         let start_at = self.state.log.offsets.leo;
         effects.extend(had_log.then_some(Effect::TruncateFully { start_at }));
         effects
@@ -214,6 +223,7 @@ impl Stepper<'_> {
     fn fail(&mut self) -> Vec<Effect> {
         let (state, error) = (&mut *self.state, ErrorCode::KafkaStorageError);
         state.standing.role = Role::Failed;
+        state.flushes_appends = false;
         state.followers.clear();
         state.waiting.make_contiguous().sort_by_key(|it| it.request);
         let response =
@@ -424,7 +434,10 @@ impl Stepper<'_> {
             // If the model sent no new fetch, it ignored the response as stale.
             if let Some(start) = start.filter(|_| !messages.is_empty()) {
                 (restart, before) = (Some(start), Offsets { start, leo: start, ..before });
-                (self.state.log.offsets.flushed, self.state.log.cleaned) = (start, Offset(0));
+                self.state.log.cleaned = Offset(0);
+                if !self.state.flushes_appends {
+                    self.state.log.offsets.flushed = start;
+                }
             }
             (at.1, rest, most) = (runs.last().map_or(at.1, |run| run.1), later, EPOCHS_AT_ONCE);
             if rest.is_empty() || messages.is_empty() || self.state.log.offsets.leo != at.1 {

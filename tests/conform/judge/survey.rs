@@ -64,6 +64,8 @@ pub struct Survey<'a> {
     /// For each partition, the metadata log index from which the controller may elect a leader by
     /// comparing logs.
     pub by_logs: BTreeMap<PartitionId, u64>,
+    /// The metadata log index from which each partition has the rules of metadata version 3.
+    pub safeguarded: BTreeMap<PartitionId, u64>,
     /// The brokers that have registered, with the first line that says so.
     registered: BTreeMap<BrokerId, Finding>,
     /// The prefix that all topic ids of the cluster share, and the first log that showed it.
@@ -140,6 +142,10 @@ impl<'a> Survey<'a> {
                 self.by_logs.entry(of).or_insert(index);
                 return Ok(());
             }
+            &Event::Safeguarded((of, index)) => {
+                self.safeguarded.entry(of).or_insert(index);
+                return Ok(());
+            }
             Event::Line(Line::Created { shows, .. }) => {
                 shows.image.brokers.keys().copied().collect()
             }
@@ -153,6 +159,7 @@ impl<'a> Survey<'a> {
             }
             Event::Line(Line::Decided(_) | Line::Deleted { .. })
             | Event::Reassigned(_)
+            | Event::FlushConfirmed(_)
             | Event::Recovering(_) => Vec::new(),
             Event::Line(Line::Unmodelled { of: (topic, index), how }) => {
                 let how = super::json(how).replace('"', "");

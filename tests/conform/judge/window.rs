@@ -177,17 +177,14 @@ impl Window {
             removing: self.nodes(&in_progress.removing),
         };
         let brokers = self.registry(&image.brokers);
-        Image {
-            leader: partition.leader.map(|id| self.node(id)),
-            leader_epoch: self.epochs.small(partition.leader_epoch),
-            partition_epoch: self.partition_epochs.small(partition.partition_epoch),
-            isr: self.nodes(&partition.isr),
-            elr: self.nodes(&partition.elr),
-            last_leader: partition.last_leader.map(|id| self.node(id)),
-            min_isr: self.min_isr(partition.min_isr),
-            assignment: assignment.unless_all(brokers.len() as Node),
-            brokers,
-        }
+        let mut small = Image::new(assignment, self.min_isr(partition.min_isr), brokers);
+        small.leader = partition.leader.map(|id| self.node(id));
+        small.leader_epoch = self.epochs.small(partition.leader_epoch);
+        small.partition_epoch = self.partition_epochs.small(partition.partition_epoch);
+        small.isr = self.nodes(&partition.isr);
+        small.elr = self.nodes(&partition.elr);
+        small.last_leader = partition.last_leader.map(|id| self.node(id));
+        small
     }
 
     pub fn proposal(&mut self, request: &AlterPartitionRequest) -> Message {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use klog::controller::RecoveryInput;
 use klog::replica::io::Effect;
 use klog::types::Epoch;
-use klog::witness::event::Reassigned;
+use klog::witness::event::{FlushConfirmed, Reassigned};
 use klog::witness::line::{Decision, Line, Role, Step};
 use klog::witness::{Event, PartitionId};
 use serde::Serialize;
@@ -112,6 +112,9 @@ struct Partition {
     /// The latest leader epoch in which anything was committed.
     committed_in: Epoch,
     start: u64,
+    /// Leaders have deleted the surviving committed records below this offset. It stays when a
+    /// leader has missed the deletion, and falls only with a loss.
+    deleted: u64,
     /// The offsets of the records that had only one copy left at some point.
     lone: BTreeSet<u64>,
 }
@@ -123,6 +126,7 @@ impl Copies {
         let partition = self.partitions.entry(of).or_default();
         match event {
             Event::Reassigned(Reassigned { index, shows, .. })
+            | Event::FlushConfirmed(FlushConfirmed { index, shows, .. })
             | Event::Line(
                 Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
             ) if *index >= partition.replicas.0 => {
@@ -165,6 +169,7 @@ impl Copies {
                 }
                 if let Some(&epoch) = partition.leaders.get(&broker) {
                     partition.start = partition.start.max(step.log.start.0);
+                    partition.deleted = partition.deleted.max(step.log.start.0);
                     partition.commit(broker, epoch, step.log.hw.0);
                 }
             }
@@ -292,8 +297,17 @@ impl Partition {
     fn check_leader(&self, broker: Place, epoch: Epoch, log: Range<u64>) -> Result<(), String> {
         let Some(last) = self.end.checked_sub(1) else { return Ok(()) };
         let is_same = self.written[&broker].at(last) == self.committed.at(last);
-        let has_it = last < log.start || last < log.end && is_same;
-        if has_it || epoch < self.committed_in || self.replicas.1.is_empty() {
+        if epoch < self.committed_in || self.replicas.1.is_empty() {
+            return Ok(());
+        }
+        if self.deleted < log.start.min(self.end) && !self.forced.contains(&epoch) {
+            return Err(format!(
+                "b{broker} leads in epoch {epoch} without the committed offset {}, which no leader \
+                 has deleted; its log starts at {}",
+                self.deleted, log.start
+            ));
+        }
+        if last < log.start || last < log.end && is_same {
             return Ok(());
         }
         Err(format!(
@@ -336,6 +350,7 @@ impl Partition {
         let (topic, offsets, start) = (self.topic.clone(), end..self.end, self.start);
         self.lone.split_off(&end);
         (self.start, self.end) = (start.min(end), end);
+        self.deleted = self.deleted.min(end);
         Loss { at, is_forced: false, topic, of, offsets, start, left: Vec::new() }
     }
 

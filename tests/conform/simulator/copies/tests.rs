@@ -60,6 +60,7 @@ fn records_with_one_copy_and_with_none_are_counted() {
 #[test]
 fn a_leader_has_all_that_survived() {
     let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
+    partition.deleted = 3;
     let mut may_lead = |log: &str| {
         partition.written.insert(2, epochs(log));
         let offsets = log.matches('-').count() as u64..log.len() as u64;
@@ -67,4 +68,17 @@ fn a_leader_has_all_that_survived() {
     };
     assert_eq!(["113", "1134", "---"].map(&mut may_lead), [true; 3]);
     assert_eq!(["", "11", "11444", "--"].map(&mut may_lead), [false; 4]);
+}
+
+#[test]
+fn a_log_start_from_before_a_loss_deletes_no_later_record() {
+    let mut partition = after("1133", ["", "", "", ""]).partitions.remove(&OF).unwrap();
+    partition.deleted = 4;
+    partition.cut((Duration::ZERO, OF), 0);
+    partition.written.insert(2, epochs("55555"));
+    partition.commit(2, Epoch(5), 5);
+    assert_eq!(
+        [0..5, 4..5].map(|log| partition.check_leader(2, Epoch(6), log).is_ok()),
+        [true, false]
+    );
 }

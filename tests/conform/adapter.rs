@@ -33,10 +33,12 @@ use klog::node::{
     ClientId, ControllerNode, ControllerOutput, Node, NodeConfig, NodeError, Outgoing, Peer,
 };
 use klog::replica::Config;
-use klog::storage::disk::DiskError;
-use klog::storage::log::{LogConfig, LogError};
-use klog::types::{BrokerEpoch, BrokerId};
+use klog::replica::io::Notice;
+use klog::storage::disk::{Disk, DiskError};
+use klog::storage::log::{Log, LogConfig, LogError};
+use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
+use klog_model::open::system::System;
 use klog_trace::open::action::{CONTROLLER, Node as Id};
 use klog_trace::open::bounds::{self, Bounds, Interleaving};
 use klog_trace::open::message::Kind;
@@ -67,7 +69,7 @@ pub struct Cluster<D: Storage> {
     old_controller: Option<Shared<ControllerNode, ControllerCache>>,
     budget: Budget,
     interleaving: Interleaving,
-    has_former_rules: bool,
+    metadata_version: u32,
     network: Network,
     /// Messages that the model discarded as stale, and that could still arrive.
     stale: Vec<(Connection, SharedMessage)>,
@@ -113,20 +115,28 @@ impl<D: Storage> Cluster<D> {
     ///
     /// The bounds must have at least one broker and a min ISR of at least 1.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Self::with_rules(bounds, false)
+        Self::at_version(bounds, 3)
     }
 
     /// Creates the cluster for replaying a trace. A trace in format version 1 may depend on Kafka's
     /// recovery rules. For such a trace, klog runs at metadata version 1, and brokers cannot
-    /// distinguish a crash from a power loss.
+    /// distinguish a crash from a power loss. A trace before format 4 may need metadata version 2.
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
-        Self::with_rules(&trace.header.bounds, trace.has_former_rules())
+        let version = match (trace.has_former_rules(), trace.lacks_latest_rules()) {
+            (true, _) => 1,
+            (false, true) => 2,
+            (false, false) => 3,
+        };
+        Self::at_version(&trace.header.bounds, version)
     }
 
-    pub(crate) fn with_rules(
-        bounds: &Bounds,
-        has_former_rules: bool,
-    ) -> Result<Self, AdapterError> {
+    /// Creates the cluster whose code has the rules of the version that this model is based on.
+    pub(crate) fn for_system(system: &System) -> Result<Self, AdapterError> {
+        Self::at_version(&system.bounds, if system.protocol.has_former_rules() { 2 } else { 3 })
+    }
+
+    /// Like [`Self::new`], with the rules of this metadata version.
+    pub(crate) fn at_version(bounds: &Bounds, metadata_version: u32) -> Result<Self, AdapterError> {
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
         let storage_root = D::home()?;
         let ids = (1..=bounds.replicas()).map(|id| BrokerId(id.into())).collect();
@@ -140,8 +150,11 @@ impl<D: Storage> Cluster<D> {
         };
         let mut controller =
             Controller::new(ids, min_isr.into(), elr).with_unclean_election(unclean);
-        if !has_former_rules {
+        if metadata_version >= 2 {
             controller = controller.with_recovery_by_logs();
+        }
+        if metadata_version >= 3 {
+            controller = controller.with_safeguards();
         }
         for spare in (1..=brokers).skip(bounds.replicas().into()) {
             let (broker, epoch) = (BrokerId(spare.into()), BrokerEpoch(spare.into()));
@@ -156,7 +169,7 @@ impl<D: Storage> Cluster<D> {
             old_controller: None,
             budget: Budget::of(bounds),
             interleaving,
-            has_former_rules,
+            metadata_version,
             network: Network::default(),
             stale: Vec::new(),
             clients: Shared::new(Clients::new()),
@@ -170,12 +183,13 @@ impl<D: Storage> Cluster<D> {
         for id in 1..=brokers {
             let disk = D::fresh(&cluster.storage_root, id)?;
             let replica = cluster.time.config(BrokerEpoch(id.into()));
-            let (node, _) = Node::open(disk, config(id, replica))?;
+            let node = open_node(disk, config(id, replica), metadata_version)?;
             cluster.brokers.push(Shared::new(Broker {
                 process: Some(Process::Up(Box::new(node))),
-                unread: VecDeque::from([Arc::clone(&image)]),
+                unread: VecDeque::from([(Arc::clone(&image), Notice::NONE)]),
                 applied: None,
                 flush: None,
+                flushed: 0,
             }));
         }
         for id in 1..=brokers {
@@ -262,6 +276,7 @@ impl<D: Storage> Cluster<D> {
             Action::ShutDown { broker } => self.shut_down(broker),
             Action::ChangeMinIsr { to } => self.change_min_isr(to),
             Action::Reassign { to } => self.reassign(to),
+            Action::CompleteReassignment => self.complete_reassignment(),
             Action::Truncate { broker } => Err(AdapterError::not_enabled(format!(
                 "b{broker} has already truncated its log: truncation is not a separate step here"
             ))),
@@ -296,6 +311,19 @@ impl<D: Storage> Cluster<D> {
     pub fn may_have_changed(&self, id: Id) -> bool {
         self.touched & 1 << id != 0
     }
+}
+
+/// Opens a node. The releases before metadata version 3 did not lower the checkpoint (rule D8).
+fn open_node<D: Disk>(
+    disk: D,
+    config: NodeConfig,
+    metadata_version: u32,
+) -> Result<Node<D>, AdapterError> {
+    if metadata_version >= 3 {
+        return Ok(Node::open(disk, config)?.0);
+    }
+    let hw = Offset(observe::hw_checkpoint(&disk)?.into());
+    Ok(Node::with_log(Log::open(disk, config.log)?.0, config, Some(hw)))
 }
 
 fn config(broker: Id, replica: Config) -> NodeConfig {

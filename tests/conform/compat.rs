@@ -80,10 +80,11 @@ pub mod kafka;
 pub mod log_validation;
 #[cfg(feature = "mutants")]
 pub mod mutants;
+pub mod own;
 mod paths;
 
 pub use crate::open::{chaos, explore, judge, rng, simulator};
-pub use checks::{corrupt, cover, crash_points, exempt, lockstep, nearest, own, replay};
+pub use checks::{corrupt, cover, crash_points, exempt, lockstep, nearest, replay};
 pub use paths::{class, core_set, files, graph, script};
 
 pub mod chance {

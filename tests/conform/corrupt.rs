@@ -11,11 +11,11 @@ use klog_model::open::search::record::step_of;
 use klog_model::open::system::System;
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::action::Node;
-use klog_trace::open::trace::{LAST_KNOWN_ELR_VERSION, Start};
+use klog_trace::open::trace::Start;
 use klog_trace::open::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
 
-use crate::open::replay::{StaleCheck, replay};
+use crate::open::replay::{StaleCheck, replay, shows_last_known_elr};
 
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -245,7 +245,7 @@ fn check_against_model(trace: &Trace) -> Detection {
         let shown = step.brokers.iter().filter(same);
         expected.brokers.extend(shown.map(|(n, view)| (*n, view.clone())));
         let mut controller = outcome.row.controller().clone();
-        if trace.header.version < LAST_KNOWN_ELR_VERSION {
+        if !shows_last_known_elr(trace) {
             controller.last_known_elr.clear();
         }
         if expected.controller.is_some() || step.controller.as_ref() == Some(&controller) {

@@ -16,7 +16,7 @@ use klog_model::open::system::System;
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_trace::open::action::Node as Id;
 use klog_trace::open::bounds::{Bounds, Flush};
-use klog_trace::open::{Action, BrokerView, EpochStart, ProcessState, Role, Trace};
+use klog_trace::open::{Action, BrokerView, EpochStart, ProcessState, Trace};
 
 use crate::open::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
@@ -153,23 +153,14 @@ impl Run<'_> {
 type DurableState = BrokerView;
 
 fn durable_state(view: &BrokerView) -> DurableState {
-    let BrokerView { log, log_start, epochs, hw_checkpoint, cut_off, .. } = view.clone();
-    BrokerView {
-        life: ProcessState::Crashed,
-        broker_epoch: 0,
-        role: Role::None,
-        partition_epoch: 0,
-        log,
-        log_start,
-        epochs,
-        hw: 0,
-        hw_checkpoint,
-        proposed_at: None,
-        waiting: Vec::new(),
-        diverged: None,
-        cut_off,
-        flushing: None,
-    }
+    let mut durable = BrokerView::new(0);
+    durable.life = ProcessState::Crashed;
+    durable.log.clone_from(&view.log);
+    durable.log_start = view.log_start;
+    durable.epochs.clone_from(&view.epochs);
+    durable.hw_checkpoint = view.hw_checkpoint;
+    durable.cut_off.clone_from(&view.cut_off);
+    durable
 }
 
 /// Returns the broker's durable state after each crash or power loss that the model allows here.
@@ -202,7 +193,9 @@ fn partial_appends(before: &BrokerView, after: &BrokerView) -> Vec<DurableState>
         let new = after.epochs.iter().filter(|e| (old..end).contains(&usize::from(e.offset)));
         let is_new = |e: &&EpochStart| before.epochs.iter().all(|old| old.epoch != e.epoch);
         let epochs = before.epochs.iter().chain(new.filter(is_new)).copied().collect();
-        durable_state(&BrokerView { log, epochs, ..before.clone() })
+        let mut partial = durable_state(before);
+        (partial.log, partial.epochs) = (log, epochs);
+        partial
     };
     (old + 1..=after.log.len()).map(with).collect()
 }

@@ -77,7 +77,7 @@ pub fn walk_with_progress(
     progress: &mut dyn FnMut(u64),
 ) -> Result<WalkSummary, AdapterError> {
     let memo = with_memo.then(|| Arc::new(Memo::default()));
-    let mut cluster = Cluster::<MemDisk>::new(&system.bounds)?;
+    let mut cluster = Cluster::<MemDisk>::for_system(system)?;
     if let Some(memo) = &memo {
         cluster = cluster.with_memo(Arc::clone(memo));
     }

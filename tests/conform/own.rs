@@ -18,9 +18,7 @@ use klog_model::open::search::{Limits, search};
 use klog_model::open::system::System;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::Bounds;
-use klog_trace::open::{
-    Acks, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
-};
+use klog_trace::open::{Acks, BrokerView, ClientResponse, Envelope, Image, Message};
 use serde::Serialize;
 
 use crate::open::lockstep::{Difference, WalkSummary, walk_with};
@@ -54,6 +52,7 @@ pub trait Broker: Clone + Hash + Send + Sync {
 
 /// An input to a broker. Time arrives as input too, so a broker never reads a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Input<'a> {
     /// The metadata of the partition and of all brokers. One update may cover several metadata
     /// records.
@@ -151,22 +150,7 @@ pub struct ConsumerOffsets {
 /// The view of a running broker with an empty disk and no metadata. Use it as the initial state, or
 /// for the fields that your broker does not maintain.
 pub fn new_view(me: Node) -> BrokerView {
-    BrokerView {
-        life: ProcessState::Up,
-        broker_epoch: me,
-        role: Role::None,
-        partition_epoch: 0,
-        log: Vec::new(),
-        log_start: 0,
-        epochs: Vec::new(),
-        hw: 0,
-        hw_checkpoint: 0,
-        proposed_at: None,
-        waiting: Vec::new(),
-        diverged: None,
-        cut_off: Vec::new(),
-        flushing: None,
-    }
+    BrokerView::new(me)
 }
 
 /// Compares your brokers with the model on every transition within `bounds`. `make` creates the
@@ -175,7 +159,17 @@ pub fn new_view(me: Node) -> BrokerView {
 /// # Panics
 /// If a broker panics. The bounds must have at least one broker and a min ISR of at least 1.
 pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
-    let system = Arc::new(System::new(Protocol::klog(), bounds.clone()));
+    check_under(Protocol::klog(), bounds, threads, make)
+}
+
+/// Like [`check`], against this version of `klog`.
+pub(crate) fn check_under<B: Broker>(
+    klog: Protocol,
+    bounds: &Bounds,
+    threads: usize,
+    make: impl Fn(Node) -> B,
+) -> CheckReport {
+    let system = Arc::new(System::new(klog, bounds.clone()));
     let figures = search(&system, None, &Limits { threads, ..Limits::default() }).figures;
     let fresh = Brokers::new(bounds.brokers, make);
     let mut total_skipped = SkippedChecks::default();
@@ -187,7 +181,7 @@ pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> 
     let found = path.map(|path| {
         let (difference, nearest) = fresh.difference_at(&system, &path);
         walked.difference = Some(difference);
-        let mistake = diagnosis::find_known_bug(&fresh, bounds, &path, threads);
+        let mistake = diagnosis::find_known_bug(&fresh, &system, &path, threads);
         // A broker that acts on a stale message matches every faulty protocol that keeps the
         // message in flight. So in that case, name a bug only if it matches on every edge.
         let fields_differ = matches!(walked.difference, Some(Difference { ref failure, .. })

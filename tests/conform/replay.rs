@@ -139,6 +139,14 @@ fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
     })
 }
 
+/// Whether the trace says what the last known ELR is. One before format 3 does not, and neither
+/// does a later one whose protocol keeps none.
+pub(crate) fn shows_last_known_elr(trace: &Trace) -> bool {
+    let mut controllers = trace.steps.iter().filter_map(|step| step.controller.as_ref());
+    trace.header.version == LAST_KNOWN_ELR_VERSION
+        || controllers.any(|controller| !controller.last_known_elr.is_empty())
+}
+
 /// A replay in progress.
 struct Run<'t, D: Storage> {
     trace: &'t Trace,
@@ -149,6 +157,7 @@ struct Run<'t, D: Storage> {
     observed: ClusterView,
     /// Whether the code may have a planted bug.
     is_mutated: bool,
+    shows_last_known_elr: bool,
     steps: usize,
     stale_rechecks: usize,
 }
@@ -168,6 +177,7 @@ impl<'t, D: Storage> Run<'t, D> {
             expected_controller: trace.start.controller.clone(),
             observed: ClusterView::new(brokers, controller, bounds.policy()),
             is_mutated: false,
+            shows_last_known_elr: shows_last_known_elr(trace),
             steps: 0,
             stale_rechecks: 0,
         };
@@ -205,7 +215,7 @@ impl<'t, D: Storage> Run<'t, D> {
             self.expect_controller(view);
         }
         // A mutant need not keep a last known ELR, so none can be derived for it.
-        if self.is_mutated && self.trace.header.version < LAST_KNOWN_ELR_VERSION {
+        if self.is_mutated && !self.shows_last_known_elr {
             self.expected_controller.last_known_elr.clear();
             self.observed.controller.last_known_elr.clear();
         }
@@ -213,11 +223,11 @@ impl<'t, D: Storage> Run<'t, D> {
         Ok(output)
     }
 
-    /// A trace before format 3 lacks the last known ELR. The model's rule derives it from the
+    /// If a trace lacks the last known ELR, the model's rule derives it from the
     /// trace's images, so that the code's is compared in every replay.
     fn expect_controller(&mut self, view: &ControllerView) {
         let before = std::mem::replace(&mut self.expected_controller, view.clone());
-        if self.trace.header.version < LAST_KNOWN_ELR_VERSION && self.cluster.elects_by_logs() {
+        if !self.shows_last_known_elr && self.cluster.elects_by_logs() {
             self.expected_controller.last_known_elr = before.last_known_elr;
             update_last_known_elr(&mut self.expected_controller, &before.image);
         }

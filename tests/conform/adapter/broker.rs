@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use klog::node::{Direction, Node, Outgoing, Peer};
-use klog::replica::io::MetadataImage;
+use klog::replica::io::{MetadataImage, Notice};
 use klog::storage::disk::MemDisk;
 use klog::types::Offset;
 use klog_trace::open::action::{CONTROLLER, Node as Id};
@@ -23,12 +23,15 @@ pub(super) struct Broker<D> {
     /// `None` only during a transition between up and down.
     pub process: Option<Process<D>>,
     /// Metadata images not applied yet, oldest first.
-    pub unread: VecDeque<Arc<MetadataImage>>,
+    pub unread: VecDeque<(Arc<MetadataImage>, Notice)>,
     /// The last image that this incarnation applied.
     pub applied: Option<Arc<MetadataImage>>,
     /// The LEO at which this incarnation's last flush began. The flush completes at once, but the
     /// node learns of the completion only during its shutdown.
     pub flush: Option<u8>,
+    /// How much of the log the real code has made durable for a reassignment. A trace ignores the
+    /// other flushes, so that a power loss can destroy more.
+    pub flushed: u8,
 }
 
 /// A broker's process: the running node, or the durable state if the broker is down.
@@ -189,10 +192,10 @@ impl<D: Storage> Broker<D> {
             BrokerInput::Disconnected(peer) => node.disconnected(peer, now_ms, out),
             BrokerInput::Metadata(records) => {
                 let image = self.unread.drain(..usize::from(records)).next_back();
-                let image = image
+                let (image, notice) = image
                     .ok_or_else(|| AdapterError::not_enabled("no metadata record to apply"))?;
                 self.applied = Some(Arc::clone(&image));
-                node.metadata(MetadataImage::clone(&image), now_ms, out);
+                node.metadata_with(MetadataImage::clone(&image), notice, now_ms, out);
             }
             BrokerInput::CompleteProduces => node.complete_produces(now_ms, out),
             BrokerInput::CheckLag => node.check_lag(now_ms, out),
@@ -201,11 +204,17 @@ impl<D: Storage> Broker<D> {
             BrokerInput::ExpireProduces => node.expire_produces(i64::MAX, out),
             BrokerInput::DeleteRecords(to) => node.delete_records(Offset(to.into()), out),
         }
+        let log = node.log();
+        self.flushed = if node.replica().is_relied_on() {
+            observe::offset(log.flushed().max(log.start()))?
+        } else {
+            self.flushed.min(observe::offset(log.leo())?)
+        };
         decode_output(id, out, context)
     }
 
     fn in_memory(&self) -> Result<Broker<MemDisk>, AdapterError> {
-        let Self { process, unread, applied, flush } = self;
+        let Self { process, unread, applied, flush, flushed } = self;
         let process = match process {
             Some(Process::Up(node)) => {
                 Some(Process::Up(Box::new(node.with_disk(node.log().disk().in_memory()?))))
@@ -213,7 +222,8 @@ impl<D: Storage> Broker<D> {
             Some(Process::Down(disk, view)) => Some(Process::Down(disk.in_memory()?, view.clone())),
             None => None,
         };
-        Ok(Broker { process, unread: unread.clone(), applied: applied.clone(), flush: *flush })
+        let (unread, applied) = (unread.clone(), applied.clone());
+        Ok(Broker { process, unread, applied, flush: *flush, flushed: *flushed })
     }
 }
 
@@ -259,8 +269,9 @@ impl<D: Storage> Shared<Broker<D>, BrokerCache> {
         if let Some((_, view)) = cached.get().filter(|(cached_at, _)| *cached_at == now_ms) {
             return Ok(Cow::Borrowed(view));
         }
-        let view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
-        let view = BrokerView { flushing: observe::flushing(node, self.flush)?, ..view };
+        let mut view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
+        view.flushing = observe::flushing(node, self.flush)?;
+        view.flushed = self.flushed;
         if caching == Caching::Off || cached.get().is_some() {
             return Ok(Cow::Owned(view));
         }

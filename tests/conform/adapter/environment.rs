@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use klog::controller::{ControllerInput, LogReport, MoveOutcome, RecoveryInput};
+use klog::controller::{ControllerInput, FlushReport, LogReport, MoveOutcome, RecoveryInput};
 use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
@@ -12,11 +12,11 @@ use klog_trace::open::action::{CONTROLLER, Node as Id};
 use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds::{self, Bounds, Clock};
 use klog_trace::open::message::Kind;
-use klog_trace::open::{Acks, Action, BrokerView, Connection, ProcessState, Role};
+use klog_trace::open::{Acks, Action, BrokerView, Connection, ProcessState};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
-use super::{AdapterError, Cluster, StepOutput, Storage, config, observe};
+use super::{AdapterError, Cluster, StepOutput, Storage, config, observe, open_node};
 
 /// Whether a broker's process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,9 @@ impl<D: Storage> Cluster<D> {
     /// The process crashes or, with `keep`, the machine loses power and that many records survive.
     /// A broker that has already crashed can still lose power.
     pub(super) fn crash(&mut self, id: Id, keep: Option<u8>) -> Result<(), AdapterError> {
+        if keep.is_some_and(|keep| keep < self.broker(id).flushed) {
+            return Err(AdapterError::not_enabled(format!("b{id} has flushed more records")));
+        }
         let kept = keep.map(|keep| Offset(keep.into()));
         let (mut disk, epoch, kept) = match self.broker(id).process.take() {
             Some(Process::Up(node)) => {
@@ -98,12 +101,15 @@ impl<D: Storage> Cluster<D> {
         epoch: BrokerEpoch,
         life: ProcessState,
     ) -> Result<(), AdapterError> {
-        let view = disk.with_copy(|copy| recovered_view(copy, id, epoch, life))?;
+        let mut view = disk.with_copy(|copy| recovered_view(copy, id, epoch, life))?;
+        let flushed = self.broker(id).flushed;
+        view.flushed = flushed;
         *self.broker(id) = Broker {
             process: Some(Process::Down(disk, Box::new(view))),
             unread: std::collections::VecDeque::new(),
             applied: None,
             flush: None,
+            flushed,
         };
         let up: Vec<Id> = (1..=self.brokers()).filter(|id| self.is_up(*id)).collect();
         self.network.on_broker_down(id, |to| to == CONTROLLER || up.contains(&to));
@@ -124,7 +130,7 @@ impl<D: Storage> Cluster<D> {
         let marker = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
         // Rule Y1: the log is intact if only the process crashed. A real broker detects that by
         // comparing boot ids; here the adapter decides.
-        let is_same_boot = view.life == ProcessState::Crashed && !self.has_former_rules;
+        let is_same_boot = view.life == ProcessState::Crashed && self.metadata_version >= 2;
         let clean_shutdown =
             marker.or(is_same_boot.then_some(BrokerEpoch(view.broker_epoch.into())));
         let register = ControllerInput::Register { broker, clean_shutdown };
@@ -151,7 +157,7 @@ impl<D: Storage> Cluster<D> {
         let unregistered =
             || AdapterError::hidden(format!("b{id} was not assigned a broker epoch"));
         let epoch = output.as_ref().and_then(assigned_epoch).ok_or_else(unregistered)?;
-        let (node, _) = Node::open(disk, config(id, self.time.config(epoch)))?;
+        let node = open_node(disk, config(id, self.time.config(epoch)), self.metadata_version)?;
         self.broker(id).process = Some(Process::Up(Box::new(node)));
         self.check_fetch_retries(id)
     }
@@ -238,6 +244,23 @@ impl<D: Storage> Cluster<D> {
         let target = (to != BrokerSet::EMPTY).then_some(&target[..]);
         let result = self.controller.reassign(target, &mut self.controller_out);
         result.map_err(|error| AdapterError::not_enabled(error.to_string()))
+    }
+
+    /// Sends every running replica's flush report to the controller, which must then complete the
+    /// reassignment.
+    pub(super) fn complete_reassignment(&mut self) -> Result<(), AdapterError> {
+        let mut controller = self.controller.clone();
+        for id in 1..=self.brokers() {
+            let report = self.running(id).ok().and_then(|node| FlushReport::of(node.replica()));
+            if let Some(report) = report {
+                controller.confirm_flush(report, &mut self.controller_out);
+            }
+        }
+        if self.controller_out.is_empty() {
+            return Err(AdapterError::not_enabled("no reassignment has every report it waits for"));
+        }
+        self.controller = controller;
+        Ok(())
     }
 
     pub(super) fn unfence(&mut self, id: Id) -> Result<(), AdapterError> {
@@ -357,9 +380,9 @@ fn recovered_view<D: Storage>(
         // Rule D3: after a clean shutdown, a power loss must lose nothing.
         copy.lose_power(&[])?;
     }
-    let (node, _) = Node::open(copy, config(id, Config::new(epoch)))?;
-    let view = observe::broker_view(&node, None, None)?;
-    Ok(BrokerView { life, role: Role::None, partition_epoch: 0, hw: 0, ..view })
+    let (_, mut view) = observe::recover(copy, config(id, Config::new(epoch)))?;
+    (view.life, view.hw) = (life, 0);
+    Ok(view)
 }
 
 /// The size of a clock jump, which exceeds `replica.lag.time.max.ms`.

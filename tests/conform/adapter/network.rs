@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klog::node::{ControllerOutput, Direction, Leadership, Node, Outgoing, Peer};
-use klog::replica::io::MetadataImage;
+use klog::replica::io::{MetadataImage, Notice};
 use klog::types::BrokerId;
 use klog::wire::CorrelationId;
 use klog_trace::open::action::{CONTROLLER, Node as Id};
@@ -223,8 +223,9 @@ impl<D: Storage> Cluster<D> {
             return Ok(());
         };
         for broker in 1..=self.brokers() {
-            if self.is_up(broker) && self.can_apply_alone(broker, &image) {
-                self.broker(broker).unread.push_back(Arc::clone(&image));
+            let notice = self.controller.controller().notice(BrokerId(broker.into()));
+            if self.is_up(broker) && self.can_apply_alone(broker, &image, notice) {
+                self.broker(broker).unread.push_back((Arc::clone(&image), notice));
                 output.published_to.push(broker);
             }
         }
@@ -233,16 +234,23 @@ impl<D: Storage> Cluster<D> {
 
     /// Whether this image must be queued for the broker. With full interleaving, every image is.
     /// Otherwise the image must be the incarnation's first, start a leader epoch, add or remove the
-    /// broker, or name the broker as leader. Skipping the rest saves states (docs/decisions.md).
-    fn can_apply_alone(&self, id: Id, image: &MetadataImage) -> bool {
+    /// broker, name the broker as leader, or come while a reassignment relies on the broker.
+    /// Skipping the rest saves states (docs/decisions.md).
+    fn can_apply_alone(&self, id: Id, image: &MetadataImage, notice: Notice) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
-        let before = broker.unread.back().or(broker.applied.as_ref());
+        let before = broker.unread.back().map(|(image, _)| image).or(broker.applied.as_ref());
+        let was_relied_on = match broker.unread.back() {
+            Some((_, notice)) => notice.is_relied_on,
+            None => self.running(id).is_ok_and(|node| node.replica().is_relied_on()),
+        };
         let key = |it: &MetadataImage| {
             (it.partition.leader_epoch, it.partition.replicas.contains(&BrokerId(id.into())))
         };
         self.interleaving == Interleaving::Full
             || image.partition.leader == Some(BrokerId(id.into()))
             || before.is_none_or(|before| key(before) != key(image))
+            || was_relied_on
+            || notice.is_relied_on
     }
 
     /// The broker applies its next `records` metadata records as one update.

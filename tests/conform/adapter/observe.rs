@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use klog::controller::{Controller, Reassignment};
+use klog::node::NodeConfig;
 use klog::node::{ControllerNode, Node};
 use klog::replica::io::{
     AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
@@ -24,9 +25,7 @@ use klog_trace::open::action::Node as Id;
 use klog_trace::open::assignment::Assignment;
 use klog_trace::open::message::{Image, Member};
 use klog_trace::open::view::{self, BrokerState as State, PendingFlush, Session};
-use klog_trace::open::{
-    BrokerView, ControllerView, EpochStart, Message, ProcessState, Record, Role,
-};
+use klog_trace::open::{BrokerView, ControllerView, EpochStart, Message, Record, Role};
 
 use super::broker::Caching;
 use super::clients::PRODUCER_ID;
@@ -93,25 +92,21 @@ pub(super) fn broker_view<D: Disk>(
     check(parts.log.leo.0 == log.len() as u64, "the LEO differs from the number of records")?;
     let registration = parts.registration;
     let epochs = parts.log.epochs.entries().iter();
-    Ok(BrokerView {
-        life: ProcessState::Up,
-        broker_epoch: broker_epoch_of(parts.config.broker_epoch)?,
-        role: role(&parts, now_ms)?,
-        partition_epoch: registration
-            .map_or(Ok(0), |known| to_u8("partition epoch", known.partition_epoch.0))?,
-        epochs: epochs
-            .map(|&(epoch, start)| epoch_start(epoch, start))
-            .collect::<Result<_, _>>()?,
-        hw: offset(parts.log.hw)?,
-        hw_checkpoint: hw_checkpoint(node.log().disk())?,
-        proposed_at: parts.in_flight.map(proposed_at).transpose()?,
-        waiting: delayed_produces(&parts, &log)?,
-        log_start: offset(parts.log.start)?,
-        diverged: None,
-        cut_off: Vec::new(),
-        flushing: None,
-        log,
-    })
+    let mut view = BrokerView::new(broker_epoch_of(parts.config.broker_epoch)?);
+    view.role = role(&parts, now_ms)?;
+    view.partition_epoch =
+        registration.map_or(Ok(0), |known| to_u8("partition epoch", known.partition_epoch.0))?;
+    view.epochs =
+        epochs.map(|&(epoch, start)| epoch_start(epoch, start)).collect::<Result<_, _>>()?;
+    view.hw = offset(parts.log.hw)?;
+    view.hw_checkpoint = hw_checkpoint(node.log().disk())?;
+    view.proposed_at = parts.in_flight.map(proposed_at).transpose()?;
+    view.waiting = delayed_produces(&parts, &log)?;
+    view.log_start = offset(parts.log.start)?;
+    view.log = log;
+    view.flushes_appends = node.replica().is_relied_on();
+    view.doubts_log_start = node.replica().doubts_log_start();
+    Ok(view)
 }
 
 /// Returns the flush in progress, if any. `began` is the LEO at which it began.
@@ -142,12 +137,21 @@ fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
 }
 
 /// The checkpointed high watermark; 0 if there is none.
-fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, AdapterError> {
-    let offsets = checkpoint::read_offsets(disk, checkpoint::HW_FILE)?;
-    let ours = offsets
-        .into_iter()
-        .find(|((topic, partition), _)| topic == TOPIC && *partition == PARTITION);
-    ours.map_or(Ok(0), |(_, hw)| offset(hw))
+pub(super) fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, AdapterError> {
+    checkpoint::read_own_hw(disk, &(TOPIC.to_owned(), PARTITION))?.map_or(Ok(0), offset)
+}
+
+/// Opens a node on the disk of a broker that is down, and returns that broker's state. It has the
+/// checkpoint as it was on the disk, because the recovery may lower it.
+pub(super) fn recover<D: Disk>(
+    disk: D,
+    config: NodeConfig,
+) -> Result<(Node<D>, BrokerView), AdapterError> {
+    let hw_checkpoint = hw_checkpoint(&disk)?;
+    let (node, _) = Node::open(disk, config)?;
+    let mut view = broker_view(&node, None, None)?;
+    view.hw_checkpoint = hw_checkpoint;
+    Ok((node, view))
 }
 
 /// Checks that the broker registrations, replica list and min ISR match the applied metadata. A
@@ -367,17 +371,16 @@ fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
     let replicas = replicas.iter().copied().map(broker).collect::<Result<_, _>>()?;
     let assignment =
         Assignment { replicas, adding: brokers(adding)?, removing: brokers(removing)? };
-    Ok(Image {
-        assignment: assignment.unless_all(to_u8("broker", controller.brokers().len())?),
-        leader: leader.map(broker).transpose()?,
-        leader_epoch: epoch(*leader_epoch)?,
-        partition_epoch: to_u8("partition epoch", partition_epoch.0)?,
-        isr: brokers(isr)?,
-        elr: brokers(elr)?,
-        last_leader: last_leader.map(broker).transpose()?,
-        min_isr: to_u8("min ISR", *min_isr)?,
-        brokers: states(controller.brokers().iter())?,
-    })
+    let registered = states(controller.brokers().iter())?;
+    let mut image = Image::new(assignment, to_u8("min ISR", *min_isr)?, registered);
+    image.leader = leader.map(broker).transpose()?;
+    image.leader_epoch = epoch(*leader_epoch)?;
+    image.partition_epoch = to_u8("partition epoch", partition_epoch.0)?;
+    image.isr = brokers(isr)?;
+    image.elr = brokers(elr)?;
+    image.last_leader = last_leader.map(broker).transpose()?;
+    image.had_unclean_election = controller.notice(BrokerId(1)).had_unclean_election;
+    Ok(image)
 }
 
 /// Decodes a request sent by broker `from`.

@@ -173,7 +173,7 @@ impl Cluster<MemDisk> {
         hasher: &mut impl Hasher,
     ) {
         // Skip the applied image: the replica's state holds every part of it that matters.
-        let Broker { process, unread, applied: _, flush } = broker;
+        let Broker { process, unread, applied: _, flush, flushed } = broker;
         match process {
             Some(Process::Up(node)) => self.hash_node(node, scope, hasher),
             Some(Process::Down(disk, view)) => {
@@ -182,7 +182,7 @@ impl Cluster<MemDisk> {
             }
             None => {}
         }
-        (unread, flush).hash(hasher);
+        (unread, flush, flushed).hash(hasher);
     }
 
     fn hash_node(&self, node: &Node<MemDisk>, scope: FingerprintScope, hasher: &mut impl Hasher) {

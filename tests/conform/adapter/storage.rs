@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fs;
 use std::path::PathBuf;
 
-use klog::node::{Node, take_clean_shutdown};
+use klog::node::take_clean_shutdown;
 use klog::replica::Config;
 use klog::storage::disk::{
     DataFate, Disk, DiskError, EntryFate, FsDisk, MemDisk, Survival, UnflushedFile, copy_in_memory,
@@ -357,6 +357,7 @@ impl CrashKind {
 
 /// What a new process finds on a disk.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Recovery {
     /// The recovered log, epoch cache and checkpoints.
     pub view: BrokerView,
@@ -370,8 +371,7 @@ pub struct Recovery {
 pub fn recover(disk: MemDisk, id: Id) -> Result<Recovery, AdapterError> {
     let mut disk = SnapshotDisk::over(disk);
     let clean = take_clean_shutdown(&mut disk)?.is_some();
-    let (node, _) = Node::open(disk, config(id, Config::new(BrokerEpoch(1))))?;
-    let view = observe::broker_view(&node, None, None)?;
+    let (node, view) = observe::recover(disk, config(id, Config::new(BrokerEpoch(1))))?;
     Ok(Recovery { view, clean, moments: node.into_disk().take_snapshots() })
 }
 

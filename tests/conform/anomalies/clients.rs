@@ -271,7 +271,9 @@ impl ClusterClients {
 /// Returns a broker's state without its delayed produces. The client history does not need them,
 /// and the ghost state can track them only for record values below 32, which a long run exceeds.
 fn broker_view<D: Storage>(cluster: &Cluster<D>, id: Node) -> Result<BrokerView, AdapterError> {
-    Ok(BrokerView { waiting: Vec::new(), ..cluster.observe(id)? })
+    let mut view = cluster.observe(id)?;
+    view.waiting.clear();
+    Ok(view)
 }
 
 fn poll_cluster<D: Storage>(

@@ -7,12 +7,30 @@ use klog_trace::action::Node;
 use klog_trace::trace::{Bounds, DiscardedMessage};
 use klog_trace::{Action, BrokerView, ControllerView, Envelope, Step, Trace, World, open_world};
 
-use crate::open::adapter::Cluster as Open;
+use crate::open::adapter::{self as open, Cluster as Open};
 pub use crate::open::adapter::{
+    AdapterError, CrashKind, FingerprintScope, FrameId, IdleSource, InFlightMessage, Memo,
+    PollResult, SnapshotDisk, StepOutput, Storage,
+};
+pub use {
     AdapterError as Fault, CrashKind as End, FingerprintScope as Look, FrameId as Frame,
     IdleSource as Idle, InFlightMessage as Flying, PollResult as Fetched, Recovery as Recovered,
-    SnapshotDisk as Journal, StepOutput as Seen, *,
+    SnapshotDisk as Journal, StepOutput as Seen,
 };
+
+klog_trace::closed! {
+    #[derive(Debug)]
+    pub struct Recovery for open::Recovery {
+        view: BrokerView as open,
+        clean: bool,
+        moments: Vec<MemDisk>,
+    }
+}
+
+delegate! {
+    to open;
+    fn recover(disk: MemDisk, id: Node) -> Result<Recovery, AdapterError> as open;
+}
 
 pub struct Cluster<D: Storage>(pub(super) Open<D>);
 
@@ -26,9 +44,13 @@ where
 }
 
 impl<D: Storage> Cluster<D> {
+    /// The closed actions cannot complete a reassignment, so the rules are those of the release.
+    pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
+        Open::at_version(bounds, 2).map(Self)
+    }
+
     delegate! {
         to Open;
-        fn new(bounds: &Bounds) -> Result<Self, AdapterError> as wrapped;
         fn for_trace(trace: &Trace as open_ref) -> Result<Self, AdapterError> as wrapped;
         fn apply(self: &mut Self as inner_mut, step: &Step as open_ref, idle: IdleSource)
             -> Result<StepOutput, AdapterError>;
@@ -47,7 +69,7 @@ impl<D: Storage> Cluster<D> {
             -> impl Iterator<Item = InFlightMessage<'_>>;
         fn drop_abandoned_fetches(self: &mut Self as inner_mut, id: Node)
             -> Result<(), AdapterError>;
-        fn observe(self: &Self as inner_ref, id: Node) -> Result<BrokerView, AdapterError>;
+        fn observe(self: &Self as inner_ref, id: Node) -> Result<BrokerView, AdapterError> as open;
         fn observe_controller(self: &Self as inner_ref)
             -> Result<ControllerView, AdapterError> as open;
         fn discard(self: &mut Self as inner_mut, discarded: &[DiscardedMessage])

@@ -18,7 +18,7 @@ pub mod driver {
         #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub struct Observation for OpenObservation {
-            brokers: Vec<BrokerView>,
+            brokers: Vec<BrokerView> as open,
             controller: ControllerView as open,
             sent: Vec<Envelope>,
             discarded: Vec<Envelope>,
@@ -137,6 +137,7 @@ pub mod limits {
 
     use super::driver::Run;
     use super::replay::Mismatch;
+    use crate::compat::class::Opened;
     use crate::open::kafka::limits as open;
     pub use crate::open::kafka::limits::{LIMITS, Limit};
 
@@ -148,12 +149,12 @@ pub mod limits {
 
     #[inline]
     pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
-        open::is_skipped_in(state, action.to_open())
+        open::is_skipped_in(&Opened::new(state), action.to_open())
     }
 
     #[inline]
     pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
-        open::may_reach_limit_in(state, action.to_open())
+        open::may_reach_limit_in(&Opened::new(state), action.to_open())
     }
 }
 

@@ -1,11 +1,12 @@
 //! The closed traces and graphs that the checks follow, and the classes of their steps.
 
 pub mod class {
-    use klog_model::open::system::network;
+    use klog_model::network;
     use klog_model::state::{State, StateExt as _};
     use klog_model::system::Outcome;
     use klog_trace::action::Node;
-    use klog_trace::{Action, BrokerView, Image, Message, Released, open, released};
+    use klog_trace::open::{self, BrokerView, Image, Message};
+    use klog_trace::{Action, Released, released};
 
     use crate::open::class::Snapshot;
     pub use crate::open::class::{uncovered_values as never, *};
@@ -32,25 +33,45 @@ pub mod class {
         #[inline]
         pub fn of(before: &State<'_>, action: Action, after: &Outcome<'_>) -> Self {
             let Outcome { row, sent, answers, .. } = after;
-            released(&Self::between(before, row, action.to_open(), sent, answers))
+            let (before, after) = (Opened::new(before), Opened::new(row));
+            released(&Self::between(&before, &after, action.to_open(), sent, answers))
         }
     }
 
-    impl Snapshot for State<'_> {
+    /// A closed state, with the parts that are read of it converted.
+    pub(in crate::compat) struct Opened<'b, 'a> {
+        state: &'b State<'a>,
+        /// Each broker's state, and its unread images.
+        brokers: Vec<(BrokerView, Vec<Image>)>,
+        image: Image,
+    }
+
+    impl<'b, 'a> Opened<'b, 'a> {
+        pub fn new(state: &'b State<'a>) -> Self {
+            let image = state.controller().image.to_open();
+            let broker = |n: Node| {
+                let unread = network::unread(state, n).map(network::image_of);
+                (state.broker(n).to_open(), unread.map(Released::to_open).collect())
+            };
+            Self { state, brokers: (1..=image.brokers.len() as Node).map(broker).collect(), image }
+        }
+    }
+
+    impl Snapshot for Opened<'_, '_> {
         fn view_of(&self, broker: Node) -> &BrokerView {
-            self.broker(broker)
+            &self.brokers[usize::from(broker) - 1].0
         }
 
         fn image(&self) -> &Image {
-            &self.controller().image
+            &self.image
         }
 
         fn unread_image(&self, broker: Node, position: usize) -> Option<&Image> {
-            network::unread(self, broker).nth(position).map(network::image_of)
+            self.brokers[usize::from(broker) - 1].1.get(position)
         }
 
         fn delivered_by(&self, action: open::Action) -> Option<&Message> {
-            Some(&network::delivered(self, action)?.envelope.message)
+            Some(&network::delivered(self.state, released(&action))?.envelope.message)
         }
     }
 }

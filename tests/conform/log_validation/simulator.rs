@@ -55,7 +55,7 @@ impl Simulation {
 
     fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
-        let cluster = Cluster::with_rules(&bounds, true)?;
+        let cluster = Cluster::at_version(&bounds, 1)?;
         let recorder = Recorder::for_cluster(&cluster, run, &bounds)?;
         let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
         let size = usize::from(bounds.brokers) + 1;

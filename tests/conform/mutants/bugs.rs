@@ -89,9 +89,10 @@ fn bug(NamedTrace { name, trace }: &NamedTrace) -> Bug {
 /// as the model.
 pub fn compare_histories(trace: &Trace) -> Result<(), String> {
     let system = system_of(trace)?;
-    // The adapter provides the former rules of recovery, which therefore need no mutants.
+    // The adapter provides the former rules, which therefore need no mutants.
+    let protocol = system.protocol.without_former_rules();
     let implied = Protocol::implied_by(trace);
-    let names = switches(&system.protocol.keeping(|fault| !implied.contains(fault)).faults)?;
+    let names = switches(&protocol.keeping(|fault| !implied.contains(fault)).faults)?;
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let expected = model_history(&system, &actions)?;
     let activate = || drop(mutant::enable(&names));

@@ -304,7 +304,7 @@ pub(super) fn first_difference(
     steps: Steps,
 ) -> Result<Option<usize>, adapter::AdapterError> {
     let row = system.initial().row();
-    let start = (system.space().fingerprint(&row), (row, Cluster::<MemDisk>::new(&system.bounds)?));
+    let start = (system.space().fingerprint(&row), (row, Cluster::<MemDisk>::for_system(system)?));
     let mut actions = Vec::new();
     Ok(Bfs::default().explore(start, |(row, cluster), at| {
         let before = system.state(&row);

@@ -369,6 +369,7 @@ fn inputs<'a>(
         | Action::ControllerFailover
         | Action::AskOldController { .. }
         | Action::ElectByLogs
+        | Action::CompleteReassignment
         | Action::StepDown => Some(Vec::new()),
         // `Input` has no variant for the other actions, such as a truncation in a step of its own,
         // or the batch of an idempotent producer.

@@ -11,7 +11,6 @@ use klog_model::open::search::{Goal, Limits, search};
 use klog_model::open::system::state::StateExt as _;
 use klog_model::open::system::{Outcome, System};
 use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Bounds;
 use klog_trace::open::property::{Property, Reason};
 use klog_trace::open::view::Policy;
 use klog_trace::open::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
@@ -62,13 +61,13 @@ pub struct Violation {
 /// on every edge. If there is none, returns the first bug that gives a match along `path`.
 pub fn find_known_bug<B: Broker>(
     fresh: &Brokers<B>,
-    bounds: &Bounds,
+    correct: &System,
     path: &[Action],
     threads: usize,
 ) -> Option<KnownBug> {
     let mut first = None;
-    for (name, what, protocol) in known_bugs() {
-        let system = Arc::new(System::new(protocol, bounds.clone()));
+    for (name, what, protocol) in known_bugs(&correct.protocol) {
+        let system = Arc::new(System::new(protocol, correct.bounds.clone()));
         let agreement = agreement_along(fresh, &system, path);
         if agreement == Agreement::Differs {
             continue;
@@ -88,11 +87,11 @@ pub fn find_known_bug<B: Broker>(
 }
 
 /// The candidates, each with name and description: single faults, then older Kafka versions.
-fn known_bugs() -> impl Iterator<Item = (&'static str, String, Protocol)> {
+fn known_bugs(klog: &Protocol) -> impl Iterator<Item = (&'static str, String, Protocol)> {
     let faults = Fault::ALL.iter().filter(|fault| !fault.info().is_unbounded).map(|fault| {
         let info = fault.info();
         let what = format!("{} ({})", info.sentence, info.report);
-        (info.name, what, Protocol::klog_with(&[*fault]))
+        (info.name, what, klog.clone().with_faults(&[*fault]))
     });
     let versions = LADDER.iter().filter_map(|&(name, what, _)| {
         let protocol = Protocol::by_name(name).filter(|protocol| !protocol.faults.is_empty());

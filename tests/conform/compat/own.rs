@@ -1,0 +1,141 @@
+//! A user's broker that has the closed state, and its check against the rules of the release.
+
+use klog_model::open::protocol::Protocol;
+use klog_trace::action::Node;
+use klog_trace::property::{Property, Reason};
+use klog_trace::trace::Bounds;
+use klog_trace::{Acks, Action, BrokerView, Image, Message, Released as _, released};
+
+use super::lockstep::{Difference, WalkSummary};
+use super::nearest::NearestStep;
+use crate::open::own::{self as open, CheckReport as Open};
+pub use crate::open::own::{ConsumerOffsets as Consumers, ConsumerOffsets, NotSupported, Output};
+pub use {CheckReport as Checked, Diagnosis as Found, KnownBug as Mistake, Violation as Loss};
+
+pub trait Broker: Clone + std::hash::Hash + Send + Sync {
+    const NOT_KEPT: &'static [&'static str] = &[];
+
+    fn take(&mut self, input: Input<'_>, output: &mut Output) -> Result<(), NotSupported>;
+    fn view(&self) -> BrokerView;
+    fn consumers(&self) -> Option<ConsumerOffsets> {
+        None
+    }
+}
+
+/// A closed broker as an open one.
+#[derive(Clone, Hash)]
+struct Opened<B>(B);
+
+macro_rules! inputs {
+    ($($variant:ident $({ $($field:ident: $type:ty),* })?,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Input<'a> {
+            Metadata(&'a Image),
+            Message(Node, &'a Message),
+            $($variant $({ $($field: $type),* })?,)*
+        }
+
+        impl<B: Broker> Opened<B> {
+            fn pass(
+                &mut self,
+                input: open::Input<'_>,
+                out: &mut Output,
+            ) -> Result<(), NotSupported> {
+                let input = match input {
+                    open::Input::Metadata(image) => Input::Metadata(&released(image)),
+                    open::Input::Message(from, message) => Input::Message(from, message),
+                    $(open::Input::$variant $({ $($field),* })? =>
+                        Input::$variant $({ $($field),* })?,)*
+                };
+                self.0.take(input, out)
+            }
+        }
+    };
+}
+
+inputs! {
+    Produce { value: u8, acks: Acks }, AnswerProduces, TimeOut, CheckLag, Resend,
+    Disconnected { from: Node }, DeleteRecords { to: u8 }, Checkpoint, Flush, ClockJump,
+    ClockSetback, Crash, PowerLoss { keep: u8 }, Stop, Restart { broker_epoch: u8 },
+}
+
+impl<B: Broker> open::Broker for Opened<B> {
+    const NOT_KEPT: &'static [&'static str] = B::NOT_KEPT;
+
+    fn take(&mut self, input: open::Input<'_>, output: &mut Output) -> Result<(), NotSupported> {
+        self.pass(input, output)
+    }
+
+    fn view(&self) -> klog_trace::open::BrokerView {
+        self.0.view().to_open()
+    }
+
+    fn consumers(&self) -> Option<ConsumerOffsets> {
+        self.0.consumers()
+    }
+}
+
+#[inline]
+pub fn new_view(me: Node) -> BrokerView {
+    released(&open::new_view(me))
+}
+
+klog_trace::closed! {
+    #[derive(Debug)]
+    pub struct CheckReport for Open {
+        walked: WalkSummary as open,
+        total: u64,
+        not_kept: Vec<(&'static str, u64)>,
+        consumers_unknown: u64,
+        found: Option<Diagnosis> as open,
+    }
+}
+
+klog_trace::closed! {
+    #[derive(Debug)]
+    pub struct Diagnosis for open::Diagnosis {
+        nearest: Option<NearestStep> as open,
+        mistake: Option<KnownBug> as open,
+    }
+}
+
+klog_trace::closed! {
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct KnownBug for open::KnownBug {
+        name: &'static str,
+        what: String,
+        everywhere: bool,
+        loss: Option<Violation> as open,
+    }
+}
+
+klog_trace::closed! {
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct Violation for open::Violation {
+        property: Property as open,
+        reason: Reason as open,
+        way: Vec<Action> as open,
+    }
+}
+
+display_as_open!(CheckReport, Diagnosis, KnownBug, Violation);
+
+impl CheckReport {
+    delegate! {
+        to Open;
+        fn agrees(self: &Self as open_ref) -> bool;
+    }
+
+    pub fn difference(&self) -> Option<&Difference> {
+        self.walked.difference.as_ref()
+    }
+}
+
+pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
+    let klog = Protocol::klog().with_former_rules();
+    let mut report = open::check_under(klog, bounds, threads, |id| Opened(make(id)));
+    if let Some(bug) = report.found.as_mut().and_then(|found| found.mistake.as_mut()) {
+        bug.loss.take_if(|loss| Property::by_id(loss.property.id()).is_none());
+    }
+    released(&report)
+}

@@ -158,7 +158,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
     let mut missing = Action::KINDS.to_vec();
     missing.retain(|kind| !taken.contains(kind));
-    assert_eq!(missing, ["truncate", "reassign", "send", "elect-by-logs"]);
+    assert_eq!(missing, ["truncate", "reassign", "send", "elect-by-logs", "complete-reassignment"]);
 }
 
 /// Each fault that the model attributes to Kafka must affect a trace that is replayed on real

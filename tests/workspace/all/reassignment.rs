@@ -22,6 +22,10 @@ fn reassign(to: &[u8]) -> Action {
     Action::Reassign { to: to.to_vec().try_into().expect("a set") }
 }
 
+fn apply(broker: u8) -> Action {
+    Action::ApplyMetadata { broker, records: 1 }
+}
+
 /// Records a path as a trace, and checks that the real code agrees with it.
 pub fn replayed(system: &System, path: &[Action]) -> Trace {
     let purpose = Purpose { scenario: "script", property: "isr-sound", verdict: "holds" };
@@ -42,12 +46,14 @@ fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
             Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open },
             Action::DeliverFetchAnswer { from: 1, to: 2 },
             reassign(&[1]),
+            apply(1),
+            Action::CompleteReassignment,
             reassign(&[1, 2]),
             Action::ApplyMetadata { broker: 2, records },
         ];
         assert_eq!(split_enabled(&system, &path).1, []);
         let trace = replayed(&system, &path);
-        assert_eq!(trace.steps[5].brokers[&2].log.len(), kept);
+        assert_eq!(trace.steps[7].brokers[&2].log.len(), kept);
         crash_points::check(&trace).expect("a crash leaves the log, or none");
         assert!(check_size(&trace).is_err(), "not for Kafka's classes");
         let error =
@@ -56,8 +62,52 @@ fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
     }
 }
 
-/// Returns a random walk with few failures, and the number of reassignments in it that an
-/// AlterPartition completed.
+/// Broker 2 has the first record, and has not acknowledged it.
+const COPIED: [Action; 3] = [
+    Action::Produce { broker: 1, acks: Acks::All },
+    Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open },
+    Action::DeliverFetchAnswer { from: 1, to: 2 },
+];
+
+#[test]
+fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
+    let system = System::new(Protocol::klog(), scenario::by_name("put-back").unwrap().bounds);
+    let skipped = |rest: &[Action]| split_enabled(&system, &[&COPIED[..], rest].concat()).1;
+    let (complete, loses) =
+        (Action::CompleteReassignment, Action::PowerLoss { broker: 2, keep: 0 });
+    assert_eq!(skipped(&[reassign(&[2]), complete]), [complete]);
+    assert_eq!(skipped(&[reassign(&[2]), loses, complete]), [complete]);
+    assert_eq!(skipped(&[reassign(&[2]), apply(2), complete, loses]), [loses]);
+
+    let trace = replayed(&system, &[&COPIED[..], &[reassign(&[2]), apply(2), complete]].concat());
+    assert_eq!((trace.header.version, trace.steps[4].brokers[&2].flushed), (4, 1));
+    crash_points::check(&trace).expect("a crash leaves what was flushed");
+}
+
+#[test]
+fn a_cancellation_waits_for_the_flush_too() {
+    let bounds = Bounds { spares: 1, ..scenario::by_name("put-back").unwrap().bounds };
+    let system = System::new(Protocol::klog(), bounds);
+    let cancelled =
+        [reassign(&[2]), reassign(&[]), Action::ApplyMetadata { broker: 1, records: 2 }];
+    let trace = replayed(&system, &[&cancelled[..], &[Action::CompleteReassignment]].concat());
+    let replicas =
+        |step: usize| trace.steps[step].controller.as_ref().unwrap().image.replica_count();
+    assert_eq!([replicas(1), replicas(3)], [2, 1]);
+}
+
+#[test]
+fn a_trace_of_the_former_rules_drops_at_once_and_still_replays() {
+    let bounds = scenario::by_name("put-back").unwrap().bounds;
+    let trace =
+        replayed(&System::new(Protocol::klog().with_former_rules(), bounds), &[reassign(&[2])]);
+    assert_eq!((trace.header.version, trace.header.faults.len()), (1, 0));
+    assert_eq!(trace.steps[0].controller.as_ref().unwrap().image.replica_count(), 1);
+    assert!(Protocol::of_trace(&trace).unwrap().has_former_rules());
+}
+
+/// Returns a random walk with few failures, and the number of reassignments in it that completed in
+/// a later step.
 pub fn walk(system: &System, rng: &mut XorShift) -> (Vec<Action>, usize) {
     let (mut state, mut path, mut completed) = (system.initial(), Vec::new(), 0);
     while path.len() < 150 {
@@ -69,7 +119,10 @@ pub fn walk(system: &System, rng: &mut XorShift) -> (Vec<Action>, usize) {
         let lots: Vec<Action> = enabled.into_iter().flat_map(|it| vec![it; weight(it)]).collect();
         let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
         let may_complete = state.controller().image.is_reassigning()
-            && matches!(action, Action::DeliverAlterPartition { .. });
+            && matches!(
+                action,
+                Action::DeliverAlterPartition { .. } | Action::CompleteReassignment
+            );
         state = system.step(&state, action).row;
         path.push(action);
         completed += usize::from(may_complete && !state.controller().image.is_reassigning());

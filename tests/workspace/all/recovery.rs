@@ -12,16 +12,18 @@ use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::recovery::{Holding, Standing, elects};
+use klog_model::open::search::record::split_enabled;
 use klog_model::open::studies::suite::{SuiteRun, suite};
 use klog_model::open::system::System;
 use klog_model::open::system::state::StateExt as _;
 use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::property::Property::OneCopySuffices;
+use klog_trace::open::property::Kind;
+use klog_trace::open::property::Property::{self, OneCopySuffices};
 use klog_trace::open::{Acks, Action, ClusterView, Trace};
 use serde_json::{Value, json};
 
 use crate::reassignment::replayed;
-use crate::support::{files, read, run};
+use crate::support::{files, read, run, unwrapped};
 
 fn trace(name: &str) -> Trace {
     Trace::parse(&read(name)).expect(name)
@@ -30,7 +32,7 @@ fn trace(name: &str) -> Trace {
 #[test]
 fn the_suite_has_every_fault_of_recovery() {
     let faults = Fault::ALL.iter().filter(|fault| fault.is_of_recovery());
-    assert_eq!(faults.clone().count(), 6);
+    assert_eq!(faults.clone().count(), 7);
     let jobs: Vec<_> = suite().iter().map(SuiteRun::job).collect();
     for fault in faults {
         assert!(jobs.iter().any(|job| job.protocol.faults == [*fault]), "{fault:?}");
@@ -126,34 +128,29 @@ fn no_rule_can_tell_which_of_two_diverged_logs_outside_the_isr_is_committed() {
     );
 }
 
-/// Runs the command of docs/recovery.md that has these flags, which must find a violation.
-fn corner_case(flags: &str) -> String {
-    let page = read("docs/recovery.md");
-    let command = page.lines().find(|line| line.contains(flags)).expect("its command");
+#[test]
+#[ignore = "slow"]
+fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
+    let command = "check run --scenario stale-truncation";
+    assert!(read("docs/recovery.md").contains(command));
     let result = run("check", &command.split(' ').skip(1).collect::<Vec<_>>());
-    assert_eq!(result.code, Some(12), "{}", result.out);
-    result.out
+    let out = unwrapped(&result.out);
+    assert_eq!(result.code, Some(12), "{out}");
+    assert!(out.contains("VIOLATED no-stale-truncation in 14 steps"), "{out}");
+    assert!(out.contains("exhausted: ") && !out.contains("Also violated"), "{out}");
+
+    let alone = ["run", "--scenario", "stale-truncation", "--property", OneCopySuffices.id()];
+    assert!(run("check", &alone).out.contains("VIOLATED one-copy-suffices in 14 steps"));
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_stale_truncation_is_reported_as_a_corner() {
-    let out = corner_case("--crashes 2 --power-losses 1");
-    assert!(out.contains("is truncated to []"), "{out}");
-}
-
-#[test]
-fn a_commit_by_a_removed_leader_is_reported_as_a_corner() {
-    let out = corner_case("--moves 1 --power-losses 1 --reassignments 1");
-    assert!(out.contains("VIOLATED committed-survives"), "{out}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_log_start_from_before_a_loss_is_reported_as_a_corner() {
-    let out = corner_case("--deletions 1");
-    assert!(out.contains("VIOLATED committed-survives in 23 steps"), "{out}");
-    assert!(!out.contains("one-copy-suffices in 15"), "a deleted record is not given up: {out}");
+fn no_reassignment_takes_a_last_copy_and_none_is_excused() {
+    for scenario in ["reassign-power", "unclean-deletion"] {
+        let result = run("check", &["run", "--scenario", scenario, "--format", "json"]);
+        assert_eq!(result.code, Some(0), "{}", result.out);
+        let report = &serde_json::from_str::<Value>(&result.out).expect("JSON")["runs"][0];
+        assert_eq!(report["exempt"]["last-copy-reassigned"], 0, "{report}");
+    }
 }
 
 // ---- The real controller against the model ----
@@ -274,6 +271,35 @@ fn a_log_that_was_emptied_before_a_forced_election_does_not_displace_later_recor
         assert!(tell(&mut controller, report));
     }
     assert_eq!(controller.partition().leader, Some(broker));
+}
+
+#[test]
+fn the_violations_that_take_four_failures_need_their_former_rules() {
+    for name in ["stale-checkpoint", "elect-past-emptied-log"] {
+        let stored = trace(&format!("traces/diverge/{name}.jsonl"));
+        let path: Vec<_> = stored.steps.iter().map(|step| step.action).collect();
+        let violations = |protocol| {
+            let system = System::new(protocol, stored.header.bounds.clone());
+            let taken = split_enabled(&system, &path).0;
+            let end = taken.iter().fold(system.initial(), |at, step| system.step(&at, *step).row);
+            let is_violated = |property: &&Property| property.check(&system.view(&end)).is_some();
+            let invariants =
+                Property::ALL.iter().filter(|property| property.kind() == Kind::Always);
+            invariants.filter(is_violated).map(|property| property.id()).collect::<Vec<_>>()
+        };
+        let former = violations(Protocol::klog_with(&[Fault::by_name(name).unwrap()]));
+        assert!(former.contains(&stored.header.property.as_str()), "{name}: {former:?}");
+        assert_eq!(violations(Protocol::klog()), [""; 0], "{name}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_checkpoint_from_before_a_loss_covers_no_later_record() {
+    let bounds = "--min-isr 2 --records 2 --checkpoints 1 --power-losses 2 --crashes 1 --acks all";
+    let args: Vec<_> = ["run"].into_iter().chain(bounds.split(' ')).collect();
+    let result = run("check", &args);
+    assert!(result.out.contains("exhausted") && !result.out.contains("VIOLATED"), "{}", result.out);
 }
 
 /// Random walks cover bounds that are too large to search. The replay checks every property in

@@ -2,44 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use klog_trace::open::assignment::Assignment;
 use klog_trace::open::bounds::{Bounds, Interleaving};
 use klog_trace::open::trace::{DiscardedMessage, Header, Start, Step};
 use klog_trace::open::view::{BrokerState, Role, Session};
 use klog_trace::open::{
     Acks, Action, BrokerView, ClientResponse, Connection, ControllerView, Envelope, Image, Message,
-    ProcessState, Trace,
+    Trace,
 };
 
 use crate::support::edited;
 
 fn sample() -> Trace {
-    let view = BrokerView {
-        life: ProcessState::Up,
-        broker_epoch: 1,
-        role: Role::Follower { epoch: 0, leader: Some(1), truncating: false },
-        partition_epoch: 0,
-        log: vec![(0, 1).into()],
-        log_start: 0,
-        epochs: vec![(0, 0).into()],
-        hw: 0,
-        hw_checkpoint: 0,
-        proposed_at: None,
-        waiting: vec![],
-        diverged: None,
-        cut_off: Vec::new(),
-        flushing: None,
-    };
-    let image = Image {
-        leader: Some(1),
-        leader_epoch: 0,
-        partition_epoch: 0,
-        isr: vec![1],
-        elr: vec![],
-        last_leader: None,
-        min_isr: 1,
-        brokers: vec![BrokerState { epoch: 1, state: Session::Active }],
-        assignment: None,
-    };
+    let mut view = BrokerView::new(1);
+    view.role = Role::Follower { epoch: 0, leader: Some(1), truncating: false };
+    view.log = vec![(0, 1).into()];
+    view.epochs = vec![(0, 0).into()];
+    let registered = vec![BrokerState { epoch: 1, state: Session::Active }];
+    let image = Image::new(Assignment::of(vec![1]), 1, registered);
     let isr = vec![(1, Some(1))];
     let proposal =
         Message::AlterPartition { broker_epoch: 1, leader_epoch: 0, partition_epoch: 0, isr };
@@ -103,9 +83,9 @@ fn errors_name_the_line_and_the_remedy() {
     let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
     let message = error(&unknown);
     assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
-    let version = error(&text.replace("\"version\":1", "\"version\":4"));
+    let version = error(&text.replace("\"version\":1", "\"version\":5"));
     assert!(
-        version.starts_with("line 1: version 4, this program reads versions 1 to 3"),
+        version.starts_with("line 1: version 5, this program reads versions 1 to 4"),
         "{version}"
     );
     let format = error(&text.replace("klog-trace", "other"));
@@ -156,6 +136,7 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::Reassign { to: vec![1, 8].try_into().unwrap() },
         Action::Send { broker: 1, value: 1 },
         Action::ElectByLogs,
+        Action::CompleteReassignment,
     ];
     assert_eq!(samples.len(), Action::KINDS.len());
     for (index, action) in samples.iter().enumerate() {

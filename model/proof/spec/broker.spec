@@ -179,6 +179,7 @@ step send_fetch "A follower sends a fetch."
   require own-state: f_epoch(f) = epoch(n) and f_log(f) = log(n) and f_life(f) = life(n)
     and f_start(f) = log_start(n) and number(f_last(f)) = sent_epoch(n, after)
   set fetch(f) := true
+  set outstanding(f) := true
   set took_part(epoch(n), n) := true
 
 action check_fetch
@@ -223,10 +224,8 @@ step fail_fetch "A fetch fails at a leader."
 
 step respond_to_fetch "A leader responds with its records, a diverging epoch or its log start."
   do check_fetch
-  choose r, after: Int
-  assume own-connection: f_epoch(f) = epoch(n)
-    => follows(n) and f_log(f) = log(n) and f_start(f) = log_start(n)
-      and number(f_last(f)) = sent_epoch(n, after)
+  choose r
+  require connected: outstanding(f)
   require addressed: r_to(r) = n and r_epoch(r) = f_epoch(f) and r_offset(r) = offset
   require kind: r_kind(r) = checked and checked != 'refused' and r_start(r) = log_start(m)
   require diverging: r_kind(r) = 'diverging'
@@ -238,6 +237,7 @@ step respond_to_fetch "A leader responds with its records, a diverging epoch or 
     else has(m, r_log(r)) and length(r_log(r)) = log_start(m)
   set response(r) := true
 
+# A follower has one request outstanding in a leader epoch, and a response ends that request.
 action take_response
   choose r
   let n = r_to(r)
@@ -249,6 +249,7 @@ action take_response
     else rule response_is_current(asked: asked_in, offset: r_offset(r), epoch: epoch(n), leo: leo(n))
   set response(each r_other) :=
     response(r_other) and (r_to(r_other) != n or r_epoch(r_other) != r_epoch(r))
+  set outstanding(each f) := outstanding(f) and (f_from(f) != n or f_epoch(f) != r_epoch(r))
 
 # If the fetched records continue the follower's log, the new log is a prefix of the leader's log.
 # The same holds if they start at the follower's LEO and the follower deletes all its older records.
@@ -386,6 +387,7 @@ step crash "A broker stops, crashes or loses power. It can also lose power while
   set hw(n) := 0
   set delayed(n, each e, each x) := false
   set response(each r) := response(r) and r_to(r) != n
+  set outstanding(each f) := outstanding(f) and f_from(f) != n
 
 # If the registration changes the ELR, the controller makes that change in a separate, earlier step.
 step restart "A broker starts again, and registers."
@@ -411,5 +413,6 @@ step restart "A broker starts again, and registers."
 step lose_messages "The network loses any of its messages."
   choose fetches(Fetch): Bool, responses(Response): Bool, proposals(Proposal): Bool
   set fetch(each f) := fetch(f) and fetches(f)
+  set outstanding(each f) := outstanding(f) and fetches(f)
   set response(each r) := response(r) and responses(r)
   set proposal(each p) := proposal(p) and proposals(p)

@@ -95,6 +95,11 @@ clause fetch-is-real "A fetch has a log, leader epoch and broker epoch that its 
     and 0 <= f_life(f) and f_life(f) <= life(f_from(f)) and not elected(f_epoch(f), f_from(f))
   uses epochs-rise, own-metadata, roles, begun-once, lives, log-matching, epoch-cache
 
+clause own-connection "A follower's log does not change while its fetch is outstanding."
+  all f, n: outstanding(f) and f_from(f) = n and f_epoch(f) = epoch(n) =>
+    follows(n) and f_log(f) = log(n) and f_start(f) = log_start(n) and f_last(f) = latest(n)
+  uses epochs-rise, own-metadata, roles, fetch-is-real, who-took-part, removed-stay-out
+
 clause fetch-is-held "A follower keeps the records that it shared with the leader when it fetched."
   all f, x: vouches(f, x) and f_life(f) >= since(f_epoch(f), f_from(f))
     => held(f_from(f), f_epoch(f), x)
@@ -124,27 +129,27 @@ clause old-lives-are-fenced "No fetch from before a candidate's last power loss 
 
 clause response-is-real "A response comes from an epoch that has begun, and goes to a follower."
   all r: r_epoch(r) <= epoch(r_to(r)) and begun(r_epoch(r)) and (awaited(r) => follows(r_to(r)))
-  uses epochs-rise, own-metadata, roles, fetch-is-real
+  uses epochs-rise, own-metadata, roles, fetch-is-real, own-connection
 
 clause records-extend
   "Fetched records continue the follower's log, or begin at the leader's log start."
   all r: awaited(r) and r_kind(r) = 'good' => r_offset(r) = leo(r_to(r))
     and (prefix(log(r_to(r)), r_log(r)) or r_offset(r) = r_start(r))
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
-    fetch-is-real, response-is-real, who-took-part, removed-stay-out, deleted-is-committed,
-    committed-survives
+    fetch-is-real, own-connection, response-is-real, who-took-part, removed-stay-out,
+    deleted-is-committed, committed-survives
 
 clause truncation-spares-common "A diverging epoch ends after every record that both logs have."
   all r, x: awaited(r) and r_kind(r) = 'diverging' and has(r_to(r), x) and led(r_epoch(r), x)
     => if is_emptied(r_to(r)) then latest(r_to(r)) != no_epoch
       else last(x) <= r_end_epoch(r) and length(x) <= r_end(r)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, epoch-cache,
-    leader-log, response-is-real, who-took-part, removed-stay-out
+    leader-log, own-connection, response-is-real, who-took-part, removed-stay-out
 
 clause out-of-range-is-behind "Only a log that ends below the leader's log start is out of range."
   all r: awaited(r) and r_kind(r) = 'out-of-range' => leo(r_to(r)) < r_start(r)
-  uses epochs-rise, own-metadata, roles, no-epoch-no-log, epoch-cache, leader-log, response-is-real,
-    deleted-is-committed, committed-survives
+  uses epochs-rise, own-metadata, roles, no-epoch-no-log, epoch-cache, leader-log, own-connection,
+    response-is-real, deleted-is-committed, committed-survives
 
 # The ISR
 

@@ -91,6 +91,9 @@ field f_log(Fetch): Log
 field f_last(Fetch): Epoch
 field f_life(Fetch): Int
 field f_start(Fetch): Int
+# A response travels on the connection of its request. It can reach the sender of fetch f only while
+# f is outstanding.
+state outstanding(f) = false
 
 state response(r) = false
 field r_to(Response): Node
@@ -148,8 +151,6 @@ assumption elr-is-on
 assumption honest-disks
   "A power loss destroys only a suffix of a log, and the broker does not then claim a clean
   shutdown when it registers."
-assumption own-connection
-  "Within a leader epoch, a fetch response reaches only the request that its follower awaits."
 assumption broker-epochs "Every fetch of a follower carries its broker epoch (KIP-903)."
 assumption true-retries
   "A leader treats a batch as a retry only if the batch is in its log or is committed."

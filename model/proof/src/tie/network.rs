@@ -50,10 +50,8 @@ impl Twin<'_> {
 
     fn respond(&mut self, edge: &Edge<'_, '_>, it: &Envelope) -> Followed {
         let r = self.message(it, self.log_below(edge.before.broker(it.from), length(it))?);
-        after_any_response(|after| {
-            self.choose_fetch(edge)?;
-            take!(self, respond_to_fetch, r = r, after = after)
-        })
+        self.choose_fetch(edge)?;
+        take!(self, respond_to_fetch, r = r)
     }
 
     /// Sets the next step's parameters to the delivered fetch and the leader's view of the follower

@@ -3,6 +3,7 @@
 
 action set_log(n, x, e)
   set log(n) := x
+  set flushed(n) := if flushing(n) then length(x) else min(flushed(n), length(x))
   set held(n, each d, each y) := if d >= e then prefix(y, x) else held(n, d, y)
 
 # Chooses `kept`, which is the log of n truncated at `offset`. The HW and the log start offset are
@@ -105,6 +106,12 @@ step delete_replica "A broker learns that it is not a replica, and deletes its l
   set log_start(n) := 0
   set latest(n) := no_epoch
   set hw(n) := 0
+
+step switch_flushing "A broker starts or stops flushing every append, as its metadata asks."
+  choose n
+  require has-metadata: leads(n) or follows(n)
+  set flushing(n) := must_flush(version(n), n)
+  set flushed(n) := if must_flush(version(n), n) then leo(n) else flushed(n)
 
 action as_leader
   choose m
@@ -376,10 +383,11 @@ step save_hw "A broker writes its high watermark checkpoint."
 
 step crash "A broker stops, crashes or loses power. It can also lose power while it is down."
   choose n, kept: Log, loses_power: Bool
-  assume honest-disks: has(n, kept) and length(kept) >= log_start(n)
+  assume honest-disks: has(n, kept) and length(kept) >= durable(n)
     and (kept = log(n) or loses_power)
   do forget_leadership(n)
   set up(n) := false
+  set flushing(n) := false
   set follows(n) := false
   set lossy(n) := lossy(n) or loses_power
   set log(n) := kept

@@ -3,7 +3,7 @@
 
 # Publishes the next metadata record, in leader epoch e.
 action publish
-  choose v, known(Node): Bool
+  choose v, known(Node): Bool, asked_to_flush(Node): Bool
   let stays(n) = next_isr(n) or next_elr(n) or known(n)
   require next-version: number(v) = number(newest) + 1
   require only-replicas: all n: stays(n) => assigned(n)
@@ -14,6 +14,7 @@ action publish
   set isr(v, each n) := next_isr(n)
   set elr(v, each n) := next_elr(n)
   set last_known_elr(v, each n) := known(n)
+  set must_flush(v, each n) := asked_to_flush(n)
   set size(v) := next_size
   set min_isr(v) := minimum
   set candidate(e, each n) := next_isr(n) or next_elr(n)
@@ -39,11 +40,14 @@ action change
   set session(each n) := states(n)
   do publish
 
+action keep_replicas(condition)
+  require none-removed: condition => all n: replica(newest, n) => assigned(n)
+
 action change_within_epoch
   let e = now
   do change
   require same-leader: all n: elected(now, n) = (has_leader and n = m)
-  require none-removed: rule removal_bumps_epoch() => all n: replica(newest, n) => assigned(n)
+  do keep_replicas(drops_after_flush or rule removal_bumps_epoch())
 
 action begin_epoch
   choose e, old_id: Int, last_id: Int, new_id: Int
@@ -56,6 +60,8 @@ action change_with_epoch
   do begin_epoch
   do change
   set elected(e, each n) := has_leader and n = m
+  set last_leader := if has_leader then m else last_leader
+  set closed(e) := not has_leader
 
 action target_within_isr
   choose target(Node): Bool
@@ -69,6 +75,19 @@ step shrink
 step elect "The controller begins a leader epoch, with a leader or without one."
   do target_within_isr
   do change_with_epoch
+  do keep_replicas(drops_after_flush)
+
+step complete_reassignment
+  "The controller removes replicas, once the remaining ISR members flush every append."
+  do target_within_isr
+  do change_with_epoch
+  choose n_kept
+  require has-own-step: drops_after_flush
+  require one-remains: target(n_kept) and assigned(n_kept)
+  require all-flush: all n: target(n) =>
+    must_flush(newest, n) and up(n) and version(n) = newest and flushing(n)
+  set dropped := now
+  set keeper := n_kept
 
 step change_session "A session begins or ends, and the partition stays as it is."
   choose n, state: Int
@@ -102,7 +121,7 @@ action validate
     members_are_active: all_active, members_live: all_live)
   let is_versioned = rule rejection_bumps_epoch(error: error)
 
-# If a proposal completes a reassignment, the new ISR leaves out the removed replicas.
+# In Kafka a proposal can complete a reassignment. The new ISR then leaves out the removed replicas.
 action approve
   let w = newest
   do validate
@@ -120,7 +139,8 @@ step accept "The controller accepts a proposal."
   do approve
   do change_within_epoch
 
-step complete_reassignment "The controller accepts a proposal, and that ends the leader epoch."
+step accept_and_remove "The controller accepts a proposal, and that ends the leader epoch."
+  require removes-at-once: not drops_after_flush
   do approve
   set candidate(now, each n) := candidate(now, n) or target(n)
   set witness(now, each n) := witness(now, n) or target(n)
@@ -161,19 +181,20 @@ define all_have_reported = all n:
   not listed(newest, n) and not elected(now, n)
   and (replica(newest, n) => follows(n) and epoch(n) = now)
 
-define wins(m, n_base, n_last) =
-  last_known_elr(newest, n_base) and has(n_base, log(n_last)) and has(m, log(n_base))
+define may_be_base(n) = n = last_leader or last_known_elr(newest, n)
+
+define wins(m, n_base) =
+  replica(newest, last_leader) and replica(newest, n_base) and may_be_base(n_base)
+  and has(n_base, log(last_leader)) and has(m, log(n_base))
   and all n: replica(newest, n) =>
-    if last_known_elr(newest, n) then has(n, log(n_last)) => leo(n) <= leo(n_base)
+    if may_be_base(n) then has(n, log(last_leader)) => leo(n) <= leo(n_base)
     else has(n, log(n_base)) => has(m, log(n))
 
 step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader by comparing logs."
-  choose m, n_base, n_last, n_copy
-  assume quiet-recovery: last_known_elr(newest, n_last)
-    and all d, n: up(n) and elected(d, n) => d < epoch(n)
-  assume whole-logs: wins(m, n_base, n_last) or all n: replica(newest, n) => log_start(n) = 0
+  choose m, n_base, n_copy
+  assume whole-logs: wins(m, n_base) or all n: replica(newest, n) => log_start(n) = 0
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
-  require best-log: wins(m, n_base, n_last)
+  require best-log: wins(m, n_base)
   assume a-copy-survives: replica(newest, n_copy) and all d, x: committed(d, x) => has(n_copy, x)
   choose assigned(Node): Bool, minimum: Int
   require is-replica: replica(newest, m)
@@ -182,5 +203,7 @@ step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader
   let next_size = 1
   do begin_epoch
   do publish
+  do keep_replicas(drops_after_flush)
   set elected(e, each n) := n = m
-  set outage := now
+  set last_leader := m
+  set closed(each d) := closed(d) or dropped < d and d <= now

@@ -14,6 +14,11 @@ clause one-leader "An epoch has at most one leader."
 clause leader-has-session "The current leader has an active session, so it cannot register again."
   all n: elected(now, n) => session(n) = 'active'
 
+clause leader-is-last "The current leader is in the ISR, and is recorded as the last leader."
+  closed(now) = (not elected(now, last_leader))
+    and all n: elected(now, n) => n = last_leader and isr(newest, n)
+  uses one-leader, outage-deposes
+
 clause candidates-now "The candidates and witnesses of the current epoch are those in the metadata."
   all n: candidate(now, n) = listed(newest, n) and witness(now, n) = remembered(newest, n)
 
@@ -220,6 +225,31 @@ clause removed-stay-out
     => e < epoch_of(v)
   uses epochs-rise, candidates-now, own-metadata, replicas-only-grow, who-took-part
 
+clause replicas-stay "Since the latest removal, no broker has stopped being a replica."
+  dropped < now and (all n: remembered(newest, n) => replica(newest, n))
+    and (all v, w, n: v <= w and w <= newest and dropped < epoch_of(v) and replica(v, n)
+      => replica(w, n))
+    and all v, e, n: dropped < e and took_part(e, n)
+      and (v = newest or v <= newest and e < epoch_of(v)) => replica(v, n)
+  uses epochs-rise, own-metadata, who-took-part
+
+clause flushing-is-flushed "A broker that flushes every append has its whole log on disk."
+  all n: flushed(n) <= leo(n) and (flushing(n) => up(n) and flushed(n) = leo(n))
+  uses roles
+
+clause keeper-stays "The ISR member that remained at the latest removal is still a replica."
+  dropped <= epoch(keeper) and all v: version(keeper) <= v and v <= newest => replica(v, keeper)
+  uses epochs-rise, own-metadata, replicas-stay
+
+clause keeper-flushes
+  "Until it leaves the epoch of the removal, the remaining member has on disk all that it holds."
+  epoch(keeper) = dropped => candidate(dropped, keeper) and flushed(keeper) = leo(keeper)
+    and (up(keeper) => flushing(keeper)) and must_flush(version(keeper), keeper)
+    and (all v: v <= newest and epoch_of(v) = dropped => v <= version(keeper))
+    and all x: held(keeper, dropped, x) => has(keeper, x)
+  uses epochs-rise, candidates-now, own-metadata, roles, held-is-log, replicas-stay,
+    flushing-is-flushed, keeper-stays, deleted-is-committed
+
 # Commits
 
 clause committed-was-led "An epoch commits a prefix of its leader's log."
@@ -303,19 +333,29 @@ clause witnesses-agree "No witness of an epoch diverges from what that epoch has
     maximal-isr-covers, joiner-is-known, committed-was-led, response-is-committed, ack-agrees,
     joiner-agrees, committed-survives
 
-clause outage-deposes "After an election by logs, no broker leads in an earlier epoch."
-  outage < now and all e, n: e <= outage and elected(e, n) and up(n) => e < epoch(n)
-  uses epochs-rise, own-metadata
+clause outage-deposes "No broker leads in a closed epoch."
+  all e: closed(e) => e <= now and all n: elected(e, n) => e < epoch(n)
+  uses epochs-rise, one-leader, own-metadata, who-took-part, replicas-stay
 
 # These clauses relate an epoch to later epochs. A deposed leader may still commit, so they cover
 # every record X that is committed in an epoch E, or may still be committed there.
 
-define may_commit = E != no_epoch and (E <= outage => committed(E, X))
+define may_commit = E != no_epoch and (closed(E) => committed(E, X))
   and all n: epoch(n) > E =>
     (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
 
 # Broker n has lost power, or has record X, or is needed to commit X.
 define carries(n) = lossy(n) or if epoch(n) > E then has(n, X) else candidate(E, n)
+
+clause keeper-has-flushed
+  "If an epoch may commit a record, and replicas were removed since, a remaining replica has the
+  record on disk or can block its commit."
+  may_commit and E <= dropped and E < epoch(keeper) =>
+    has(keeper, X) and length(X) <= durable(keeper)
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, held-is-log, response-is-real,
+    truncation-spares-common, out-of-range-is-behind, replicas-stay, flushing-is-flushed,
+    keeper-stays, keeper-flushes, response-is-committed, outage-deposes, later-candidates-carry,
+    later-leaders-began-with
 
 clause later-candidates-carry
   "If an epoch may commit a record, each member of a later ISR or ELR has the record or can block
@@ -323,8 +363,9 @@ clause later-candidates-carry
   may_commit and E < now => all n: listed(newest, n) => carries(n)
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
     log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
-    joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, committed-was-led,
-    response-is-committed, outage-deposes, later-leaders-began-with, later-witnesses-agree
+    joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, replicas-stay,
+    keeper-stays, committed-was-led, response-is-committed, outage-deposes, keeper-has-flushed,
+    later-leaders-began-with, later-witnesses-agree
 
 clause later-elected-carry
   "If an epoch may commit a record, a later leader that has not yet learned of its election has the
@@ -332,9 +373,9 @@ clause later-elected-carry
   may_commit => all e, n: E < e and elected(e, n) and epoch(n) < e => carries(n)
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
     log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
-    joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, committed-was-led,
-    response-is-committed, outage-deposes, later-candidates-carry, later-leaders-began-with,
-    later-witnesses-agree
+    joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, replicas-stay,
+    keeper-stays, committed-was-led, response-is-committed, outage-deposes, keeper-has-flushed,
+    later-candidates-carry, later-leaders-began-with, later-witnesses-agree
 
 clause later-leaders-began-with
   "If an epoch may commit a record, every later epoch began with that record."
@@ -343,17 +384,17 @@ clause later-leaders-began-with
     outage-deposes, later-elected-carry
 
 clause later-witnesses-agree
-  "If an epoch may commit a record, a later witness either does not diverge from the record or can
-  block its commit."
-  may_commit and E < now => all n: remembered(newest, n) =>
+  "If an epoch may commit a record, a later witness or last leader either does not diverge from the
+  record or can block its commit."
+  may_commit and E < now => all n: remembered(newest, n) or n = last_leader =>
     if epoch(n) > E then comparable(X, log(n)) else witness(E, n)
-  uses epochs-rise, candidates-now, own-metadata, roles, begun-once, led-is-a-log, log-matching,
-    leader-log, held-is-log, records-extend, only-proposals-add, proposal-is-real, joiner-is-known,
-    committed-was-led, response-is-committed, joiner-agrees, outage-deposes,
-    later-leaders-began-with
+  uses epochs-rise, leader-is-last, candidates-now, own-metadata, roles, begun-once, led-is-a-log,
+    log-matching, leader-log, held-is-log, records-extend, only-proposals-add, proposal-is-real,
+    joiner-is-known, replicas-stay, keeper-stays, committed-was-led, response-is-committed,
+    joiner-agrees, outage-deposes, keeper-has-flushed, later-leaders-began-with
 
-# The theorems, which hold for every epoch E and record X. The first theorem may be assumed when
-# proving that a step preserves the invariant.
+# The theorems, which hold for every epoch E and record X. They follow from the invariant, so a
+# clause may use a theorem about the state before a step.
 
 theorem committed-survives
   "Every leader of a later epoch has a committed record, unless it has deleted it."
@@ -369,6 +410,14 @@ theorem candidates-complete
   uses candidates-now, own-metadata, begun-once, log-matching, held-is-log, committed-was-led,
     candidates-held, witnesses-agree, later-candidates-carry
 
+theorem removal-keeps-a-copy
+  "If a reassignment removes replicas, a remaining replica has on disk every record that is
+  committed in that leader epoch or an earlier one."
+  committed(E, X) and E <= dropped =>
+    replica(newest, keeper) and has(keeper, X) and length(X) <= durable(keeper)
+  uses own-metadata, keeper-stays, keeper-flushes, committed-was-led, candidates-held,
+    witnesses-agree, keeper-has-flushed
+
 theorem commits-agree "No two different records are committed at one offset."
   committed(E, X) => all e, y: E <= e and committed(e, y) => comparable(X, y)
   uses led-is-a-log, log-matching, committed-was-led, candidates-held, witnesses-agree,
@@ -383,7 +432,7 @@ theorem only-commits-are-shown
 
 theorem best-log-is-complete
   "An election by logs keeps every committed record that some replica has at that moment."
-  committed(E, X) and all_have_reported => all m, n_base, n_last, n:
-    wins(m, n_base, n_last) and replica(newest, n) and has(n, X) => has(m, X)
+  committed(E, X) and all_have_reported => all m, n_base, n:
+    wins(m, n_base) and replica(newest, n) and has(n, X) => has(m, X)
   uses begun-once, log-matching, held-is-log, committed-was-led, candidates-held, witnesses-agree,
     later-witnesses-agree

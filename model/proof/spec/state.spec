@@ -47,6 +47,10 @@ state last_known_elr(v, n) = false
 state size(v) = first_size
 state min_isr(v) = first_min
 state elected(e, n) = e = first_epoch and n = first_leader
+# The current leader, or the last one if the partition has none.
+state last_leader = first_leader
+# The reassignment only waits for the remaining ISR members to flush, and n is one of them.
+state must_flush(v, n) = false
 state life(n) = first_life(n)
 state session(n) = 'active'
 
@@ -65,6 +69,10 @@ state log_start(n) = 0
 state latest(n) = if n = first_leader then first_epoch else no_epoch
 state hw(n) = 0
 state checkpoint(n) = 0
+# The offset below which the log is on disk.
+state flushed(n) = 0
+# Broker n flushes every append.
+state flushing(n) = false
 # Broker n has lost power, and has not registered since.
 state lossy(n) = false
 
@@ -135,13 +143,18 @@ ghost took_part(e, n) = e = first_epoch and first_replica(n)
 ghost since(e, n) = 0
 # The records that were below the HW checkpoint when it was written.
 ghost saved(n) = empty
-# The leaderless epoch just before the latest election by logs.
-ghost outage = no_epoch
+# Epoch e can commit nothing more: it has no leader, or its leader has reported a later epoch.
+ghost closed(e) = false
+# The latest epoch that ended with the removal of replicas, and one ISR member that remained.
+ghost dropped = no_epoch
+ghost keeper = first_leader
 
 define now = epoch_of(newest)
 define leo(n) = length(log(n))
 define has(n, x) = prefix(x, log(n))
 define is_emptied(n) = log_start(n) = leo(n)
+define durable(n) = max(flushed(n), log_start(n))
+define drops_after_flush = true
 define listed(v, n) = isr(v, n) or elr(v, n)
 define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
 
@@ -149,8 +162,8 @@ assumption clean-elections "Unclean elections are off, and no operator forces on
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
 assumption honest-disks
-  "A power loss destroys only a suffix of a log, and the broker does not then claim a clean
-  shutdown when it registers."
+  "A power loss destroys only an unflushed suffix of a log, and the broker does not then claim a
+  clean shutdown when it registers."
 assumption broker-epochs "Every fetch of a follower carries its broker epoch (KIP-903)."
 assumption true-retries
   "A leader treats a batch as a retry only if the batch is in its log or is committed."
@@ -159,8 +172,5 @@ assumption one-metadata-log
 assumption a-copy-survives
   "At each election by logs, one replica has every committed record. Power losses can break this,
   alone or combined with a stale truncation or a reassignment (docs/recovery.md)."
-assumption quiet-recovery
-  "At each election by logs, the last leader is in the last known ELR, and no broker that was
-  reassigned away can still act as a leader."
 assumption whole-logs "At each election by logs, deleted records hide no divergence between logs."
 assumption no-compaction "Records are deleted only from the start of a log, and not by compaction."

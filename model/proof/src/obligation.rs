@@ -29,7 +29,7 @@ impl Spec {
     pub fn obligations(&self) -> Vec<Obligation<'_>> {
         let of = |about| move |claim| Obligation { spec: self, about, claim };
         let mut all: Vec<_> = self.clauses.iter().map(of(About::Start)).collect();
-        for step in &self.steps {
+        for step in self.possible_steps() {
             let changes = |op| matches!(op, Op::Apply(it) if step.changes(it));
             let touched = self.clauses.iter().filter(|it| it.term.contains(&changes));
             all.extend(step.checks.iter().map(of(About::Before(step))));
@@ -133,13 +133,27 @@ impl<'a> Obligation<'a> {
             && (self.step() == other.step() || own(self) == own(other))
     }
 
+    /// Returns the statements that hold for every `E` and `X` before the step. The theorems follow
+    /// from the clauses alone, and a step's assertions from the clauses and the theorems, so no
+    /// proof is circular.
+    fn lemmas(&self) -> impl Iterator<Item = &'a Claim> {
+        let spec = self.spec;
+        let (theorems, checks): (&[Claim], &[Claim]) = match self.about {
+            About::Start | About::Theorem => (&[], &[]),
+            About::Before(_) => (&spec.theorems, &[]),
+            About::After(step) => (&spec.theorems, &step.checks),
+        };
+        theorems.iter().chain(checks).filter(|claim| spec.is_lemma(claim))
+    }
+
     fn query<T>(&self, is_used: &dyn Fn(&str) -> bool, with: fn(&Query<'_>) -> T) -> T {
         let spec = self.spec;
-        let lemma = (spec.theorems[0].name, &spec.theorems[0].term.clone().for_all(&FREE));
+        let for_all = |lemma: &Claim| (lemma.name, lemma.term.clone().for_all(&FREE));
+        let lemmas: Vec<_> = self.lemmas().map(for_all).collect();
         let mut hypotheses: Vec<_> = spec.axioms.iter().map(|it| ("axiom", it)).collect();
         if !matches!(self.about, About::Start) {
             let clauses = spec.clauses.iter().map(|it| (it.name, &it.term));
-            let known = clauses.chain(self.step().map(|_| lemma));
+            let known = clauses.chain(lemmas.iter().map(|(name, term)| (*name, term)));
             hypotheses.extend(known.filter(|it| is_used(it.0)));
         }
         let guards = self.step().into_iter().flat_map(|step| &step.guards);

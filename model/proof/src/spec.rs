@@ -21,7 +21,6 @@ pub struct Spec {
     pub(crate) start: Step,
     pub steps: Vec<Step>,
     pub clauses: Vec<Claim>,
-    /// The theorems. The first one may be assumed when proving that a step preserves the invariant.
     pub theorems: Vec<Claim>,
     /// The name and description of each assumption.
     pub assumptions: Vec<(&'static str, String)>,
@@ -96,6 +95,17 @@ impl Spec {
     /// used. Fails if a rule cannot be translated.
     pub fn new(lines: &[Line]) -> Result<Self, String> {
         read::read(&SOURCES, lines)
+    }
+
+    /// Returns the steps without those that the rules switch off.
+    pub fn possible_steps(&self) -> impl Iterator<Item = &Step> {
+        let is_false = |guard: &Guard| guard.term == Term::truth(false);
+        self.steps.iter().filter(move |step| !step.guards.iter().any(is_false))
+    }
+
+    /// Whether a clause names this theorem or assertion in its `uses`.
+    pub(crate) fn is_lemma(&self, claim: &Claim) -> bool {
+        self.clauses.iter().any(|clause| clause.uses.contains(&claim.name))
     }
 
     /// Looks up a symbol by name, ignoring the parameters of steps.

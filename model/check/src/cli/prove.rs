@@ -252,7 +252,7 @@ fn proved(spec: &Spec, solver: &Solver) -> String {
         solver.name,
         counted(spec.obligations().len() as u64, "obligations"),
         spec.clauses.len(),
-        spec.steps.len(),
+        spec.possible_steps().count(),
     );
     format!(
         "PROVED for any number of brokers, records, deletions, reassignments and failures:\n\

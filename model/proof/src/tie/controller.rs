@@ -25,7 +25,7 @@ impl Twin<'_> {
                 self.choose_proposal(edge, old);
                 self.choose_record(old, new);
                 match is_accepted(edge) {
-                    true if is_new_epoch => take!(self, complete_reassignment),
+                    true if is_new_epoch => take!(self, accept_and_remove),
                     true => take!(self, accept),
                     false if is_recorded => take!(self, refuse),
                     false => take!(self, refuse_without_record),
@@ -104,7 +104,7 @@ impl Twin<'_> {
             .max_by_key(|n| get!(self, length(log(*n))));
         let mut attempt = |copy: u8| {
             self.choose_record(old, new);
-            take!(self, elect_by_logs, n_base = base.unwrap_or(last), n_last = last, n_copy = copy)
+            take!(self, elect_by_logs, n_base = base.unwrap_or(last), n_copy = copy)
         };
         (2..=old.brokers.len() as u8).fold(attempt(1), |it, copy| it.or_else(|_| attempt(copy)))
     }

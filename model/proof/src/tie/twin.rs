@@ -66,13 +66,13 @@ names! {
     }
     choices: Choices by Spec::choice {
         m n e v w x f r p known has_leader count minimum assigned states eligible target state
-        sender_lives sender_leads sender_is_member all_active all_live n_base n_last n_copy kept
+        sender_lives sender_leads sender_is_member all_active all_live n_base n_copy kept
         upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
         is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
         proposals after restarts next_hw
     }
     steps: Steps by step {
-        shrink elect change_session change_min_isr accept complete_reassignment refuse
+        shrink elect change_session change_min_isr accept accept_and_remove refuse
         refuse_without_record ask_deposed elect_by_logs become_leader become_follower
         keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
         count_fetch fail_fetch respond_to_fetch replicate truncate propose confirm revert

@@ -27,7 +27,7 @@ use crate::sweep::size;
 
 pub fn list(spec: &Spec) -> String {
     let row = |name: &str, sentence| wrap(&format!("  {name:27}"), sentence);
-    let steps: String = spec.steps.iter().map(|it| row(it.name, &it.sentence)).collect();
+    let steps: String = spec.possible_steps().map(|step| row(step.name, &step.sentence)).collect();
     let clauses: String = spec.clauses.iter().map(|it| row(it.name, &it.sentence)).collect();
     let unread: Vec<_> = Rules::names().filter(|it| !spec.rules.contains(it)).collect();
     let (read, unread) = (spec.rules.len(), unread.join(", "));
@@ -54,7 +54,7 @@ pub fn tie(spec: &Spec, protocol: &Protocol, named: &[String], threads: usize) -
         thousands(total.edges),
         thousands(total.states),
         total.taken.len(),
-        spec.steps.len(),
+        spec.possible_steps().count(),
     );
     let left_out: u64 = total.left_out.values().sum();
     let mut text = wrap("", &head);
@@ -112,7 +112,7 @@ pub fn audit(spec: &Spec, prover: &Prover) -> CommandResult {
         Ok(spec.needs(name, &prover.solver)?.is_none().then_some(name))
     });
     let idle: Result<Vec<_>, UsageError> = idle.into_iter().filter_map(Result::transpose).collect();
-    let (idle, steps) = (idle?, spec.steps.len());
+    let (idle, steps) = (idle?, spec.possible_steps().count());
     let rows = [
         (spec.is_consistent(&prover.solver)?, "The axioms have a model.".to_owned()),
         (

@@ -35,6 +35,16 @@ Examples:
   check prove --rule 'response_matches_proposal: true'  # not proved; names the step (exit 19)
 ";
 
+/// The limits of the theorems, which are printed next to the verdict.
+const NOT_PROVED: [&str; 4] = [
+    "Anything after an assumption is broken. This includes the records that are committed after an \
+     unclean election.",
+    "That a record keeps its last copy after min ISR brokers have lost it. A stale response can \
+     truncate that copy (docs/recovery.md).",
+    "Progress. A rule that never commits loses nothing.",
+    "The sequences of idempotent producers, and the end offsets that are reported to consumers.",
+];
+
 const INSTEAD: &str = "Instead of proving";
 const SOLVER: &str = "Solver";
 
@@ -245,10 +255,11 @@ fn proved(spec: &Spec, solver: &Solver) -> String {
     let item = |it: &Claim| wrap("  - ", &it.sentence);
     let theorems: String = spec.theorems.iter().map(item).collect();
     let assumed: String = spec.assumptions.iter().map(|it| wrap("  - ", &it.1)).collect();
+    let open: String = NOT_PROVED.iter().map(|sentence| wrap("  - ", sentence)).collect();
     let method = format!(
         "{} has shown all {}: {} clauses hold at the start and after each of {} kinds of step \
-         (--list). That is a proof about the rules, and does not cover progress. docs/proof.md \
-         says how model and code are checked against it.",
+         (--list). That is a proof about the rules. docs/proof.md says how model and code are \
+         checked against it.",
         solver.name,
         counted(spec.obligations().len() as u64, "obligations"),
         spec.clauses.len(),
@@ -256,7 +267,7 @@ fn proved(spec: &Spec, solver: &Solver) -> String {
     );
     format!(
         "PROVED for any number of brokers, records, deletions, reassignments and failures:\n\
-         {theorems}\nAssumed:\n{assumed}\n{}",
+         {theorems}\nAssumed:\n{assumed}\nNot proved:\n{open}\n{}",
         wrap("", &method)
     )
 }

@@ -183,19 +183,50 @@ define all_have_reported = all n:
 
 define may_be_base(n) = n = last_leader or last_known_elr(newest, n)
 
+# The controller sees only the leader epochs of the records that are not deleted. It takes the log
+# of n for a prefix of the log of m only if this holds, and always if the log really is a prefix.
+define continues(m, n) = some x: has(m, x) and length(x) = leo(n)
+  and (log_start(m) < leo(n) and not is_emptied(n) => last(x) = last(log(n)))
+
+# Broker n has deleted all its records, while m still has a record at the last of those offsets.
+define may_diverge(m, n) = is_emptied(n) and log_start(m) < leo(n)
+
+define extends_base(n, n_base) =
+  replica(newest, n) and not may_be_base(n) and has(n, log(n_base)) and leo(n) > leo(n_base)
+
 define wins(m, n_base) =
   replica(newest, last_leader) and replica(newest, n_base) and may_be_base(n_base)
-  and has(n_base, log(last_leader)) and has(m, log(n_base))
-  and all n: replica(newest, n) =>
-    if may_be_base(n) then has(n, log(last_leader)) => leo(n) <= leo(n_base)
-    else has(n, log(n_base)) => has(m, log(n))
+  and leo(last_leader) <= leo(n_base)
+  and (all n: replica(newest, n) and may_be_base(n) and has(n, log(last_leader))
+    => leo(n) <= leo(n_base))
+  and continues(m, n_base) and not may_diverge(m, n_base)
+  and all n: extends_base(n, n_base) => continues(m, n)
+
+# The election does not check this, because rule Y7 looks for deleted records only in the base.
+define hides_nothing(m, n_base) =
+  all n: extends_base(n, n_base) and may_diverge(m, n) => has(m, log(n))
 
 step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader by comparing logs."
   choose m, n_base, n_copy
-  assume whole-logs: wins(m, n_base) or all n: replica(newest, n) => log_start(n) = 0
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
   require best-log: wins(m, n_base)
+  assume emptied-logs-agree: hides_nothing(m, n_base)
   assume a-copy-survives: replica(newest, n_copy) and all d, x: committed(d, x) => has(n_copy, x)
+  choose x_deleted
+  require deleted: has(m, x_deleted) and length(x_deleted) = log_start(m)
+  check winner-extends "The elected log has every record that no compared log diverges from."
+    all x, n: replica(newest, n) and has(n, x)
+      and comparable(x, log(n_base)) and comparable(x, log(last_leader))
+      and comparable(x, x_deleted) => has(m, x)
+    uses led-is-a-log, log-matching, epoch-cache, deleted-is-committed
+  check winner-has-flushed "The elected log has every record that a removed leader may commit."
+    may_commit and E <= dropped => has(m, X)
+    uses epochs-rise, led-is-a-log, log-matching, replicas-stay, keeper-stays, committed-was-led,
+      own-metadata, deleted-is-committed, keeper-has-flushed, later-leaders-began-with,
+      later-witnesses-agree, removal-keeps-a-copy, winner-extends
+  check winner-has-committed "The elected log has every committed record that a replica has."
+    all d, x, n: committed(d, x) and replica(newest, n) and has(n, x) => has(m, x)
+    uses deleted-is-committed, commits-agree, bases-agree, winner-extends
   choose assigned(Node): Bool, minimum: Int
   require is-replica: replica(newest, m)
   let next_isr(n) = n = m

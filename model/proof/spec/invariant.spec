@@ -306,8 +306,6 @@ clause acknowledged-is-committed "A record that was acknowledged with acks=all i
 # Recovery. A witness is a member of an epoch's last ISR, ELR or last known ELR. After a power loss
 # it may lack a committed record, but its log does not diverge from that record.
 
-define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
-
 clause fetch-agrees "A follower does not diverge from what it once had in common with the leader."
   all f, x: vouches(f, x) => agrees(f_from(f), f_epoch(f), x)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, held-is-log,
@@ -340,10 +338,6 @@ clause outage-deposes "No broker leads in a closed epoch."
 # These clauses relate an epoch to later epochs. A deposed leader may still commit, so they cover
 # every record X that is committed in an epoch E, or may still be committed there.
 
-define may_commit = E != no_epoch and (closed(E) => committed(E, X))
-  and all n: epoch(n) > E =>
-    (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
-
 # Broker n has lost power, or has record X, or is needed to commit X.
 define carries(n) = lossy(n) or if epoch(n) > E then has(n, X) else candidate(E, n)
 
@@ -364,8 +358,8 @@ clause later-candidates-carry
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
     log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
     joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, replicas-stay,
-    keeper-stays, committed-was-led, response-is-committed, outage-deposes, keeper-has-flushed,
-    later-leaders-began-with, later-witnesses-agree
+    committed-was-led, response-is-committed, outage-deposes, later-leaders-began-with,
+    later-witnesses-agree, winner-has-flushed, winner-has-committed
 
 clause later-elected-carry
   "If an epoch may commit a record, a later leader that has not yet learned of its election has the
@@ -374,8 +368,8 @@ clause later-elected-carry
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
     log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
     joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, replicas-stay,
-    keeper-stays, committed-was-led, response-is-committed, outage-deposes, keeper-has-flushed,
-    later-candidates-carry, later-leaders-began-with, later-witnesses-agree
+    committed-was-led, response-is-committed, outage-deposes, later-candidates-carry,
+    later-leaders-began-with, later-witnesses-agree, winner-has-flushed, winner-has-committed
 
 clause later-leaders-began-with
   "If an epoch may commit a record, every later epoch began with that record."
@@ -390,8 +384,8 @@ clause later-witnesses-agree
     if epoch(n) > E then comparable(X, log(n)) else witness(E, n)
   uses epochs-rise, leader-is-last, candidates-now, own-metadata, roles, begun-once, led-is-a-log,
     log-matching, leader-log, held-is-log, records-extend, only-proposals-add, proposal-is-real,
-    joiner-is-known, replicas-stay, keeper-stays, committed-was-led, response-is-committed,
-    joiner-agrees, outage-deposes, keeper-has-flushed, later-leaders-began-with
+    joiner-is-known, committed-was-led, response-is-committed, joiner-agrees, outage-deposes,
+    later-leaders-began-with, winner-has-flushed, winner-has-committed
 
 # The theorems, which hold for every epoch E and record X. They follow from the invariant, so a
 # clause may use a theorem about the state before a step.
@@ -430,9 +424,16 @@ theorem only-commits-are-shown
       => was_committed(X, now)
   uses own-metadata, hw-is-committed, deleted-is-committed, acknowledged-is-committed
 
+theorem bases-agree
+  "Once every replica knows that there is no leader, neither the last leader nor a member of the
+  last known ELR diverges from a committed record."
+  committed(E, X) => all n: may_be_base(n) and epoch(n) = now and not elected(now, last_leader)
+    => comparable(X, log(n))
+  uses leader-is-last, begun-once, log-matching, committed-was-led, candidates-held,
+    witnesses-agree, later-witnesses-agree
+
 theorem best-log-is-complete
   "An election by logs keeps every committed record that some replica has at that moment."
   committed(E, X) and all_have_reported => all m, n_base, n:
-    wins(m, n_base) and replica(newest, n) and has(n, X) => has(m, X)
-  uses begun-once, log-matching, held-is-log, committed-was-led, candidates-held, witnesses-agree,
-    later-witnesses-agree
+    wins(m, n_base) and hides_nothing(m, n_base) and replica(newest, n) and has(n, X) => has(m, X)
+  uses led-is-a-log, log-matching, epoch-cache, deleted-is-committed, commits-agree, bases-agree

@@ -158,6 +158,13 @@ define drops_after_flush = true
 define listed(v, n) = isr(v, n) or elr(v, n)
 define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
 
+define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
+
+# Record X is committed in epoch E, or may still be committed there.
+define may_commit = E != no_epoch and (closed(E) => committed(E, X))
+  and all n: epoch(n) > E =>
+    (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
+
 assumption clean-elections "Unclean elections are off, and no operator forces one."
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
@@ -172,5 +179,7 @@ assumption one-metadata-log
 assumption a-copy-survives
   "At each election by logs, one replica has every committed record. Power losses can break this,
   alone or combined with a stale truncation or a reassignment (docs/recovery.md)."
-assumption whole-logs "At each election by logs, deleted records hide no divergence between logs."
+assumption emptied-logs-agree
+  "If a replica outside the last known ELR has deleted all its records, an election by logs chooses
+  no log that diverges from them. The election cannot see this, and does not wait."
 assumption no-compaction "Records are deleted only from the start of a log, and not by compaction."

@@ -133,23 +133,28 @@ impl<'a> Obligation<'a> {
             && (self.step() == other.step() || own(self) == own(other))
     }
 
-    /// Returns the statements that hold for every `E` and `X` before the step. The theorems follow
-    /// from the clauses alone, and a step's assertions from the clauses and the theorems, so no
-    /// proof is circular.
-    fn lemmas(&self) -> impl Iterator<Item = &'a Claim> {
+    /// Returns the theorems, for every `E` and `X`, and the step's assertions that may be assumed.
+    /// No proof is circular, because a theorem or an assertion gets only those above it.
+    fn lemmas(&self) -> Vec<(&'static str, Term)> {
         let spec = self.spec;
+        let above = |all: &'a [Claim]| {
+            &all[..all.iter().position(|claim| claim == self.claim).unwrap_or(all.len())]
+        };
         let (theorems, checks): (&[Claim], &[Claim]) = match self.about {
-            About::Start | About::Theorem => (&[], &[]),
-            About::Before(_) => (&spec.theorems, &[]),
+            About::Start => (&[], &[]),
+            About::Theorem => (above(&spec.theorems), &[]),
+            About::Before(step) => (&spec.theorems, above(&step.checks)),
             About::After(step) => (&spec.theorems, &step.checks),
         };
-        theorems.iter().chain(checks).filter(|claim| spec.is_lemma(claim))
+        let theorems = theorems.iter().map(|theorem| (theorem, &FREE[..]));
+        let all = theorems.chain(checks.iter().map(|check| (check, &[][..])));
+        let lemmas = all.filter(|(claim, _)| spec.is_lemma(claim));
+        lemmas.map(|(claim, free)| (claim.name, claim.term.clone().for_all(free))).collect()
     }
 
     fn query<T>(&self, is_used: &dyn Fn(&str) -> bool, with: fn(&Query<'_>) -> T) -> T {
         let spec = self.spec;
-        let for_all = |lemma: &Claim| (lemma.name, lemma.term.clone().for_all(&FREE));
-        let lemmas: Vec<_> = self.lemmas().map(for_all).collect();
+        let lemmas = self.lemmas();
         let mut hypotheses: Vec<_> = spec.axioms.iter().map(|it| ("axiom", it)).collect();
         if !matches!(self.about, About::Start) {
             let clauses = spec.clauses.iter().map(|it| (it.name, &it.term));

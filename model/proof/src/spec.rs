@@ -103,9 +103,11 @@ impl Spec {
         self.steps.iter().filter(move |step| !step.guards.iter().any(is_false))
     }
 
-    /// Whether a clause names this theorem or assertion in its `uses`.
+    /// Whether another claim names this theorem or assertion in its `uses`.
     pub(crate) fn is_lemma(&self, claim: &Claim) -> bool {
-        self.clauses.iter().any(|clause| clause.uses.contains(&claim.name))
+        let checks = self.steps.iter().flat_map(|step| &step.checks);
+        let mut users = self.clauses.iter().chain(&self.theorems).chain(checks);
+        users.any(|user| user.uses.contains(&claim.name))
     }
 
     /// Looks up a symbol by name, ignoring the parameters of steps.

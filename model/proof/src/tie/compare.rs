@@ -31,6 +31,9 @@ impl Twin<'_> {
             size(v) = image.isr.len() as u8;
             min_isr(v) = min_isr(image);
         }
+        if let Some(last) = image.leader.or(image.last_leader) {
+            same!(self, last_leader() = last;);
+        }
         for n in self.nodes() {
             same! { self,
                 replica(v, n) = image.is_replica(n);

@@ -32,7 +32,7 @@ impl Twin<'_> {
                 }
             }
             _ if !is_recorded => self.change_sessions(old, new),
-            Action::ElectByLogs => self.elect_by_logs(old, new),
+            Action::ElectByLogs => self.elect_by_logs(edge, old, new),
             _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
             action => {
                 self.choose_record(old, new);
@@ -93,20 +93,24 @@ impl Twin<'_> {
         choose!(self, sender_is_member = is_member && isr.iter().all(|it| image.is_replica(it.0)));
     }
 
-    /// Takes the step `elect_by_logs`, trying each replica as the one that has every committed
-    /// record.
-    fn elect_by_logs(&mut self, old: &Image, new: &Image) -> Followed {
-        let (last, log) = (old.last_leader.unwrap_or(1), |n: u8| get!(self, log(n)));
-        let known =
-            self.nodes().filter(|n| get!(self, last_known_elr(old.partition_epoch, *n)) == 1);
-        let base = known
-            .filter(|n| get!(self, prefix(log(last), log(*n))) == 1)
-            .max_by_key(|n| get!(self, length(log(*n))));
-        let mut attempt = |copy: u8| {
-            self.choose_record(old, new);
-            take!(self, elect_by_logs, n_base = base.unwrap_or(last), n_copy = copy)
-        };
-        (2..=old.brokers.len() as u8).fold(attempt(1), |it, copy| it.or_else(|_| attempt(copy)))
+    /// Takes the step `elect_by_logs`, trying each replica as the base and as the surviving copy.
+    fn elect_by_logs(&mut self, edge: &Edge<'_, '_>, old: &Image, new: &Image) -> Followed {
+        let leader = edge.before.broker(new.leader.expect("a leader is elected"));
+        let deleted = self.log_below(leader, leader.log_start)?;
+        let mut closest = None;
+        for base in self.nodes() {
+            for copy in self.nodes() {
+                self.choose_record(old, new);
+                choose!(self, x_deleted = deleted);
+                let Err(stop) = take!(self, elect_by_logs, n_base = base, n_copy = copy) else {
+                    return Ok(());
+                };
+                if !matches!(closest, Some(Stop::Assumed(_))) {
+                    closest = Some(stop);
+                }
+            }
+        }
+        Err(closest.expect("there is a broker"))
     }
 }
 

@@ -62,11 +62,11 @@ names! {
         newest epoch_of replica isr elr last_known_elr size min_isr elected life session up leads
         follows version epoch log latest hw checkpoint lossy epoch_start own_isr pending proposed
         heard ack ack_life known_life delayed fetch response proposal acknowledged log_start f_log
-        r_log
+        r_log last_leader
     }
     choices: Choices by Spec::choice {
         m n e v w x f r p known has_leader count minimum assigned states eligible target state
-        sender_lives sender_leads sender_is_member all_active all_live n_base n_copy kept
+        sender_lives sender_leads sender_is_member all_active all_live n_base n_copy x_deleted kept
         upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
         is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
         proposals after restarts next_hw

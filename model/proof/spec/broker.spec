@@ -370,8 +370,10 @@ step advance_hw "A leader commits up to an offset that every counted replica has
   require may-move: rule hw_may_move(isr: size(version(m)), maximal: maximal, min_isr: minimum)
   require reached: 0 <= to and to <= leo(m) and all n: counts(n) => heard(m, n) and to <= ack(m, n)
   set hw(m) := rule advanced_hw(hw: hw(m), candidate: to)
-  set committed(epoch(m), each x) := committed(epoch(m), x)
-    or has(m, x) and length(x) <= to and log_start(m) < to
+  let commits(x) = has(m, x) and length(x) <= to and log_start(m) < to
+  set committed(epoch(m), each x) := committed(epoch(m), x) or commits(x)
+  set committed_at(version(m), each x) := committed_at(version(m), x)
+    or commits(x) and not committed(epoch(m), x)
 
 # Failures
 
@@ -391,6 +393,7 @@ step crash "A broker stops, crashes or loses power. It can also lose power while
   set follows(n) := false
   set lossy(n) := lossy(n) or loses_power
   set log(n) := kept
+  set lost(n, each x) := lost(n, x) or has(n, x) and not prefix(x, kept)
   set latest(n) := last_cached(n, kept)
   set hw(n) := 0
   set delayed(n, each e, each x) := false

@@ -78,7 +78,7 @@ clause held-is-log
   "Until a broker leaves an epoch or loses power, its log is exactly the records that it holds for
   that epoch."
   all n, e, x: e >= epoch(n) =>
-    (has(n, x) => held(n, e, x)) and (held(n, e, x) => has(n, x) or lossy(n))
+    (has(n, x) => held(n, e, x)) and (held(n, e, x) => has(n, x) or lossy(n) and lost(n, x))
   uses epochs-rise, own-metadata
 
 # Fetches
@@ -106,7 +106,7 @@ clause own-connection "A follower's log does not change while its fetch is outst
   uses epochs-rise, own-metadata, roles, fetch-is-real, who-took-part, removed-stay-out
 
 clause fetch-is-held "A follower keeps the records that it shared with the leader when it fetched."
-  all f, x: vouches(f, x) and f_life(f) >= since(f_epoch(f), f_from(f))
+  all f, x: vouches(f, x) and (f_life(f) >= since(f_epoch(f), f_from(f)) or not lost(f_from(f), x))
     => held(f_from(f), f_epoch(f), x)
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, held-is-log,
     fetch-is-real, truncation-spares-common, out-of-range-is-behind, who-took-part,
@@ -117,8 +117,10 @@ clause ack-is-real "A leader tracks the progress only of followers that have rea
     and 0 <= ack_life(m, n) and ack_life(m, n) <= life(n)
   uses epochs-rise, own-metadata, roles, fetch-is-real
 
-clause ack-is-held "A follower holds what it has acknowledged since its last power loss."
-  all m, n, x: has_acked(m, n, x) and ack_life(m, n) >= since(epoch(m), n) => held(n, epoch(m), x)
+clause ack-is-held
+  "A follower holds what it has acknowledged, unless a later power loss has destroyed it."
+  all m, n, x: has_acked(m, n, x) and (ack_life(m, n) >= since(epoch(m), n) or not lost(n, x))
+    => held(n, epoch(m), x)
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
     held-is-log, fetch-is-real, fetch-is-held, ack-is-real, truncation-spares-common,
     out-of-range-is-behind, who-took-part, removed-stay-out, fetch-start-is-committed,
@@ -206,6 +208,9 @@ clause joiner-is-complete
 
 # Reassignment
 
+clause members-are-replicas "Every member of an ISR is a replica."
+  all v, n: v <= newest and isr(v, n) => replica(v, n)
+
 clause replicas-only-grow "No replica is removed within a leader epoch."
   all v, w, n: v <= w and w <= newest and epoch_of(v) = epoch_of(w) and replica(v, n)
     => replica(w, n)
@@ -268,6 +273,21 @@ clause candidates-held "Every candidate of an epoch has held what that epoch has
     old-lives-are-fenced, truncation-spares-common, out-of-range-is-behind, own-isr,
     maximal-isr-covers, joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out,
     committed-was-led, response-is-committed
+
+clause commit-has-version "Each commit of an epoch was made at one of its partition epochs."
+  committed(E, X) => some v: committed_at(v, X) and epoch_of(v) = E
+  uses own-metadata, min-isr-held
+
+clause min-isr-held
+  "An ISR that commits a record has min ISR members, and each has held the record or has lost it."
+  all v, x: committed_at(v, x) => v <= newest and led(epoch_of(v), x)
+    and size(v) >= min_isr(v)
+    and all n: isr(v, n) => took_part(epoch_of(v), n) and epoch(n) >= epoch_of(v)
+      and (held(n, epoch_of(v), x) or lost(n, x))
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, leader-log,
+    held-is-log, ack-is-real, ack-is-held, truncation-spares-common, out-of-range-is-behind,
+    own-isr, members-are-replicas, who-took-part, removed-stay-out, committed-was-led,
+    response-is-committed
 
 clause hw-is-committed "Everything below a broker's HW is committed."
   all n: 0 <= hw(n) and hw(n) <= leo(n) and committed_below(log(n), hw(n), epoch(n))
@@ -351,6 +371,15 @@ clause keeper-has-flushed
     keeper-stays, keeper-flushes, response-is-committed, outage-deposes, later-candidates-carry,
     later-leaders-began-with
 
+clause holders-keep
+  "If an epoch may commit a record, a replica that left the epoch with the record still has it,
+  unless it has lost it in a power loss."
+  may_commit and dropped < E => all n: took_part(E, n) and E < epoch(n) and held(n, E, X)
+    => has(n, X) or lost(n, X)
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, held-is-log, response-is-real,
+    truncation-spares-common, out-of-range-is-behind, who-took-part, removed-stay-out,
+    replicas-stay, response-is-committed, outage-deposes, later-leaders-began-with
+
 clause later-candidates-carry
   "If an epoch may commit a record, each member of a later ISR or ELR has the record or can block
   its commit."
@@ -396,6 +425,16 @@ theorem committed-survives
     and all m: leads(m) and E <= epoch(m) => has(m, X)
   uses roles, leader-log, committed-was-led, candidates-held, witnesses-agree,
     later-leaders-began-with
+
+theorem failures-tolerated
+  "A record is committed by an ISR of at least min ISR brokers. Some replica has the record until
+  every one of them has lost it in a power loss."
+  committed(E, X) => (some v: committed_at(v, X) and epoch_of(v) = E)
+    and all v: committed_at(v, X) and epoch_of(v) = E => size(v) >= min_isr(v)
+      and all n: isr(v, n) and not lost(n, X) => some m: replica(newest, m) and has(m, X)
+  uses own-metadata, held-is-log, replicas-stay, keeper-stays, keeper-flushes, committed-was-led,
+    candidates-held, commit-has-version, min-isr-held, witnesses-agree, keeper-has-flushed,
+    holders-keep
 
 theorem candidates-complete
   "Every member of the ISR and ELR has every committed record, unless it has deleted the record or

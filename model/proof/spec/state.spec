@@ -127,6 +127,10 @@ state refused(v) = false
 
 # History variables, which no step may depend on.
 ghost committed(e, x) = false
+# A leader has committed x while its ISR was that of version v.
+ghost committed_at(v, x) = false
+# Broker n has lost record x in a power loss.
+ghost lost(n, x) = false
 ghost acknowledged(x) = false
 ghost begun(e) = e <= first_epoch
 # The leader of epoch e has had record x.

@@ -211,7 +211,7 @@ step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
   require best-log: wins(m, n_base)
   assume emptied-logs-agree: hides_nothing(m, n_base)
-  assume a-copy-survives: replica(newest, n_copy) and all d, x: committed(d, x) => has(n_copy, x)
+  assume no-stale-checkpoint: replica(newest, n_copy) and all n: has(n_copy, saved(n))
   choose x_deleted
   require deleted: has(m, x_deleted) and length(x_deleted) = log_start(m)
   check winner-extends "The elected log has every record that no compared log diverges from."
@@ -237,4 +237,7 @@ step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader
   do keep_replicas(drops_after_flush)
   set elected(e, each n) := n = m
   set last_leader := m
+  let is_gone(d, x) = committed(d, x) and dropped < d and not has(m, x)
+  set committed(each d, each x) := committed(d, x) and not is_gone(d, x)
+  set given_up(each d, each x) := given_up(d, x) or is_gone(d, x)
   set closed(each d) := closed(d) or dropped < d and d <= now

@@ -86,6 +86,9 @@ clause held-is-log
 define was_committed(x, e) = x = empty or some d: d <= e and committed(d, x)
 define committed_below(y, offset, e) =
   all x: prefix(x, y) and length(x) <= offset => was_committed(x, e)
+# The latest epoch whose commits broker n can have learned of.
+define horizon(n) = if replica(newest, n) then number(epoch(n)) else min(epoch(n), dropped)
+define was_ever_committed(x) = was_committed(x, now) or some d: given_up(d, x)
 define awaited(r) = r_epoch(r) = epoch(r_to(r))
 define vouches(f, x) = prefix(x, f_log(f)) and (led(f_epoch(f), x) or not begun(f_epoch(f)))
 # The leader does not check for a diverging epoch when a fetch is at its log start offset, so such a
@@ -124,7 +127,7 @@ clause ack-is-held
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
     held-is-log, fetch-is-real, fetch-is-held, ack-is-real, truncation-spares-common,
     out-of-range-is-behind, who-took-part, removed-stay-out, fetch-start-is-committed,
-    response-is-committed, committed-survives
+    response-is-committed, outage-deposes, committed-survives
 
 define rejects_before(m, n, first) =
   known_life(m, n) >= first and (heard(m, n) => ack_life(m, n) >= first)
@@ -275,7 +278,7 @@ clause candidates-held "Every candidate of an epoch has held what that epoch has
     committed-was-led, response-is-committed
 
 clause commit-has-version "Each commit of an epoch was made at one of its partition epochs."
-  committed(E, X) => some v: committed_at(v, X) and epoch_of(v) = E
+  committed(E, X) or given_up(E, X) => some v: committed_at(v, X) and epoch_of(v) = E
   uses own-metadata, min-isr-held
 
 clause min-isr-held
@@ -290,37 +293,40 @@ clause min-isr-held
     response-is-committed
 
 clause hw-is-committed "Everything below a broker's HW is committed."
-  all n: 0 <= hw(n) and hw(n) <= leo(n) and committed_below(log(n), hw(n), epoch(n))
-  uses epochs-rise, own-metadata, records-extend, committed-was-led, deleted-is-committed,
-    response-is-committed, checkpoint-is-committed
+  all n: 0 <= hw(n) and hw(n) <= leo(n) and committed_below(log(n), hw(n), horizon(n))
+  uses epochs-rise, own-metadata, roles, records-extend, who-took-part, replicas-stay,
+    committed-was-led, deleted-is-committed, response-is-committed, checkpoint-is-committed,
+    winner-has-committed
 
 clause deleted-is-committed "Everything below a broker's log start is committed."
   all n: 0 <= log_start(n) and log_start(n) <= leo(n) and (up(n) => log_start(n) <= hw(n))
-    and committed_below(log(n), log_start(n), epoch(n))
-  uses epochs-rise, own-metadata, records-extend, hw-is-committed, response-is-committed
+    and committed_below(log(n), log_start(n), horizon(n))
+  uses epochs-rise, own-metadata, roles, records-extend, who-took-part, replicas-stay,
+    hw-is-committed, response-is-committed, winner-has-committed
 
 clause fetch-start-is-committed "Everything below the log start in a fetch is committed."
-  all f: committed_below(f_log(f), f_start(f), f_epoch(f))
-  uses deleted-is-committed
+  all f: not closed(f_epoch(f)) => committed_below(f_log(f), f_start(f), f_epoch(f))
+  uses own-metadata, fetch-is-real, deleted-is-committed
 
 clause response-is-committed "Everything below the HW or the log start in a response is committed."
   all r: awaited(r) => led(r_epoch(r), r_log(r)) and (r_kind(r) = 'good' => r_start(r) <= r_hw(r))
     and committed_below(r_log(r), if r_kind(r) = 'good' then r_hw(r) else r_start(r), r_epoch(r))
-  uses epochs-rise, own-metadata, roles, begun-once, leader-log, response-is-real, hw-is-committed,
-    deleted-is-committed
+  uses epochs-rise, own-metadata, roles, begun-once, leader-log, response-is-real, who-took-part,
+    replicas-stay, hw-is-committed, deleted-is-committed
 
 clause checkpoint-is-committed "Everything below a broker's checkpoint is committed."
   all n: checkpoint(n) = length(saved(n)) and comparable(saved(n), log(n))
-    and was_committed(saved(n), epoch(n))
-  uses epochs-rise, own-metadata, led-is-a-log, response-is-real, records-extend, hw-is-committed,
-    response-is-committed, committed-survives
+    and was_committed(saved(n), horizon(n))
+  uses epochs-rise, own-metadata, roles, led-is-a-log, response-is-real, records-extend,
+    who-took-part, replicas-stay, hw-is-committed, response-is-committed, committed-survives,
+    winner-has-committed
 
 clause delayed-is-in-log "A produce is delayed only at a leader that has its record."
   all m, e, x: delayed(m, e, x) => leads(m) and has(m, x)
   uses roles
 
 clause acknowledged-is-committed "A record that was acknowledged with acks=all is committed."
-  all x: acknowledged(x) => was_committed(x, now)
+  all x: acknowledged(x) => was_ever_committed(x)
   uses roles, begun-once, hw-is-committed, delayed-is-in-log
 
 # Recovery. A witness is a member of an epoch's last ISR, ELR or last known ELR. After a power loss
@@ -336,7 +342,7 @@ clause ack-agrees
   all m, n, x: has_acked(m, n, x) => agrees(n, epoch(m), x)
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, no-epoch-no-log, leader-log,
     held-is-log, fetch-is-real, ack-is-real, records-extend, fetch-start-is-committed,
-    response-is-committed, fetch-agrees, committed-survives
+    response-is-committed, fetch-agrees, outage-deposes, committed-survives
 
 clause joiner-agrees "A proposed broker does not diverge from the records that it needed to join."
   all p, n, x: joining(p, n) and is_owed(x) => agrees(n, now, x)
@@ -379,6 +385,14 @@ clause holders-keep
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, held-is-log, response-is-real,
     truncation-spares-common, out-of-range-is-behind, who-took-part, removed-stay-out,
     replicas-stay, response-is-committed, outage-deposes, later-leaders-began-with
+
+clause given-up-is-lost
+  "A record is given up only if each member of the ISR that committed it has lost it."
+  given_up(E, X) => closed(E)
+    and all v, n: committed_at(v, X) and epoch_of(v) = E and isr(v, n) => lost(n, X)
+  uses own-metadata, roles, begun-once, log-matching, held-is-log, replicas-stay, committed-was-led,
+    candidates-held, min-isr-held, witnesses-agree, outage-deposes, holders-keep,
+    winner-has-committed
 
 clause later-candidates-carry
   "If an epoch may commit a record, each member of a later ISR or ELR has the record or can block
@@ -427,14 +441,16 @@ theorem committed-survives
     later-leaders-began-with
 
 theorem failures-tolerated
-  "A record is committed by an ISR of at least min ISR brokers. Some replica has the record until
-  every one of them has lost it in a power loss."
-  committed(E, X) => (some v: committed_at(v, X) and epoch_of(v) = E)
+  "A record is committed by an ISR of at least min ISR brokers. Until every one of them has lost it
+  in a power loss, some replica has the record, and it is not given up. The other theorems hold for
+  every record that is not given up, even if others are."
+  committed(E, X) or given_up(E, X) => (some v: committed_at(v, X) and epoch_of(v) = E)
     and all v: committed_at(v, X) and epoch_of(v) = E => size(v) >= min_isr(v)
-      and all n: isr(v, n) and not lost(n, X) => some m: replica(newest, m) and has(m, X)
+      and all n: isr(v, n) and not lost(n, X)
+        => committed(E, X) and some m: replica(newest, m) and has(m, X)
   uses own-metadata, held-is-log, replicas-stay, keeper-stays, keeper-flushes, committed-was-led,
     candidates-held, commit-has-version, min-isr-held, witnesses-agree, keeper-has-flushed,
-    holders-keep
+    holders-keep, given-up-is-lost
 
 theorem candidates-complete
   "Every member of the ISR and ELR has every committed record, unless it has deleted the record or
@@ -458,7 +474,7 @@ theorem commits-agree "No two different records are committed at one offset."
 
 theorem only-commits-are-shown
   "A record that is acknowledged with acks=all, readable or deleted has been committed."
-  (acknowledged(X) => was_committed(X, now))
+  (acknowledged(X) => was_ever_committed(X))
     and all n: has(n, X) and length(X) <= max(log_start(n), rule readable(hw: hw(n), leo: leo(n)))
       => was_committed(X, now)
   uses own-metadata, hw-is-committed, deleted-is-committed, acknowledged-is-committed

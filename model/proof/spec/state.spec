@@ -126,7 +126,10 @@ field p_life(Proposal, Node): Int
 state refused(v) = false
 
 # History variables, which no step may depend on.
+# Epoch e has committed record x. If an election by logs finds no copy of x, the record is given up
+# instead, and only the theorem `failures-tolerated` says anything more about it.
 ghost committed(e, x) = false
+ghost given_up(e, x) = false
 # A leader has committed x while its ISR was that of version v.
 ghost committed_at(v, x) = false
 # Broker n has lost record x in a power loss.
@@ -180,9 +183,9 @@ assumption true-retries
   "A leader treats a batch as a retry only if the batch is in its log or is committed."
 assumption one-metadata-log
   "The metadata log loses no committed record, and brokers apply it in order."
-assumption a-copy-survives
-  "At each election by logs, one replica has every committed record. Power losses can break this,
-  alone or combined with a stale truncation or a reassignment (docs/recovery.md)."
+assumption no-stale-checkpoint
+  "If every copy of a committed record is destroyed, no HW checkpoint covers that record. Otherwise
+  a restart can put the HW above records that are not committed."
 assumption emptied-logs-agree
   "If a replica outside the last known ELR has deleted all its records, an election by logs chooses
   no log that diverges from them. The election cannot see this, and does not wait."

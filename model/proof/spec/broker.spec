@@ -332,6 +332,7 @@ step propose "A leader proposes an ISR. Any members may leave, and any number ma
   set proposal(p) := true
   set pending(m) := true
   set proposed(m, each n) := p_member(p, n)
+  set unharmed(each n) := unharmed(n) and p_member(p, n)
 
 define is_own_response(m, w) = pending(m)
   and rule response_matches_proposal(asked: epoch_of(w), made: w, epoch: epoch(m), mine: version(m))
@@ -389,6 +390,7 @@ step crash "A broker stops, crashes or loses power. It can also lose power while
     and (kept = log(n) or loses_power)
   do forget_leadership(n)
   set up(n) := false
+  set unharmed(n) := false
   set flushing(n) := false
   set follows(n) := false
   set lossy(n) := lossy(n) or loses_power

@@ -22,13 +22,16 @@ action publish
   set took_part(e, each n) := took_part(e, n) or stays(n)
 
 # The ISR becomes `target`, which has `count` members. If the leader is not in `target`, the ISR
-# contains only the leader instead.
+# contains only the leader instead. A `wanted` broker is left out only if it is not active, or if it
+# is reassigned away.
 action change
   choose m, has_leader: Bool, count: Int, minimum: Int, assigned(Node): Bool
   choose states(Node): Int, eligible(Node): Bool, unclean(Node): Bool
   require elr: all n: eligible(n) => listed(newest, n) and rule eligible_after(
     in_isr: isr(newest, n), in_elr: elr(newest, n), in_target: target(n), unclean: unclean(n),
     target: count, min_isr: minimum)
+  let is_well(n) = states(n) = 'active' and assigned(n)
+  require members-stay: all n: wanted(n) and is_well(n) => target(n) and count > 0
   let is_active = states(m) = 'active'
   let operator_may_move = is_active and target(m)
   require leader: has_leader => operator_may_move or rule may_lead(
@@ -38,6 +41,7 @@ action change
   let next_elr(n) = eligible(n) and (alone => eligible(m) and n != m and minimum > 1)
   let next_size = if alone then 1 else count
   set session(each n) := states(n)
+  set unharmed(each n) := unharmed(n) and is_well(n)
   do publish
 
 action keep_replicas(condition)
@@ -65,7 +69,8 @@ action change_with_epoch
 
 action target_within_isr
   choose target(Node): Bool
-  require no-new-member: all n: target(n) => isr(newest, n)
+  let wanted(n) = isr(newest, n)
+  require no-new-member: all n: target(n) => wanted(n)
 
 step shrink
   "The controller fences or registers a broker, or reassigns replicas, without changing the leader."
@@ -93,6 +98,7 @@ step change_session "A session begins or ends, and the partition stays as it is.
   choose n, state: Int
   require leader-stays-active: elected(now, n) => state = 'active'
   set session(n) := state
+  set unharmed(n) := unharmed(n) and state = 'active'
 
 action publish_same_isr
   let e = now
@@ -127,7 +133,8 @@ action approve
   do validate
   choose target(Node): Bool
   require valid: error = 0
-  require members: all n: target(n) => p_member(p, n)
+  let wanted(n) = p_member(p, n)
+  require members: all n: target(n) => wanted(n)
   require active: all n: all_active and p_member(p, n) => rule member_is_active(state: session(n))
   require live: all n: all_live and p_member(p, n) => rule member_epoch_is_current(
     broker_epoch: p_life(p, n) when p_life(p, n) >= 0, registered: life(n))

@@ -209,6 +209,10 @@ clause joiner-is-complete
     proposal-is-pending, joiner-is-known, who-took-part, removed-stay-out, committed-below-hw,
     response-is-committed, committed-survives
 
+clause unharmed-stays "A replica that no failure has hit is in every ISR and in every proposal."
+  all n: unharmed(n) => up(n) and session(n) = 'active' and (all x: not lost(n, x))
+    and (all v: v <= newest => isr(v, n)) and all p: p_member(p, n)
+
 # Reassignment
 
 clause members-are-replicas "Every member of an ISR is a replica."
@@ -466,6 +470,15 @@ theorem removal-keeps-a-copy
     replica(newest, keeper) and has(keeper, X) and length(X) <= durable(keeper)
   uses own-metadata, keeper-stays, keeper-flushes, committed-was-led, candidates-held,
     witnesses-agree, keeper-has-flushed
+
+theorem one-unharmed-suffices
+  "A replica that never stops, loses its session, lags or is reassigned away stays an active ISR
+  member, and has every committed record. No record is then given up, and no unclean election is
+  needed."
+  all n: unharmed(n) => isr(newest, n) and session(n) = 'active'
+    and not given_up(E, X) and (committed(E, X) => has(n, X))
+  uses roles, unharmed-stays, commit-has-version, min-isr-held, given-up-is-lost,
+    candidates-complete
 
 theorem commits-agree "No two different records are committed at one offset."
   committed(E, X) => all e, y: E <= e and committed(e, y) => comparable(X, y)

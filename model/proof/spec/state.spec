@@ -134,6 +134,8 @@ ghost given_up(e, x) = false
 ghost committed_at(v, x) = false
 # Broker n has lost record x in a power loss.
 ghost lost(n, x) = false
+# Replica n has never stopped, lost its session, been dropped for lag, or been reassigned away.
+ghost unharmed(n) = first_replica(n)
 ghost acknowledged(x) = false
 ghost begun(e) = e <= first_epoch
 # The leader of epoch e has had record x.

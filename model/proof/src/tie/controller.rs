@@ -36,11 +36,14 @@ impl Twin<'_> {
             _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
             action => {
                 self.choose_record(old, new);
-                // A new leader that was not in the old ISR was elected from the ELR. So give the
-                // specification's step an empty target ISR, and count the leader as eligible.
+                // A new leader that was not in the old ISR was elected from the ELR. So the target
+                // is what remains of the old ISR, and the leader counts as eligible.
                 if let Some(m) = new.leader.filter(|it| !old.isr.contains(it)) {
                     let eligible = self.by_node(|n| n == m || new.elr.contains(&n));
-                    choose!(self, target = self.set(&[]), count = 0, eligible = eligible);
+                    let mut target = old.isr.clone();
+                    target.retain(|n| new.is_active(*n) && new.is_replica(*n));
+                    choose!(self, target = self.set(&target), count = target.len() as i32);
+                    choose!(self, eligible = eligible);
                 }
                 match action {
                     Action::ChangeMinIsr { .. } => take!(self, change_min_isr),

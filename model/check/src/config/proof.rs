@@ -1,22 +1,32 @@
-//! The sets of failures that `check prove` covers. docs/configurations.md has the argument.
+//! The sets of failures that the theorems of `check prove` cover.
 
 use klog_trace::open::Acks;
 
 use super::trial::Trial;
 
-/// Whether the proof rules out a loss in this trial. The proof applies only to klog's rules. It
-/// does not guarantee that a record survives an election from outside the ISR and the ELR. So the
-/// trial must have too few failures to force such an election.
-pub(super) fn covers(Trial { system, settings, .. }: &Trial) -> bool {
+/// Whether a theorem rules out a loss in this trial.
+///
+/// The proof is about klog's rules with the ELR on. A trial meets the assumptions about elections
+/// by logs, because it deletes no records, and because either theorem says that a copy survives.
+pub(super) fn covers(trial: &Trial) -> bool {
+    let Trial { system, settings, .. } = trial;
+    let is_claimed = system.protocol.is_correct() && settings.acks == Acks::All && settings.elr;
+    is_claimed && (are_failures_tolerated(trial) || is_one_unharmed(trial))
+}
+
+/// The condition of the theorem `failures-tolerated`: elections are clean, and fewer than min ISR
+/// brokers lose data.
+fn are_failures_tolerated(Trial { system, settings, .. }: &Trial) -> bool {
+    let bounds = &system.bounds;
+    let least_min_isr =
+        if bounds.min_isr_changes == 0 { settings.min_isr.min(settings.replicas) } else { 1 };
+    !settings.unclean && bounds.power_losses < least_min_isr
+}
+
+/// The condition of the theorem `one-unharmed-suffices`: no failure hits some replica.
+fn is_one_unharmed(Trial { system, settings, .. }: &Trial) -> bool {
     let bounds = &system.bounds;
     // `bounds.fences` also counts each replica that starts out of sync.
     let hit = bounds.fences + bounds.shutdowns + bounds.crashes + bounds.power_losses;
-    let isr_remains = match bounds.lag_checks {
-        0 => hit < settings.replicas,
-        _ => hit + settings.in_sync() == settings.replicas,
-    };
-    let elr_remains =
-        !settings.unclean && bounds.min_isr_changes == 0 && bounds.power_losses < settings.min_isr;
-    let is_claimed = system.protocol.is_correct() && settings.acks == Acks::All && settings.elr;
-    is_claimed && (isr_remains || elr_remains)
+    bounds.lag_checks == 0 && hit < settings.replicas
 }

@@ -1,8 +1,14 @@
 # The steps of the brokers and the network. Clocks, lag and a leader's view of sessions are chosen
 # nondeterministically, so the theorems do not depend on them.
 
+action lower_checkpoint(n, x)
+  let is_lowered = rule lowers_checkpoint() and length(x) < checkpoint(n)
+  set checkpoint(n) := if is_lowered then length(x) else checkpoint(n)
+  set saved(n) := if is_lowered then x else saved(n)
+
 action set_log(n, x, e)
   set log(n) := x
+  do lower_checkpoint(n, x)
   set flushed(n) := if flushing(n) then length(x) else min(flushed(n), length(x))
   set held(n, each d, each y) := if d >= e then prefix(y, x) else held(n, d, y)
 
@@ -419,6 +425,7 @@ step restart "A broker starts again, and registers."
   set version(n) := newest
   set epoch(n) := now
   set hw(n) := max(log_start(n), rule hw_at_restart(checkpoint: checkpoint(n), leo: leo(n)))
+  do lower_checkpoint(n, log(n))
   set held(n, each d, each y) := if d >= now then has(n, y) else held(n, d, y)
   set since(now, n) := if lossy(n) then next_life else since(now, n)
 

@@ -51,7 +51,7 @@ action change_within_epoch
   let e = now
   do change
   require same-leader: all n: elected(now, n) = (has_leader and n = m)
-  do keep_replicas(drops_after_flush or rule removal_bumps_epoch())
+  do keep_replicas(rule drops_after_flush() or rule removal_bumps_epoch())
 
 action begin_epoch
   choose e, old_id: Int, last_id: Int, new_id: Int
@@ -80,14 +80,14 @@ step shrink
 step elect "The controller begins a leader epoch, with a leader or without one."
   do target_within_isr
   do change_with_epoch
-  do keep_replicas(drops_after_flush)
+  do keep_replicas(rule drops_after_flush())
 
 step complete_reassignment
   "The controller removes replicas, once the remaining ISR members flush every append."
   do target_within_isr
   do change_with_epoch
   choose n_kept
-  require has-own-step: drops_after_flush
+  require has-own-step: rule drops_after_flush()
   require one-remains: target(n_kept) and assigned(n_kept)
   require all-flush: all n: target(n) =>
     must_flush(newest, n) and up(n) and version(n) = newest and flushing(n)
@@ -147,7 +147,7 @@ step accept "The controller accepts a proposal."
   do change_within_epoch
 
 step accept_and_remove "The controller accepts a proposal, and that ends the leader epoch."
-  require removes-at-once: not drops_after_flush
+  require removes-at-once: not rule drops_after_flush()
   do approve
   set candidate(now, each n) := candidate(now, n) or target(n)
   set witness(now, each n) := witness(now, n) or target(n)
@@ -209,16 +209,13 @@ define wins(m, n_base) =
   and continues(m, n_base) and not may_diverge(m, n_base)
   and all n: extends_base(n, n_base) => continues(m, n)
 
-# The election does not check this, because rule Y7 looks for deleted records only in the base.
-define hides_nothing(m, n_base) =
-  all n: extends_base(n, n_base) and may_diverge(m, n) => has(m, log(n))
+define hides_nothing(m, n_base) = all n: extends_base(n, n_base) => not may_diverge(m, n)
 
 step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader by comparing logs."
-  choose m, n_base, n_copy
+  choose m, n_base
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
   require best-log: wins(m, n_base)
-  assume emptied-logs-agree: hides_nothing(m, n_base)
-  assume no-stale-checkpoint: replica(newest, n_copy) and all n: has(n_copy, saved(n))
+  require comparable: rule doubts_emptied_logs() => hides_nothing(m, n_base)
   choose x_deleted
   require deleted: has(m, x_deleted) and length(x_deleted) = log_start(m)
   check winner-extends "The elected log has every record that no compared log diverges from."
@@ -241,7 +238,7 @@ step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader
   let next_size = 1
   do begin_epoch
   do publish
-  do keep_replicas(drops_after_flush)
+  do keep_replicas(rule drops_after_flush())
   set elected(e, each n) := n = m
   set last_leader := m
   let is_gone(d, x) = committed(d, x) and dropped < d and not has(m, x)

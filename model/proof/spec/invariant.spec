@@ -320,10 +320,10 @@ clause response-is-committed "Everything below the HW or the log start in a resp
 
 clause checkpoint-is-committed "Everything below a broker's checkpoint is committed."
   all n: checkpoint(n) = length(saved(n)) and comparable(saved(n), log(n))
-    and was_committed(saved(n), horizon(n))
+    and (up(n) => has(n, saved(n))) and was_committed(saved(n), horizon(n))
   uses epochs-rise, own-metadata, roles, led-is-a-log, response-is-real, records-extend,
-    who-took-part, replicas-stay, hw-is-committed, response-is-committed, committed-survives,
-    winner-has-committed
+    who-took-part, replicas-stay, committed-was-led, hw-is-committed, response-is-committed,
+    committed-survives, winner-has-committed
 
 clause delayed-is-in-log "A produce is delayed only at a leader that has its record."
   all m, e, x: delayed(m, e, x) => leads(m) and has(m, x)

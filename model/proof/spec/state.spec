@@ -163,7 +163,6 @@ define leo(n) = length(log(n))
 define has(n, x) = prefix(x, log(n))
 define is_emptied(n) = log_start(n) = leo(n)
 define durable(n) = max(flushed(n), log_start(n))
-define drops_after_flush = true
 define listed(v, n) = isr(v, n) or elr(v, n)
 define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
 
@@ -185,10 +184,4 @@ assumption true-retries
   "A leader treats a batch as a retry only if the batch is in its log or is committed."
 assumption one-metadata-log
   "The metadata log loses no committed record, and brokers apply it in order."
-assumption no-stale-checkpoint
-  "If every copy of a committed record is destroyed, no HW checkpoint covers that record. Otherwise
-  a restart can put the HW above records that are not committed."
-assumption emptied-logs-agree
-  "If a replica outside the last known ELR has deleted all its records, an election by logs chooses
-  no log that diverges from them. The election cannot see this, and does not wait."
 assumption no-compaction "Records are deleted only from the start of a log, and not by compaction."

@@ -22,7 +22,7 @@ fn the_models_edges_are_proved_steps_and_take_every_one() {
     let ties = EVERY_STEP.iter().map(|name| tied(&KLOG, &Protocol::klog(), name).expect(name));
     let total = ties.fold(Tie::default(), Tie::and);
     assert_eq!(total.taken, KLOG.possible_steps().map(|step| step.name).collect());
-    assert_eq!(total.left_out.into_keys().collect::<Vec<_>>(), ["a-copy-survives"]);
+    assert_eq!(total.left_out, [].into(), "these scenarios have no unclean election");
 }
 
 /// A negative control for the refinement check (`--tie`). A faulty model must take a step that

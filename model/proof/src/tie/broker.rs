@@ -23,6 +23,9 @@ impl Twin<'_> {
             Action::ApplyMetadata { records, .. } => {
                 let record = unread(edge.before, n).nth(usize::from(records) - 1);
                 self.apply_metadata(edge, n, image_of(record.expect("it is unread")))?;
+                if new.flushes_appends != old.flushes_appends {
+                    take!(self, switch_flushing, n = n)?;
+                }
             }
             Action::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
             Action::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,

@@ -61,6 +61,8 @@ impl Twin<'_> {
             latest(n) = or_none(broker.epochs.last().map(|it| it.epoch));
             hw(n) = broker.hw;
             checkpoint(n) = broker.hw_checkpoint;
+            flushing(n) = broker.flushes_appends;
+            flushed(n) = broker.flushed;
         }
         if let Some(epoch) = broker.role.epoch() {
             same!(self, epoch(n) = epoch; version(n) = broker.partition_epoch;);

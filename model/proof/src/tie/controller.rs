@@ -1,5 +1,6 @@
 //! Maps a step of the controller in the model to steps of the specification.
 
+use klog_model::open::protocol::controller::reassignment::relied_on;
 use klog_model::open::protocol::rules::recovery::last_known_elr;
 use klog_model::open::protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
 use klog_model::open::system::state::StateExt as _;
@@ -47,6 +48,9 @@ impl Twin<'_> {
                 }
                 match action {
                     Action::ChangeMinIsr { .. } => take!(self, change_min_isr),
+                    Action::CompleteReassignment => {
+                        take!(self, complete_reassignment, n_kept = relied_on(&self.actor, old)[0])
+                    }
                     _ if is_new_epoch => take!(self, elect),
                     _ => take!(self, shrink),
                 }
@@ -76,6 +80,7 @@ impl Twin<'_> {
         choose!(self, eligible = self.set(&new.elr), known = self.set(&known));
         choose!(self, assigned = self.by_node(|n| new.is_replica(n)));
         choose!(self, states = self.sessions(&new.brokers));
+        choose!(self, asked_to_flush = self.set(&relied_on(&self.actor, new)));
     }
 
     fn choose_proposal(&mut self, edge: &Edge<'_, '_>, image: &Image) {
@@ -96,24 +101,19 @@ impl Twin<'_> {
         choose!(self, sender_is_member = is_member && isr.iter().all(|it| image.is_replica(it.0)));
     }
 
-    /// Takes the step `elect_by_logs`, trying each replica as the base and as the surviving copy.
+    /// Takes the step `elect_by_logs`, trying each replica as the base.
     fn elect_by_logs(&mut self, edge: &Edge<'_, '_>, old: &Image, new: &Image) -> Followed {
         let leader = edge.before.broker(new.leader.expect("a leader is elected"));
         let deleted = self.log_below(leader, leader.log_start)?;
-        let mut closest = None;
+        let mut taken = Ok(());
         for base in self.nodes() {
-            for copy in self.nodes() {
-                self.choose_record(old, new);
-                choose!(self, x_deleted = deleted);
-                let Err(stop) = take!(self, elect_by_logs, n_base = base, n_copy = copy) else {
-                    return Ok(());
-                };
-                if !matches!(closest, Some(Stop::Assumed(_))) {
-                    closest = Some(stop);
-                }
+            self.choose_record(old, new);
+            taken = take!(self, elect_by_logs, n_base = base, x_deleted = deleted);
+            if taken.is_ok() {
+                break;
             }
         }
-        Err(closest.expect("there is a broker"))
+        taken
     }
 }
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use klog_model::open::protocol::FORMER_RULES;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::rules::Rules;
 use klog_model::open::search::Limits;
@@ -133,7 +134,7 @@ pub fn audit(spec: &Spec, prover: &Prover) -> CommandResult {
 }
 
 pub fn fixes(prover: &Prover) -> CommandResult {
-    let changes = changes(&kafka_without_gaps());
+    let changes = changes(&kafka_without_gaps().keeping(|fault| !FORMER_RULES.contains(fault)));
     let obstacles = obstacles(&spec_of(&changes)?, &changes, prover)?;
     if !obstacles.is_empty() {
         return Ok((exit::NOT_PROVED, format!("The fixes are NOT PROVED.\n{obstacles}")));
@@ -160,7 +161,8 @@ pub fn fixes(prover: &Prover) -> CommandResult {
     }
     let method = "Each fix is applied to the rules of Kafka 4.4, with the other gaps and recovery \
         fixed as in klog. Without the fix, the search reproduces the gap. Gap X4 occurs only \
-        together with gap X6, so it is checked with X6 unfixed.";
+        together with gap X6, so it is checked with X6 unfixed. The proof also takes klog's flush \
+        before a replica is dropped, and its handling of the HW checkpoint.";
     Ok((code, format!("{text}\n{}{traces}", wrap("", method))))
 }
 

@@ -4,6 +4,7 @@ use klog_model::open::search::record::{Purpose, record, step_of};
 use klog_model::open::system::state::State;
 use klog_model::open::system::{Outcome, System};
 use klog_trace::open::property::Property;
+use klog_trace::open::trace::LATEST_VERSION;
 use klog_trace::open::{Action, Trace};
 
 /// Builds any number of traces of one scenario.
@@ -38,6 +39,9 @@ impl<'a> TraceBuilder<'a> {
             row = outcome.row;
         }
         trace.header.steps = trace.steps.len();
+        if !self.system.protocol.has_former_rules() {
+            trace.header.version = LATEST_VERSION;
+        }
         trace.header.version = trace.needed_version();
         trace
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use klog::controller::{Controller, ControllerInput, Elr, RecoveryInput};
 use klog::types::BrokerId;
+use klog_conform::open::anomalies::clients::system_of;
 use klog_conform::open::kafka::driver::Run;
 use klog_conform::open::kafka::findings::{Finding, findings};
 use klog_conform::open::rng::XorShift;
@@ -271,6 +272,17 @@ fn a_log_that_was_emptied_before_a_forced_election_does_not_displace_later_recor
         assert!(tell(&mut controller, report));
     }
     assert_eq!(controller.partition().leader, Some(broker));
+}
+
+#[test]
+fn a_trace_is_explained_under_the_rules_that_its_format_implies() {
+    let drops_at_once = |name| {
+        let system = system_of(&trace(&format!("traces/{name}.jsonl"))).unwrap();
+        system.protocol.faults.contains(&Fault::ReassignmentWithoutFlush)
+    };
+    assert!(drops_at_once("conform/reassigned-to-lost-copy"));
+    assert!(drops_at_once("diverge/kip101-scenario-1-as-told"));
+    assert!(!drops_at_once("conform/reassign-reassigned"));
 }
 
 #[test]

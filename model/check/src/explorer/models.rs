@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::protocol::{FORMER_RULES, LADDER, Protocol};
 use klog_model::open::search::record::{Purpose, record, start_of, step_of};
 use klog_model::open::search::scenario::scenarios;
 use klog_model::open::system::System;
@@ -235,11 +235,14 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 /// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
-    let implied = Protocol::implied_by(trace).iter().map(|fault| fault.info().name.to_owned());
+    let version = names::protocol(&header.protocol)?;
+    let is_former = version.has_former_rules() || trace.lacks_latest_rules();
+    let implied =
+        Protocol::implied_by(trace).iter().chain(FORMER_RULES.iter().filter(|_| is_former));
+    let implied = implied.map(|fault| fault.info().name.to_owned());
     let listed: Vec<String> = header.faults.iter().cloned().chain(implied).collect();
     // Use the faults that the header lists, because the named protocol may have gained faults since
     // the trace was recorded.
-    let version = names::protocol(&header.protocol)?;
     let is_subset = version.inherited.iter().all(|name| listed.contains(name));
     let base = if is_subset { version } else { Protocol::klog() };
     let added = listed.iter().filter(|name| !base.inherited.contains(name));

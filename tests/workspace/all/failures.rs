@@ -15,6 +15,7 @@ fn every_search_is_listed_with_what_is_exempt_and_excluded() {
     for said in [
         "any 2 failures, no shutdowns",
         "Some record was exempt in",
+        "Progress was not checked",
         "Not searched: shutdowns; lag checks with clock jumps",
     ] {
         assert!(text.contains(said), "{said}: {text}");
@@ -53,6 +54,21 @@ fn find_searches_every_kind() {
         check(&["find", "controller.leader = b2", "--failures", failures, "--records", "0"]).code
     };
     assert_eq!((find("0"), find("1")), (Some(15), Some(0)));
+}
+
+#[test]
+fn a_limit_on_the_sends_leaves_the_other_failures() {
+    let ran = check(&["run", "--failures", "1", "--brokers", "1", "--sends", "3"]);
+    assert!(ran.out.contains("These steps need: 1 power loss."), "{}", ran.out);
+}
+
+#[test]
+fn a_violation_does_not_hide_what_was_not_searched() {
+    let ran =
+        check(&["run", "--failures", "1", "--protocol", "kafka-0.10", "--max-states", "2000"]);
+    let text = unwrapped(&ran.out);
+    assert!(text.contains("VIOLATED, bounded by states"), "{text}");
+    assert!(text.contains("may violate other properties"), "{text}");
 }
 
 #[test]

@@ -261,7 +261,7 @@ pub struct Find {
     pub predicate: String,
     #[command(flatten)]
     pub model: ModelArgs,
-    /// Give up after this many states (exit 3).
+    /// Give up each search after this many states (exit 3).
     #[arg(long, value_name = "N", default_value_t = 200_000)]
     pub max_states: usize,
 }

@@ -110,7 +110,7 @@ pub fn find(command: &Find) -> CommandResult {
     let predicate = Predicate::parse_among(text, bounds.brokers)
         .map_err(|error| format!("invalid predicate:\n{error}"))?;
     let rules = protocol_spec(&protocol);
-    let scopes = command.model.scopes(bounds)?;
+    let scopes = command.model.scopes(bounds);
     let (mut found, mut states, mut is_bounded) = (Vec::new(), 0, false);
     for scope in &scopes {
         let side = ModelSide::new(&rules, scenario.name, scope.clone())?;
@@ -148,7 +148,7 @@ pub fn explore(command: &Explore) -> CommandResult {
     if command.trace.is_some() && !(is_default && bounds == scenario.bounds) {
         return Err("a trace sets its own scenario and protocol; remove the other options".into());
     }
-    let scope = scope_to_explore(&command.model, bounds)?;
+    let scope = scope_to_explore(&command.model, bounds);
     let server = Server::bind(command.address)?;
     if command.stock {
         let address = server.announce("")?;
@@ -174,8 +174,11 @@ pub fn explore(command: &Explore) -> CommandResult {
 }
 
 /// Selects one search, because the Explorer steps through one system.
-fn scope_to_explore(model: &ModelArgs, bounds: Bounds) -> Result<Scope, UsageError> {
-    let mut scopes = model.scopes(bounds)?;
+fn scope_to_explore(model: &ModelArgs, bounds: Bounds) -> Scope {
+    let mut scopes = model.scopes(bounds);
+    if model.sends > Some(0) && scopes.iter().any(|scope| scope.bounds.sends > 0) {
+        scopes.retain(|scope| scope.bounds.sends > 0);
+    }
     if model.deletions > Some(0) && scopes.iter().any(|scope| scope.bounds.deletions > 0) {
         scopes.retain(|scope| scope.bounds.deletions > 0);
     }
@@ -186,5 +189,5 @@ fn scope_to_explore(model: &ModelArgs, bounds: Bounds) -> Result<Scope, UsageErr
             text::scope(&scopes[0])
         ));
     }
-    Ok(scopes.swap_remove(0))
+    scopes.swap_remove(0)
 }

@@ -291,19 +291,10 @@ impl ModelArgs {
 
     /// Returns the searches that the [resolved](Self::resolve) bounds need. That is one, unless
     /// `--failures` is given.
-    pub fn scopes(&self, bounds: Bounds) -> Result<Vec<Scope>, UsageError> {
-        let Some(total) = self.failures else { return Ok(vec![bounds.into()]) };
+    pub fn scopes(&self, bounds: Bounds) -> Vec<Scope> {
+        let Some(total) = self.failures else { return vec![bounds.into()] };
         let clocks = self.clock.map_or(Scope::CLOCKS.into(), |clock| vec![clock.into()]);
-        let mut scopes = Scope::any(total, &bounds, &clocks);
-        // As without --failures, the idempotent producer replaces the others.
-        if self.sends > Some(0) {
-            scopes.retain(|scope| scope.bounds.sends > 0);
-        }
-        if scopes.is_empty() {
-            let needs = "a failure, a record, acks=all, and more sends than records";
-            return Err(format!("a retry needs {needs}; give these, or remove --sends"));
-        }
-        Ok(scopes)
+        Scope::any(total, &bounds, &clocks)
     }
 
     /// Whether neither a scenario nor a bound is given.

@@ -38,7 +38,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     validate_progress(command, only, asked)?;
     let expected = suite::expectation(scenario.name, &protocol, &bounds);
     let mut jobs = Vec::new();
-    for scope in command.model.scopes(bounds)? {
+    for scope in command.model.scopes(bounds) {
         let expected = expected.clone().filter(|_| scope.failures.is_none());
         let job = Job::new(scenario.name, protocol.clone(), scope);
         let job = job.only(only).asked(asked).expected(expected);

@@ -172,7 +172,7 @@ fn jobs(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Vec<Job>,
     let is_sound =
         protocol.asymmetric_rule().is_none() && goal.is_none_or(|it| it.1 != Kind::Progress);
     let symmetry = is_sound && (!protocol.own.is_empty() || flags.model.failures.is_some());
-    let scopes = flags.model.scopes(bounds)?;
+    let scopes = flags.model.scopes(bounds);
     if scopes.len() > 1 && matches!(row.expect, Expect::Violated | Expect::Witnessed) {
         let remedy = "select one with `clock`, and 0 for `sends` and `deletions`";
         return Err(format!("`failures` makes several searches, and a path is in one; {remedy}"));

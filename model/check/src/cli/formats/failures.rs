@@ -4,6 +4,7 @@ use klog_model::open::search::report::{Outcome, Report, Row};
 use klog_model::open::search::text::{self, thousands};
 use klog_model::open::system::scope::Scope;
 use klog_trace::open::bounds::{Budget, Clock};
+use klog_trace::open::property::Kind;
 
 use super::run::{headed, paragraphs, shown_row};
 use crate::cli::answer::{answer, exempt, has_unknown_violation};
@@ -41,6 +42,14 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     if run.violated().next().is_some() && !is_violated && unfinished.is_none() {
         sentences.push("Every search is exhausted, and no other property is violated.".into());
     }
+    if is_violated && run.properties.len() > 1 {
+        let rest = "The command ends with this search. Runs that it did not reach";
+        sentences.push(format!("{rest} may violate other properties."));
+    }
+    let is_progress = |row: &Row| row.kind == Kind::Progress.name();
+    if !is_violated && run.properties.len() > 1 && !run.properties.iter().any(is_progress) {
+        sentences.push("Progress was not checked; --progress adds it.".into());
+    }
     let notes: String = runs.iter().filter(|_| !verbose).map(text::notes).collect();
     parts.push(notes + &paragraphs(sentences));
     parts.join("\n")
@@ -61,7 +70,11 @@ fn table(runs: &[Report], scopes: &[Scope]) -> String {
         let clock = if scope.bounds.clock == Clock::Slow { "slow" } else { "exact" };
         let with = text::required(scope).unwrap_or("no retry or deletion".into());
         let is_violated = run.properties.iter().any(|row| row.result == Outcome::Violated);
-        let ending = if is_violated { "VIOLATED".into() } else { text::ending(run) };
+        let ending = match (is_violated, run.complete()) {
+            (true, true) => "VIOLATED".into(),
+            (true, false) => format!("VIOLATED, {}", text::ending(run)),
+            (false, _) => text::ending(run),
+        };
         let seconds = format!("{:.1}", run.seconds);
         rows.push([clock.into(), with, ending, thousands(run.unique), seconds]);
     }

@@ -299,9 +299,14 @@ impl<'t, D: Storage> Run<'t, D> {
         committed.collect()
     }
 
-    /// The properties that the observed state violates.
+    /// The properties that the observed state violates. A trace of the stale truncation expects the
+    /// code to give up a last copy too.
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let is_claimed = || self.observed.policy.elr == Elr::On && !self.trace.has_former_rules();
+        let is_claimed = || {
+            self.observed.policy.elr == Elr::On
+                && !self.trace.has_former_rules()
+                && self.trace.header.property != Property::NoStaleTruncation.id()
+        };
         let last_copy = Property::OneCopySuffices.check(&self.observed).filter(|_| is_claimed());
         let last_copy = last_copy.map(|reason| (Property::OneCopySuffices.id(), reason));
         violations(&self.observed).chain(last_copy).map(|(id, reason)| (id, reason.to_string()))

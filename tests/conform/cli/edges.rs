@@ -42,15 +42,15 @@ pub struct Args {
     #[arg(value_parser = in_range(0..=20), allow_negative_numbers = true, help_heading = ANY)]
     failures: Option<u8>,
     /// The number of brokers for --failures [default: 2].
-    #[arg(long, value_name = "N", requires = "failures")]
+    #[arg(long, value_name = "N", requires = "failures", conflicts_with_all = ["scenario", "all"])]
     #[arg(value_parser = in_range(1..=5), allow_negative_numbers = true, help_heading = ANY)]
     brokers: Option<u8>,
     /// The min ISR for --failures [default: first 1, then 2].
-    #[arg(long, value_name = "N", requires = "failures")]
+    #[arg(long, value_name = "N", requires = "failures", conflicts_with_all = ["scenario", "all"])]
     #[arg(value_parser = in_range(1..=5), allow_negative_numbers = true, help_heading = ANY)]
     min_isr: Option<u8>,
     /// The number of records for --failures [default: 1].
-    #[arg(long, value_name = "N", requires = "failures")]
+    #[arg(long, value_name = "N", requires = "failures", conflicts_with_all = ["scenario", "all"])]
     #[arg(value_parser = in_range(0..=20), allow_negative_numbers = true, help_heading = ANY)]
     records: Option<u8>,
     /// Inject this fault into the model, to see how a difference is reported; repeatable.
@@ -143,6 +143,7 @@ pub fn run(args: &Args) -> u8 {
     for (number, (name, scope)) in (1..).zip(scenarios) {
         let label = format!("{name} ({number} of {all})");
         progress::status(format!("{label}: counting its edges"));
+        let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
         let limits = Limits { threads: args.threads.count(), ..Limits::default() };
         let is_endless = refusal::is_endless(&system.protocol, &system.scope());
@@ -158,7 +159,7 @@ pub fn run(args: &Args) -> u8 {
             Ok((run, difference)) => {
                 runs.push(run);
                 if let Some(difference) = difference {
-                    exit = exit.max(report_difference(name, &difference, args.record.as_deref()));
+                    exit = exit.max(report_difference(&file, &difference, args.record.as_deref()));
                 }
             }
             Err(error) => {

@@ -142,6 +142,12 @@ fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
 
     let alone = ["run", "--scenario", "stale-truncation", "--property", OneCopySuffices.id()];
     assert!(run("check", &alone).out.contains("VIOLATED one-copy-suffices in 14 steps"));
+
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    run("check", &[&alone[..4], &["no-stale-truncation", "--record", folder]].concat());
+    let replay = run("conform", &["replay", folder]);
+    assert!(replay.code == Some(0) && replay.out.contains("all 14 steps"), "{}", replay.out);
 }
 
 #[test]

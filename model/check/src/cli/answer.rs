@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
 use klog_model::open::search::text::{self, counted};
 use klog_model::open::system::System;
-use klog_trace::open::Acks;
 use klog_trace::open::acks::{Loss, weak_acks};
 use klog_trace::open::bounds::Elr;
 use klog_trace::open::ghost::Exemption;
 use klog_trace::open::progress::PROGRESS;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::{Kind, Property};
+use klog_trace::open::{Acks, Action};
 
 use crate::cause::{Cause, ending, needed, violation_after};
 use crate::names;
@@ -24,8 +24,8 @@ use crate::sweep::{is_vacuous, new_loss};
 
 /// The failures that replication promises to survive.
 pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes and leader \
-    changes, as long as every election is clean and fewer than min ISR copies of a record lose \
-    power.";
+    changes, as long as every later election is clean and fewer than min ISR copies of a record \
+    lose power.";
 
 /// Returns the verdict as paragraphs of one or two sentences.
 pub fn answer(run: &Report) -> Vec<String> {
@@ -101,7 +101,7 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if culprits.is_empty() && is_loss && !has_elr {
         lines.extend(cause_of(run, row).map(explain));
     } else if culprits.is_empty() && (is_loss || is_of_last_copy) {
-        lines.push("klog's rules do this too; see the corner cases in docs/recovery.md.".into());
+        lines.push("klog's own rules allow this; see the corner cases in docs/recovery.md.".into());
     }
     lines.extend(blame(run, &culprits));
     let changed = changes(run);
@@ -231,7 +231,8 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
             lines.extend(cause.map(leads));
         }
     }
-    if cause.is_some() && bounds.reassignments > 0 {
+    let mut path = row.path.iter().flatten();
+    if cause.is_some() && path.any(|action| matches!(action, Action::Reassign { .. })) {
         lines.push("A reassignment can leave fewer replicas than the configured min ISR.".into());
     }
     let read = run.properties.iter().find(|it| it.id == Property::ReadDataLoss.id());

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use klog_model::open::protocol::fault::{Detection, Fault};
 use klog_model::open::protocol::rules::{RuleInfo, Rules};
 use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::search::scenario::STALE_TRUNCATION;
 use klog_model::open::search::scenario::{self, Scenario, Suite};
 use klog_model::open::search::text;
 use klog_model::open::studies::cases;
@@ -195,6 +196,9 @@ fn scenario(scenario: &Scenario) -> Entry {
         Suite::Ci => "the standard suite".to_owned(),
         Suite::Deep => "the deep suite".to_owned(),
         Suite::DeepTo(depth) => format!("the deep suite, to depth {depth} and up to symmetry"),
+        Suite::None if scenario.name == STALE_TRUNCATION => {
+            "the standard suite, which expects the violation of no-stale-truncation".to_owned()
+        }
         Suite::None => "no suite".to_owned(),
     };
     Entry::new(scenario.name, scenario.sentence)

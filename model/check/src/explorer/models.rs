@@ -7,6 +7,7 @@ use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::{FORMER_RULES, LADDER, Protocol};
 use klog_model::open::search::record::{Purpose, record, start_of, step_of};
 use klog_model::open::search::scenario::scenarios;
+use klog_model::open::search::text::any_failures;
 use klog_model::open::system::System;
 use klog_model::open::system::network;
 use klog_model::open::system::scope::Scope;
@@ -146,7 +147,10 @@ impl Models {
             let info = fault.info();
             item(&format!("klog+{}", info.name), info.sentence)
         }));
-        let scenarios = all.iter().map(|s| item(s.name, s.sentence)).collect();
+        let mut scenarios: Vec<_> = all.iter().map(|s| item(s.name, s.sentence)).collect();
+        if let Some(total) = failures {
+            scenarios[0].sentence = any_failures(total);
+        }
         let (imports, opened) = (Mutex::default(), NavigatorCache::default());
         Self { scenarios, bounds, failures, rules, stories: all_stories, imports, opened }
     }

@@ -200,7 +200,7 @@ fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
 /// Explains why no search detected a known fault, if the fault catalogue gives a reason.
 fn known(name: &str, runs: &[Report]) -> Option<String> {
     match Fault::by_name(name)?.info().caught {
-        Detection::Never(_, why) => Some(format!("{name} is known to pass: {why}.")),
+        Detection::Never(_, why) => Some(format!("{name} is known to pass these searches: {why}.")),
         Detection::With(other, ..) if !runs[0].faults.iter().any(|it| it == other.info().name) => {
             Some(format!("{name} is caught together with --fault {}.", other.info().name))
         }

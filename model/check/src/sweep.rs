@@ -275,9 +275,13 @@ pub fn decisive(runs: &[Report]) -> Option<&Report> {
     kinds.iter().find_map(|is_of_kind| runs.iter().find(|run| is_of_kind(run)))
 }
 
+/// Whether a sweep or a suite has chosen this search for any N failures, and not the user.
+pub fn is_stage(run: &Report) -> bool {
+    run.scope().is_some_and(|scope| scope.name() == run.scenario)
+}
+
 /// Whether these are the searches of one `--failures`, rather than of a sweep.
 pub fn is_one_question(runs: &[Report]) -> bool {
-    let is_stage = |run: &Report| run.scope().is_some_and(|scope| scope.name() == run.scenario);
     runs.iter().all(|run| run.failures.is_some() && !is_stage(run))
 }
 

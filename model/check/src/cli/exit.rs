@@ -4,6 +4,7 @@
 //! situation that the search is expected to reach. It does not count as missing if the search
 //! stopped at a limit.
 
+use crate::sweep::is_stage;
 use klog_model::open::search::report::{Audit, Outcome, Report, Row, RunBounds};
 use klog_model::open::search::scenario;
 use klog_trace::open::property::Kind;
@@ -124,11 +125,12 @@ impl Criterion {
 }
 
 /// Whether this row is a loss that fails the run. Only a loss within custom bounds counts, because
-/// some named scenarios deliberately have more failures than replication can survive.
+/// a sweep deliberately has more failures than replication can survive.
 fn is_failing_loss(run: &Report, row: &Row) -> bool {
     let RunBounds::Scenario(bounds) = &run.bounds else { return false };
     run.loss().is_some_and(|loss| loss.id == row.id)
         && run.violated().next().is_none()
+        && !is_stage(run)
         && scenario::by_name(&run.scenario).is_none_or(|named| named.bounds != *bounds)
 }
 

@@ -158,7 +158,8 @@ fn durable_state(view: &BrokerView) -> DurableState {
     durable.log.clone_from(&view.log);
     durable.log_start = view.log_start;
     durable.epochs.clone_from(&view.epochs);
-    durable.hw_checkpoint = view.hw_checkpoint;
+    // A recovery lowers the checkpoint to the log end, and may itself be interrupted (rule D8).
+    durable.hw_checkpoint = view.hw_checkpoint.min(view.log.len() as u8);
     durable.cut_off.clone_from(&view.cut_off);
     durable
 }

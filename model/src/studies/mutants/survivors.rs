@@ -299,6 +299,26 @@ pub const SURVIVORS: &[Row] = &[
         Safe,
         "see the fault clock-regression-counts-as-fresh",
     ),
+    (
+        &[
+            "drops_after_flush/result/not",
+            "drops_after_flush/result/false",
+            "announces_unclean_election/result/not",
+            "announces_unclean_election/result/false",
+        ],
+        Weak,
+        "the faults reassignment-without-flush and stale-log-start need scenarios of their own",
+    ),
+    (
+        &[
+            "lowers_checkpoint/result/not",
+            "lowers_checkpoint/result/false",
+            "doubts_emptied_logs/result/not",
+            "doubts_emptied_logs/result/false",
+        ],
+        Weak,
+        "the faults stale-checkpoint and elect-past-emptied-log need four failures",
+    ),
 ];
 
 impl Assessment {

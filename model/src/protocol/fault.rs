@@ -579,7 +579,8 @@ faults! {
             "the ISR that remains has every committed record, though it may be under min ISR");
         reassignment_completes "has_target or has_added and not shrinks" =
             |has_target, has_added, shrinks, _| has_target || has_added && !shrinks;
-    ReassignmentWithoutFlush "reassignment-without-flush" "Kafka 4.4, klog 0.2" "J12"
+    ReassignmentWithoutFlush "reassignment-without-flush"
+        "Kafka 4.4, read and not run; klog 0.2" "J12"
         "a replica is dropped although those that remain may have lost records in a power loss"
         By("reassign-power", Violate(CommittedSurvives), 15);
         drops_after_flush "false" = || false;

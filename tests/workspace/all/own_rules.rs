@@ -30,7 +30,10 @@ fn found(scenario: &str, flags: &[&str]) -> Value {
     for key in MEASURED.into_iter().chain(["faults"]) {
         found[key].take();
     }
-    for row in found["properties"].as_array_mut().expect("rows") {
+    let rows = found["properties"].as_array_mut().expect("rows");
+    // Under a changed rule, `one-copy-suffices` includes this property.
+    rows.retain(|row| row["id"] != "no-stale-truncation");
+    for row in rows {
         *row = json!([row["id"], row["result"], row["steps"]]);
     }
     found

@@ -18,7 +18,7 @@ use stateright::Model as _;
 
 use super::args::{Explain, Explore, Export, Find, Show, ShowAs};
 use super::counterexample::{QuietSteps, describe_losses, describe_steps, final_view};
-use super::exit::{self, CommandResult, UsageError};
+use super::exit::{self, CommandResult};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
 use super::traces::{expand, read_trace};

@@ -10,12 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::search::scenario::{Scenario, standard};
 use klog_model::open::studies::catalogue::{Entry, TraceFile, catalogue};
 use klog_model::open::system::state::StateExt as _;
 use klog_model::open::system::{Outcome, System};
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::trace::Divergence;
 use klog_trace::open::{Acks, Action, Expect, Trace};
 
 use crate::open::class::Class;
@@ -259,7 +261,7 @@ fn prune(paths: &mut Vec<ClassifiedPath>) {
 }
 
 /// Finds the model's faulty protocols that behave like the correct one on all of these paths, and
-/// returns the shortest counterexample of each.
+/// returns the shortest counterexample of each, up to its divergence.
 fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, Trace)> {
     let faulty: Vec<Entry> = catalogue().into_iter().filter(|w| !w.protocol.is_correct()).collect();
     let counterexample = |entry: &Entry| {
@@ -268,7 +270,7 @@ fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, T
         }
         let diverges = |it: &TraceFile| it.trace.header.expect != Expect::Conform;
         let trace = entry.record()?.into_iter().find(diverges)?.trace;
-        Some((entry.name.clone(), trace))
+        Some((entry.name.clone(), up_to_divergence(entry, trace)))
     };
     std::thread::scope(|scope| {
         let search =
@@ -277,6 +279,18 @@ fn undetected_faults(paths: &[ClassifiedPath], threads: usize) -> Vec<(String, T
         let workers: Vec<_> = chunks.map(|chunk| scope.spawn(move || search(chunk))).collect();
         workers.into_iter().flat_map(|it| it.join().expect("a worker panicked")).collect()
     })
+}
+
+/// Cuts a counterexample after the step in which the code diverges, since a replay ends there.
+fn up_to_divergence(entry: &Entry, trace: Trace) -> Trace {
+    let Expect::Diverge(Divergence { step, .. }) = trace.header.expect else { return trace };
+    if step == trace.steps.len() {
+        return trace;
+    }
+    let system = System::new(entry.protocol.clone(), trace.header.bounds.clone());
+    let path: Vec<Action> = trace.steps[..step].iter().map(|step| step.action).collect();
+    let purpose = Purpose { scenario: entry.scenario, property: entry.row, verdict: "holds" };
+    record(&system, &path, &purpose)
 }
 
 /// Whether the faulty protocol deviates from the correct one on this path.

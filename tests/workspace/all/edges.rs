@@ -148,7 +148,10 @@ fn the_core_set_is_small_and_what_the_model_records() {
     let committed: Vec<Trace> = committed().into_iter().map(|named| named.trace).collect();
     for trace in diverged {
         assert_ne!(trace.header.expect, Expect::Conform);
-        assert_eq!(committed.iter().filter(|other| **other == trace).count(), 2, "the catalogue's");
+        let is_source = |other: &&Trace| {
+            other.header.faults == trace.header.faults && other.steps.starts_with(&trace.steps)
+        };
+        assert!(committed.iter().filter(is_source).count() >= 2, "it and the catalogue's");
     }
     for trace in covering {
         let system = System::new(Protocol::klog(), trace.header.bounds.clone());

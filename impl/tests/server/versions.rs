@@ -12,21 +12,48 @@ use crate::fleet::{CURRENT, Fleet, Load};
 use crate::support::{PATIENCE, broker, eventually, klog};
 
 #[test]
-fn a_new_cluster_is_at_version_2_when_it_serves() {
+fn a_new_cluster_is_at_version_3_when_it_serves() {
     let dir = tempfile::tempdir().unwrap();
     let (broker, _) = broker(dir.path(), "", sync_file);
-    assert_eq!(broker.metadata().version(), 2);
+    assert_eq!(broker.metadata().version(), 3);
     broker.shut_down().unwrap();
 }
 
-#[test]
-#[ignore = "it builds the last release from git's history"]
-fn the_last_release_is_upgraded_one_broker_at_a_time() {
+/// Builds the broker of a release from git's history, and returns its path.
+fn release(commit: &str) -> String {
     let mut script =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/server/build-release"));
-    let built = script.args(["159bd1e", env!("CARGO_TARGET_TMPDIR")]).output().unwrap();
+    let built = script.args([commit, env!("CARGO_TARGET_TMPDIR")]).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    let old = str::from_utf8(&built.stdout).unwrap().trim();
+    str::from_utf8(&built.stdout).unwrap().trim().to_owned()
+}
+
+#[test]
+#[ignore = "it builds a release from git's history"]
+fn a_cluster_at_version_2_is_upgraded_one_broker_at_a_time() {
+    let old = &*release("0f2bed2");
+    let mut fleet = Fleet::started(old);
+    let load = Load::on(&fleet);
+    for (id, program) in [(1, CURRENT), (2, CURRENT), (2, old), (3, CURRENT), (2, CURRENT)] {
+        fleet.stop(id);
+        load.goes_on();
+        fleet.program = program.into();
+        fleet.start(&[id]);
+        load.goes_on();
+    }
+
+    fleet.stop(3);
+    let mut serve = Command::new(old);
+    let ended = serve.args(["serve", "--config", "3.properties"]).current_dir(&fleet.dir).output();
+    assert!(String::from_utf8_lossy(&ended.unwrap().stderr).contains("metadata version 3"));
+    fleet.start(&[3]);
+    load.verify(&fleet);
+}
+
+#[test]
+#[ignore = "it builds a release from git's history"]
+fn a_cluster_at_version_1_is_upgraded_one_broker_at_a_time() {
+    let old = &*release("159bd1e");
     let mut fleet = Fleet::started(old);
     let load = Load::on(&fleet);
     // This new default must not affect the existing topic, which keeps its retention of seven days.

@@ -1,17 +1,25 @@
 //! The rules and faults of recovery, which the release kept apart from the others.
 
-use klog_trace::Released as _;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Elr, Unclean};
 use klog_trace::open::view::Session;
+use klog_trace::{Image, Released as _};
 
 use super::node::NodeActor;
 use super::rules::source;
 use crate::open::protocol::fault::Fault;
-use crate::open::protocol::rules::ControllerFacts;
-pub use crate::open::protocol::rules::recovery::{
-    Holding, Standing, awaits, elects, last_known_elr,
-};
+pub use crate::open::protocol::rules::recovery::{Holding, Standing, awaits, elects};
+use crate::open::protocol::rules::{ControllerFacts, recovery};
+
+#[inline]
+pub fn last_known_elr(
+    known: impl IntoIterator<Item = Node>,
+    before: &Image,
+    after: &Image,
+) -> impl Iterator<Item = Node> {
+    let (before, after) = (before.to_open(), after.to_open());
+    recovery::last_known_elr(known, &before, &after).collect::<Vec<_>>().into_iter()
+}
 
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]

@@ -120,6 +120,13 @@ pub mod catalogue {
     pub fn catalogue() -> Vec<Entry> {
         let mut entries = open::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
+        // Under the former rules, two more scenarios show this error.
+        let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
+        let shown = shown.expect("the catalogue has it");
+        for scenario in ["put-back", "reassign-twice"] {
+            let name = format!("{scenario}-{}", shown.row);
+            entries.push(open::Entry { name, scenario, ..shown.clone() });
+        }
         released(&entries)
     }
 

@@ -163,4 +163,8 @@ pub mod page {
 
 pub mod survivors {
     pub use crate::open::studies::mutants::survivors::{Assessment as Worth, *};
+
+    /// The rows of the release. Later rows are about rules that it does not have.
+    pub const SURVIVORS: &[Row] =
+        crate::open::studies::mutants::survivors::SURVIVORS.split_at(37).0;
 }

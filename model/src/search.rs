@@ -389,6 +389,7 @@ pub(crate) fn search_for(
     files: &Files,
 ) -> Result<SearchResult, ResumeError> {
     let system = &target.goal().map_or_else(|| Arc::clone(system), |goal| system.with_goal(goal));
+    system.space().size_caches_for(limits.memory.unwrap_or(u64::MAX));
     let (goals, until) = target.mask(system);
     match limits.engine {
         Engine::Levelwise if target.needs_graph() => {

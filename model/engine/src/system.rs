@@ -16,6 +16,7 @@ mod transitions;
 
 use std::cell::OnceCell;
 use std::hash::Hash;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
 use crate::space::{Goal, MemoStats, Sink, Space};
@@ -144,6 +145,20 @@ pub trait System: Sync + Sized {
     /// Returns the flags that a component contributes to [`Self::canonical_form`].
     fn flags(&self, component: Component<'_, Self>) -> u64 {
         let _ = component;
+        0
+    }
+
+    /// Whether [`Self::canonicalize`] may drop messages from a state with these combined flags and
+    /// plain words.
+    fn may_drop(&self, flags: u64, words: &[u32]) -> bool {
+        let _ = (flags, words);
+        false
+    }
+
+    /// Returns a bit mask of the messages that [`Self::canonicalize`] drops, if it
+    /// [may](Self::may_drop). They are removed before [`Self::canonical_form`] is asked.
+    fn dropped(&self, state: &RowView<'_, Self>) -> u64 {
+        let _ = state;
         0
     }
 
@@ -319,6 +334,8 @@ pub struct Actors<S: System> {
     store: Store<S>,
     /// The memoized steps that workers share. They are freed with the last worker that uses them.
     memo: Mutex<Weak<SharedMemo>>,
+    /// The factor on the sizes of the caches; a power of two.
+    cache_scale: AtomicUsize,
 }
 
 /// Per-thread state of [`Actors`]: memoization tables and buffers.
@@ -335,13 +352,21 @@ impl<S: System> Actors<S> {
     /// The space of `system`, fingerprinted with `seed`.
     pub fn new(system: S, seed: u64) -> Self {
         let store = Store::new(system.actors(), seed);
-        Self { system, store, memo: Mutex::default() }
+        Self { system, store, memo: Mutex::default(), cache_scale: AtomicUsize::new(1) }
+    }
+
+    /// Lets the caches of later searches grow to about a twentieth of this much memory. They may
+    /// always take 52 MiB, and never take more than 16 times that.
+    pub fn size_caches_for(&self, memory: u64) {
+        let gibibytes = (memory >> 30).clamp(1, 16);
+        self.cache_scale.store(1 << gibibytes.ilog2(), Relaxed);
     }
 
     #[cold]
     fn step_memo(&self) -> Box<StepMemo<S>> {
         let mut memo = self.memo.lock().expect("not poisoned");
-        let shared = memo.upgrade().unwrap_or_default();
+        let new = || Arc::new(SharedMemo::new(self.cache_scale.load(Relaxed)));
+        let shared = memo.upgrade().unwrap_or_else(new);
         *memo = Arc::downgrade(&shared);
         Box::new(StepMemo::new(self.system.actors(), shared))
     }

@@ -10,8 +10,10 @@
 use crate::open::protocol::rules::{RuleInfo, Rules};
 use klog_trace::open::bounds::Budget;
 use klog_trace::open::{Action, Message};
+use levelwise::system::System as _;
 use levelwise::{Goal, MemoStats, Sink, Space};
 
+use crate::open::system::budgets::Budgets;
 use crate::open::system::network;
 use crate::open::system::state::{State, StateExt as _};
 use crate::open::system::{Partition, System};
@@ -39,6 +41,19 @@ impl<'a> Undecided<'a> {
                 .all(is_of_recovery);
         applies.then_some(Self(system.space()))
     }
+
+    /// Returns the state if it is decided. Most states are not, and show it without being decoded.
+    fn decided(&self, row: &[u32]) -> Option<State<'a>> {
+        let system = self.0.system();
+        if may_fail(Budgets::in_state(&row[system.actors() + 1..][..system.words()])) {
+            return None;
+        }
+        Some(self.0.state(row)).filter(is_decided)
+    }
+}
+
+fn may_fail(budgets: Budgets) -> bool {
+    FAILURES.iter().any(|kind| budgets.has(*kind))
 }
 
 fn is_decided(state: &State<'_>) -> bool {
@@ -49,7 +64,7 @@ fn is_decided(state: &State<'_>) -> bool {
         Message::FetchAnswer { of_epoch, error: 0, .. } => of_epoch < image.leader_epoch,
         _ => false,
     };
-    !FAILURES.iter().any(|it| state.budgets().has(*it))
+    !may_fail(state.budgets())
         && state.ghost().surviving().all(has)
         && !network::messages(state).any(|it| is_earlier(&it.envelope.message))
 }
@@ -59,12 +74,13 @@ impl Space for Undecided<'_> {
     type Worker = levelwise::system::Worker<Partition>;
 
     fn visit(&self, worker: &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Action>) {
-        let state = self.0.state(row);
-        if !is_decided(&state) {
-            return self.0.visit(worker, row, sink);
-        }
+        let Some(state) = self.decided(row) else { return self.0.visit(worker, row, sink) };
         let tallies = Partition::tallies(state.ghost());
         (0..Partition::TALLIES).filter(|n| tallies >> n & 1 == 1).for_each(|n| sink.hit(n));
+    }
+
+    fn announce(&self, worker: &mut Self::Worker, row: &[u32]) {
+        self.0.announce(worker, row);
     }
 
     fn worker(&self) -> Self::Worker {

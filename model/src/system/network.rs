@@ -82,6 +82,12 @@ fn channel(from: Node, to: Node, connection: Connection, kind: Kind) -> u64 {
     u64::from_be_bytes([0, 0, 0, 0, from, to, connection as u8, kind as u8])
 }
 
+/// Whether this is the queue key of a broken connection.
+#[inline]
+pub(super) fn is_broken(queue: u64) -> bool {
+    queue.to_be_bytes()[6] == Connection::Broken as u8
+}
+
 /// The queue key of a broker's metadata records. These queues sort by broker, after all messages.
 pub(crate) fn records_of(broker: Node) -> u64 {
     u64::from_be_bytes([0, 0, 0, 1, 0, 0, 0, broker])

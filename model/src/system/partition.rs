@@ -10,15 +10,15 @@ use klog_trace::open::property::{Checked, Kind, Property};
 use klog_trace::open::witness::Transition;
 use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message};
 use levelwise::system::{
-    CanonicalForm, Component, Effect, Footprint, LocalUpdate, Start, Step, StepOutcome, Stimulus,
-    Summary, System,
+    CanonicalForm, Component, Effect, Footprint, LocalUpdate, RowView, Start, Step, StepOutcome,
+    Stimulus, Summary, System,
 };
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
 use super::footprint;
 use super::scope::Scope;
-use super::symmetry::Renaming;
+use super::symmetry::{self, Renaming};
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use crate::open::protocol::order::Order;
@@ -488,6 +488,15 @@ impl System for Partition {
 
     fn flags(&self, component: Component<'_, Self>) -> u64 {
         if self.up_to_symmetry { self.flags_of(&component) } else { 0 }
+    }
+
+    #[inline]
+    fn may_drop(&self, flags: u64, words: &[u32]) -> bool {
+        symmetry::may_ignore_fetches(flags, words)
+    }
+
+    fn dropped(&self, state: &RowView<'_, Self>) -> u64 {
+        symmetry::ignored_fetches(state)
     }
 
     #[inline]

@@ -25,7 +25,7 @@ use klog_trace::open::action::{Connection, Node};
 use klog_trace::open::bounds::Budget;
 use klog_trace::open::view::{Role, Session};
 use klog_trace::open::{BrokerView, ControllerView, Ghost, Message, ProcessState};
-use levelwise::system::{CanonicalForm, Component, Start, Step};
+use levelwise::system::{CanonicalForm, Component, RowView, Start, Step};
 
 use crate::open::protocol::Protocol;
 use crate::open::protocol::node::NodeState;
@@ -195,19 +195,17 @@ impl Partition {
         }
     }
 
-    /// Predicts what [`Self::drop_history`] would do to a state, without decoding the state.
+    /// Predicts what [`Self::drop_history`] would do to a state without [`ignored_fetches`].
     /// `flags` is the bitwise OR of the flags of all the state's components.
     #[inline]
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
         let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
-        let has_stale_fetch = flags & flags >> 32 & PAIRS != 0 || flags & OLD_FETCH != 0;
-        let drops_fetches = has_stale_fetch && flags & SHUTTING_DOWN == 0 && !may_break(budgets);
         let by = Renaming {
             oldest: flags.trailing_zeros() as u8,
             registered: (flags >> JUST_REGISTERED) as Node & 7,
             forgets_checkpoints: flags & CHECKPOINT != 0 && self.are_checkpoints_dead(budgets),
         };
-        if drops_losses || drops_fetches || by.oldest >= EPOCHS {
+        if drops_losses || by.oldest >= EPOCHS {
             return CanonicalForm::Unknown;
         }
         match by.key() {
@@ -247,20 +245,43 @@ impl Partition {
         self.is_correct && !readers.into_iter().any(|budget| budgets.has(budget))
     }
 
-    /// Whether this is a fetch on a broken connection that the leader will reject for its stale
-    /// broker epoch (rule U1). Returns true only if every fetch in the same queue is stale, and no
-    /// further fetch can enter that queue.
+    /// Whether this is one of the [`ignored_fetches`].
     fn is_ignored(state: &State<'_>, flight: Flight<'_>) -> bool {
-        let Some((to, from, _)) = broken_fetch(flight.message()) else { return false };
-        let Role::Leader { known, .. } = &state.broker(to).role else { return false };
-        let same_queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
-        let broker_epochs = same_queue
-            .filter_map(|other| broken_fetch(other.message()))
-            .map(|(_, _, broker_epoch)| broker_epoch);
+        let mut queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
         !may_break(state.budgets())
             && !is_shutting_down(state.controller())
-            && broker_epochs.max() < Some(known[usize::from(from) - 1].epoch)
+            && queue.all(|other| is_rejected(other.message(), |n| state.local(n)))
     }
+}
+
+/// Whether a state with these flags and words can have [`ignored_fetches`].
+#[inline]
+pub(super) fn may_ignore_fetches(flags: u64, words: &[u32]) -> bool {
+    let has_stale_fetch = flags & flags >> 32 & PAIRS != 0 || flags & OLD_FETCH != 0;
+    has_stale_fetch && flags & SHUTTING_DOWN == 0 && !may_break(Budgets::in_state(words))
+}
+
+/// Returns a bit mask of the fetches on broken connections that cannot have an effect, provided
+/// that no further connection can break. Every fetch in their queue will be rejected.
+pub(super) fn ignored_fetches(state: &RowView<'_, Partition>) -> u64 {
+    let is_stale =
+        |number: &u32| is_rejected(state.message_ref(*number).message(), |n| state.local(n));
+    let (mut ignored, mut first) = (0, 0);
+    for queue in state.in_flight().chunk_by(|one, next| state.key(*one) == state.key(*next)) {
+        if network::is_broken(state.key(queue[0])) && queue.iter().all(is_stale) {
+            ignored |= ((1 << queue.len()) - 1) << first;
+        }
+        first += queue.len();
+    }
+    ignored
+}
+
+/// Whether this is a fetch on a broken connection that the leader will reject for its stale broker
+/// epoch (rule U1).
+fn is_rejected<'a>(item: &QueueItem, node: impl Fn(usize) -> &'a NodeState) -> bool {
+    let Some((to, from, epoch)) = broken_fetch(item) else { return false };
+    let role = node(to.into()).broker().map(|broker| &broker.role);
+    matches!(role, Some(Role::Leader { known, .. }) if epoch < known[usize::from(from) - 1].epoch)
 }
 
 /// Whether the budgets let a connection break. So does a shutdown that has already begun.

@@ -7,11 +7,12 @@ use crate::memory::prefetch;
 /// A sum of fingerprints of parts of a state. Keys collide as rarely as state fingerprints do.
 pub type Key = Wrapping<u64>;
 
-/// A two-way set-associative cache that grows with use, up to `MAX` entries.
-pub struct Cache<V, const MAX: usize> {
+/// A two-way set-associative cache that grows with use, up to `max` entries.
+pub struct Cache<V> {
     /// The newer entry of a set comes first. Key 0 marks an empty entry.
     sets: Vec<Set<V>>,
     inserted: usize,
+    max: usize,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -21,13 +22,11 @@ struct Set<V> {
     values: [V; 2],
 }
 
-impl<V: Copy + Default, const MAX: usize> Default for Cache<V, MAX> {
-    fn default() -> Self {
-        Self { sets: vec![Set::default(); 8], inserted: 0 }
+impl<V: Copy + Default> Cache<V> {
+    pub fn new(max: usize) -> Self {
+        Self { sets: vec![Set::default(); 8], inserted: 0, max }
     }
-}
 
-impl<V: Copy + Default, const MAX: usize> Cache<V, MAX> {
     #[inline]
     fn index(&self, key: Key) -> usize {
         key.0 as usize & self.sets.len().wrapping_sub(1)
@@ -51,7 +50,7 @@ impl<V: Copy + Default, const MAX: usize> Cache<V, MAX> {
 
     pub fn insert(&mut self, key: Key, value: V) {
         self.inserted += 1;
-        if self.inserted > self.sets.len() && 2 * self.sets.len() < MAX {
+        if self.inserted > self.sets.len() && 2 * self.sets.len() < self.max {
             // Double the table by appending a copy of it. No rehashing is needed, because each
             // entry is then in both of the sets that its key can map to.
             self.sets.extend_from_within(..);

@@ -17,6 +17,9 @@
 //! fingerprint. A *step goal* is a goal that is evaluated on steps. A goal is *open* while the
 //! search still has to evaluate it.
 
+mod canonical;
+mod components;
+
 use std::cell::OnceCell;
 use std::num::Wrapping;
 use std::slice;
@@ -26,99 +29,12 @@ use super::cache::{Cache, Key};
 use super::shared::{HalfLine, Handle, Line, SharedCache};
 use super::state::{QueueSum, fingerprint_of, message_term, word_term};
 use super::step::MemoTables;
-use super::{CanonicalForm, Component, State, Step, StepOutcome, Store, Summary, System, each_bit};
+use super::{State, Step, StepOutcome, Store, System, each_bit};
 use crate::fingerprint::mix;
+use crate::intern::Interner;
 use crate::memory::prefetch;
-use crate::space::{Edits, MemoStats, Sink, apply_edits};
-
-/// A thread's cached facts about a component. A fingerprint of 0 marks an empty entry.
-#[derive(Clone, Copy, Default)]
-#[repr(align(32))]
-struct Known<T> {
-    fingerprint: u64,
-    flags: u64,
-    more: T,
-}
-
-/// Returns the entry for a component's number, calling `learn` if it is missing.
-#[inline]
-fn known<T: Copy + Default>(
-    table: &mut Vec<Known<T>>,
-    number: u32,
-    learn: impl FnOnce() -> Known<T>,
-) -> &Known<T> {
-    #[cold]
-    fn add<T: Copy + Default>(table: &mut Vec<T>, at: usize, learn: impl FnOnce() -> T) {
-        table.resize(table.len().max(at + 1), T::default());
-        table[at] = learn();
-    }
-    let at = number as usize;
-    if table.get(at).is_none_or(|known| known.fingerprint == 0) {
-        add(table, at, learn);
-    }
-    &table[at]
-}
-
-/// The fields of a [`Summary`], and the [`System::goal_summary`].
-#[derive(Clone, Copy, Default)]
-struct LocalKeys {
-    enabling: u64,
-    narrow: u64,
-    wide: u64,
-    exposed: u64,
-    judged: u64,
-}
-
-/// The components that a thread has seen, indexed by their numbers.
-#[derive(Default)]
-struct Components {
-    /// One table per actor. The cached hashes include the actor's index, so that equal states of
-    /// different actors give different cache keys.
-    locals: Vec<Vec<Known<LocalKeys>>>,
-    worlds: Vec<Known<()>>,
-    /// Each entry also holds the message's queue key and a hash of that key.
-    messages: Vec<Known<(u64, u64)>>,
-}
-
-impl Components {
-    #[inline]
-    fn local<S: System>(&mut self, at: &Visit<'_, S>, actor: usize, n: u32) -> &Known<LocalKeys> {
-        known(&mut self.locals[actor], n, || {
-            let entry = at.store.locals[actor].get(n);
-            let Summary { enabling, narrow, wide, exposed } = at.system.summary(&entry.value);
-            let judged = at.system.goal_summary(&entry.value);
-            let [enabling, narrow, wide, exposed, judged] =
-                [enabling, narrow, wide, exposed, judged]
-                    .map(|part| mix(part ^ mix(actor as u64 + 1)));
-            Known {
-                fingerprint: entry.mark,
-                flags: at.system.flags(Component::Local(actor, &*entry.value)),
-                more: LocalKeys { enabling, narrow, wide, exposed, judged },
-            }
-        })
-    }
-
-    #[inline]
-    fn world<S: System>(&mut self, at: &Visit<'_, S>, n: u32) -> &Known<()> {
-        known(&mut self.worlds, n, || {
-            let entry = at.store.worlds.get(n);
-            let flags = at.system.flags(Component::World(&entry.value));
-            Known { fingerprint: entry.mark, flags, more: () }
-        })
-    }
-
-    #[inline]
-    fn message<S: System>(&mut self, at: &Visit<'_, S>, n: u32) -> &Known<(u64, u64)> {
-        known(&mut self.messages, n, || {
-            let message = at.store.message_ref(n);
-            Known {
-                fingerprint: message.fingerprint(),
-                flags: at.system.flags(Component::Message(message.message())),
-                more: (message.key(), mix(!message.key())),
-            }
-        })
-    }
-}
+use crate::space::{Edits, MemoStats, Sink};
+use components::{Components, Known};
 
 /// A salt that keeps the hash of a choice distinct from the other hashes in a cache key.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -152,6 +68,9 @@ struct Current {
     wide: Key,
     /// The sum from which the state's fingerprint is derived.
     sum: u64,
+    /// The [`System::flags`] of each actor, and of each message.
+    actor_flags: [u64; MAX_ACTORS],
+    message_flags: [u64; MAX_MESSAGES],
     /// The state's choices, once they are looked up. `keys` holds the cache key of each choice.
     choices: Option<Shape>,
     keys: Vec<Key>,
@@ -161,7 +80,20 @@ impl Default for Current {
     fn default() -> Self {
         let (row, queues, judged, shape, wide, sum, choices, keys) = Default::default();
         let parts = [Key::default(); _];
-        Self { row, parts, queues, judged, shape, wide, sum, choices, keys }
+        let (actor_flags, message_flags) = Default::default();
+        Self {
+            row,
+            parts,
+            queues,
+            judged,
+            shape,
+            wide,
+            sum,
+            actor_flags,
+            message_flags,
+            choices,
+            keys,
+        }
     }
 }
 
@@ -210,13 +142,16 @@ struct Delta {
     removed: u16,
     /// The new values of the changed row entries, followed by the sent messages in queue order.
     values: [u32; 5],
-    /// The positions of the changed entries in the row.
+    /// The positions of the changed entries in the row. [`ALL_WORDS`] stands for all the words,
+    /// whose value is a number in [`SharedMemo::words`].
     indices: [u8; 4],
     /// The low four bits hold the number of `values` in use. The high four bits say how many of
     /// those are row entries rather than sent messages.
     counts: u8,
     end: End,
 }
+
+const ALL_WORDS: usize = u8::MAX as usize;
 
 /// What happens after a [`Delta`] is applied.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -229,7 +164,7 @@ enum End {
 
 impl Delta {
     #[inline]
-    fn words(&self) -> usize {
+    fn entries(&self) -> usize {
         (self.counts / 16).into()
     }
 
@@ -245,28 +180,22 @@ impl Delta {
         Some(())
     }
 
-    /// Records an entry of the row if it has changed. Returns `None` if the change is not allowed
-    /// or does not fit.
-    #[inline]
-    fn set(&mut self, index: usize, (old, new): (u32, u32), may_change: bool) -> Option<()> {
-        if old != new {
-            let index = u8::try_from(index).ok().filter(|_| may_change)?;
-            let at = self.words();
-            *self.indices.get_mut(at)? = index;
-            self.counts += 16;
-            self.push(new)?;
-        }
-        Some(())
+    /// Records a changed entry of the row. Returns `None` if it does not fit.
+    fn set(&mut self, index: usize, value: u32) -> Option<()> {
+        let at = self.entries();
+        *self.indices.get_mut(at)? = index as u8;
+        self.counts += 16;
+        self.push(value)
     }
 
     #[inline]
-    fn sets(&self) -> impl Iterator<Item = (usize, u32)> {
-        (0..self.words()).map(|n| (self.indices[n].into(), self.values[n]))
+    fn sets(&self) -> impl DoubleEndedIterator<Item = (usize, u32)> {
+        (0..self.entries()).map(|n| (self.indices[n].into(), self.values[n]))
     }
 
     #[inline]
     fn sends(&self) -> &[u32] {
-        &self.values[self.words()..self.len()]
+        &self.values[self.entries()..self.len()]
     }
 }
 
@@ -283,13 +212,59 @@ struct Successor {
 }
 
 impl Successor {
-    /// Writes the edits that turn the visited row into this successor. `world` and `first` are the
-    /// positions of the row's world and first message.
+    /// The successor's words, if the step changes them.
     #[inline]
-    fn edit(&self, edits: &mut Edits<'_>, world: usize, first: usize) {
-        self.delta.sets().for_each(|(index, word)| edits.set(index, word));
+    fn words<'m>(&self, shared: &'m SharedMemo) -> Option<&'m [u32]> {
+        let (_, number) = self.delta.sets().next_back().filter(|(index, _)| *index == ALL_WORDS)?;
+        Some(&shared.words.get(number).value)
+    }
+
+    /// The actors whose state changes, each with the number of its new state.
+    #[inline]
+    fn locals(&self) -> impl Iterator<Item = (usize, u32)> {
+        self.delta.sets().filter(|(index, _)| *index != ALL_WORDS)
+    }
+
+    /// Writes this successor of the visited state to `row`.
+    #[inline]
+    fn write<S: System>(&self, row: &mut Vec<u32>, at: &Visit<'_, S>, shared: &SharedMemo) {
+        let (world, first) = (at.system.actors(), at.first_message());
+        row.clear();
+        row.extend_from_slice(at.row);
+        self.locals().for_each(|(actor, number)| row[actor] = number);
+        row[world] = self.world;
+        if let Some(words) = self.words(shared) {
+            row[world + 1..first].copy_from_slice(words);
+        }
+        let (messages, sends) = (&at.row[first..], self.delta.sends());
+        row.resize(at.row.len() + sends.len(), 0);
+        let (mut from, mut len) = (0, first);
+        let mut keep_until = |end: usize, row: &mut [u32], len: &mut usize| {
+            let from = std::mem::replace(&mut from, end);
+            for (n, message) in (from..).zip(&messages[from..end]) {
+                row[*len] = *message;
+                *len += (!self.removed >> n & 1) as usize;
+            }
+        };
+        for (&sent, &before) in sends.iter().zip(&self.sent_before) {
+            keep_until(before, row, &mut len);
+            row[len] = sent;
+            len += 1;
+        }
+        keep_until(messages.len(), row, &mut len);
+        row.truncate(len);
+    }
+
+    /// Writes the edits that turn the visited row into this successor.
+    #[inline]
+    fn edit<S: System>(&self, edits: &mut Edits<'_>, at: &Visit<'_, S>, shared: &SharedMemo) {
+        let (world, first) = (at.system.actors(), at.first_message());
+        self.locals().for_each(|(actor, number)| edits.set(actor, number));
         if self.delta.world != 0 {
             edits.set(world, self.world);
+        }
+        if let Some(words) = self.words(shared) {
+            (world + 1..).zip(words).for_each(|(index, word)| edits.set(index, *word));
         }
         // Edit from the back, so that the indices stay valid.
         let mut removed = self.removed;
@@ -367,8 +342,8 @@ impl<'a, S: System> Visit<'a, S> {
 /// The tables and scratch space needed to execute a step.
 type Tools<'w, S> = (&'w mut MemoTables<S>, &'w mut <S as System>::Scratch);
 
-/// The cached lists of enabled choices are cleared when their total length exceeds this limit.
-const MAX_ENABLED: usize = 1 << 19;
+/// Before scaling, a thread caches this many shapes, and twice as many enabled choices.
+const SHAPES: usize = 1 << 18;
 
 /// The caches that all threads share.
 pub(super) struct SharedMemo {
@@ -378,17 +353,23 @@ pub(super) struct SharedMemo {
     /// The interned number of the next shared state (`System::World`), and the difference between
     /// its hash and that of the previous one.
     worlds: Arc<SharedCache<(u32, u64), HalfLine>>,
+    /// The words that steps lead to.
+    words: Interner<Box<[u32]>>,
     /// Every distinct value that `StepGoals::open` has had in any thread.
     goals: Mutex<Vec<u64>>,
+    /// The factor on the sizes of each thread's own caches.
+    thread_scale: usize,
 }
 
-impl Default for SharedMemo {
-    fn default() -> Self {
+impl SharedMemo {
+    pub fn new(scale: usize) -> Self {
         Self {
-            verdicts: SharedCache::new(1 << 19),
-            steps: SharedCache::new(1 << 19),
-            worlds: SharedCache::new(1 << 17),
+            verdicts: SharedCache::new(scale << 19),
+            steps: SharedCache::new(scale << 19),
+            worlds: SharedCache::new(scale << 17),
+            words: Interner::new(0),
             goals: Mutex::default(),
+            thread_scale: scale.min(4),
         }
     }
 }
@@ -420,14 +401,13 @@ impl StepGoals {
 pub(super) struct StepMemo<S: System> {
     shared: Arc<SharedMemo>,
     verdicts: Handle<(u64, u64), HalfLine>,
-    shapes: Cache<Shape, { 1 << 18 }>,
+    shapes: Cache<Shape>,
     enabled: Vec<Enabled<S::Choice>>,
     /// Maps the hash of a list of choices to that list's range in `enabled`.
-    lists: Cache<(u32, u32), { 1 << 16 }>,
+    lists: Cache<(u32, u32)>,
     steps: Handle<Delta, Line>,
     worlds: Handle<(u32, u64), HalfLine>,
-    discarded: Cache<bool, { 1 << 15 }>,
-    renamed: Cache<u32, { 1 << 17 }>,
+    discarded: Cache<bool>,
     components: Components,
     goals: StepGoals,
     /// Whether the last visit had to evaluate only [`System::summarized_goals`].
@@ -444,16 +424,16 @@ pub(super) struct StepMemo<S: System> {
 
 impl<S: System> StepMemo<S> {
     pub fn new(actors: usize, shared: Arc<SharedMemo>) -> Self {
+        let scale = shared.thread_scale;
         Self {
             verdicts: shared.verdicts.handle(),
-            shapes: Cache::default(),
+            shapes: Cache::new(scale * SHAPES),
             enabled: Vec::new(),
-            lists: Cache::default(),
+            lists: Cache::new(scale << 16),
             steps: shared.steps.handle(),
             worlds: shared.worlds.handle(),
-            discarded: Cache::default(),
-            renamed: Cache::default(),
-            components: Components { locals: vec![Vec::new(); actors], ..Components::default() },
+            discarded: Cache::new(scale << 15),
+            components: Components::new(actors),
             goals: StepGoals::new(&shared, 0),
             shared,
             is_summarized: false,
@@ -527,9 +507,7 @@ impl<S: System> StepMemo<S> {
                     sink.stays(kind, action);
                 }
                 Target::Edited(sum) => {
-                    let edit = |edits: &mut Edits<'_>| {
-                        self.next.edit(edits, system.actors(), at.first_message());
-                    };
+                    let edit = |edits: &mut Edits<'_>| self.next.edit(edits, at, &self.shared);
                     sink.edited(kind, fingerprint_of(sum), (at.row, edit), action);
                 }
                 Target::Written(sum) => sink.step(kind, fingerprint_of(sum), &self.row, action),
@@ -593,6 +571,7 @@ impl<S: System> StepMemo<S> {
             let local = self.components.local(at, actor, *number);
             current.parts[ACTORS + actor].0 = local.fingerprint;
             current.parts[EXPOSED + actor].0 = local.more.exposed;
+            current.actor_flags[actor] = local.flags;
             nodes += local.fingerprint;
             judged += local.more.judged;
             shape += local.more.enabling;
@@ -603,11 +582,12 @@ impl<S: System> StepMemo<S> {
         (current.judged, current.wide) = ([nodes, judged], wide);
         let mut queues = QueueSum::default();
         for (n, number) in messages.iter().enumerate() {
-            let &Known { fingerprint, more: (queue, hash), .. } =
+            let &Known { fingerprint, flags, more: (queue, hash) } =
                 self.components.message(at, *number);
             current.parts[PLACED + n].0 = queues.add(queue, fingerprint);
             current.parts[MESSAGES + n].0 = fingerprint;
             current.queues[n] = queue;
+            current.message_flags[n] = flags;
             shape += hash;
         }
         current.queues[messages.len()] = u64::MAX;
@@ -617,9 +597,10 @@ impl<S: System> StepMemo<S> {
     /// Appends the state's choices to `enabled`.
     #[inline(never)]
     fn list_choices(&mut self, at: &Visit<'_, S>) -> Shape {
-        if self.enabled.len() > MAX_ENABLED {
+        let shapes = self.shared.thread_scale * SHAPES;
+        if self.enabled.len() > 2 * shapes {
             self.enabled.clear();
-            self.shapes = Cache::default();
+            self.shapes = Cache::new(shapes);
             self.coming.iter_mut().for_each(|it| it.choices = None);
         }
         let first = self.enabled.len();
@@ -693,6 +674,7 @@ impl<S: System> StepMemo<S> {
         if delta.end == End::OutOfBounds {
             return Some(Target::Outside);
         }
+        self.next.world = at.row[at.system.actors()];
         if delta.world != 0 {
             let &(world, adds) = self.worlds.get(self.current.wide + Wrapping(delta.world))?;
             (self.next.world, sum) = (world, sum.wrapping_add(adds));
@@ -747,8 +729,8 @@ impl<S: System> StepMemo<S> {
     /// [`Self::next`]. Skips the messages in `removed`.
     #[inline(never)]
     fn discards(&mut self, at: &Visit<'_, S>, removed: u64) -> u64 {
-        let (delta, mut others) = (&self.next.delta, self.current.parts[OTHERS]);
-        let locals = || delta.sets().filter(|(index, _)| *index < at.system.actors());
+        let mut others = self.current.parts[OTHERS];
+        let locals = || self.next.locals();
         for (actor, number) in locals() {
             others -= Wrapping(self.components.local(at, actor, at.row[actor]).more.narrow);
             others += Wrapping(self.components.local(at, actor, number).more.narrow);
@@ -824,17 +806,20 @@ impl<S: System> StepMemo<S> {
     ) -> Option<Delta> {
         let (before, after, actors) = (step.before, &*step.state, at.system.actors());
         let (mut delta, mut exposed) = ((id != 0).then(Delta::default)?, Key::default());
+        let declares = |part: usize| (parts >> part & 1 != 0).then_some(());
         for n in (0..actors).filter(|n| at.row[*n] != after.local_number(*n)) {
-            delta.set(n, (at.row[n], after.local_number(n)), parts >> (ACTORS + n) & 1 != 0)?;
+            declares(ACTORS + n)?;
+            delta.set(n, after.local_number(n))?;
             let old = *self.components.local(at, n, at.row[n]);
             let new = self.components.local(at, n, after.local_number(n));
             delta.sum = delta.sum.wrapping_add(new.fingerprint.wrapping_sub(old.fingerprint));
             exposed += Wrapping(old.more.exposed) + Wrapping(mix(new.more.exposed));
         }
-        for n in (0..at.system.words()).filter(|n| before.word(*n) != after.word(*n)) {
-            delta.set(actors + 1 + n, (before.word(n), after.word(n)), parts >> WORDS & 1 != 0)?;
-            let [old, new] = [before, after].map(|it| word_term(n, it.word(n), at.store.seed()));
-            delta.sum = delta.sum.wrapping_add(new.wrapping_sub(old));
+        if before.plain_words() != after.plain_words() {
+            declares(WORDS)?;
+            delta.set(ALL_WORDS, self.shared.words.intern(after.plain_words().into()))?;
+            let adds = at.sum_of_words(after.plain_words()) - self.current.parts[WORDS];
+            delta.sum = delta.sum.wrapping_add(adds.0);
         }
         // Compare each queue before and after the step. Messages at the front of the new queue
         // count as kept if the old queue had them too. All later messages count as sent.
@@ -861,77 +846,4 @@ impl<S: System> StepMemo<S> {
         self.worlds.insert(self.current.wide + Wrapping(delta.world), (after.world_number(), adds));
         Some(delta)
     }
-
-    /// Replaces a successor with its canonical state.
-    #[inline(never)]
-    fn canonicalize(&mut self, at: &Visit<'_, S>, memos: &mut MemoTables<S>, to: Target) -> Target {
-        let (system, actors, first) = (at.system, at.system.actors(), at.first_message());
-        let sum = match to {
-            Target::Written(sum) => sum,
-            Target::Edited(sum) if sum != self.current.sum => {
-                self.spare.clear();
-                self.row.clear();
-                self.next.edit(&mut Edits::new(&mut self.spare), actors, first);
-                apply_edits(&self.spare, at.row, &mut self.row);
-                sum
-            }
-            _ => return to,
-        };
-        let mut flags = self.components.world(at, self.row[actors]).flags;
-        for (actor, number) in self.row[..actors].iter().enumerate() {
-            flags |= self.components.local(at, actor, *number).flags;
-        }
-        for number in &self.row[first..] {
-            flags |= self.components.message(at, *number).flags;
-        }
-        let needs = system.canonical_form(flags, &self.row[actors + 1..first]);
-        match needs {
-            CanonicalForm::Same => return Target::Written(sum),
-            CanonicalForm::Renamed(by) => {
-                if let Some(sum) = self.rename(at, by) {
-                    return Target::Written(sum);
-                }
-            }
-            CanonicalForm::Unknown => {}
-        }
-        let before = State::with_sum(system, at.store, &self.row, sum);
-        let mut after = before.clone();
-        system.canonicalize(&mut Step::new(system, memos, &before, &mut after));
-        after.write(&mut self.spare);
-        if let CanonicalForm::Renamed(by) = needs {
-            for n in (0..actors).chain(first..self.row.len()) {
-                self.renamed.insert(renaming(by, n.min(actors), self.row[n]), self.spare[n]);
-            }
-        }
-        std::mem::swap(&mut self.row, &mut self.spare);
-        Target::Written(after.sum)
-    }
-
-    /// Replaces each actor's state and each message in [`Self::row`] with its cached canonical
-    /// form, and returns the new sum of hashes. Returns `None` if one of them is not cached.
-    fn rename(&mut self, at: &Visit<'_, S>, by: u8) -> Option<u64> {
-        let (actors, first) = (at.system.actors(), at.first_message());
-        self.spare.clone_from(&self.row);
-        let mut sum = at.sum_of_words(&self.row[actors + 1..first]);
-        sum += self.components.world(at, self.row[actors]).fingerprint;
-        for (actor, number) in self.spare[..actors].iter_mut().enumerate() {
-            *number = *self.renamed.get(renaming(by, actor, *number))?;
-            sum += self.components.local(at, actor, *number).fingerprint;
-        }
-        let mut queues = QueueSum::default();
-        for number in &mut self.spare[first..] {
-            *number = *self.renamed.get(renaming(by, actors, *number))?;
-            let message = self.components.message(at, *number);
-            queues.add(message.more.0, message.fingerprint);
-        }
-        std::mem::swap(&mut self.row, &mut self.spare);
-        Some(sum.0.wrapping_add(queues.sum))
-    }
-}
-
-/// Returns the cache key for the result of applying renaming `by` to an actor's state or a message.
-/// For a message, pass the number of actors as `actor`.
-#[inline]
-fn renaming(by: u8, actor: usize, number: u32) -> Key {
-    Wrapping(mix(!(u64::from(by) << 40 | (actor as u64) << 32 | u64::from(number))))
 }

@@ -1,0 +1,174 @@
+//! What a thread knows about each interned component, so that it can hash and rename a row without
+//! decoding it.
+
+use std::num::Wrapping;
+use std::ops::Range;
+
+use super::Visit;
+use crate::fingerprint::mix;
+use crate::system::cache::Key;
+use crate::system::state::QueueSum;
+use crate::system::{Component, Summary, System};
+
+/// A thread's cached facts about a component. A fingerprint of 0 marks an empty entry.
+#[derive(Clone, Copy, Default)]
+#[repr(align(32))]
+pub struct Known<T> {
+    pub fingerprint: u64,
+    pub flags: u64,
+    pub more: T,
+}
+
+/// Returns the entry for a component's number, calling `learn` if it is missing.
+#[inline]
+fn known<T: Copy + Default>(
+    table: &mut Vec<Known<T>>,
+    number: u32,
+    learn: impl FnOnce() -> Known<T>,
+) -> &Known<T> {
+    #[cold]
+    fn add<T: Copy + Default>(table: &mut Vec<T>, at: usize, learn: impl FnOnce() -> T) {
+        table.resize(table.len().max(at + 1), T::default());
+        table[at] = learn();
+    }
+    let at = number as usize;
+    if table.get(at).is_none_or(|known| known.fingerprint == 0) {
+        add(table, at, learn);
+    }
+    &table[at]
+}
+
+/// The fields of a [`Summary`], and the [`System::goal_summary`].
+#[derive(Clone, Copy, Default)]
+pub struct LocalKeys {
+    pub enabling: u64,
+    pub narrow: u64,
+    pub wide: u64,
+    pub exposed: u64,
+    pub judged: u64,
+}
+
+/// The components that a thread has seen, indexed by their numbers.
+pub struct Components {
+    /// One table per actor. The cached hashes include the actor's index, so that equal states of
+    /// different actors give different cache keys.
+    locals: Vec<Vec<Known<LocalKeys>>>,
+    worlds: Vec<Known<()>>,
+    /// Each entry also holds the message's queue key and a hash of that key.
+    messages: Vec<Known<(u64, u64)>>,
+    /// For each renaming, one table per actor and then one for the messages. An entry is the number
+    /// of the renamed component, or [`UNKNOWN`].
+    renamed: Vec<Vec<u32>>,
+}
+
+const UNKNOWN: u32 = u32::MAX;
+
+impl Components {
+    pub fn new(actors: usize) -> Self {
+        let (worlds, messages, renamed) = Default::default();
+        Self { locals: vec![Vec::new(); actors], worlds, messages, renamed }
+    }
+
+    #[inline]
+    pub fn local<S: System>(
+        &mut self,
+        at: &Visit<'_, S>,
+        actor: usize,
+        n: u32,
+    ) -> &Known<LocalKeys> {
+        known(&mut self.locals[actor], n, || {
+            let entry = at.store.locals[actor].get(n);
+            let Summary { enabling, narrow, wide, exposed } = at.system.summary(&entry.value);
+            let judged = at.system.goal_summary(&entry.value);
+            let [enabling, narrow, wide, exposed, judged] =
+                [enabling, narrow, wide, exposed, judged]
+                    .map(|part| mix(part ^ mix(actor as u64 + 1)));
+            Known {
+                fingerprint: entry.mark,
+                flags: at.system.flags(Component::Local(actor, &*entry.value)),
+                more: LocalKeys { enabling, narrow, wide, exposed, judged },
+            }
+        })
+    }
+
+    #[inline]
+    pub fn world<S: System>(&mut self, at: &Visit<'_, S>, n: u32) -> &Known<()> {
+        known(&mut self.worlds, n, || {
+            let entry = at.store.worlds.get(n);
+            let flags = at.system.flags(Component::World(&entry.value));
+            Known { fingerprint: entry.mark, flags, more: () }
+        })
+    }
+
+    #[inline]
+    pub fn message<S: System>(&mut self, at: &Visit<'_, S>, n: u32) -> &Known<(u64, u64)> {
+        known(&mut self.messages, n, || {
+            let message = at.store.message_ref(n);
+            Known {
+                fingerprint: message.fingerprint(),
+                flags: at.system.flags(Component::Message(message.message())),
+                more: (message.key(), mix(!message.key())),
+            }
+        })
+    }
+
+    /// Returns the sum and the flags of a row's components other than its words.
+    #[inline]
+    pub fn sum_and_flags<S: System>(&mut self, at: &Visit<'_, S>, row: &[u32]) -> (Key, u64) {
+        let actors = at.system.actors();
+        let world = self.world(at, row[actors]);
+        let (mut sum, mut flags) = (Wrapping(world.fingerprint), world.flags);
+        for (actor, number) in row[..actors].iter().enumerate() {
+            let local = self.local(at, actor, *number);
+            sum += local.fingerprint;
+            flags |= local.flags;
+        }
+        let mut queues = QueueSum::default();
+        for number in &row[at.first_message()..] {
+            let message = self.message(at, *number);
+            queues.add(message.more.0, message.fingerprint);
+            flags |= message.flags;
+        }
+        (sum + Wrapping(queues.sum), flags)
+    }
+
+    /// Renames each actor's state and each message of a row. Returns `None`, with only a part
+    /// renamed, unless [`Self::learn_renaming`] has seen them all.
+    #[inline]
+    pub fn rename<S: System>(&self, at: &Visit<'_, S>, by: u8, row: &mut [u32]) -> Option<()> {
+        let (of_messages, of_actors) = self.renamed.get(self.tables_of(by))?.split_last()?;
+        let look_up = |table: &[u32], number: u32| {
+            table.get(number as usize).copied().filter(|renamed| *renamed != UNKNOWN)
+        };
+        for (number, table) in row.iter_mut().zip(of_actors) {
+            *number = look_up(table, *number)?;
+        }
+        for number in &mut row[at.first_message()..] {
+            *number = look_up(of_messages, *number)?;
+        }
+        Some(())
+    }
+
+    /// Remembers what a renaming has made of each component of a row.
+    pub fn learn_renaming<S: System>(
+        &mut self,
+        at: &Visit<'_, S>,
+        by: u8,
+        [old, new]: [&[u32]; 2],
+    ) {
+        let (actors, tables) = (self.locals.len(), self.tables_of(by));
+        self.renamed.resize(self.renamed.len().max(tables.end), Vec::new());
+        for index in (0..actors).chain(at.first_message()..old.len()) {
+            let table = &mut self.renamed[tables.start + index.min(actors)];
+            let number = old[index] as usize;
+            table.resize(table.len().max(number + 1), UNKNOWN);
+            table[number] = new[index];
+        }
+    }
+
+    #[inline]
+    fn tables_of(&self, renaming: u8) -> Range<usize> {
+        let each = self.locals.len() + 1;
+        usize::from(renaming) * each..(usize::from(renaming) + 1) * each
+    }
+}

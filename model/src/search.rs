@@ -3,6 +3,7 @@
 pub mod across;
 pub mod bfs;
 pub mod by_stateright;
+pub mod distinct;
 #[cfg(test)]
 pub(crate) mod exact;
 mod identity;

@@ -6,14 +6,17 @@
 //! is sampled: if two paths to a model state leave the cluster in different states, even where no
 //! view shows it, both are explored.
 //!
-//! [`walk`] tests `klog`; [`crate::open::own`] tests user-supplied brokers.
+//! [`walk`] tests `klog`; [`crate::open::own`] tests user-supplied brokers. A graph with billions of
+//! edges is beyond it, so [`walk_distinct_steps`] runs only one edge of each distinct step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use klog::storage::disk::MemDisk;
+use klog_model::open::search::Limits;
 use klog_model::open::search::bfs::Bfs;
+use klog_model::open::search::distinct::{DistinctSteps, PathCheck, check_distinct_steps};
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_model::open::system::{Outcome, System};
@@ -85,6 +88,56 @@ pub fn walk_with_progress(
     let difference = path.map(|path| difference_at(system, &path)).transpose()?;
     let executions = memo.map_or(summary.executions, |memo| memo.executions());
     Ok(WalkSummary { executions, difference, ..summary })
+}
+
+/// Compares the implementation with the model on each [distinct step](check_distinct_steps), at the
+/// end of a shortest path to it. Other paths may leave the implementation in another state where no
+/// view shows it. Only [`walk`] explores those.
+pub fn walk_distinct_steps(
+    system: &Arc<System>,
+    limits: &Limits,
+) -> Result<(DistinctSteps, Option<Difference>), AdapterError> {
+    let start = (system.initial().row(), Cluster::<MemDisk>::for_system(system)?);
+    let new_check = || -> PathCheck<'_> {
+        let system = system.for_thread();
+        let mut trail = Trail { system, path: Vec::new(), states: vec![start.clone()] };
+        Box::new(move |path| trail.agrees_on(path))
+    };
+    let found = check_distinct_steps(system, limits, &new_check);
+    let difference = found.rejected.as_ref().map(|path| difference_at(system, path)).transpose()?;
+    Ok((found, difference))
+}
+
+/// The last path that was compared, so that the next one can start where the two part.
+struct Trail {
+    system: System,
+    path: Vec<u32>,
+    /// The model's state and the cluster at the start, and after each step.
+    states: Vec<(Vec<u32>, Cluster<MemDisk>)>,
+}
+
+impl Trail {
+    fn agrees_on(&mut self, path: &[u32]) -> bool {
+        let shared = self.path.iter().zip(path).take_while(|(old, new)| old == new).count();
+        self.path.truncate(shared);
+        self.states.truncate(shared + 1);
+        path[shared..].iter().all(|index| self.agrees_on_next(*index))
+    }
+
+    fn agrees_on_next(&mut self, index: u32) -> bool {
+        let (row, cluster) = &self.states[self.path.len()];
+        let (before, mut cluster) = (self.system.state(row), cluster.clone());
+        let mut actions = Vec::new();
+        self.system.enabled(&before, &mut actions);
+        let action = actions[index as usize];
+        let outcome = self.system.step(&before, action);
+        if !agrees(&self.system, &before, action, &outcome, &mut cluster) {
+            return false;
+        }
+        self.path.push(index);
+        self.states.push((outcome.row.row(), cluster));
+        true
+    }
 }
 
 /// An implementation that takes the same steps as the model.

@@ -10,13 +10,14 @@ use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::bounds::Budget;
 use klog_trace::open::view::Role;
 use klog_trace::open::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
-use levelwise::fingerprint::of_value;
+use levelwise::fingerprint::{mix, of_value};
 use levelwise::system::{Footprint, Summary};
 
 use super::Partition;
 use crate::open::protocol::node::NodeState;
 use crate::open::system::budgets::Budgets;
-use crate::open::system::network;
+use crate::open::system::network::{self, Flight};
+use crate::open::system::state::State;
 
 /// The largest number of brokers that footprints support. A set of queues is a `u64` with one bit
 /// per sender and receiver, which allows only 8 node ids; see [`network::ends`].
@@ -102,6 +103,18 @@ impl Partition {
         let words = Budget::spent_by(action).is_some();
         let choice = pack(action);
         Some(Footprint { choice, actors, peers, others, queues, tails, consumes, words })
+    }
+
+    /// Hashes an action with the states of the nodes that it reads, and with what it delivers. The
+    /// hash is valid only within one search.
+    #[inline]
+    pub(crate) fn distinct_step(&self, state: &State<'_>, action: Action) -> u64 {
+        let footprint = self.footprint_of(action);
+        let read = footprint.map_or(u64::MAX, |footprint| footprint.actors | footprint.peers);
+        let nodes = (0..state.actors()).filter(|node| read >> node & 1 != 0);
+        let delivered = network::delivered_item(state, action).map(Flight::number);
+        let numbers = nodes.map(|node| state.local_number(node)).chain(delivered);
+        numbers.fold(mix(pack(action)), |hash, number| mix(hash ^ u64::from(number)))
     }
 
     pub(super) fn summary_of(&self, node: &NodeState) -> Summary {

@@ -156,6 +156,15 @@ pub fn heads<'a, S: Networked>(state: &State<'a, S>) -> impl Iterator<Item = &'a
 
 /// The message that this action delivers, if any.
 pub fn delivered<'a, S: Networked>(state: &State<'a, S>, action: Action) -> Option<&'a InFlight> {
+    delivered_item(state, action)?.message().message()
+}
+
+/// The message that this action delivers, or the newest metadata record that it applies.
+#[inline]
+pub(super) fn delivered_item<'a, S: Networked>(
+    state: &State<'a, S>,
+    action: Action,
+) -> Option<Flight<'a, S::Message>> {
     let open = Connection::Open;
     let wanted = match action {
         Action::DeliverFetch { from, to, connection } => (from, to, connection, Kind::Fetch),
@@ -167,10 +176,14 @@ pub fn delivered<'a, S: Networked>(state: &State<'a, S>, action: Action) -> Opti
         Action::DeliverAlterPartitionAnswer { to } => {
             (CONTROLLER, to, open, Kind::AlterPartitionAnswer)
         }
+        Action::ApplyMetadata { broker, records } => {
+            return unread(state, broker).nth(usize::from(records).checked_sub(1)?);
+        }
         _ => return None,
     };
     let (from, to, connection, kind) = wanted;
-    heads(state).find(|head| head.channel() == channel(from, to, connection, kind))
+    let queue = channel(from, to, connection, kind);
+    state.in_flight().iter().copied().find(|flight| flight.key() == queue)
 }
 
 /// Removes and returns the oldest message of a connection.

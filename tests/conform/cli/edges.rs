@@ -9,9 +9,10 @@ use std::time::Instant;
 use klog_check::cli::model_args::in_range;
 use klog_check::{names, refusal};
 use klog_model::open::protocol::Protocol;
+use klog_model::open::search::distinct::DistinctSteps;
 use klog_model::open::search::scenario::standard;
 use klog_model::open::search::text::{self, thousands};
-use klog_model::open::search::{Limits, Statistics, search};
+use klog_model::open::search::{Limits, Observer, Statistics, search};
 use klog_model::open::system::System;
 use klog_model::open::system::scope::Scope;
 use klog_trace::open::Acks;
@@ -25,7 +26,7 @@ use super::{
     scenarios,
 };
 use crate::open::adapter;
-use crate::open::lockstep::{Difference, WalkSummary, walk_with_progress};
+use crate::open::lockstep::{Difference, WalkSummary, walk_distinct_steps, walk_with_progress};
 
 const ANY: &str = "Every combination of failures";
 
@@ -53,6 +54,11 @@ pub struct Args {
     #[arg(long, value_name = "N", requires = "failures", conflicts_with_all = ["scenario", "all"])]
     #[arg(value_parser = in_range(0..=20), allow_negative_numbers = true, help_heading = ANY)]
     records: Option<u8>,
+    /// Run every edge from every state of the code, as for a scenario. Otherwise edges in which the
+    /// same nodes get the same input run once.
+    #[arg(long, requires = "failures", conflicts_with_all = ["scenario", "all"])]
+    #[arg(help_heading = ANY)]
+    every_state: bool,
     /// Inject this fault into the model, to see how a difference is reported; repeatable.
     #[arg(long, value_name = "NAME")]
     fault: Vec<String>,
@@ -74,7 +80,7 @@ pub struct Args {
 }
 
 /// The result of one scenario.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Run {
     scenario: String,
     /// The bounds in words, if they are those of `--failures`.
@@ -88,14 +94,17 @@ struct Run {
     model_states: u64,
     /// Like `product_states`, but ignoring the parts of the implementation's state that no protocol
     /// rule reads.
-    core_states: u64,
-    /// Distinct pairs of a model state and the implementation's full state.
-    product_states: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    core_states: Option<u64>,
+    /// Distinct pairs of a model state and the implementation's full state. There is no count if
+    /// only the distinct steps ran.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    product_states: Option<u64>,
     edges_per_second: u64,
     seconds: f64,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Count {
     executed: u64,
     total: u64,
@@ -142,21 +151,15 @@ pub fn run(args: &Args) -> u8 {
     let all = scenarios.len();
     for (number, (name, scope)) in (1..).zip(scenarios) {
         let label = format!("{name} ({number} of {all})");
-        progress::status(format!("{label}: counting its edges"));
         let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
-        let limits = Limits { threads: args.threads.count(), ..Limits::default() };
+        let walk =
+            if args.failures.is_some() && !args.every_state { distinct_steps } else { all_edges };
         let is_endless = refusal::is_endless(&system.protocol, &system.scope());
-        let found = (!is_endless).then(|| search(&system, None, &limits).figures);
-        let ended = |found: &Statistics| {
-            found.panic.as_ref().is_none_or(|it| refusal::sentence(&it.message).is_none())
-        };
-        let Some(found) = found.filter(ended) else {
-            exit = exit.max(complain(&format!("{name}: {}", refusal::ENDLESS)));
-            continue;
-        };
-        match run_one(name, &label, &system, &found, args) {
-            Ok((run, difference)) => {
+        let walked = if is_endless { Ok(None) } else { walk(name, &label, &system, args) };
+        match walked {
+            Ok(None) => exit = exit.max(complain(&format!("{name}: {}", refusal::ENDLESS))),
+            Ok(Some((run, difference))) => {
                 runs.push(run);
                 if let Some(difference) = difference {
                     exit = exit.max(report_difference(&file, &difference, args.record.as_deref()));
@@ -171,14 +174,21 @@ pub fn run(args: &Args) -> u8 {
     exit_after_output(print(&runs, args.format, exit), exit)
 }
 
+/// A result and its difference, if any. `None` means that the model's states are endless.
+type Walked = Result<Option<(Run, Option<Difference>)>, adapter::AdapterError>;
+
+fn is_endless(found: &Statistics) -> bool {
+    found.panic.as_ref().is_some_and(|panic| refusal::sentence(&panic.message).is_some())
+}
+
 /// Walks every edge, and cross-checks the counts with an independent search.
-fn run_one(
-    scenario: &str,
-    label: &str,
-    system: &System,
-    found: &Statistics,
-    args: &Args,
-) -> Result<(Run, Option<Difference>), adapter::AdapterError> {
+fn all_edges(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> Walked {
+    progress::status(format!("{label}: counting its edges"));
+    let limits = Limits { threads: args.threads.count(), ..Limits::default() };
+    let found = search(system, None, &limits).figures;
+    if is_endless(&found) {
+        return Ok(None);
+    }
     let total: u64 = found.actions.iter().sum();
     let started = Instant::now();
     let mut next = 0;
@@ -192,7 +202,6 @@ fn run_one(
             ));
         }
     })?;
-    let seconds = started.elapsed().as_secs_f64();
     let WalkSummary { edges: executed, steps, executions, states, cores, products, .. } = walked;
     let difference = walked.difference;
     if difference.is_none() && (executed, states) != (total, found.unique) {
@@ -202,22 +211,58 @@ fn run_one(
             "visited {counted}, but the search found {searched}"
         )));
     }
-    #[expect(clippy::cast_precision_loss, reason = "only for display")]
-    let rate = steps as f64 / seconds.max(1e-9);
     let run = Run {
-        scenario: scenario.to_owned(),
-        within: args.failures.map(|_| text::scope(&system.scope())),
-        faults: system.protocol.faults.iter().map(|fault| fault.info().name).collect(),
         edges: Count { executed, total },
         executions,
         differences: difference.is_some().into(),
         model_states: states,
-        core_states: cores,
-        product_states: products,
-        edges_per_second: rate as u64,
-        seconds,
+        core_states: Some(cores),
+        product_states: Some(products),
+        ..Run::timed(scenario, system, (steps, started))
     };
-    Ok((run, difference))
+    Ok(Some((run, difference)))
+}
+
+/// Runs one edge of each distinct step.
+fn distinct_steps(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> Walked {
+    let (label, started) = (label.to_owned(), Instant::now());
+    let watch = Observer::by(move |so_far| {
+        progress::status(format!("{label}: {} states and steps", thousands(so_far.unique)));
+    });
+    let limits = Limits { threads: args.threads.count(), watch, ..Limits::default() };
+    let (DistinctSteps { figures, steps, .. }, difference) = walk_distinct_steps(system, &limits)?;
+    if is_endless(&figures) {
+        return Ok(None);
+    }
+    if let (Some(bound), None) = (figures.bound, &difference) {
+        let why = figures.panic.map_or(bound.name().to_owned(), |panic| panic.message);
+        return Err(adapter::AdapterError::Internal(format!("the search stopped early: {why}")));
+    }
+    let run = Run {
+        edges: Count { executed: steps, total: figures.actions.iter().sum() },
+        differences: difference.is_some().into(),
+        model_states: figures.unique,
+        ..Run::timed(scenario, system, (steps, started))
+    };
+    Ok(Some((run, difference)))
+}
+
+impl Run {
+    /// A run of this many steps, whose other counts are still missing.
+    fn timed(scenario: &str, system: &System, (steps, started): (u64, Instant)) -> Self {
+        let (scope, seconds) = (system.scope(), started.elapsed().as_secs_f64());
+        #[expect(clippy::cast_precision_loss, reason = "only for display")]
+        let rate = steps as f64 / seconds.max(1e-9);
+        Self {
+            scenario: scenario.to_owned(),
+            within: scope.failures.map(|_| text::scope(&scope)),
+            faults: system.protocol.faults.iter().map(|fault| fault.info().name).collect(),
+            executions: steps,
+            edges_per_second: rate as u64,
+            seconds,
+            ..Self::default()
+        }
+    }
 }
 
 /// Reports a difference, records its trace if asked to, and returns the exit code.
@@ -248,10 +293,15 @@ fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
         return print_document(&Document { schema: "klog-conform-edges/1", runs, exit });
     }
     let mut out = io::stdout().lock();
+    if runs.iter().any(|run| run.product_states.is_none()) {
+        print_totals(&mut out, runs)?;
+        return out.flush();
+    }
     for run in runs {
         let Run { scenario, differences, seconds, edges_per_second, .. } = run;
         let Run { edges: Count { executed, total }, model_states: states, .. } = run;
-        let Run { core_states, product_states, .. } = run;
+        let [core_states, product_states] =
+            [run.core_states, run.product_states].map(Option::unwrap_or_default);
         let scenario = run.within.as_ref().map_or(scenario.clone(), |within| format!("{within}\n"));
         writeln!(
             out,
@@ -262,4 +312,19 @@ fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
         )?;
     }
     out.flush()
+}
+
+fn print_totals(out: &mut impl Write, runs: &[Run]) -> io::Result<()> {
+    let sum = |count: fn(&Run) -> u64| thousands(runs.iter().map(count).sum());
+    let (steps, edges) = (sum(|run| run.edges.executed), sum(|run| run.edges.total));
+    let (differences, states) = (sum(|run| run.differences), sum(|run| run.model_states));
+    let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
+    writeln!(
+        out,
+        "differences {differences} in {steps} distinct steps, {seconds:.1} s\n\
+         They stand for {edges} edges from {states} model states, in {} searches.\n\
+         Edges in which the same nodes, in the same states, get the same input are one distinct step.\n\
+         Each ran once, so state of the code that no view shows was not varied; --every-state does that.",
+        runs.len()
+    )
 }

@@ -79,9 +79,27 @@ fn a_checkpoint_needs_a_single_search() {
 
 #[test]
 fn the_code_agrees_with_the_model_after_any_failure() {
-    let ran = run("conform", &["edges", "--failures", "1", "--min-isr", "2"]);
+    let ran = run("conform", &["edges", "--failures", "1", "--min-isr", "2", "--every-state"]);
     assert_eq!(ran.code, Some(0), "{}", ran.err);
     assert_eq!(ran.out.matches("differences 0").count(), 6, "{}", ran.out);
+    let ran = run("conform", &["edges", "--failures", "1"]);
+    assert!(ran.code == Some(0) && ran.out.starts_with("differences 0 in"), "{}", ran.out);
+    assert!(ran.out.contains("was not varied"), "{}", ran.out);
+}
+
+/// The exit code, and the step at which each search found a difference.
+fn differences(fault: &str, more: &[&str]) -> (Option<i32>, Vec<String>) {
+    let edges = ["edges", "--failures", "1", "--min-isr", "2", "--threads", "1", "--fault", fault];
+    let ran = run("conform", &[&edges[..], more].concat());
+    let lines = ran.err.lines().filter(|line| !line.contains("so far"));
+    (ran.code, lines.map(str::to_owned).collect())
+}
+
+#[test]
+fn the_distinct_steps_show_a_difference_as_all_edges_do() {
+    let found = differences("truncate-to-hw", &[]);
+    assert_ne!(found.0, Some(0));
+    assert_eq!(found, differences("truncate-to-hw", &["--every-state"]));
 }
 
 #[test]

@@ -181,7 +181,7 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
                 @for (id, reason) in violated { dt.violated { "✗ " (id) } dd { (reason) } }
                 @for property in Property::invariants() {
                     @let id = property.id();
-                    @if violated.iter().all(|it| it.0 != id) {
+                    @if violated.iter().all(|violation| violation.0 != id) {
                         dt { "✓ " (id) }
                         dd {
                             (property.sentence())

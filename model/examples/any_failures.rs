@@ -2,7 +2,7 @@
 //! combination of failures catches. No scenario is chosen for any of them.
 //!
 //! ```text
-//! cargo run --example any_failures -- [NAME...]    # all of them take about half an hour
+//! cargo run --example any_failures -- [faults | mutants | NAME]...    # two CPU hours for all
 //! ```
 
 use std::process::ExitCode;
@@ -98,22 +98,32 @@ fn count(what: &str, changes: &[(String, Protocol)]) -> String {
     )
 }
 
+/// Whether an argument is the last word of a group's title.
+fn names_group(name: &str, title: &str) -> bool {
+    title.rsplit(' ').next() == Some(name)
+}
+
 fn main() -> ExitCode {
     let names: Vec<String> = std::env::args().skip(1).collect();
     let mut groups = [("known faults", faults()), ("surviving mutants", surviving_mutants())];
     let known: Vec<_> = groups.iter().flat_map(|group| &group.1).map(|(name, _)| name).collect();
-    if let Some(name) = names.iter().find(|name| !known.contains(name)) {
+    let is_group = |name: &str| groups.iter().any(|(what, _)| names_group(name, what));
+    if let Some(name) = names.iter().find(|name| !known.contains(name) && !is_group(name)) {
         eprintln!("{name:?} is neither a fault nor a surviving mutant; see `check list faults`");
         return ExitCode::from(2);
     }
     // A panic of the model is a verdict here.
     std::panic::set_hook(Box::new(|_| {}));
-    if names.is_empty() && !matches!(verdict(&Protocol::klog()), Verdict::Passes) {
+    let is_asked =
+        |what: &str| names.is_empty() || names.iter().any(|name| names_group(name, what));
+    if groups.iter().any(|(what, _)| is_asked(what))
+        && !matches!(verdict(&Protocol::klog()), Verdict::Passes)
+    {
         eprintln!("klog's own rules do not pass, so no count would mean anything");
         return ExitCode::FAILURE;
     }
-    for (_, changes) in &mut groups {
-        changes.retain(|(name, _)| names.is_empty() || names.contains(name));
+    for (what, changes) in &mut groups {
+        changes.retain(|(name, _)| is_asked(what) || names.contains(name));
     }
     let totals = groups.map(|(what, changes)| count(what, &changes));
     println!("\n{}", totals.join("\n"));

@@ -31,8 +31,16 @@ use crate::sweep::new_loss;
 pub static KLOG: LazyLock<Spec> = LazyLock::new(|| spec(&[]).expect("the specification reads"));
 
 /// Small scenarios that together exercise every step of the proof specification.
-pub const EVERY_STEP: [&str; 7] =
-    ["both-lose-power", "old-controller", "checkpoint", "min-isr", "reassign", "retry", "deletion"];
+pub const EVERY_STEP: [&str; 8] = [
+    "both-lose-power",
+    "old-controller",
+    "checkpoint",
+    "min-isr",
+    "reassign",
+    "retry",
+    "deletion",
+    "unclean",
+];
 
 /// Builds the specification with klog's rules, overridden by the one-line rules in `changed`.
 pub fn spec(changed: &[String]) -> Result<Spec, String> {

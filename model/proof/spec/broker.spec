@@ -176,6 +176,7 @@ step delete_records "A leader deletes the records below an offset."
   do as_leader
   choose to: Int
   require allowed: log_start(m) < to and to <= leo(m) and rule may_delete(to: to, hw: hw(m))
+  assume unclean-keeps-all: unclean_epoch = no_epoch
   set log_start(m) := to
 
 # Fetches
@@ -309,6 +310,11 @@ step restart_log "A follower truncates its whole log, and restarts at its leader
     else r_kind(r) = 'out-of-range' and if given(by_rule) then length(x) = by_rule
       else length(x) = r_start(r) and is_emptied(n) and r_start(r) < leo(n)
   require deleted: length(x) <= r_start(r) => prefix(x, r_log(r))
+  check restart-passes-checkpoint "A log restarts at or beyond its checkpoint."
+    prefix(saved(n), x)
+    uses roles, led-is-a-log, epoch-cache, response-is-real, truncation-spares-common,
+      out-of-range-is-behind, deleted-is-committed, response-is-committed, unclean-has-all,
+      checkpoint-is-committed, committed-survives, commits-agree
   do set_log(n, x, epoch(n))
   set log_start(n) := length(x)
   set latest(n) := no_epoch
@@ -378,6 +384,7 @@ step advance_hw "A leader commits up to an offset that every counted replica has
   require reached: 0 <= to and to <= leo(m) and all n: counts(n) => heard(m, n) and to <= ack(m, n)
   set hw(m) := rule advanced_hw(hw: hw(m), candidate: to)
   let commits(x) = has(m, x) and length(x) <= to and log_start(m) < to
+    and unclean_epoch <= epoch(m)
   set committed(epoch(m), each x) := committed(epoch(m), x) or commits(x)
   set committed_at(version(m), each x) := committed_at(version(m), x)
     or commits(x) and not committed(epoch(m), x)

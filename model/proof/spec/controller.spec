@@ -67,6 +67,17 @@ action change_with_epoch
   set last_leader := if has_leader then m else last_leader
   set closed(e) := not has_leader
 
+# Broker m becomes the leader of a new epoch, and the only candidate.
+action elect_alone
+  let next_isr(n) = n = m
+  let next_elr(n) = false
+  let next_size = 1
+  do begin_epoch
+  do publish
+  do keep_replicas(rule drops_after_flush())
+  set elected(e, each n) := n = m
+  set last_leader := m
+
 action target_within_isr
   choose target(Node): Bool
   let wanted(n) = isr(newest, n)
@@ -81,6 +92,17 @@ step elect "The controller begins a leader epoch, with a leader or without one."
   do target_within_isr
   do change_with_epoch
   do keep_replicas(rule drops_after_flush())
+
+step elect_uncleanly "No member of the ISR is active, so any replica is elected."
+  choose m, minimum: Int, assigned(Node): Bool, states(Node): Int
+  require is-needed: states(m) = 'active' and all n: isr(newest, n) => states(n) != 'active'
+  assume unclean-keeps-all: (all v: version(m) <= v and v <= newest => replica(v, m))
+    and (all n: log_start(n) = 0) and (all f: f_start(f) = 0) and all r: r_start(r) = 0
+  do elect_alone
+  set session(each n) := states(n)
+  set unharmed(each n) := unharmed(n) and states(n) = 'active'
+  set unclean_epoch := e
+  set committed(each d, each x) := false
 
 step complete_reassignment
   "The controller removes replicas, once the remaining ISR members flush every append."
@@ -233,14 +255,7 @@ step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader
     uses deleted-is-committed, commits-agree, bases-agree, winner-extends
   choose assigned(Node): Bool, minimum: Int
   require is-replica: replica(newest, m)
-  let next_isr(n) = n = m
-  let next_elr(n) = false
-  let next_size = 1
-  do begin_epoch
-  do publish
-  do keep_replicas(rule drops_after_flush())
-  set elected(e, each n) := n = m
-  set last_leader := m
+  do elect_alone
   let is_gone(d, x) = committed(d, x) and dropped < d and not has(m, x)
   set committed(each d, each x) := committed(d, x) and not is_gone(d, x)
   set given_up(each d, each x) := given_up(d, x) or is_gone(d, x)

@@ -86,9 +86,13 @@ clause held-is-log
 define was_committed(x, e) = x = empty or some d: d <= e and committed(d, x)
 define committed_below(y, offset, e) =
   all x: prefix(x, y) and length(x) <= offset => was_committed(x, e)
+# A record from before an unclean election may have been committed, although that no longer counts.
+define may_be_shown(x, e) = was_committed(x, e) or last(x) < unclean_epoch
+define shown_below(y, offset, e) =
+  all x: prefix(x, y) and length(x) <= offset => may_be_shown(x, e)
 # The latest epoch whose commits broker n can have learned of.
 define horizon(n) = if replica(newest, n) then number(epoch(n)) else min(epoch(n), dropped)
-define was_ever_committed(x) = was_committed(x, now) or some d: given_up(d, x)
+define was_ever_committed(x) = may_be_shown(x, now) or some d: given_up(d, x)
 define awaited(r) = r_epoch(r) = epoch(r_to(r))
 define vouches(f, x) = prefix(x, f_log(f)) and (led(f_epoch(f), x) or not begun(f_epoch(f)))
 # The leader does not check for a diverging epoch when a fetch is at its log start offset, so such a
@@ -265,8 +269,8 @@ clause keeper-flushes
 # Commits
 
 clause committed-was-led "An epoch commits a prefix of its leader's log."
-  all e, x, y: committed(e, y) => first_epoch <= e and led(e, y)
-    and (prefix(x, y) => committed(e, x))
+  unclean_epoch <= now and all e, x, y: committed(e, y) => first_epoch <= e and unclean_epoch <= e
+    and led(e, y) and (prefix(x, y) => committed(e, x))
   uses epochs-rise, own-metadata, roles, begun-once, log-matching, leader-log
 
 clause committed-below-hw "The records that a leader has committed are below its HW."
@@ -297,10 +301,10 @@ clause min-isr-held
     response-is-committed
 
 clause hw-is-committed "Everything below a broker's HW is committed."
-  all n: 0 <= hw(n) and hw(n) <= leo(n) and committed_below(log(n), hw(n), horizon(n))
-  uses epochs-rise, own-metadata, roles, records-extend, who-took-part, replicas-stay,
-    committed-was-led, deleted-is-committed, response-is-committed, checkpoint-is-committed,
-    winner-has-committed
+  all n: 0 <= hw(n) and hw(n) <= leo(n) and shown_below(log(n), hw(n), horizon(n))
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, leader-log,
+    records-extend, who-took-part, replicas-stay, committed-was-led, deleted-is-committed,
+    response-is-committed, checkpoint-is-committed, winner-has-committed
 
 clause deleted-is-committed "Everything below a broker's log start is committed."
   all n: 0 <= log_start(n) and log_start(n) <= leo(n) and (up(n) => log_start(n) <= hw(n))
@@ -313,17 +317,23 @@ clause fetch-start-is-committed "Everything below the log start in a fetch is co
   uses own-metadata, fetch-is-real, deleted-is-committed
 
 clause response-is-committed "Everything below the HW or the log start in a response is committed."
-  all r: awaited(r) => led(r_epoch(r), r_log(r)) and (r_kind(r) = 'good' => r_start(r) <= r_hw(r))
-    and committed_below(r_log(r), if r_kind(r) = 'good' then r_hw(r) else r_start(r), r_epoch(r))
-  uses epochs-rise, own-metadata, roles, begun-once, leader-log, response-is-real, who-took-part,
-    replicas-stay, hw-is-committed, deleted-is-committed
+  all r: awaited(r) => led(r_epoch(r), r_log(r))
+    and committed_below(r_log(r), r_start(r), r_epoch(r))
+    and (r_kind(r) = 'good' => r_start(r) <= r_hw(r) and shown_below(r_log(r), r_hw(r), r_epoch(r)))
+  uses epochs-rise, own-metadata, roles, begun-once, log-matching, leader-log, response-is-real,
+    who-took-part, replicas-stay, committed-was-led, hw-is-committed, deleted-is-committed
+
+clause unclean-has-all "After an unclean election, every log still starts at offset 0."
+  unclean_epoch != no_epoch => (all n: log_start(n) = 0) and all r: r_start(r) = 0
+  uses out-of-range-is-behind, response-is-real, hw-is-committed
 
 clause checkpoint-is-committed "Everything below a broker's checkpoint is committed."
   all n: checkpoint(n) = length(saved(n)) and comparable(saved(n), log(n))
-    and (up(n) => has(n, saved(n))) and was_committed(saved(n), horizon(n))
-  uses epochs-rise, own-metadata, roles, led-is-a-log, response-is-real, records-extend,
-    who-took-part, replicas-stay, committed-was-led, hw-is-committed, response-is-committed,
-    committed-survives, winner-has-committed
+    and (up(n) => has(n, saved(n))) and shown_below(saved(n), checkpoint(n), horizon(n))
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, response-is-real,
+    records-extend, who-took-part, replicas-stay, committed-was-led, hw-is-committed,
+    response-is-committed, unclean-has-all, committed-survives, winner-has-committed,
+    restart-passes-checkpoint
 
 clause delayed-is-in-log "A produce is delayed only at a leader that has its record."
   all m, e, x: delayed(m, e, x) => leads(m) and has(m, x)
@@ -331,7 +341,7 @@ clause delayed-is-in-log "A produce is delayed only at a leader that has its rec
 
 clause acknowledged-is-committed "A record that was acknowledged with acks=all is committed."
   all x: acknowledged(x) => was_ever_committed(x)
-  uses roles, begun-once, hw-is-committed, delayed-is-in-log
+  uses roles, begun-once, log-matching, committed-was-led, hw-is-committed, delayed-is-in-log
 
 # Recovery. A witness is a member of an epoch's last ISR, ELR or last known ELR. After a power loss
 # it may lack a committed record, but its log does not diverge from that record.
@@ -421,8 +431,8 @@ clause later-elected-carry
 clause later-leaders-began-with
   "If an epoch may commit a record, every later epoch began with that record."
   may_commit => all e: E < e and begun(e) => led(e, X) and last(X) < e
-  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, epoch-cache, held-is-log,
-    outage-deposes, later-elected-carry
+  uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, epoch-cache,
+    held-is-log, outage-deposes, later-elected-carry
 
 clause later-witnesses-agree
   "If an epoch may commit a record, a later witness or last leader either does not diverge from the
@@ -435,7 +445,8 @@ clause later-witnesses-agree
     later-leaders-began-with, winner-has-flushed, winner-has-committed
 
 # The theorems, which hold for every epoch E and record X. They follow from the invariant, so a
-# clause may use a theorem about the state before a step.
+# clause may use a theorem about the state before a step. An unclean election ends every commit so
+# far. A record that its leader keeps is committed again when the HW next advances.
 
 theorem committed-survives
   "Every leader of a later epoch has a committed record, unless it has deleted it."
@@ -486,10 +497,11 @@ theorem commits-agree "No two different records are committed at one offset."
     later-leaders-began-with
 
 theorem only-commits-are-shown
-  "A record that is acknowledged with acks=all, readable or deleted has been committed."
+  "A record that is acknowledged with acks=all, readable or deleted has been committed, unless it
+  is older than an unclean election."
   (acknowledged(X) => was_ever_committed(X))
     and all n: has(n, X) and length(X) <= max(log_start(n), rule readable(hw: hw(n), leo: leo(n)))
-      => was_committed(X, now)
+      => may_be_shown(X, now)
   uses own-metadata, hw-is-committed, deleted-is-committed, acknowledged-is-committed
 
 theorem bases-agree

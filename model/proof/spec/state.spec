@@ -157,6 +157,8 @@ ghost closed(e) = false
 # The latest epoch that ended with the removal of replicas, and one ISR member that remained.
 ghost dropped = no_epoch
 ghost keeper = first_leader
+# The latest epoch that began with an unclean election. Commits of earlier epochs do not count.
+ghost unclean_epoch = no_epoch
 
 define now = epoch_of(newest)
 define leo(n) = length(log(n))
@@ -169,11 +171,13 @@ define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
 define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
 
 # Record X is committed in epoch E, or may still be committed there.
-define may_commit = E != no_epoch and (closed(E) => committed(E, X))
+define may_commit = E != no_epoch and unclean_epoch <= E and (closed(E) => committed(E, X))
   and all n: epoch(n) > E =>
     (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
 
-assumption clean-elections "Unclean elections are off, and no operator forces one."
+assumption unclean-keeps-all
+  "If a partition has an unclean election, none of its records is deleted, and the winner has
+  learned that it is a replica."
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
 assumption honest-disks

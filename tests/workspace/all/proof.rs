@@ -34,7 +34,7 @@ fn without_a_solver_one_line_says_what_to_install() {
 #[ignore = "slow"]
 fn the_tie_runs_without_a_solver() {
     let ran = without_a_solver(&["prove", "--tie", "unclean"]);
-    assert!(ran.out.starts_with("TIED") && ran.out.contains("Unclean elections"), "{}", ran.out);
+    assert!(ran.out.starts_with("TIED") && !ran.out.contains("left out"), "{}", ran.out);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use klog_model::open::search::scenario::by_name;
 use klog_model::open::system::System;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Mismatch, Tie, tie};
+use klog_trace::open::bounds::Bounds;
 use klog_trace::open::property::Property::CandidatesComplete;
 
 fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatch> {
@@ -22,7 +23,15 @@ fn the_models_edges_are_proved_steps_and_take_every_one() {
     let ties = EVERY_STEP.iter().map(|name| tied(&KLOG, &Protocol::klog(), name).expect(name));
     let total = ties.fold(Tie::default(), Tie::and);
     assert_eq!(total.taken, KLOG.possible_steps().map(|step| step.name).collect());
-    assert_eq!(total.left_out, [].into(), "these scenarios have no unclean election");
+    assert_eq!(total.left_out, [].into());
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_edges_after_a_broken_assumption_are_counted() {
+    let bounds = Bounds { deletions: 1, ..by_name("unclean").unwrap().bounds };
+    let tied = tie(&KLOG, &System::new(Protocol::klog(), bounds)).unwrap();
+    assert!(tied.left_out.keys().eq(&["unclean-keeps-all"]), "{:?}", tied.left_out);
 }
 
 /// A negative control for the refinement check (`--tie`). A faulty model must take a step that

@@ -8,7 +8,7 @@ use klog_trace::open::bounds::Unclean;
 use klog_trace::open::{Action, Envelope, Image, Message};
 
 use super::Edge;
-use super::twin::{Followed, Stop, Twin, min_isr};
+use super::twin::{Followed, Twin, min_isr};
 
 impl Twin<'_> {
     pub(super) fn follow_controller(&mut self, edge: &Edge<'_, '_>) -> Followed {
@@ -34,7 +34,10 @@ impl Twin<'_> {
             }
             _ if !is_recorded => self.change_sessions(old, new),
             Action::ElectByLogs => self.elect_by_logs(edge, old, new),
-            _ if self.is_unclean(old, new) => Err(Stop::Assumed("clean-elections")),
+            _ if self.is_unclean(old, new) => {
+                self.choose_record(old, new);
+                take!(self, elect_uncleanly)
+            }
             action => {
                 self.choose_record(old, new);
                 // A new leader that was not in the old ISR was elected from the ELR. So the target

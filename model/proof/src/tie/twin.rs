@@ -77,7 +77,7 @@ names! {
         keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
         count_fetch fail_fetch respond_to_fetch replicate truncate propose confirm revert
         advance_hw save_hw crash restart lose_messages delete_records restart_log
-        complete_reassignment switch_flushing
+        complete_reassignment switch_flushing elect_uncleanly
     }
 }
 

@@ -6,22 +6,23 @@
 //! is sampled: if two paths to a model state leave the cluster in different states, even where no
 //! view shows it, both are explored.
 //!
-//! [`walk`] tests `klog`; [`crate::open::own`] tests user-supplied brokers. A graph with billions of
-//! edges is beyond it, so [`walk_distinct_steps`] runs only one edge of each distinct step.
+//! [`walk`] tests `klog`; [`crate::open::own`] tests user-supplied brokers. A graph with billions
+//! of edges is beyond it, so `walk_paths` runs only the paths to the graph's distinct steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use klog::storage::disk::MemDisk;
-use klog_model::open::search::Limits;
 use klog_model::open::search::bfs::Bfs;
-use klog_model::open::search::distinct::{DistinctSteps, PathCheck, check_distinct_steps};
+use klog_model::open::search::distinct::Indices;
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_model::open::system::{Outcome, System};
 use klog_trace::open::trace::DiscardedMessage;
 use klog_trace::open::{Action, Expect, Trace};
+use rayon::ThreadPoolBuilder;
+use rayon::prelude::*;
 
 use crate::open::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
 use crate::open::replay::{Failure, StaleCheck, replay};
@@ -90,53 +91,66 @@ pub fn walk_with_progress(
     Ok(WalkSummary { executions, difference, ..summary })
 }
 
-/// Compares the implementation with the model on each [distinct step](check_distinct_steps), at the
-/// end of a shortest path to it. Other paths may leave the implementation in another state where no
-/// view shows it. Only [`walk`] explores those.
-pub fn walk_distinct_steps(
-    system: &Arc<System>,
-    limits: &Limits,
-) -> Result<(DistinctSteps, Option<Difference>), AdapterError> {
+/// Compares the implementation with the model on every step of these sorted paths, and returns the
+/// shortest difference. `progress` gets the number of paths that were just compared.
+pub(crate) fn walk_paths(
+    system: &System,
+    paths: &[Indices],
+    threads: usize,
+    progress: &(dyn Fn(usize) + Sync),
+) -> Result<Option<Difference>, AdapterError> {
     let start = (system.initial().row(), Cluster::<MemDisk>::for_system(system)?);
-    let new_check = || -> PathCheck<'_> {
-        let system = system.for_thread();
-        let mut trail = Trail { system, path: Vec::new(), states: vec![start.clone()] };
-        Box::new(move |path| trail.agrees_on(path))
+    let walk = |paths: &[Indices]| {
+        let mut trail =
+            Trail { system: system.for_thread(), taken: Vec::new(), states: vec![start.clone()] };
+        let differing = paths.iter().filter_map(|path| trail.difference_on(path));
+        let shortest = differing.min_by_key(Vec::len);
+        progress(paths.len());
+        shortest
     };
-    let found = check_distinct_steps(system, limits, &new_check);
-    let difference = found.rejected.as_ref().map(|path| difference_at(system, path)).transpose()?;
-    Ok((found, difference))
+    let pool =
+        ThreadPoolBuilder::new().num_threads(threads).build().expect("threads can be started");
+    let differing: Vec<_> = pool.install(|| paths.par_chunks(4096).filter_map(walk).collect());
+    differing
+        .iter()
+        .min_by_key(|path| path.len())
+        .map(|path| difference_at(system, path))
+        .transpose()
 }
 
 /// The last path that was compared, so that the next one can start where the two part.
 struct Trail {
     system: System,
-    path: Vec<u32>,
+    /// Each action, with its index among the enabled ones.
+    taken: Vec<(u16, Action)>,
     /// The model's state and the cluster at the start, and after each step.
     states: Vec<(Vec<u32>, Cluster<MemDisk>)>,
 }
 
 impl Trail {
-    fn agrees_on(&mut self, path: &[u32]) -> bool {
-        let shared = self.path.iter().zip(path).take_while(|(old, new)| old == new).count();
-        self.path.truncate(shared);
+    /// Returns the actions up to the first that differs, if one does.
+    fn difference_on(&mut self, path: &[u16]) -> Option<Vec<Action>> {
+        let shared = self.taken.iter().zip(path).take_while(|(old, new)| old.0 == **new).count();
+        self.taken.truncate(shared);
         self.states.truncate(shared + 1);
-        path[shared..].iter().all(|index| self.agrees_on_next(*index))
+        let differs = path[shared..].iter().find_map(|index| self.take(*index).err())?;
+        Some(self.taken.iter().map(|(_, action)| *action).chain([differs]).collect())
     }
 
-    fn agrees_on_next(&mut self, index: u32) -> bool {
-        let (row, cluster) = &self.states[self.path.len()];
+    /// Takes the enabled action with this index. Fails with that action if it differs.
+    fn take(&mut self, index: u16) -> Result<(), Action> {
+        let (row, cluster) = &self.states[self.taken.len()];
         let (before, mut cluster) = (self.system.state(row), cluster.clone());
         let mut actions = Vec::new();
         self.system.enabled(&before, &mut actions);
-        let action = actions[index as usize];
+        let action = actions[usize::from(index)];
         let outcome = self.system.step(&before, action);
         if !agrees(&self.system, &before, action, &outcome, &mut cluster) {
-            return false;
+            return Err(action);
         }
-        self.path.push(index);
+        self.taken.push((index, action));
         self.states.push((outcome.row.row(), cluster));
-        true
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@
 //! The search treats a distinct step as one more state, without successors. So the engine finds the
 //! first path to each, whatever the number of threads. Every row ends with its own path.
 
-use std::sync::Arc;
+use std::sync::Mutex;
 
 use klog_trace::open::Action;
 use levelwise::system::Actors;
@@ -15,45 +15,35 @@ use super::{Limits, Statistics};
 use crate::open::system::state::State;
 use crate::open::system::{Partition, System};
 
-/// Accepts or rejects a path, which gives each action by its index in [`System::enabled`].
-/// Consecutive paths tend to begin alike.
-pub type PathCheck<'a> = Box<dyn FnMut(&[u32]) -> bool + Send + 'a>;
+/// A path that gives each action by its index in [`System::enabled`].
+pub type Indices = Box<[u16]>;
 
-/// The result of [`check_distinct_steps`].
+/// The result of [`distinct_steps`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DistinctSteps {
     /// The states and transitions of the system, and why the search ended.
     pub figures: Statistics,
-    /// How many distinct steps were checked.
-    pub steps: u64,
-    /// A shortest path that the check rejected.
-    pub rejected: Option<Vec<Action>>,
+    /// A shortest path that ends with each distinct step, in lexicographic order.
+    pub paths: Vec<Indices>,
 }
 
-/// Searches all states, and checks a shortest path to each distinct step. `new_check` is called
-/// once for each thread.
-pub fn check_distinct_steps<'a>(
-    system: &'a Arc<System>,
-    limits: &Limits,
-    new_check: &'a (dyn Fn() -> PathCheck<'a> + Sync),
-) -> DistinctSteps {
+/// Searches all states for their distinct steps.
+pub fn distinct_steps(system: &System, limits: &Limits) -> DistinctSteps {
     system.space().size_caches_for(limits.memory.unwrap_or(u64::MAX));
-    let space = WithSteps { states: system.space(), new_check };
-    let options = limits.options(u64::MAX, Until::AllHit);
+    let space = WithSteps { states: system.space(), paths: Mutex::default() };
+    let options = limits.options(0, Until::Exhausted);
     let outcome = levelwise::search_with_progress(&space, &options, &mut limits.watch.each());
     let path = |hit| outcome.path(&space, hit).expect("a step is a function").into_actions();
     let describe = |hit| path(hit).iter().map(ToString::to_string).collect();
     let mut figures = Statistics::of(&outcome, describe);
-    let steps = outcome.counts.tallies[CHECKED];
-    figures.unique -= steps;
+    let mut paths = space.paths.into_inner().expect("not poisoned");
+    paths.sort_unstable();
+    figures.unique -= paths.len() as u64;
     figures.actions.truncate(TO_STEP);
-    DistinctSteps { figures, steps, rejected: outcome.goals[REJECTED].1.map(path) }
+    DistinctSteps { figures, paths }
 }
 
-/// The numbers of the two goals.
-const REJECTED: usize = 0;
-const CHECKED: usize = 1;
 /// The kind of the edges that lead to distinct steps.
 const TO_STEP: usize = Action::KINDS.len();
 
@@ -65,32 +55,29 @@ fn split(row: &[u32]) -> (&[u32], &[u32]) {
 
 struct WithSteps<'a> {
     states: &'a Actors<Partition>,
-    new_check: &'a (dyn Fn() -> PathCheck<'a> + Sync),
+    /// The paths of the distinct steps that were visited.
+    paths: Mutex<Vec<Indices>>,
 }
 
-struct Worker<'a> {
+struct Worker {
     states: levelwise::system::Worker<Partition>,
-    check: PathCheck<'a>,
     row: Vec<u32>,
 }
 
-impl<'a> Space for WithSteps<'a> {
+impl Space for WithSteps<'_> {
     type Action = Action;
-    type Worker = Worker<'a>;
+    type Worker = Worker;
 
-    fn initial(&self, _: &mut Worker<'a>, sink: &mut impl Sink<Action>) {
+    fn initial(&self, _: &mut Worker, sink: &mut impl Sink<Action>) {
         let row = self.states.start().row();
         sink.start(self.states.fingerprint(&row), &[&row[..], &[0]].concat());
     }
 
-    fn visit(&self, worker: &mut Worker<'a>, whole: &[u32], sink: &mut impl Sink<Action>) {
+    fn visit(&self, worker: &mut Worker, whole: &[u32], sink: &mut impl Sink<Action>) {
         let (row, path) = split(whole);
         if row.is_empty() {
-            sink.hit(CHECKED);
-            if !(worker.check)(path) {
-                sink.hit(REJECTED);
-            }
-            return;
+            let path = path.iter().map(|index| *index as u16).collect();
+            return self.paths.lock().expect("not poisoned").push(path);
         }
         let (partition, state) = (self.states.system(), self.states.state(row));
         let next = &mut worker.row;
@@ -98,15 +85,15 @@ impl<'a> Space for WithSteps<'a> {
         self.states.visit(&mut worker.states, row, &mut relay);
     }
 
-    fn announce(&self, worker: &mut Worker<'a>, whole: &[u32]) {
+    fn announce(&self, worker: &mut Worker, whole: &[u32]) {
         let (row, _) = split(whole);
         if !row.is_empty() {
             self.states.announce(&mut worker.states, row);
         }
     }
 
-    fn worker(&self) -> Worker<'a> {
-        Worker { states: self.states.worker(), check: (self.new_check)(), row: Vec::new() }
+    fn worker(&self) -> Worker {
+        Worker { states: self.states.worker(), row: Vec::new() }
     }
 
     fn seed(&self) -> u64 {
@@ -118,7 +105,7 @@ impl<'a> Space for WithSteps<'a> {
     }
 
     fn goals(&self) -> Vec<Goal> {
-        vec![Goal::always("accepted"), Goal::tally("checked")]
+        Vec::new()
     }
 }
 
@@ -201,7 +188,6 @@ impl<K: Sink<Action>> Sink<Action> for Relay<'_, K> {
 mod tests {
     use std::collections::BTreeSet;
     use std::ops::ControlFlow::Continue;
-    use std::sync::Mutex;
 
     use levelwise::fingerprint::of_value;
 
@@ -209,11 +195,6 @@ mod tests {
     use crate::open::protocol::Protocol;
     use crate::open::search::bfs::Bfs;
     use crate::open::system::scope::Scope;
-
-    fn any_one_failure() -> Arc<System> {
-        let scope = Scope::usual(2, 1, 1).swap_remove(0);
-        Arc::new(System::new(Protocol::klog(), scope))
-    }
 
     fn enabled(system: &System, state: &State<'_>) -> Vec<Action> {
         let mut actions = Vec::new();
@@ -231,7 +212,7 @@ mod tests {
 
     #[test]
     fn the_distinct_steps_do_all_that_the_transitions_do() {
-        let system = any_one_failure();
+        let system = System::new(Protocol::klog(), Scope::usual(2, 1, 1).swap_remove(0));
         let (mut all, mut transitions, mut bfs) = (BTreeSet::new(), 0, Bfs::default());
         let start = system.initial().row();
         bfs.explore::<_, ()>((start.clone(), start), |row, at| {
@@ -246,35 +227,23 @@ mod tests {
             }
             Continue(())
         });
-        let paths_on = |threads| {
-            let (paths, seen) = (Mutex::new(BTreeSet::new()), Mutex::new(BTreeSet::new()));
-            let check = |path: &[u32]| {
-                let (mut state, mut last) = (system.initial(), 0);
-                for index in path {
-                    let action = enabled(&system, &state)[*index as usize];
-                    last = changes(&system, &state, action);
-                    state = system.step(&state, action).row;
-                }
-                seen.lock().unwrap().insert(last);
-                paths.lock().unwrap().insert(path.to_vec())
-            };
-            let limits = Limits { threads, ..Limits::default() };
-            let found = check_distinct_steps(&system, &limits, &|| Box::new(check));
-            assert_eq!(found.rejected, None);
-            assert_eq!(found.figures.unique, bfs.states() as u64);
-            assert_eq!(found.figures.actions.iter().sum::<u64>(), transitions);
-            assert!(found.steps < transitions / 2, "{} of {transitions}", found.steps);
-            assert!(*seen.lock().unwrap() == all);
-            paths.lock().unwrap().clone()
+        let on = |threads| distinct_steps(&system, &Limits { threads, ..Limits::default() });
+        let DistinctSteps { figures, paths } = on(1);
+        let last_changes = |path: &Indices| {
+            let (mut state, mut last) = (system.initial(), 0);
+            for index in path {
+                let action = enabled(&system, &state)[usize::from(*index)];
+                last = changes(&system, &state, action);
+                state = system.step(&state, action).row;
+            }
+            last
         };
-        assert!(paths_on(1) == paths_on(3));
-    }
-
-    #[test]
-    fn the_first_path_that_the_check_rejects_is_returned() {
-        let system = any_one_failure();
-        let is_short = |path: &[u32]| path.len() < 4;
-        let found = check_distinct_steps(&system, &Limits::default(), &|| Box::new(is_short));
-        assert_eq!(found.rejected.map(|path| path.len()), Some(4));
+        assert!(paths.iter().map(last_changes).collect::<BTreeSet<_>>() == all);
+        assert_eq!(
+            (figures.unique, figures.actions.iter().sum()),
+            (bfs.states() as u64, transitions)
+        );
+        assert!(paths.len() as u64 * 2 < transitions, "{} of {transitions}", paths.len());
+        assert!(on(3).paths == paths);
     }
 }

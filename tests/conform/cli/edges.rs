@@ -4,12 +4,13 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use klog_check::cli::model_args::in_range;
 use klog_check::{names, refusal};
 use klog_model::open::protocol::Protocol;
-use klog_model::open::search::distinct::DistinctSteps;
+use klog_model::open::search::distinct::{DistinctSteps, distinct_steps};
 use klog_model::open::search::scenario::standard;
 use klog_model::open::search::text::{self, thousands};
 use klog_model::open::search::{Limits, Observer, Statistics, search};
@@ -26,7 +27,7 @@ use super::{
     scenarios,
 };
 use crate::open::adapter;
-use crate::open::lockstep::{Difference, WalkSummary, walk_distinct_steps, walk_with_progress};
+use crate::open::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 
 const ANY: &str = "Every combination of failures";
 
@@ -67,6 +68,7 @@ pub struct Args {
     #[arg(long, requires = "fault")]
     in_both: bool,
     /// Cache each broker's result for a state and input. This is faster and skips no comparison.
+    /// Distinct steps do not need it.
     #[arg(long)]
     memo: bool,
     #[command(flatten)]
@@ -150,11 +152,11 @@ pub fn run(args: &Args) -> u8 {
     let (mut runs, mut exit) = (Vec::new(), 0);
     let all = scenarios.len();
     for (number, (name, scope)) in (1..).zip(scenarios) {
-        let label = format!("{name} ({number} of {all})");
         let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
+        let label = format!("{file} ({number} of {all})");
         let system = Arc::new(System::new(Protocol::klog_with(&faults), scope));
         let walk =
-            if args.failures.is_some() && !args.every_state { distinct_steps } else { all_edges };
+            if args.failures.is_some() && !args.every_state { distinct_edges } else { all_edges };
         let is_endless = refusal::is_endless(&system.protocol, &system.scope());
         let walked = if is_endless { Ok(None) } else { walk(name, &label, &system, args) };
         match walked {
@@ -224,20 +226,25 @@ fn all_edges(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> 
 }
 
 /// Runs one edge of each distinct step.
-fn distinct_steps(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> Walked {
-    let (label, started) = (label.to_owned(), Instant::now());
+fn distinct_edges(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> Walked {
+    let (searching, started) = (format!("{label}: finding its distinct steps"), Instant::now());
     let watch = Observer::by(move |so_far| {
-        progress::status(format!("{label}: {} states and steps", thousands(so_far.unique)));
+        progress::status(format!("{searching}, level {}", so_far.depth));
     });
     let limits = Limits { threads: args.threads.count(), watch, ..Limits::default() };
-    let (DistinctSteps { figures, steps, .. }, difference) = walk_distinct_steps(system, &limits)?;
+    let DistinctSteps { figures, paths, .. } = distinct_steps(system, &limits);
     if is_endless(&figures) {
         return Ok(None);
     }
-    if let (Some(bound), None) = (figures.bound, &difference) {
+    if let Some(bound) = figures.bound {
         let why = figures.panic.map_or(bound.name().to_owned(), |panic| panic.message);
         return Err(adapter::AdapterError::Internal(format!("the search stopped early: {why}")));
     }
+    let (steps, done) = (paths.len() as u64, AtomicU64::new(0));
+    let difference = walk_paths(system, &paths, limits.threads, &|more| {
+        let done = done.fetch_add(more as u64, Relaxed) + more as u64;
+        progress::status(format!("{label}: {} of {} steps", thousands(done), thousands(steps)));
+    })?;
     let run = Run {
         edges: Count { executed: steps, total: figures.actions.iter().sum() },
         differences: difference.is_some().into(),
@@ -323,8 +330,8 @@ fn print_totals(out: &mut impl Write, runs: &[Run]) -> io::Result<()> {
         out,
         "differences {differences} in {steps} distinct steps, {seconds:.1} s\n\
          They stand for {edges} edges from {states} model states, in {} searches.\n\
-         Edges in which the same nodes, in the same states, get the same input are one distinct step.\n\
-         Each ran once, so state of the code that no view shows was not varied; --every-state does that.",
+         Edges in which nodes in the same states get the same input are one distinct step.\n\
+         It is assumed that the code's hidden state does not matter; --every-state checks that.",
         runs.len()
     )
 }

@@ -84,7 +84,7 @@ fn the_code_agrees_with_the_model_after_any_failure() {
     assert_eq!(ran.out.matches("differences 0").count(), 6, "{}", ran.out);
     let ran = run("conform", &["edges", "--failures", "1"]);
     assert!(ran.code == Some(0) && ran.out.starts_with("differences 0 in"), "{}", ran.out);
-    assert!(ran.out.contains("was not varied"), "{}", ran.out);
+    assert!(ran.out.contains("It is assumed"), "{}", ran.out);
 }
 
 /// The exit code, and the step at which each search found a difference.

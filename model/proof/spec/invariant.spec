@@ -300,7 +300,8 @@ clause min-isr-held
     own-isr, members-are-replicas, who-took-part, removed-stay-out, committed-was-led,
     response-is-committed
 
-clause hw-is-committed "Everything below a broker's HW is committed."
+clause hw-is-committed
+  "Everything below a broker's HW is committed, or is older than an unclean election."
   all n: 0 <= hw(n) and hw(n) <= leo(n) and shown_below(log(n), hw(n), horizon(n))
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, leader-log,
     records-extend, who-took-part, replicas-stay, committed-was-led, deleted-is-committed,
@@ -316,7 +317,9 @@ clause fetch-start-is-committed "Everything below the log start in a fetch is co
   all f: not closed(f_epoch(f)) => committed_below(f_log(f), f_start(f), f_epoch(f))
   uses own-metadata, fetch-is-real, deleted-is-committed
 
-clause response-is-committed "Everything below the HW or the log start in a response is committed."
+clause response-is-committed
+  "Everything below the HW or the log start in a response is committed, or is older than an unclean
+  election."
   all r: awaited(r) => led(r_epoch(r), r_log(r))
     and committed_below(r_log(r), r_start(r), r_epoch(r))
     and (r_kind(r) = 'good' => r_start(r) <= r_hw(r) and shown_below(r_log(r), r_hw(r), r_epoch(r)))
@@ -327,7 +330,8 @@ clause unclean-has-all "After an unclean election, every log still starts at off
   unclean_epoch != no_epoch => (all n: log_start(n) = 0) and all r: r_start(r) = 0
   uses out-of-range-is-behind, response-is-real, hw-is-committed
 
-clause checkpoint-is-committed "Everything below a broker's checkpoint is committed."
+clause checkpoint-is-committed
+  "Everything below a broker's checkpoint is committed, or is older than an unclean election."
   all n: checkpoint(n) = length(saved(n)) and comparable(saved(n), log(n))
     and (up(n) => has(n, saved(n))) and shown_below(saved(n), checkpoint(n), horizon(n))
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, response-is-real,
@@ -339,7 +343,8 @@ clause delayed-is-in-log "A produce is delayed only at a leader that has its rec
   all m, e, x: delayed(m, e, x) => leads(m) and has(m, x)
   uses roles
 
-clause acknowledged-is-committed "A record that was acknowledged with acks=all is committed."
+clause acknowledged-is-committed
+  "A record that was acknowledged with acks=all is committed, or is older than an unclean election."
   all x: acknowledged(x) => was_ever_committed(x)
   uses roles, begun-once, log-matching, committed-was-led, hw-is-committed, delayed-is-in-log
 
@@ -498,7 +503,7 @@ theorem commits-agree "No two different records are committed at one offset."
 
 theorem only-commits-are-shown
   "A record that is acknowledged with acks=all, readable or deleted has been committed, unless it
-  is older than an unclean election."
+  is from an epoch before an unclean election."
   (acknowledged(X) => was_ever_committed(X))
     and all n: has(n, X) and length(X) <= max(log_start(n), rule readable(hw: hw(n), leo: leo(n)))
       => may_be_shown(X, now)

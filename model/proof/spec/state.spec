@@ -176,8 +176,8 @@ define may_commit = E != no_epoch and unclean_epoch <= E and (closed(E) => commi
     (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
 
 assumption unclean-keeps-all
-  "If a partition has an unclean election, none of its records is deleted, and the winner has
-  learned that it is a replica."
+  "If a partition has an unclean election, none of its records is deleted, not even by retention,
+  and the winner has learned that it is a replica."
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
 assumption honest-disks

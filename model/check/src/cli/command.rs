@@ -75,7 +75,7 @@ pub enum Command {
     /// Search every interleaving of a protocol, optionally with a bug or your own rule.
     #[command(after_help = RUN_EXAMPLES)]
     Run(Run),
-    /// Prove without bounds that committed records survive clean elections.
+    /// Prove without bounds that committed records survive.
     Prove(super::prove::Args),
     /// Step through a loss or a scenario in the browser.
     Explore(Explore),

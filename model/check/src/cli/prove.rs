@@ -38,8 +38,7 @@ Examples:
 /// The limits of the theorems, which are printed next to the verdict.
 const NOT_PROVED: [&str; 5] = [
     "Anything after an assumption is broken.",
-    "That a record survives an unclean election. The theorems are about the records that are \
-     committed since the latest one.",
+    "That a record survives an unclean election, even if a deposed leader commits it afterwards.",
     "That a record keeps its last copy after min ISR brokers have lost it. A stale response can \
      truncate that copy (docs/recovery.md).",
     "Progress. A rule that never commits loses nothing.",
@@ -268,7 +267,7 @@ fn proved(spec: &Spec, solver: &Solver) -> String {
     );
     format!(
         "PROVED for any number of brokers, records, deletions, reassignments and failures,\n\
-         for the records that are committed since the latest unclean election, if there is one:\n\
+         for the records that are committed in or after the epoch of any unclean election:\n\
          {theorems}\nAssumed:\n{assumed}\nNot proved:\n{open}\n{}",
         wrap("", &method)
     )

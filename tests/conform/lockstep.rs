@@ -25,7 +25,7 @@ use rayon::ThreadPoolBuilder;
 use rayon::prelude::*;
 
 use crate::open::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
-use crate::open::replay::{Failure, StaleCheck, replay};
+use crate::open::replay::{Failure, FailureKind, StaleCheck, replay};
 use crate::open::script::with_fingerprint;
 
 /// The result of a lockstep walk.
@@ -86,7 +86,7 @@ pub fn walk_with_progress(
         cluster = cluster.with_memo(Arc::clone(memo));
     }
     let (summary, path) = walk_with(system, cluster, threads, |(), edges| progress(edges));
-    let difference = path.map(|path| difference_at(system, &path)).transpose()?;
+    let difference = path.map(|path| difference_at(system, &path));
     let executions = memo.map_or(summary.executions, |memo| memo.executions());
     Ok(WalkSummary { executions, difference, ..summary })
 }
@@ -111,11 +111,7 @@ pub(crate) fn walk_paths(
     let pool =
         ThreadPoolBuilder::new().num_threads(threads).build().expect("threads can be started");
     let differing: Vec<_> = pool.install(|| paths.par_chunks(4096).filter_map(walk).collect());
-    differing
-        .iter()
-        .min_by_key(|path| path.len())
-        .map(|path| difference_at(system, path))
-        .transpose()
+    Ok(differing.iter().min_by_key(|path| path.len()).map(|path| difference_at(system, path)))
 }
 
 /// The last path that was compared, so that the next one can start where the two part.
@@ -384,12 +380,12 @@ pub(crate) fn trace_of(system: &System, path: &[Action], scenario: &str) -> Trac
 }
 
 /// Replays the path to get the details of the difference.
-fn difference_at(system: &System, path: &[Action]) -> Result<Difference, AdapterError> {
+fn difference_at(system: &System, path: &[Action]) -> Difference {
     let trace = trace_of(system, path, "edges");
-    match replay::<MemDisk>(&trace, StaleCheck::Once) {
-        Err(failure) => Ok(Difference { trace, failure }),
-        Ok(_) => {
-            Err(AdapterError::Internal("a step differs in lockstep but not in a replay".to_owned()))
-        }
-    }
+    let failure = replay::<MemDisk>(&trace, StaleCheck::Once).err().unwrap_or_else(|| {
+        let what = "model and code differ here, but a replay will pass: a trace does not record \
+            what consumers are shown, and it selects the code's rules of recovery";
+        Failure::at(path.len(), path.last().copied(), FailureKind::Hidden(what.to_owned()))
+    });
+    Difference { trace, failure }
 }

@@ -173,7 +173,7 @@ pub fn run(args: &Args) -> u8 {
             }
         }
     }
-    exit_after_output(print(&runs, args.format, exit), exit)
+    exit_after_output(print(&runs, all, args.format, exit), exit)
 }
 
 /// A result and its difference, if any. `None` means that the model's states are endless.
@@ -225,18 +225,35 @@ fn all_edges(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> 
     Ok(Some((run, difference)))
 }
 
-/// Runs one edge of each distinct step.
+/// Runs one edge of each distinct step. A fault can make the states very many, but usually differs
+/// early, so the first states are then tried alone.
 fn distinct_edges(scenario: &str, label: &str, system: &Arc<System>, args: &Args) -> Walked {
+    if !args.fault.is_empty()
+        && let early @ Some((_, Some(_))) =
+            distinct_within(Some(20_000), scenario, label, system, args)?
+    {
+        return Ok(early);
+    }
+    distinct_within(None, scenario, label, system, args)
+}
+
+fn distinct_within(
+    states: Option<u64>,
+    scenario: &str,
+    label: &str,
+    system: &System,
+    args: &Args,
+) -> Walked {
     let (searching, started) = (format!("{label}: finding its distinct steps"), Instant::now());
     let watch = Observer::by(move |so_far| {
         progress::status(format!("{searching}, level {}", so_far.depth));
     });
-    let limits = Limits { threads: args.threads.count(), watch, ..Limits::default() };
+    let limits = Limits { threads: args.threads.count(), states, watch, ..Limits::default() };
     let DistinctSteps { figures, paths, .. } = distinct_steps(system, &limits);
     if is_endless(&figures) {
         return Ok(None);
     }
-    if let Some(bound) = figures.bound {
+    if let Some(bound) = figures.bound.filter(|_| states.is_none()) {
         let why = figures.panic.map_or(bound.name().to_owned(), |panic| panic.message);
         return Err(adapter::AdapterError::Internal(format!("the search stopped early: {why}")));
     }
@@ -295,13 +312,13 @@ pub(super) fn report_difference(
     failure.exit_code()
 }
 
-fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
+fn print(runs: &[Run], asked: usize, format: Format, exit: u8) -> io::Result<()> {
     if format == Format::Json {
         return print_document(&Document { schema: "klog-conform-edges/1", runs, exit });
     }
     let mut out = io::stdout().lock();
     if runs.iter().any(|run| run.product_states.is_none()) {
-        print_totals(&mut out, runs)?;
+        print_totals(&mut out, runs, asked)?;
         return out.flush();
     }
     for run in runs {
@@ -321,7 +338,7 @@ fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
     out.flush()
 }
 
-fn print_totals(out: &mut impl Write, runs: &[Run]) -> io::Result<()> {
+fn print_totals(out: &mut impl Write, runs: &[Run], asked: usize) -> io::Result<()> {
     let sum = |count: fn(&Run) -> u64| thousands(runs.iter().map(count).sum());
     let (steps, edges) = (sum(|run| run.edges.executed), sum(|run| run.edges.total));
     let (differences, states) = (sum(|run| run.differences), sum(|run| run.model_states));
@@ -329,7 +346,7 @@ fn print_totals(out: &mut impl Write, runs: &[Run]) -> io::Result<()> {
     writeln!(
         out,
         "differences {differences} in {steps} distinct steps, {seconds:.1} s\n\
-         They stand for {edges} edges from {states} model states, in {} searches.\n\
+         They stand for {edges} edges from {states} model states, in {} of {asked} searches.\n\
          Edges in which nodes in the same states get the same input are one distinct step.\n\
          It is assumed that the code's hidden state does not matter; --every-state checks that.",
         runs.len()

@@ -96,6 +96,12 @@ fn differences(fault: &str, more: &[&str]) -> (Option<i32>, Vec<String>) {
 }
 
 #[test]
+fn a_difference_that_no_trace_shows_is_a_difference_too() {
+    let (code, lines) = differences("serve-consumer-past-hw", &[]);
+    assert!(code == Some(17) && lines.concat().contains("a replay will pass"), "{lines:?}");
+}
+
+#[test]
 fn the_distinct_steps_show_a_difference_as_all_edges_do() {
     let found = differences("truncate-to-hw", &[]);
     assert_ne!(found.0, Some(0));

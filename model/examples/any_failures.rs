@@ -2,7 +2,7 @@
 //! combination of failures catches. No scenario is chosen for any of them.
 //!
 //! ```text
-//! cargo run --example any_failures -- [faults | mutants | NAME]...    # two CPU hours for all
+//! cargo run --example any_failures -- [faults | mutants | NAME]...    # over two CPU hours for all
 //! ```
 
 use std::process::ExitCode;
@@ -73,14 +73,17 @@ fn surviving_mutants() -> Vec<(String, Protocol)> {
     Mutant::all().into_iter().filter(survives).map(with).collect()
 }
 
-/// Prints a line for each change, and returns the sentence with the totals.
+/// Prints a line for each change, and returns the sentence with the totals. The lines come in small
+/// groups, so that an interrupted run has shown what it found.
 fn count(what: &str, changes: &[(String, Protocol)]) -> String {
-    let verdicts: Vec<_> = changes.par_iter().map(|(_, protocol)| verdict(protocol)).collect();
+    let verdicts = changes.chunks(4 * rayon::current_num_threads()).flat_map(|group| {
+        group.par_iter().map(|(_, protocol)| verdict(protocol)).collect::<Vec<_>>()
+    });
     let (mut by_one, mut by_two, mut bounded) = (0, 0, 0);
-    for ((name, _), verdict) in changes.iter().zip(&verdicts) {
+    for ((name, _), verdict) in changes.iter().zip(verdicts) {
         match verdict {
             Verdict::Caught(failures, how) => {
-                *(if *failures == 1 { &mut by_one } else { &mut by_two }) += 1;
+                *(if failures == 1 { &mut by_one } else { &mut by_two }) += 1;
                 println!("{name}: {how}");
             }
             Verdict::Passes => println!("{name}: passes"),

@@ -265,7 +265,10 @@ impl Ghost {
         let own = |view: &&BrokerView| {
             view.log.get(usize::from(offset)).is_some_and(|record| record.value == value)
         };
-        let replicated = held.count_ones() >= u32::from(min_isr);
+        // Nobody can copy a deleted record, so a min ISR that rose after its commit does not apply.
+        let floor = self.floors.get(usize::from(offset)).filter(|_| offset < acker[0].log_start);
+        let needed = floor.map_or(min_isr, |floor| min_isr.min(*floor));
+        let replicated = held.count_ones() >= u32::from(needed);
         // A deleted record is not in the log, so compare the response with the committed value.
         let is_deleted = offset < acker[0].log_start && self.covers((offset, value));
         let is_other =
@@ -626,6 +629,24 @@ mod tests {
         assert!(respond(&waiting(0b11), &response(19, None)).refused_written);
         let held = healthy().ghost_after(&waiting(0), STEP, &[]).held;
         assert_eq!(held, [0, 0b11], "both hold the delayed record");
+    }
+
+    #[test]
+    fn a_deleted_record_needs_only_the_copies_of_its_commit() {
+        let is_honest = |world: &ClusterView, floor: u8| {
+            let mut world = world.clone();
+            world.brokers[0].waiting = vec![DelayedProduce { offset: 0, value: 1, epoch: 1 }];
+            (world.ghost.held, world.ghost.floors[0]) = (vec![0b01], floor);
+            let mut after = world.clone();
+            after.brokers[0].waiting.clear();
+            let response = ClientResponse { value: 1, error: 0, offset: Some(0) };
+            !world.ghost_after(&after, STEP, &[response]).dishonest
+        };
+        let mut world = healthy();
+        assert!(!is_honest(&world, 1), "the record could have been copied since");
+        world.brokers[0].log_start = 1;
+        assert!(is_honest(&world, 1));
+        assert!(!is_honest(&world, 2));
     }
 
     #[test]

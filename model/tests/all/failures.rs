@@ -109,6 +109,15 @@ fn a_trace_has_the_bounds_of_its_own_failures() {
     assert_eq!(record(&system, &path, &purpose).header.bounds, bounds);
 }
 
+#[test]
+fn the_retry_of_a_deleted_record_is_honest_after_a_replica_was_added() {
+    let bounds = Bounds { min_isr: 2, sends: 2, deletions: 1, reassignments: 2, ..cluster(1) };
+    let job = Job::new("retry", Protocol::klog(), bounds);
+    let report = run(&job, &Limits::default(), &Files::default()).unwrap();
+    let row = report.properties.iter().find(|row| row.id == "acknowledged-honestly").unwrap();
+    assert!(report.exhausted() && row.path.is_none());
+}
+
 /// Draws a protocol and a search with a few kinds of failure.
 fn drawn(seed: u64, most: u64) -> (Protocol, Scope) {
     let mut state = seed;

@@ -73,16 +73,16 @@ pub const LADDER: &[Version] = &[
     (
         "kafka-2.7",
         "ISR changes as proposals with a maximal ISR (KIP-497), truncation on fetch",
-        &[Fault::JoinWhileFenced, Fault::StaleBrokerEpochRejoins],
+        &[Fault::JoinWhileFenced, Fault::StaleBrokerEpochRejoins, Fault::HwUnderMinIsr],
     ),
     (
         "kafka-3.7",
-        "no fenced brokers (KIP-841) or stale broker epochs (KIP-903) in the ISR",
-        &[Fault::LastReplicaStanding, Fault::HwUnderMinIsr, Fault::UnfencedFetchReply],
+        "no fenced or stale brokers in the ISR (KIP-841, KIP-903), no commits below the min ISR",
+        &[Fault::LastReplicaStanding, Fault::UnfencedFetchReply],
     ),
     (
         "kafka-4.x",
-        "eligible leader replicas, no commits below the min ISR (KIP-966)",
+        "eligible leader replicas (KIP-966)",
         &[
             Fault::KeepFollowerLeoOnReElection,
             Fault::EqualPartitionEpochCancels,

@@ -57,8 +57,8 @@ pub const LADDER: [Version; 8] = [
     version(1, &[Fault::EpochLookupExact]),
     version(2, &[Fault::UnfencedFetch, Fault::ResumeEpochAfterRestart]),
     version(3, &[Fault::RevertOnLostAnswer, Fault::TruncationBeforeFetch]),
-    version(4, &[Fault::JoinWhileFenced, Fault::StaleBrokerEpochRejoins]),
-    version(5, &[Fault::LastReplicaStanding, Fault::HwUnderMinIsr, Fault::UnfencedFetchReply]),
+    version(4, &[Fault::JoinWhileFenced, Fault::StaleBrokerEpochRejoins, Fault::HwUnderMinIsr]),
+    version(5, &[Fault::LastReplicaStanding, Fault::UnfencedFetchReply]),
     version(
         6,
         &[

@@ -166,7 +166,7 @@ fn ladder() -> Vec<SuiteRun> {
         version("kafka-2.0", "zombie", CandidatesComplete, 14),
         version("kafka-2.1", "isr-race", CandidatesComplete, 6),
         version("kafka-2.7", "fenced", IsrSound, 4),
-        version("kafka-3.7", "last-replica", CommittedSurvives, 10),
+        version("kafka-3.7", "last-replica", CommittedSurvives, 12),
         version("kafka-4.x", "min-isr", CandidatesComplete, 4),
     ]
 }

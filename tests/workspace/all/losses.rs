@@ -113,9 +113,10 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
         ("kafka-0.10", &["truncate-to-hw", "resume-epoch-after-restart"][..]),
         ("kafka-0.11", &["join-isr-while-fenced", "equal-partition-epoch-cancels-pending"]),
         (
-            "kafka-3.7 --scenario last-replica",
-            &["last-replica-standing-without-elr", "hw-under-min-isr"],
+            "kafka-2.7 --scenario last-replica",
+            &["hw-under-min-isr", "last-replica-standing-without-elr"],
         ),
+        ("kafka-3.7 --scenario last-replica", &["last-replica-standing-without-elr"]),
     ] {
         let out =
             output(&format!("check run --property committed-survives --protocol {flags}"), 12);
@@ -127,7 +128,7 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
 
 #[test]
 fn a_release_is_not_blamed_for_an_unclean_election() {
-    let out = output("check run --scenario unclean --protocol kafka-3.7 --property data-loss", 0);
+    let out = output("check run --scenario unclean --protocol kafka-2.7 --property data-loss", 0);
     assert_near_end(&out, "Cause: unclean election.");
     assert_near_end(&out, "These steps also need the fault hw-under-min-isr");
 }

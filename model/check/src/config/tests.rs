@@ -151,7 +151,7 @@ fn a_degraded_partition_can_lose_what_it_has_committed_before() {
 #[test]
 fn a_degraded_partition_may_have_had_a_record_under_way() {
     let settings = Settings { unclean: true, elr: false, out_of_sync: 1 << 2, ..placed("a,b", 2) };
-    let rows = analysed(settings, "kafka-3.7", 1).rows;
+    let rows = analysed(settings, "kafka-2.7", 1).rows;
     let crash = rows.iter().find(|it| it.failures.to_string() == "crash").unwrap();
     assert!(crash.vanishes.path.is_some());
 }

@@ -24,7 +24,8 @@ pub type Member = (Node, Option<u8>);
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Message {
     /// A Fetch request: `offset` is the follower's LEO, `epoch` its current leader epoch,
-    /// `last_epoch` the latest epoch in its log (none if empty), `log_start` its log start offset.
+    /// `last_epoch` the last entry of its epoch cache, if any, and `log_start` its log start
+    /// offset.
     Fetch {
         epoch: u8,
         offset: u8,

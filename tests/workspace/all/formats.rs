@@ -405,7 +405,7 @@ fn the_trace_schema_knows_every_key_of_the_committed_traces() {
     }
     let text = read(TRACE_SCHEMA);
     let mut keys = std::collections::BTreeSet::new();
-    let others = ["tests/workspace/process-logs/", "tests/workspace/seeds/"];
+    let others = ["model/drill/", "tests/workspace/process-logs/", "tests/workspace/seeds/"];
     let is_trace = |file: &String| !others.iter().any(|folder| file.starts_with(folder));
     for file in files(".jsonl").into_iter().filter(is_trace) {
         for line in read(&file).lines() {

@@ -1,0 +1,435 @@
+//! A cluster of the model under an operator's hands.
+
+use std::collections::BTreeSet;
+
+use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::system::state::StateExt as _;
+use klog_model::open::system::{System, Walk};
+use klog_trace::open::action::Node;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::view::{ProcessState, Session};
+use klog_trace::open::{Acks, Action, World as _};
+
+use crate::drill::{BROKERS, MIN_ISR, Operation, Promise, Situation};
+
+/// After this many steps, brokers that have not come to rest are taken to be in a livelock.
+const MOST_STEPS_TO_REST: usize = 400;
+/// Some faults bump epochs forever, and an epoch must fit into a byte.
+const MOST_EPOCHS: u8 = 60;
+/// The most states that the orders of messages after one operation may have.
+const MOST_STATES: usize = 200_000;
+
+/// How a resumed broker applies the metadata that it has missed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// As one update, because it fetches the metadata log: KRaft and klog.
+    AtOnce,
+    /// Change by change, as a controller on ZooKeeper sends them.
+    OneByOne,
+    /// A drill must work either way.
+    Unknown,
+}
+
+impl Backlog {
+    pub fn of(protocol: &Protocol) -> Self {
+        let rung = |name: &str| LADDER.iter().position(|version| version.0 == name);
+        match rung(&protocol.name) {
+            None => Self::Unknown,
+            older if older < rung("kafka-3.7") => Self::OneByOne,
+            Some(_) => Self::AtOnce,
+        }
+    }
+}
+
+/// A set of brokers or of records, by number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Set(u32);
+
+impl Set {
+    pub fn has(self, member: u8) -> bool {
+        self.0 >> member & 1 == 1
+    }
+
+    fn set(&mut self, member: u8, is_in: bool) {
+        self.0 = self.0 & !(1 << member) | u32::from(is_in) << member;
+    }
+
+    fn members(self) -> impl Iterator<Item = u8> {
+        (0..32).filter(move |member| self.has(*member))
+    }
+
+    fn is_within(self, other: Self) -> bool {
+        self.0 & !other.0 == 0
+    }
+}
+
+impl FromIterator<u8> for Set {
+    fn from_iter<I: IntoIterator<Item = u8>>(members: I) -> Self {
+        Self(members.into_iter().fold(0, |set, member| set | 1 << member))
+    }
+}
+
+/// What the model's state leaves out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Outside {
+    paused: Set,
+    /// The number of writes, which is also the number of the latest record.
+    writes: u8,
+    /// The records that a leader has appended. The model numbers only these, as its values.
+    appended: Set,
+    /// The values that clients were told of.
+    acknowledged: Set,
+    read: Set,
+}
+
+/// A state to which a [`Cluster`] can return.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Moment {
+    row: Vec<u32>,
+    outside: Outside,
+}
+
+/// The brokers never come to rest, or do so in too many ways.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restless;
+
+/// Which timers can fire while the brokers run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Timers {
+    /// Whether the sessions of paused brokers expire. That of a killed broker always can.
+    pub sessions: bool,
+    /// The brokers that may write their checkpoint.
+    pub checkpoints: Set,
+}
+
+impl Timers {
+    pub fn after(operation: Operation) -> Self {
+        Self { sessions: operation == Operation::Wait, ..Self::default() }
+    }
+}
+
+pub fn system(protocol: &Protocol) -> System {
+    // A walk spends no budget, so one of each kind allows any number.
+    let bounds = Bounds {
+        brokers: BROKERS,
+        min_isr: MIN_ISR,
+        acks: vec![Acks::All],
+        moves: 1,
+        crashes: 1,
+        power_losses: 1,
+        checkpoints: 1,
+        fences: 1,
+        shutdowns: 1,
+        ..Bounds::NOTHING
+    };
+    System::new(protocol.clone(), bounds)
+}
+
+pub struct Cluster<'a> {
+    system: &'a System,
+    backlog: Backlog,
+    walk: Walk<'a>,
+    outside: Outside,
+    schedule: Schedule,
+}
+
+/// One of the fair orders in which [`Cluster::settle`] can run the brokers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Schedule {
+    pub is_reversed: bool,
+    pub skips_checkpoints: bool,
+}
+
+impl<'a> Cluster<'a> {
+    /// Starts before the write of record 1.
+    pub fn new(system: &'a System, backlog: Backlog) -> Self {
+        let walk = Walk::new(system);
+        Self { system, backlog, walk, outside: Outside::default(), schedule: Schedule::default() }
+    }
+
+    pub fn with_schedule(self, schedule: Schedule) -> Self {
+        Self { schedule, ..self }
+    }
+
+    pub fn moment(&self) -> Moment {
+        Moment { row: self.walk.row(), outside: self.outside }
+    }
+
+    pub fn go_to(&mut self, moment: &Moment) {
+        self.walk.go_to(&moment.row);
+        self.outside = moment.outside;
+    }
+
+    // ---- What the operator sees ----
+
+    pub fn situation(&self) -> Situation {
+        let image = &self.walk.here().controller().image;
+        Situation::new(image.leader, image.isr.clone(), self.acknowledged_records().collect())
+    }
+
+    pub fn is_last_write_acknowledged(&self) -> bool {
+        self.acknowledged_records().any(|record| record == self.outside.writes)
+    }
+
+    pub fn acknowledged_records(&self) -> impl Iterator<Item = u8> {
+        let Outside { appended, acknowledged, .. } = self.outside;
+        let values = (1..).zip(appended.members());
+        values.filter_map(move |(value, record)| acknowledged.has(value).then_some(record))
+    }
+
+    /// Returns the strongest promise for a record that the running leader lacks.
+    pub fn broken_promise(&self) -> Option<Promise> {
+        self.lacked_by(self.running_leader()?)
+    }
+
+    /// Returns the strongest promise for a record that a broker lacks although it could be elected.
+    /// That leaves out a broker whose disk is replaced, until it has registered again.
+    pub fn endangered_promise(&self) -> Option<Promise> {
+        let image = &self.walk.here().controller().image;
+        let candidates = image.leader.iter().chain(&image.isr).chain(&image.elr);
+        let intact = candidates.filter(|broker| self.life(**broker) != ProcessState::PowerLost);
+        intact.filter_map(|broker| self.lacked_by(*broker)).min()
+    }
+
+    fn lacked_by(&self, broker: Node) -> Option<Promise> {
+        let log = &self.walk.here().broker(broker).log;
+        let kept: Set = log.iter().map(|record| record.value).collect();
+        if !self.outside.acknowledged.is_within(kept) {
+            return Some(Promise::Acknowledged);
+        }
+        (!self.outside.read.is_within(kept)).then_some(Promise::Read)
+    }
+
+    fn life(&self, broker: Node) -> ProcessState {
+        self.walk.here().broker(broker).life
+    }
+
+    fn session(&self, broker: Node) -> Session {
+        self.walk.here().controller().image.registered(broker).state
+    }
+
+    fn runs(&self, broker: Node) -> bool {
+        self.life(broker) == ProcessState::Up && !self.outside.paused.has(broker)
+    }
+
+    fn running_leader(&self) -> Option<Node> {
+        self.walk.here().controller().image.leader.filter(|leader| self.runs(*leader))
+    }
+
+    /// Whether a paused or killed broker still has its session.
+    fn has_silent_session(&self) -> bool {
+        (1..=BROKERS).any(|broker| !self.runs(broker) && self.session(broker) != Session::Fenced)
+    }
+
+    pub fn has_killed_session(&self) -> bool {
+        let is_dead = |broker| self.life(broker) != ProcessState::Up;
+        (1..=BROKERS).any(|broker| is_dead(broker) && self.session(broker) != Session::Fenced)
+    }
+
+    fn readable(&self) -> Set {
+        let Some(leader) = self.running_leader() else { return Set::default() };
+        let state = self.walk.here();
+        let end = self.system.view(state).readable(leader);
+        state.broker(leader).log.iter().take(end.into()).map(|record| record.value).collect()
+    }
+
+    // ---- What the operator does ----
+
+    /// Whether the operation would have an effect.
+    pub fn allows(&self, operation: Operation) -> bool {
+        let image = &self.walk.here().controller().image;
+        let Outside { paused, acknowledged, read, .. } = self.outside;
+        match operation {
+            Operation::Write => self.running_leader().is_some(),
+            Operation::Read => !self.readable().is_within(Set(acknowledged.0 | read.0)),
+            Operation::Pause(broker) => self.runs(broker),
+            Operation::Resume(broker) => paused.has(broker),
+            Operation::Kill(broker) => self.life(broker) == ProcessState::Up,
+            Operation::Stop(broker) => self.runs(broker) && image.is_active(broker),
+            // A start takes too long for a silent broker's session to be sure to last.
+            Operation::Start(broker) => {
+                self.life(broker) != ProcessState::Up && !self.has_silent_session()
+            }
+            Operation::ReplaceDisk(broker) => self.life(broker) == ProcessState::Crashed,
+            Operation::Move(to) => {
+                image.leader.is_some_and(|leader| leader != to)
+                    && image.isr.contains(&to)
+                    && image.is_active(to)
+                    && self.life(to) == ProcessState::Up
+            }
+            Operation::Wait => self.has_silent_session(),
+        }
+    }
+
+    /// Carries out an operation, if it has an effect. The brokers have not reacted yet.
+    pub fn operate(&mut self, operation: Operation) {
+        self.outside.writes += u8::from(operation == Operation::Write);
+        if !self.allows(operation) {
+            return;
+        }
+        match operation {
+            Operation::Write => {
+                let broker = self.running_leader().expect("the guard");
+                let before = self.walk.here().client().produced;
+                self.take(Action::Produce { broker, acks: Acks::All });
+                let is_appended = self.walk.here().client().produced > before;
+                self.outside.appended.set(self.outside.writes, is_appended);
+            }
+            Operation::Read => self.outside.read.0 |= self.readable().0,
+            Operation::Pause(broker) => self.outside.paused.set(broker, true),
+            Operation::Resume(broker) => self.outside.paused.set(broker, false),
+            Operation::Kill(broker) => {
+                self.outside.paused.set(broker, false);
+                self.take(Action::Crash { broker });
+            }
+            Operation::Stop(broker) => self.take(Action::ShutDown { broker }),
+            Operation::Start(broker) => self.take(Action::Restart { broker }),
+            Operation::ReplaceDisk(broker) => {
+                self.take(Action::PowerLoss { broker, keep: 0 });
+                // The high watermark of a dead broker is 0, as is the checkpoint of an empty disk.
+                self.take(Action::Checkpoint { broker });
+            }
+            Operation::Move(to) => self.take(Action::Move { to }),
+            Operation::Wait => {}
+        }
+    }
+
+    // ---- What the brokers do by themselves ----
+
+    fn take(&mut self, action: Action) {
+        for response in self.walk.try_step(action).answers {
+            if response.error == 0 {
+                self.outside.acknowledged.set(response.value, true);
+            }
+        }
+        self.walk.go();
+    }
+
+    fn spontaneous(&self, timers: Timers) -> Vec<Action> {
+        let mut actions = self.walk.enabled();
+        actions.retain(|action| match *action {
+            Action::ApplyMetadata { broker, records } => {
+                let is_batch = match self.backlog {
+                    Backlog::AtOnce => usize::from(records) == self.walk.unread(broker),
+                    Backlog::OneByOne => records == 1,
+                    Backlog::Unknown => true,
+                };
+                is_batch && self.runs(broker)
+            }
+            Action::DeliverFetch { to: broker, .. }
+            | Action::DeliverFetchAnswer { to: broker, .. }
+            | Action::DeliverAlterPartitionAnswer { to: broker }
+            | Action::Verdict { broker }
+            | Action::Resend { broker }
+            | Action::Truncate { broker }
+            | Action::Stop { broker }
+            | Action::Unfence { broker } => self.runs(broker),
+            Action::DeliverAlterPartition { .. } | Action::Fence { .. } => true,
+            Action::ElectByLogs => self.outside.paused == Set::default(),
+            Action::FenceRunning { broker } => timers.sessions && !self.runs(broker),
+            Action::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
+            _ => false,
+        });
+        if self.schedule.is_reversed {
+            actions.reverse();
+        }
+        actions
+    }
+
+    fn check_epochs(&self) -> Result<(), Restless> {
+        let epoch = self.walk.here().controller().image.partition_epoch;
+        if epoch > MOST_EPOCHS { Err(Restless) } else { Ok(()) }
+    }
+
+    /// Lets every running broker write its checkpoint.
+    pub fn checkpoint(&mut self) {
+        if self.schedule.skips_checkpoints {
+            return;
+        }
+        for broker in 1..=BROKERS {
+            let view = self.walk.here().broker(broker);
+            if self.runs(broker) && view.hw != view.hw_checkpoint {
+                self.take(Action::Checkpoint { broker });
+            }
+        }
+    }
+
+    /// Runs the brokers in one fair order until they only repeat themselves. Fetches go in rounds,
+    /// after everything else. An expiry, or an election that may fail, waits for a state of rest.
+    pub fn settle(&mut self, sessions: bool) -> Result<(), Restless> {
+        let mut rounds: Vec<Vec<u32>> = Vec::new();
+        for _ in 0..MOST_STEPS_TO_REST {
+            self.check_epochs()?;
+            let mut actions = self.spontaneous(Timers { sessions, ..Timers::default() });
+            actions.retain(|next| match *next {
+                Action::Fence { broker } => sessions || self.life(broker) == ProcessState::Stopped,
+                _ => true,
+            });
+            if let Some(action) = actions.iter().find(|next| is_urgent(**next)) {
+                self.take(*action);
+                continue;
+            }
+            let row = self.walk.row();
+            if !rounds.contains(&row) {
+                rounds.push(row);
+                actions
+                    .into_iter()
+                    .filter(|next| is_fetch(*next))
+                    .for_each(|fetch| self.take(fetch));
+                continue;
+            }
+            let mut late = actions.into_iter().filter(|next| is_late(*next));
+            let changes = |action| {
+                self.take(action);
+                self.walk.row() != row
+            };
+            if !late.any(changes) {
+                return Ok(());
+            }
+        }
+        Err(Restless)
+    }
+
+    /// Whether this could be a state of rest. Every way of coming to rest passes through one.
+    pub fn may_be_at_rest(&self) -> bool {
+        !self.spontaneous(Timers::default()).into_iter().any(is_urgent)
+    }
+
+    /// Returns every state that the brokers can pass through from these, in any order of messages.
+    pub fn passages(
+        &mut self,
+        starts: BTreeSet<Moment>,
+        timers: Timers,
+    ) -> Result<BTreeSet<Moment>, Restless> {
+        let mut open: Vec<Moment> = starts.iter().cloned().collect();
+        let mut reached = starts;
+        while let Some(moment) = open.pop() {
+            self.go_to(&moment);
+            self.check_epochs()?;
+            for action in self.spontaneous(timers) {
+                self.go_to(&moment);
+                self.take(action);
+                let next = self.moment();
+                if reached.insert(next.clone()) {
+                    open.push(next);
+                }
+            }
+            if reached.len() > MOST_STATES {
+                return Err(Restless);
+            }
+        }
+        Ok(reached)
+    }
+}
+
+fn is_urgent(action: Action) -> bool {
+    !is_late(action) && !is_fetch(action)
+}
+
+fn is_late(action: Action) -> bool {
+    matches!(action, Action::Fence { .. } | Action::FenceRunning { .. } | Action::ElectByLogs)
+}
+
+fn is_fetch(action: Action) -> bool {
+    matches!(action, Action::DeliverFetch { .. })
+}

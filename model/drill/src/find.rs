@@ -1,0 +1,256 @@
+//! Finds the drills of one protocol: for each cause of a loss, the shortest list of operations that
+//! loses a record in every order of messages, and keeps it without that cause.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::system::System;
+
+use crate::cluster::{Backlog, Cluster, Schedule, system};
+use crate::drill::{Drill, Operation, Promise, Step, recovery};
+use crate::forecast::{Ending, Forecast};
+use crate::search::{Examiner, hurried, replay, search};
+
+/// A cause is given up after this many losses that depend on a race.
+const MOST_RACY: usize = 300;
+
+/// What the search of one protocol has found.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Findings {
+    /// Each has one cause, and is named after it.
+    pub drills: Vec<Drill>,
+    pub states: usize,
+    /// Losses that some order of messages or checkpoints avoids.
+    pub racy: usize,
+    /// Dangers and losses that were not examined, because their cause was given up.
+    pub unexamined: usize,
+    /// Steps that were not followed, because the brokers did not come to rest.
+    pub restless: usize,
+}
+
+/// A minimal set of faults and rules that loses a record.
+struct Cause {
+    names: Vec<String>,
+    alone: System,
+    /// The strongest promise that a drill for this cause breaks.
+    drilled: Option<Promise>,
+    racy: usize,
+}
+
+struct Finder<'a> {
+    system: &'a System,
+    backlog: Backlog,
+    causes: Vec<Cause>,
+    findings: Findings,
+}
+
+/// Prefers a longer drill to one that moves the leadership, because any system can be sent signals.
+pub fn find(protocol: &Protocol, steps: u8) -> Findings {
+    let mut findings = find_among(protocol, steps, true);
+    if findings.drills.iter().any(Drill::moves_leadership) {
+        for plain in find_among(protocol, steps, false).drills {
+            findings
+                .drills
+                .retain(|drill| drill.causes != plain.causes || drill.loses < plain.loses);
+            findings.drills.push(plain);
+        }
+    }
+    let all = findings.drills.clone();
+    findings.drills.retain(|drill| !all.iter().any(|other| supersedes(other, drill)));
+    findings
+}
+
+fn find_among(protocol: &Protocol, steps: u8, may_move: bool) -> Findings {
+    let backlog = Backlog::of(protocol);
+    let system = &system(protocol);
+    let mut finder = Finder { system, backlog, causes: Vec::new(), findings: Findings::default() };
+    let figures = search(Cluster::new(system, backlog), steps, may_move, &mut finder);
+    Findings { states: figures.states, restless: figures.restless, ..finder.findings }
+}
+
+/// Whether `drill` shows a loss as bad as that of `other` with fewer faults, or a worse one.
+fn supersedes(drill: &Drill, other: &Drill) -> bool {
+    let is_part = drill.causes[0].iter().all(|name| other.causes[0].contains(name));
+    is_part && drill.loses <= other.loses && drill != other
+}
+
+impl Cause {
+    fn covers(&self, promise: Promise) -> bool {
+        self.drilled.is_some_and(|drilled| drilled <= promise)
+    }
+
+    fn is_hopeless(&self) -> bool {
+        self.racy >= MOST_RACY
+    }
+}
+
+impl Examiner for Finder<'_> {
+    fn on_loss(&mut self, operations: &[Operation], promise: Promise) -> ControlFlow<()> {
+        self.consider(operations, promise);
+        let has_one_cause = self.system.protocol.fault_names().len() == 1;
+        let is_found = self.causes.iter().any(|cause| cause.covers(Promise::Acknowledged));
+        if has_one_cause && is_found { Break(()) } else { Continue(()) }
+    }
+
+    fn is_known(&mut self, operations: &[Operation], promise: Promise) -> bool {
+        let explains = |cause: &Cause| {
+            let ending = replay(Cluster::new(&cause.alone, self.backlog), operations);
+            ending.is_some_and(|ending| ending.endangered_promise() == Some(promise))
+        };
+        if self.causes.iter().filter(|cause| cause.covers(promise)).any(explains) {
+            return true;
+        }
+        let mut hopeless = self.causes.iter().filter(|cause| cause.is_hopeless());
+        let is_given_up = hopeless.any(explains);
+        self.findings.unexamined += usize::from(is_given_up);
+        is_given_up
+    }
+}
+
+impl Finder<'_> {
+    fn consider(&mut self, operations: &[Operation], promise: Promise) {
+        let at = self.cause_of(operations, promise);
+        if self.causes[at].covers(promise) {
+            return;
+        }
+        if self.causes[at].is_hopeless() {
+            self.findings.unexamined += 1;
+            return;
+        }
+        let operations = &self.without_idle_reads(operations, promise);
+        let operations = without_last_starts(operations);
+        let steps = (!self.is_plainly_racy(operations, promise))
+            .then(|| self.steps(operations, promise, &self.causes[at].names));
+        let cause = &mut self.causes[at];
+        let Some(steps) = steps.flatten() else {
+            cause.racy += 1;
+            self.findings.racy += 1;
+            return;
+        };
+        (cause.drilled, cause.racy) = (Some(promise), 0);
+        let (name, causes) = (name_of(&cause.names, promise), vec![cause.names.clone()]);
+        self.findings.drills.push(Drill { name, loses: promise, causes, steps });
+    }
+
+    /// Tries three other orders, which is much quicker than a forecast.
+    fn is_plainly_racy(&self, operations: &[Operation], promise: Promise) -> bool {
+        let others = [(false, true), (true, false), (true, true)];
+        others.into_iter().any(|(is_reversed, skips_checkpoints)| {
+            let schedule = Schedule { is_reversed, skips_checkpoints };
+            let cluster = Cluster::new(self.system, self.backlog).with_schedule(schedule);
+            let ending = replay(cluster, &[operations, &recovery(operations)].concat());
+            ending.and_then(|ending| ending.broken_promise()) != Some(promise)
+        })
+    }
+
+    fn without_idle_reads(&self, operations: &[Operation], promise: Promise) -> Vec<Operation> {
+        let mut needed = operations.to_vec();
+        for at in (0..needed.len()).rev().filter(|at| operations[*at] == Operation::Read) {
+            let fewer = [&needed[..at], &needed[at + 1..]].concat();
+            if self.loses(self.system, &fewer, promise) {
+                needed = fewer;
+            }
+        }
+        needed
+    }
+
+    fn loses(&self, system: &System, operations: &[Operation], promise: Promise) -> bool {
+        let ending = replay(Cluster::new(system, self.backlog), operations);
+        ending.is_some_and(|ending| ending.broken_promise() == Some(promise))
+    }
+
+    /// Returns the index of a cause that is enough for this loss, preferring one that has a drill.
+    fn cause_of(&mut self, operations: &[Operation], promise: Promise) -> usize {
+        let enough = self.causes.iter().enumerate();
+        let enough = enough.filter(|(_, cause)| self.loses(&cause.alone, operations, promise));
+        if let Some((at, _)) = enough.min_by_key(|(_, cause)| !cause.covers(promise)) {
+            return at;
+        }
+        let mut needed = self.system.protocol.based_on_klog();
+        // One removal can make another possible.
+        while let Some(fewer) = (needed.fault_names().iter().rev())
+            .map(|name| without(&needed, std::slice::from_ref(name)))
+            .find(|fewer| self.loses(&system(fewer), operations, promise))
+        {
+            needed = fewer;
+        }
+        let names = needed.fault_names();
+        self.causes.push(Cause { names, alone: system(&needed), drilled: None, racy: 0 });
+        self.causes.len() - 1
+    }
+
+    /// Returns the steps of a drill, if the operations always lose a record and klog always keeps
+    /// it.
+    fn steps(
+        &self,
+        operations: &[Operation],
+        promise: Promise,
+        cause: &[String],
+    ) -> Option<Vec<Step>> {
+        let at_once = hurried(Cluster::new(self.system, self.backlog), operations)?;
+        let forecast = |protocol: &Protocol, backlog| {
+            Forecast::of(protocol, backlog, (operations, &at_once)).ok()
+        };
+        let faulty = forecast(&self.system.protocol, self.backlog)?;
+        if !faulty.always_ends(Ending::Lost(promise)) {
+            return None;
+        }
+        let klog = forecast(&Protocol::klog(), Backlog::AtOnce)?;
+        if !klog.always_ends(Ending::Kept) {
+            return None;
+        }
+        let fixed = forecast(&without(&self.system.protocol, cause), self.backlog);
+        let fixed = fixed.filter(|fixed| fixed.always_ends(Ending::Kept));
+        let step = |(at, operation): (usize, &Operation)| {
+            let then = &faulty.situations[at];
+            let correct = [&klog].into_iter().chain(&fixed);
+            let correct: BTreeSet<_> =
+                correct.flat_map(|forecast| &forecast.situations[at]).collect();
+            let or = correct.into_iter().filter(|other| !then.iter().any(|one| one.allows(other)));
+            let or = or.cloned().collect();
+            Step {
+                operation: *operation,
+                at_once: at_once[at],
+                then: then.iter().cloned().collect(),
+                or,
+            }
+        };
+        Some(operations.iter().enumerate().map(step).collect())
+    }
+}
+
+/// Leaves the last starts to the recovery, if that begins with them. The drill then does not depend
+/// on whom a system elects while brokers are missing.
+fn without_last_starts(operations: &[Operation]) -> &[Operation] {
+    let is_start = |operation: &&Operation| matches!(operation, Operation::Start(_));
+    let starts = operations.iter().rev().take_while(is_start).count();
+    let (before, last) = operations.split_at(operations.len() - starts);
+    if recovery(before).starts_with(last) { before } else { operations }
+}
+
+/// Removes the faults and rules with these names.
+fn without(protocol: &Protocol, names: &[String]) -> Protocol {
+    let is_kept = |name: &str| names.iter().all(|removed| removed != name);
+    let mut fewer = protocol.keeping(|fault| is_kept(fault.info().name));
+    let mut rules = protocol.fault_names().split_off(protocol.faults.len()).into_iter();
+    fewer.own.retain(|_| rules.next().is_some_and(|name| is_kept(&name)));
+    fewer
+}
+
+/// Names a drill after the gap in Kafka among its faults, or else after all of them. A rule is
+/// named by the decision that it replaces.
+fn name_of(cause: &[String], promise: Promise) -> String {
+    let mut reports = cause.iter().filter_map(|name| Some(Fault::by_name(name)?.info().report));
+    if let Some(gap) = reports.find(|report| report.starts_with('X')) {
+        let gap = gap.split(',').next().unwrap_or(gap);
+        return gap.to_owned() + if promise == Promise::Read { "-read" } else { "" };
+    }
+    let word = |name: &String| {
+        let name = name.trim_start_matches("own:").trim_start_matches('(');
+        name.split(':').next().unwrap_or(name).trim().replace('_', "-")
+    };
+    cause.iter().map(word).collect::<Vec<_>>().join("+")
+}

@@ -1,0 +1,151 @@
+//! Tries one list of operations under a protocol, with every order of messages, every order of
+//! expiries, and every timing of checkpoints.
+
+use std::collections::BTreeSet;
+
+use klog_model::open::protocol::Protocol;
+use serde::Serialize;
+
+use crate::cluster::{Backlog, Cluster, Moment, Restless, Timers, system};
+use crate::drill::{Drill, Operation, Promise, Situation, recovery};
+
+/// What the model says that a drill does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Prediction {
+    Kept,
+    Lost,
+    /// The result depends on a race.
+    Either,
+    /// The cluster does not reach the drill's situation, or never takes a write again.
+    NotSetUp,
+}
+
+/// Predicts the result of a drill on a system with these rules.
+pub fn predict(drill: &Drill, protocol: &Protocol) -> Prediction {
+    let is_on_course = |at: usize, actual: &Situation| {
+        let step = &drill.steps[at];
+        step.then.iter().chain(&step.or).any(|expected| expected.allows(actual))
+    };
+    let at_once: Vec<bool> = drill.steps.iter().map(|step| step.at_once).collect();
+    let script = (&drill.operations()[..], &at_once[..]);
+    let forecast = follow(protocol, Backlog::of(protocol), script, is_on_course);
+    let endings = forecast.map(|forecast| forecast.endings).unwrap_or_default();
+    let is_lost = endings.iter().any(|ending| matches!(ending, Ending::Lost(_)));
+    match (is_lost, endings.contains(&Ending::Kept)) {
+        (true, true) => Prediction::Either,
+        (true, false) => Prediction::Lost,
+        (false, true) => Prediction::Kept,
+        (false, false) => Prediction::NotSetUp,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Ending {
+    Kept,
+    Lost(Promise),
+    /// With every broker back, a write is not acknowledged.
+    Unavailable,
+}
+
+/// Operations, and for each whether it follows at once.
+type Script<'a> = (&'a [Operation], &'a [bool]);
+
+#[derive(Debug)]
+pub(crate) struct Forecast {
+    /// What the operator can see after each operation.
+    pub situations: Vec<BTreeSet<Situation>>,
+    pub endings: BTreeSet<Ending>,
+}
+
+impl Forecast {
+    pub fn of(protocol: &Protocol, backlog: Backlog, script: Script<'_>) -> Result<Self, Restless> {
+        follow(protocol, backlog, script, |_, _| true)
+    }
+
+    pub fn always_ends(&self, ending: Ending) -> bool {
+        self.endings.iter().eq([&ending])
+    }
+}
+
+/// Writes record 1, takes the operations, brings every broker back, and writes a last record. A run
+/// is given up after an operation that leaves it off course.
+fn follow(
+    protocol: &Protocol,
+    backlog: Backlog,
+    (operations, at_once): Script<'_>,
+    is_on_course: impl Fn(usize, &Situation) -> bool,
+) -> Result<Forecast, Restless> {
+    let system = system(protocol);
+    let mut cluster = Cluster::new(&system, backlog);
+    let rest = [operations, &recovery(operations), &[Operation::Write]].concat();
+    let start = BTreeSet::from([cluster.moment()]);
+    let mut moments = advance(&mut cluster, &start, Operation::Write, &rest, false)?;
+    let mut situations = vec![BTreeSet::new(); operations.len()];
+    for (at, operation) in rest.iter().enumerate() {
+        let later = &rest[at + 1..];
+        let is_hurried = at_once.get(at + 1) == Some(&true);
+        moments = advance(&mut cluster, &moments, *operation, later, is_hurried)?;
+        let Some(seen) = situations.get_mut(at) else { continue };
+        moments.retain(|moment| {
+            cluster.go_to(moment);
+            seen.insert(cluster.situation());
+            is_on_course(at, &cluster.situation())
+        });
+    }
+    let ending = |moment: &Moment| {
+        cluster.go_to(moment);
+        if !cluster.is_last_write_acknowledged() {
+            return Ending::Unavailable;
+        }
+        cluster.broken_promise().map_or(Ending::Kept, Ending::Lost)
+    };
+    Ok(Forecast { situations, endings: moments.iter().map(ending).collect() })
+}
+
+/// Returns the states in which the operation after this one can find the cluster.
+fn advance(
+    cluster: &mut Cluster<'_>,
+    moments: &BTreeSet<Moment>,
+    operation: Operation,
+    later: &[Operation],
+    is_hurried: bool,
+) -> Result<BTreeSet<Moment>, Restless> {
+    let mut operated = BTreeSet::new();
+    let mut acknowledged = usize::MAX;
+    for moment in moments {
+        cluster.go_to(moment);
+        acknowledged = acknowledged.min(cluster.acknowledged_records().count());
+        cluster.operate(operation);
+        operated.insert(cluster.moment());
+    }
+    // A step that follows at once comes at any moment from this one on, but before any checkpoint.
+    let is_cue = |cluster: &Cluster<'_>| {
+        let is_news = cluster.acknowledged_records().count() > acknowledged;
+        is_hurried && (is_news || operation.silences())
+    };
+    let mut next = BTreeSet::new();
+    if is_hurried {
+        next = cluster.passages(operated.clone(), Timers::after(operation))?;
+        next.retain(|moment| {
+            cluster.go_to(moment);
+            is_cue(cluster)
+        });
+    }
+    // A checkpoint matters only to a broker that is killed.
+    let kills = later.iter().filter(|next| matches!(next, Operation::Kill(_)));
+    let checkpoints = kills.filter_map(|kill| kill.broker()).collect();
+    let timers = Timers { checkpoints, ..Timers::after(operation) };
+    for moment in cluster.passages(operated, timers)? {
+        cluster.go_to(&moment);
+        if !cluster.may_be_at_rest() {
+            continue;
+        }
+        cluster.settle(timers.sessions)?;
+        if !is_cue(cluster) {
+            next.insert(cluster.moment());
+        }
+    }
+    Ok(next)
+}

@@ -1,0 +1,22 @@
+//! Drills: short lists of an operator's steps that lose a record in the model, and that can be
+//! tried on a real cluster. docs/drills.md explains them.
+//!
+//! | file | job |
+//! |---|---|
+//! | `drill.rs` | the steps, and the file that stores them |
+//! | `cluster.rs` | what a step does in the model, and how the brokers run by themselves after it |
+//! | `search.rs` | tries all lists of steps, with one order of messages after each step |
+//! | `forecast.rs` | tries one list of steps, with every order of messages |
+//! | `find.rs` | turns the losses of a search into drills, each with its cause |
+//! | `catalogue.rs` | the drills of every fault and protocol together |
+
+#![expect(missing_docs, reason = "an inner crate")]
+
+pub mod catalogue;
+mod cluster;
+pub mod drill;
+pub mod find;
+pub mod forecast;
+mod search;
+
+pub use search::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS};

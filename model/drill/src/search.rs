@@ -1,0 +1,214 @@
+//! A breadth-first search over an operator's steps. After each step the brokers run in one order,
+//! so a loss is only a candidate until a forecast has tried every order.
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use crate::cluster::{Cluster, Moment, Restless};
+use crate::drill::{BROKERS, Operation, Promise};
+
+/// The default for the steps within which a drill must endanger a record: a replica that could be
+/// elected lacks it. Reads do not count as steps.
+pub const STEPS: u8 = 8;
+/// The further steps within which the drill must then lose the record.
+pub const FINISHING_STEPS: u8 = 3;
+/// The most kills, stops and moves before a record is in danger.
+pub const MOST_DISRUPTIONS: usize = 3;
+/// A drill writes in this step at the latest.
+pub const FIRST_WRITE: u8 = 3;
+/// The most writes of a drill, apart from record 1.
+pub const MOST_WRITES: u8 = 2;
+
+/// What a drill may still do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Allowance {
+    writes: u8,
+    /// With min ISR 2, the guarantee covers the loss of one disk.
+    disks: u8,
+}
+
+impl Allowance {
+    fn after(mut self, operation: Operation) -> Option<Self> {
+        match operation {
+            Operation::Write => self.writes = self.writes.checked_sub(1)?,
+            Operation::ReplaceDisk(_) => self.disks = self.disks.checked_sub(1)?,
+            _ => {}
+        }
+        Some(self)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Position {
+    moment: Moment,
+    left: Allowance,
+    /// Whether a pause or kill can still come before the next checkpoint.
+    is_hurried: bool,
+}
+
+/// The size of a search.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Figures {
+    pub states: usize,
+    /// The steps that were not followed, because the brokers did not come to rest.
+    pub restless: usize,
+}
+
+/// Takes one operation and lets the brokers run. Returns whether a pause or kill would follow at
+/// once.
+fn advance(
+    cluster: &mut Cluster<'_>,
+    operation: Operation,
+    is_hurried: bool,
+) -> Result<bool, Restless> {
+    if is_hurried && !operation.silences() {
+        cluster.checkpoint();
+    }
+    let acknowledged = cluster.acknowledged_records().count();
+    cluster.operate(operation);
+    cluster.settle(operation == Operation::Wait)?;
+    let is_news = cluster.acknowledged_records().count() > acknowledged;
+    let is_quick = matches!(operation, Operation::Write | Operation::Resume(_));
+    let is_hurried = is_quick && is_news || operation.silences() && is_hurried;
+    if !is_hurried {
+        cluster.checkpoint();
+    }
+    Ok(is_hurried)
+}
+
+/// Writes record 1.
+fn begin(cluster: &mut Cluster<'_>) -> Result<(), Restless> {
+    advance(cluster, Operation::Write, false)?;
+    cluster.checkpoint();
+    Ok(())
+}
+
+/// Takes these operations in a new cluster, as the search does.
+pub fn replay<'a>(mut cluster: Cluster<'a>, operations: &[Operation]) -> Option<Cluster<'a>> {
+    begin(&mut cluster).ok()?;
+    let mut is_hurried = false;
+    for operation in operations {
+        is_hurried = advance(&mut cluster, *operation, is_hurried).ok()?;
+    }
+    Some(cluster)
+}
+
+/// Returns for each operation whether it is a pause or kill that follows at once.
+pub fn hurried(mut cluster: Cluster<'_>, operations: &[Operation]) -> Option<Vec<bool>> {
+    begin(&mut cluster).ok()?;
+    let mut is_hurried = false;
+    let is_at_once = |operation: &Operation| {
+        let is_at_once = is_hurried && operation.silences();
+        is_hurried = advance(&mut cluster, *operation, is_hurried).ok()?;
+        Some(is_at_once)
+    };
+    operations.iter().map(is_at_once).collect()
+}
+
+/// The operations from which a search chooses. It adds a read wherever that shows something new.
+fn every_operation(may_move: bool) -> Vec<Operation> {
+    use Operation::{Kill, Move, Pause, ReplaceDisk, Resume, Start, Stop, Wait, Write};
+    let kinds = [Pause, Resume, Stop, Kill, Start, ReplaceDisk];
+    let kinds = kinds.into_iter().chain(may_move.then_some(Move as fn(_) -> _));
+    [Write, Wait].into_iter().chain(kinds.flat_map(|kind| (1..=BROKERS).map(kind))).collect()
+}
+
+/// Whether this operation can follow these within the bounds, while no record is in danger.
+fn may_prepare(done: &[Operation], next: Operation, steps: u8) -> bool {
+    use Operation::{Kill, Move, Pause, Read, ReplaceDisk, Stop, Write};
+    let number = 1 + done.iter().filter(|operation| **operation != Read).count() as u8;
+    if number == FIRST_WRITE && !done.contains(&Write) {
+        return next == Write;
+    }
+    let disrupts = |operation: &&Operation| matches!(operation, Kill(_) | Stop(_) | Move(_));
+    if done.iter().chain([&next]).filter(disrupts).count() > MOST_DISRUPTIONS {
+        return false;
+    }
+    // These take no record from a candidate, so they are of no use as the last step.
+    let is_idle = matches!(next, Pause(_) | Kill(_) | ReplaceDisk(_));
+    number + u8::from(is_idle) <= steps
+}
+
+/// Whether this operation can help to elect a broker that lacks a record.
+fn may_finish(next: Operation) -> bool {
+    !matches!(next, Operation::Write | Operation::Pause(_) | Operation::ReplaceDisk(_))
+}
+
+/// What a search reports to.
+pub trait Examiner {
+    /// Examines operations after which the leader lacks a record.
+    fn on_loss(&mut self, operations: &[Operation], promise: Promise) -> ControlFlow<()>;
+
+    /// Whether nothing new can be learned from the danger after these operations.
+    fn is_known(&mut self, operations: &[Operation], promise: Promise) -> bool;
+}
+
+/// Reports each list of operations after which the leader lacks a record, the shortest first.
+pub fn search(
+    mut cluster: Cluster<'_>,
+    steps: u8,
+    may_move: bool,
+    examiner: &mut impl Examiner,
+) -> Figures {
+    if begin(&mut cluster).is_err() {
+        return Figures { states: 0, restless: 1 };
+    }
+    let left = Allowance { writes: MOST_WRITES, disks: 1 };
+    let start = Position { moment: cluster.moment(), left, is_hurried: false };
+    #[expect(clippy::disallowed_types, reason = "the set is never iterated")]
+    let mut reached = std::collections::HashSet::from([start.clone()]);
+    // Each entry has the path to a position, and the number of its steps that were beyond `steps`.
+    let mut open = VecDeque::from([(start, Vec::new(), 0)]);
+    let (operations, mut restless) = (every_operation(may_move), 0);
+    'search: while let Some((position, path, beyond)) = open.pop_front() {
+        cluster.go_to(&position.moment);
+        let danger = cluster.endangered_promise();
+        let is_new = danger.is_some_and(|promise| !examiner.is_known(&path, promise));
+        // The danger to a record that was only read may hide one to an acknowledged record.
+        if danger == Some(Promise::Acknowledged) && !is_new {
+            continue;
+        }
+        let mut choices = operations.clone();
+        choices.retain(|next| cluster.allows(*next));
+        // Any other step would race with the end of that session.
+        if cluster.has_killed_session() {
+            choices.retain(|next| matches!(next, Operation::Kill(_) | Operation::Wait));
+        }
+        for operation in choices {
+            let is_within = beyond == 0 && may_prepare(&path, operation, steps);
+            let finishes = is_new && beyond < FINISHING_STEPS && may_finish(operation);
+            let Some(left) = position.left.after(operation).filter(|_| is_within || finishes)
+            else {
+                continue;
+            };
+            cluster.go_to(&position.moment);
+            let Ok(is_hurried) = advance(&mut cluster, operation, position.is_hurried) else {
+                restless += 1;
+                continue;
+            };
+            let mut path = [&path[..], &[operation]].concat();
+            if cluster.allows(Operation::Read) {
+                cluster.operate(Operation::Read);
+                path.push(Operation::Read);
+            }
+            let may_go_on = is_within && may_prepare(&path, Operation::Wait, steps)
+                || path.len() < FIRST_WRITE.into()
+                || cluster.endangered_promise().is_some();
+            if !may_go_on {
+                continue;
+            }
+            let next = Position { moment: cluster.moment(), left, is_hurried };
+            if !reached.insert(next.clone()) {
+                continue;
+            }
+            let promise = cluster.broken_promise();
+            if promise.is_some_and(|promise| examiner.on_loss(&path, promise).is_break()) {
+                break 'search;
+            }
+            if promise != Some(Promise::Acknowledged) {
+                open.push_back((next, path, beyond + u8::from(!is_within)));
+            }
+        }
+    }
+    Figures { states: reached.len(), restless }
+}

@@ -14,6 +14,7 @@ mod bench;
 mod compare;
 mod comparison;
 mod config;
+pub mod drill;
 mod inspect;
 mod list;
 mod mutants;
@@ -89,6 +90,7 @@ fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
         Some(Command::Run(command)) => run::run_one(&command, interrupted),
         Some(Command::Prove(command)) => prove::prove(&command),
         Some(Command::Config(command)) => config::config(&command),
+        Some(Command::Drill(command)) => drill::drill(&command),
         Some(Command::Suite(command)) => {
             run::validate_engine(&command.options)?;
             suite::custom(&command, interrupted)

@@ -81,6 +81,8 @@ pub enum Command {
     Explore(Explore),
     /// Report which failures lose records under a topic's settings, and suggest safer ones.
     Config(super::config::Args),
+    /// Find the steps with which an operator can force a loss, for `conform drill`.
+    Drill(super::drill::Args),
     /// List protocols, faults, rules, properties, actions, scenarios, traces or bug reports.
     List(List),
     /// Explain a trace: the effect of each step, and when recovery becomes impossible.

@@ -1,0 +1,234 @@
+//! `check drill`: finds the steps with which an operator can force a loss.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use klog_drill::drill::{self, Drill, Promise, Situation};
+use klog_drill::find::{Findings, find};
+use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS, catalogue};
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{LADDER, Protocol};
+use klog_model::open::search::text::{align, counted};
+use serde::Serialize;
+
+use super::args::BenchFormat as Format;
+use super::exit::{self, CommandResult};
+use super::invocation::{Invocation, quoted};
+use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, WHAT};
+use super::progress::Counter;
+use super::saving::write_atomically;
+use crate::names;
+use crate::parallel::{parallel_map, threads};
+use crate::protocol_file::SHIPPED;
+use crate::screen::wrap;
+
+const EXAMPLES: &str = "\
+Examples:
+  check drill --fault KIP-101                          # the steps that force this loss
+  check drill --protocol kafka-4.4                     # which of Kafka's gaps can be forced
+  check drill --protocol mine.json --write mine.jsonl  # for `conform drill --drills mine.jsonl`
+";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub struct Args {
+    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
+    protocol: String,
+    /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
+    #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT)]
+    faults: Vec<String>,
+    /// Replace a rule (`check list rules`) with 'NAME: EXPRESSION'; repeatable.
+    #[arg(long = "rule", value_name = "RULE", help_heading = WHAT)]
+    rules: Vec<String>,
+    /// Search every fault and every protocol, as for the built-in drills. It takes minutes.
+    #[arg(long, conflicts_with_all = ["protocol", "faults", "rules"], help_heading = WHAT)]
+    all: bool,
+    /// The steps within which a drill must endanger a record. Each takes about five times as long.
+    #[arg(long, value_name = "N", default_value_t = STEPS)]
+    #[arg(value_parser = clap::value_parser!(u8).range(3..=10))]
+    steps: u8,
+    /// Write the drills to this file.
+    #[arg(long, value_name = "FILE")]
+    write: Option<PathBuf>,
+    /// Number of threads for --all; one per core by default.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
+    threads: Option<u16>,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t = Format::Human)]
+    format: Format,
+}
+
+/// The result for one protocol or fault.
+#[derive(Serialize)]
+struct Searched {
+    name: String,
+    is_fault: bool,
+    drills: Vec<String>,
+    states: usize,
+    racy: usize,
+    unexamined: usize,
+    restless: usize,
+}
+
+pub fn drill(args: &Args) -> CommandResult {
+    let protocols = if args.all { every_protocol()? } else { vec![chosen_protocol(args)?] };
+    let (mut drills, mut searched) = (Vec::new(), Vec::new());
+    for (protocol, findings) in protocols.iter().zip(search_each(&protocols, args)) {
+        let add = |found| catalogue::add(&mut drills, found, protocol);
+        let mut names: Vec<String> = findings.drills.into_iter().map(add).collect();
+        names.dedup();
+        let added = protocol.added();
+        let is_fault = protocol.name == DEFAULT_PROTOCOL && added.len() == 1;
+        let base = (!is_fault).then(|| protocol.name.clone());
+        let name = base.into_iter().chain(added).collect::<Vec<_>>().join("+");
+        let Findings { states, racy, unexamined, restless, .. } = findings;
+        searched.push(Searched {
+            name,
+            is_fault,
+            drills: names,
+            states,
+            racy,
+            unexamined,
+            restless,
+        });
+    }
+    drills.iter_mut().for_each(catalogue::complete_causes);
+    if let Some(file) = &args.write {
+        write_atomically(file, &drill::to_text(&drills), "--write")?;
+    }
+    let text = match args.format {
+        Format::Json => document(args, &searched, &drills),
+        Format::Human if args.all => overview(&searched, &drills) + &bounds(args, &searched),
+        Format::Human => {
+            answer(&searched[0], &drills) + &bounds(args, &searched) + &next_step(args, &drills)
+        }
+    };
+    Ok((exit::OK, text))
+}
+
+fn chosen_protocol(args: &Args) -> Result<Protocol, String> {
+    let model = ModelArgs {
+        protocol: args.protocol.clone(),
+        faults: args.faults.clone(),
+        rules: args.rules.clone(),
+        ..ModelArgs::default()
+    };
+    Ok(model.resolve()?.1)
+}
+
+/// Each release and shipped file, and then each fault alone. In this order a fault shares the drill
+/// that also works on a release with that fault.
+fn every_protocol() -> Result<Vec<Protocol>, String> {
+    let faults = Fault::ALL.iter().map(|fault| Ok(Protocol::klog_with(&[*fault])));
+    let named = LADDER.iter().map(|version| version.0).chain(SHIPPED.iter().map(|file| file.0));
+    named.map(names::protocol).chain(faults).collect()
+}
+
+fn search_each(protocols: &[Protocol], args: &Args) -> Vec<Findings> {
+    let (counter, done) = (Counter::new("searches"), AtomicUsize::new(0));
+    let order: Vec<usize> = (0..protocols.len()).collect();
+    parallel_map(threads(args.threads), "drill", &order, |at| {
+        let findings = find(&protocols[at], args.steps);
+        if args.all {
+            counter.show(done.fetch_add(1, Ordering::Relaxed) + 1, protocols.len());
+        }
+        Some(findings)
+    })
+}
+
+fn answer(searched: &Searched, drills: &[Drill]) -> String {
+    let name = &searched.name;
+    if drills.is_empty() {
+        let why = "Any loss needs a race that an operator cannot force, or steps beyond the bounds";
+        return wrap("", &format!("{name} has no drill. {why}."));
+    }
+    let found = counted(drills.len() as u64, "drills");
+    let mut text = wrap("", &format!("An operator can force a loss under {name}, with {found}."));
+    for drill in drills {
+        let lost = match drill.loses {
+            Promise::Acknowledged => "an acknowledged record",
+            _ => "a record that a consumer has read",
+        };
+        let _ = write!(text, "\n{}", wrap("", &format!("{} loses {lost}:", drill.name)));
+        text += &steps(drill);
+    }
+    text
+}
+
+/// Lists the steps, each with the change that follows it.
+pub fn steps(drill: &Drill) -> String {
+    let operations = drill.operations();
+    let mut before = Situation::new(Some(1), (1..=drill::BROKERS).collect(), vec![1]);
+    let mut rows = Vec::new();
+    for (at, step) in drill.steps.iter().enumerate() {
+        let change = match &step.then[..] {
+            [only] => drill::change(&before, only),
+            _ => "who leads depends on the order of events".to_owned(),
+        };
+        rows.push([format!("{:>4}", at + 1), step.describe(&operations, at), change]);
+        before = step.then[0].clone();
+    }
+    align(&rows, &[])
+}
+
+fn overview(searched: &[Searched], drills: &[Drill]) -> String {
+    let (faults, protocols): (Vec<_>, Vec<_>) = searched.iter().partition(|one| one.is_fault);
+    let forced = faults.iter().filter(|fault| !fault.drills.is_empty()).count();
+    let racy = faults.iter().filter(|fault| fault.drills.is_empty() && fault.racy > 0).count();
+    let headline = format!(
+        "{forced} of {} faults have a drill. With {racy} more, an operator's steps lose a record \
+         only in some orders of messages. The others lose none, or need a race that an operator \
+         cannot force. `--format json` lists them.",
+        faults.len()
+    );
+    let mut rows = vec![["drill", "steps", "found under"].map(String::from)];
+    for drill in drills {
+        let finders = protocols.iter().filter(|protocol| protocol.drills.contains(&drill.name));
+        let finders: Vec<&str> = finders.map(|protocol| protocol.name.as_str()).collect();
+        rows.push([drill.name.clone(), drill.steps.len().to_string(), finders.join(", ")]);
+    }
+    wrap("", &headline) + "\n" + &align(&rows, &[1])
+}
+
+fn bounds(args: &Args, searched: &[Searched]) -> String {
+    let total = |figure: fn(&Searched) -> usize| searched.iter().map(figure).sum::<usize>() as u64;
+    let mut text = format!(
+        "Bounded: {} with three replicas and min ISR 2. A drill endangers a record within {} \
+         steps, of which at most {MOST_DISRUPTIONS} kill, stop or move, and loses it within \
+         {FINISHING_STEPS} more. It writes within its first {FIRST_WRITE} steps, at most \
+         {MOST_WRITES} times, and replaces at most one disk.",
+        counted(total(|one| one.states), "states"),
+        args.steps
+    );
+    let left_out = [
+        (total(|one| one.racy), "losses", "depend on the order of messages or checkpoints"),
+        (total(|one| one.unexamined), "dangers", "have the cause of hundreds of such losses"),
+        (total(|one| one.restless), "steps", "leave the brokers in a livelock"),
+    ];
+    for (count, noun, why) in left_out.into_iter().filter(|row| row.0 > 0) {
+        let _ = write!(text, " Left out are the {noun} that {why}: {count}.");
+    }
+    "\n".to_owned() + &wrap("", &text)
+}
+
+fn next_step(args: &Args, drills: &[Drill]) -> String {
+    match &args.write {
+        _ if drills.is_empty() => String::new(),
+        Some(file) => {
+            let conform = Invocation::current().conform;
+            format!("\n  try  {conform} drill --drills {} --system klog\n", quoted(file))
+        }
+        None => {
+            "Add --write FILE to try the steps on a real cluster with `conform drill`.\n".into()
+        }
+    }
+}
+
+fn document(args: &Args, searched: &[Searched], drills: &[Drill]) -> String {
+    let document = serde_json::json!({
+        "schema": "klog-drills/1", "steps": args.steps, "searched": searched, "drills": drills,
+    });
+    serde_json::to_string_pretty(&document).expect("plain data") + "\n"
+}

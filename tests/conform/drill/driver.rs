@@ -1,0 +1,109 @@
+//! `conform`'s side of the driver protocol.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use klog_drill::drill::BROKERS;
+use klog_trace::open::action::Node;
+
+use super::protocol::{Greeting, Request, Response, VERSION};
+use crate::open::pipe::{Pipe, shortened};
+
+/// Why an attempt cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The driver has broken the protocol, which ends the command.
+    Broken(String),
+    Declined(String),
+    /// Another attempt may do better.
+    Missed(String),
+}
+
+/// The controller's view, and what the producer was told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    pub leader: Option<Node>,
+    pub isr: Option<Vec<Node>>,
+    pub acknowledged: Vec<String>,
+}
+
+pub struct Driver {
+    pub greeting: Greeting,
+    pipe: Pipe,
+    patience: Duration,
+    written: Vec<String>,
+}
+
+impl Driver {
+    /// Starts a driver. The greeting, `create` and `start` may take five times the `patience`.
+    pub fn start(
+        command: Command,
+        patience: Duration,
+        scratch: Option<&Path>,
+    ) -> Result<Self, String> {
+        let mut pipe = Pipe::spawn(command, ("the driver", "docs/drivers.md"), scratch)?;
+        let mut greeting: Greeting = pipe.receive("its greeting", patience * 5)?;
+        if greeting.protocol != VERSION {
+            let theirs = greeting.protocol;
+            return Err(pipe.error(&format!("speaks protocol {theirs}, and conform {VERSION}")));
+        }
+        greeting.system = shortened(&greeting.system);
+        Ok(Self { greeting, pipe, patience, written: Vec::new() })
+    }
+
+    pub fn ask(&mut self, request: &Request) -> Result<Response, Obstacle> {
+        if let Request::Write { value, .. } = request {
+            self.written.push(value.clone());
+        }
+        let is_slow = matches!(request, Request::Create { .. } | Request::Start { .. });
+        let patience = self.patience * if is_slow { 5 } else { 1 };
+        let json = serde_json::to_value(request).expect("plain data");
+        let response: Response =
+            self.pipe.ask(&json.to_string(), patience).map_err(Obstacle::Broken)?;
+        let op = json["op"].as_str().unwrap_or_default();
+        match (&response.declined, &response.error) {
+            (Some(why), _) => {
+                Err(Obstacle::Declined(format!("the driver declines {op}: {}", shortened(why))))
+            }
+            (_, Some(why)) => Err(Obstacle::Missed(format!("{op} failed: {}", shortened(why)))),
+            (None, None) => Ok(response),
+        }
+    }
+
+    pub fn status(&mut self) -> Result<Status, Obstacle> {
+        let Response { leader, isr, acknowledged, .. } = self.ask(&Request::Status)?;
+        let mut brokers = leader.iter().chain(isr.iter().flatten());
+        if let Some(stranger) = brokers.find(|broker| !(1..=BROKERS).contains(*broker)) {
+            return Err(self.broken(&format!("reports broker {stranger}, not 1 to {BROKERS}")));
+        }
+        let acknowledged = self.known(acknowledged, "acknowledged", "status")?;
+        Ok(Status { leader, isr, acknowledged })
+    }
+
+    pub fn read(&mut self, broker: Node) -> Result<Vec<String>, Obstacle> {
+        let values = self.ask(&Request::Read { broker })?.values;
+        self.known(values, "values", "read")
+    }
+
+    /// Checks that a response has a list of values, and that each of them was written.
+    fn known(
+        &mut self,
+        values: Option<Vec<String>>,
+        field: &str,
+        op: &str,
+    ) -> Result<Vec<String>, Obstacle> {
+        let Some(values) = values else {
+            return Err(self.broken(&format!("responds to {op} without a list in `{field}`")));
+        };
+        if let Some(stranger) = values.iter().find(|value| !self.written.contains(value)) {
+            let value = shortened(stranger);
+            return Err(self.broken(&format!("has `{value}` in `{field}`, which nobody wrote")));
+        }
+        Ok(values)
+    }
+
+    fn broken(&mut self, problem: &str) -> Obstacle {
+        Obstacle::Broken(self.pipe.error(problem))
+    }
+}

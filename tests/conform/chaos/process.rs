@@ -23,6 +23,8 @@ use klog_trace::open::action::Node;
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use serde::{Deserialize, Serialize};
+use signal_hook::consts::SIGTERM;
+use signal_hook::iterator::Signals;
 
 use super::{FLUSHED, STEADY, json};
 
@@ -93,6 +95,18 @@ pub struct Launcher {
     pub arguments: Vec<String>,
 }
 
+impl Launcher {
+    /// Returns the command that runs a broker with this settings file.
+    pub(crate) fn command(&self, settings: &Path) -> std::process::Command {
+        let mut command = std::process::Command::new(&self.program);
+        command.args(&self.arguments).arg(settings);
+        // Disable transparent huge pages. With them, the kernel would zero about 60 MB of memory
+        // each time a broker starts.
+        command.env("MIMALLOC_ALLOW_THP", "0");
+        command
+    }
+}
+
 /// A running child, which is killed when this is dropped.
 #[derive(Debug)]
 pub(super) struct Process(Child);
@@ -114,11 +128,7 @@ impl Process {
         sender: (Node, u32),
         inbox: Sender<Letter>,
     ) -> io::Result<Self> {
-        let mut command = std::process::Command::new(&launcher.program);
-        command.args(&launcher.arguments).arg(settings);
-        // Disable transparent huge pages. With them, the kernel would zero about 60 MB of memory
-        // each time a broker starts.
-        command.env("MIMALLOC_ALLOW_THP", "0");
+        let mut command = launcher.command(settings);
         // Give the child its own process group. If this process dies while the child is paused, the
         // kernel then sends the child SIGHUP and SIGCONT, so it is not left behind.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
@@ -164,8 +174,8 @@ fn sync(file: &Path) -> io::Result<()> {
     if FAILS_FLUSH.load(SeqCst) { Err(Errno::IO.into()) } else { sync_file(file) }
 }
 
-/// Runs a broker with this settings file until it is ordered to shut down. After an error the
-/// caller must exit the process.
+/// Runs a broker with this settings file until an order or SIGTERM shuts it down. After an error
+/// the caller must exit the process.
 pub fn serve(settings: &Path) -> Result<(), String> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
@@ -175,6 +185,11 @@ pub fn serve(settings: &Path) -> Result<(), String> {
     signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())
         .map_err(|error| error.to_string())?;
     let (sender, orders) = mpsc::channel();
+    let mut terminations = Signals::new([SIGTERM]).map_err(|error| error.to_string())?;
+    let on_termination = sender.clone();
+    thread::spawn(move || {
+        terminations.forever().next().map(|_| on_termination.send(Order::ShutDown))
+    });
     thread::spawn(move || {
         for order in io::stdin().lines().map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
             let _ = sender.send(order);

@@ -1,0 +1,360 @@
+//! A driver for any system that speaks Kafka's protocol.
+//!
+//! The cluster has one more node than the drill has brokers. That node is the controller, holds no
+//! replica, and is never disturbed.
+
+#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use klog_host::os::ReservedPort;
+use klog_trace::open::action::Node;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::wire::Client;
+use super::zookeeper::ZooKeeper;
+use crate::open::drill::protocol::{Greeting, Request, Response, VERSION};
+
+pub const CONTROLLER: Node = 9;
+const ZOOKEEPER: Node = 0;
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// How a system is configured and started.
+pub trait System {
+    /// The name and release.
+    fn name(&self) -> String;
+
+    /// Whether it is older than Kafka 0.11.
+    fn is_legacy(&self) -> bool {
+        false
+    }
+
+    /// Returns the command that runs ZooKeeper, if the system needs that.
+    fn zookeeper(&self, _: &Layout) -> io::Result<Option<Command>> {
+        Ok(None)
+    }
+
+    /// Prepares a node's files, and returns the command that runs it.
+    fn node(&self, layout: &Layout, node: Node) -> io::Result<Command>;
+}
+
+/// The addresses, folders and timeouts of a cluster.
+pub struct Layout {
+    pub folder: PathBuf,
+    session_ms: u64,
+    /// Each node's port for clients, and its port for the controller.
+    ports: BTreeMap<Node, [ReservedPort; 2]>,
+}
+
+impl Layout {
+    pub fn address(&self, node: Node) -> SocketAddr {
+        self.ports[&node][0].address
+    }
+
+    pub fn controller_address(&self, node: Node) -> SocketAddr {
+        self.ports[&node][1].address
+    }
+
+    pub fn zookeeper_address(&self) -> SocketAddr {
+        self.address(ZOOKEEPER)
+    }
+
+    pub fn data(&self, node: Node) -> PathBuf {
+        self.folder.join(format!("node-{node}"))
+    }
+
+    /// The controller's session is never meant to expire.
+    pub fn session_ms(&self, node: Node) -> u64 {
+        if node == CONTROLLER { self.session_ms.max(60_000) } else { self.session_ms }
+    }
+
+    /// The settings of a node in a cluster whose only voter is the controller.
+    pub fn quorum_settings(&self, node: Node) -> String {
+        let roles = if node == CONTROLLER { "broker,controller" } else { "broker" };
+        format!(
+            "node.id={node}\n\
+             process.roles={roles}\n\
+             controller.listener.names=CONTROLLER\n\
+             controller.quorum.voters={CONTROLLER}@{}\n\
+             broker.session.timeout.ms={}\n\
+             broker.heartbeat.interval.ms={}\n",
+            self.controller_address(CONTROLLER),
+            self.session_ms,
+            (self.session_ms / 12).min(500),
+        )
+    }
+
+    /// Writes a node's settings file, with these lines after those that every system has.
+    pub fn write_settings(&self, node: Node, own: &str) -> io::Result<PathBuf> {
+        let file = self.data(node).with_extension("properties");
+        let (data, address) = (escaped(&self.data(node)), self.address(node));
+        // A paused follower must not be removed for its lag while it has its session.
+        let lag_ms = (self.session_ms * 2).max(30_000);
+        let common = format!(
+            "log.dirs={data}\n\
+             advertised.listeners=PLAINTEXT://{address}\n\
+             replica.lag.time.max.ms={lag_ms}\n\
+             auto.leader.rebalance.enable=false\n"
+        );
+        fs::write(&file, common + own)?;
+        Ok(file)
+    }
+}
+
+/// Returns a path as a value in a properties file.
+pub fn escaped(path: &Path) -> String {
+    let escape = |unit: u16| match char::from_u32(unit.into()) {
+        Some(plain) if plain.is_ascii_graphic() && plain != '\\' => plain.to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    path.to_string_lossy().encode_utf16().map(escape).collect()
+}
+
+/// Speaks the driver protocol on standard input and output, until the input ends.
+pub fn serve(system: &dyn System) -> io::Result<()> {
+    let greeting = Greeting { protocol: VERSION, system: system.name(), declines: Vec::new() };
+    print(&greeting)?;
+    let mut cluster = None;
+    for line in io::stdin().lines() {
+        let response = match (serde_json::from_str(&line?)?, &mut cluster) {
+            (Request::Create { brokers, min_isr, session_ms, folder }, _) => {
+                Cluster::new(system, brokers, session_ms, folder)
+                    .and_then(|new| cluster.insert(new).create(min_isr))
+                    .map(|()| Response::default())
+            }
+            (request, Some(cluster)) => cluster.handle(request),
+            (_, None) => Err(io::Error::other("there is no cluster")),
+        };
+        print(&response.unwrap_or_else(|error| match error.kind() {
+            io::ErrorKind::Unsupported => {
+                Response { declined: Some(error.to_string()), ..Response::default() }
+            }
+            _ => Response { error: Some(error.to_string()), ..Response::default() },
+        }))?;
+    }
+    Ok(())
+}
+
+fn print(line: &impl serde::Serialize) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", serde_json::to_string(line)?)
+}
+
+struct Cluster<'a> {
+    system: &'a dyn System,
+    layout: Layout,
+    replicas: Vec<i32>,
+    processes: BTreeMap<Node, Child>,
+    zookeeper: Option<ZooKeeper>,
+    acknowledged: Vec<String>,
+    acknowledgements: (Sender<String>, Receiver<String>),
+}
+
+impl<'a> Cluster<'a> {
+    fn new(
+        system: &'a dyn System,
+        brokers: Node,
+        session_ms: u64,
+        folder: PathBuf,
+    ) -> io::Result<Self> {
+        let reserve = |node| Ok((node, [ReservedPort::new()?, ReservedPort::new()?]));
+        let ports = (ZOOKEEPER..=brokers).chain([CONTROLLER]).map(reserve);
+        Ok(Self {
+            system,
+            layout: Layout { folder, session_ms, ports: ports.collect::<io::Result<_>>()? },
+            replicas: (1..=brokers.into()).collect(),
+            processes: BTreeMap::new(),
+            zookeeper: None,
+            acknowledged: Vec::new(),
+            acknowledgements: mpsc::channel(),
+        })
+    }
+
+    fn create(&mut self, min_isr: u8) -> io::Result<()> {
+        if let Some(command) = self.system.zookeeper(&self.layout)? {
+            self.spawn(ZOOKEEPER, command)?;
+            let zookeeper = ZooKeeper(self.layout.zookeeper_address());
+            self.await_node(ZOOKEEPER, |_| zookeeper.is_idle().is_ok())?;
+            self.zookeeper = Some(zookeeper);
+        }
+        // On ZooKeeper, the first broker becomes the controller.
+        self.launch(CONTROLLER)?;
+        self.await_joined(CONTROLLER)?;
+        let brokers = 1..=self.replicas.len() as Node;
+        brokers.clone().try_for_each(|broker| self.launch(broker))?;
+        brokers.clone().try_for_each(|broker| self.await_joined(broker))?;
+        self.client(CONTROLLER).create_topic(&self.replicas, min_isr)?;
+        let has_leader = |metadata: super::wire::Metadata| metadata.leader.is_some();
+        brokers.into_iter().try_for_each(|broker| {
+            self.await_node(broker, |cluster| {
+                cluster.client(broker).metadata().is_ok_and(has_leader)
+            })
+        })
+    }
+
+    fn handle(&mut self, request: Request) -> io::Result<Response> {
+        match request {
+            Request::Create { .. } => unreachable!("`serve` handles it"),
+            Request::Status => return self.status(),
+            Request::Read { broker } => {
+                let values = Some(self.client(broker).fetch()?);
+                return Ok(Response { values, ..Response::default() });
+            }
+            Request::Write { broker, value } => {
+                let pending = self.client(broker).produce(&value)?;
+                let acknowledge = self.acknowledgements.0.clone();
+                thread::spawn(move || pending.wait().map(|()| acknowledge.send(value)));
+            }
+            Request::Pause { broker } => self.signal(broker, Signal::STOP)?,
+            Request::Resume { broker } => self.signal(broker, Signal::CONT)?,
+            Request::Stop { broker } => self.signal(broker, Signal::TERM)?,
+            Request::Kill { broker } => {
+                self.signal(broker, Signal::KILL)?;
+                self.await_exit(broker)?;
+            }
+            Request::Start { broker } => {
+                self.await_exit(broker)?;
+                self.launch(broker)?;
+                self.await_joined(broker)?;
+            }
+            Request::ReplaceDisk { broker } => fs::remove_dir_all(self.layout.data(broker))?,
+            Request::Move { broker } => self.move_leader(broker.into())?,
+        }
+        Ok(Response::default())
+    }
+
+    // ---- Requests to the cluster ----
+
+    fn client(&self, node: Node) -> Client {
+        Client { broker: self.layout.address(node), is_legacy: self.system.is_legacy() }
+    }
+
+    fn leader_and_isr(&self) -> io::Result<(Option<i32>, Vec<i32>)> {
+        let Some(zookeeper) = self.zookeeper else {
+            return self.client(CONTROLLER).metadata().map(|known| (known.leader, known.isr));
+        };
+        let state = zookeeper.partition()?.ok_or(io::ErrorKind::NotFound)?;
+        Ok((Some(state.leader).filter(|leader| *leader >= 0), state.isr))
+    }
+
+    fn status(&mut self) -> io::Result<Response> {
+        let (leader, isr) = self.leader_and_isr()?;
+        self.acknowledged.extend(self.acknowledgements.1.try_iter());
+        Ok(Response {
+            leader: leader.map(|id| id as Node),
+            isr: Some(isr.into_iter().map(|id| id as Node).collect()),
+            acknowledged: Some(self.acknowledged.clone()),
+            ..Response::default()
+        })
+    }
+
+    /// Makes the broker the preferred leader, elects it, and restores the order for later
+    /// elections.
+    fn move_leader(&mut self, to: i32) -> io::Result<()> {
+        let mut preferred = self.replicas.clone();
+        preferred.sort_by_key(|replica| *replica != to);
+        let orders = [preferred, self.replicas.clone()];
+        let is_reordered = orders[0] != orders[1];
+        if is_reordered {
+            self.reorder(&orders[0])?;
+        }
+        match self.zookeeper {
+            Some(zookeeper) => {
+                zookeeper.elect_preferred().and_then(|()| self.await_idle(zookeeper))
+            }
+            None => self.client(CONTROLLER).elect_preferred(),
+        }?;
+        if is_reordered { self.reorder(&orders[1]) } else { Ok(()) }
+    }
+
+    fn reorder(&mut self, replicas: &[i32]) -> io::Result<()> {
+        let Some(zookeeper) = self.zookeeper else {
+            return self.client(CONTROLLER).reorder(replicas);
+        };
+        if self.leader_and_isr()?.1.len() < replicas.len() {
+            let why = "on ZooKeeper, the replicas change their order only while all are in sync";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
+        zookeeper.reorder(replicas)?;
+        self.await_idle(zookeeper)
+    }
+
+    fn await_idle(&mut self, zookeeper: ZooKeeper) -> io::Result<()> {
+        self.await_node(CONTROLLER, |_| zookeeper.is_idle().unwrap_or(false))
+    }
+
+    // ---- Processes ----
+
+    fn log(&self, node: Node) -> PathBuf {
+        self.layout.data(node).with_extension("log")
+    }
+
+    fn launch(&mut self, node: Node) -> io::Result<()> {
+        self.spawn(node, self.system.node(&self.layout, node)?)
+    }
+
+    fn spawn(&mut self, node: Node, mut command: Command) -> io::Result<()> {
+        let log = File::options().create(true).append(true).open(self.log(node))?;
+        command.current_dir(&self.layout.folder).stdin(Stdio::piped());
+        self.processes.insert(node, command.stdout(log.try_clone()?).stderr(log).spawn()?);
+        Ok(())
+    }
+
+    fn signal(&mut self, node: Node, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(self.running(node)?, signal)?)
+    }
+
+    fn running(&mut self, node: Node) -> io::Result<Pid> {
+        let process = self.processes.get_mut(&node).ok_or(io::ErrorKind::NotFound)?;
+        let Some(status) = process.try_wait()? else { return Ok(Pid::from_child(process)) };
+        let log = String::from_utf8_lossy(&fs::read(self.log(node))?).into_owned();
+        let reason = log.lines().rfind(|line| line.contains("Exception") || line.contains("Error"));
+        let reason = reason.or(log.lines().last()).unwrap_or_default();
+        Err(io::Error::other(format!("node {node} has ended ({status}): {reason}")))
+    }
+
+    fn await_joined(&mut self, node: Node) -> io::Result<()> {
+        let knows = |cluster: &Self, asked: Node| {
+            cluster.client(asked).metadata().is_ok_and(|known| known.brokers.contains(&node.into()))
+        };
+        self.await_node(node, |cluster| knows(cluster, CONTROLLER) && knows(cluster, node))
+    }
+
+    /// Waits for a condition, and fails as soon as this node's process has ended.
+    fn await_node(&mut self, node: Node, is_so: impl Fn(&Self) -> bool) -> io::Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        while !is_so(self) {
+            self.running(node)?;
+            if Instant::now() > deadline {
+                return Err(io::Error::other(format!("node {node} did not get ready in time")));
+            }
+            thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
+    }
+
+    fn await_exit(&mut self, node: Node) -> io::Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        while self.running(node).is_ok() {
+            if Instant::now() > deadline {
+                return Err(io::Error::other(format!("node {node} did not shut down in time")));
+            }
+            thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Cluster<'_> {
+    fn drop(&mut self) {
+        self.processes.values_mut().for_each(|process| drop(process.kill()));
+        self.processes.values_mut().for_each(|process| drop(process.wait()));
+    }
+}

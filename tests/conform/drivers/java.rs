@@ -1,0 +1,94 @@
+//! Finds a JDK, and fetches jars with Maven into the user's cache.
+
+use std::env;
+use std::fs::{self, File};
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use klog_trace::open::usage::print_error;
+
+/// Returns the `java` of `JAVA_HOME`, or else of `PATH`, if the system runs on it.
+pub fn find(system: &str, versions: &RangeInclusive<u32>) -> Result<PathBuf, String> {
+    let home = env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
+    let java = home.map_or_else(|| "java".into(), |home| Path::new(&home).join("bin/java"));
+    let found = match version(&java) {
+        Some(version) if versions.contains(&version) => return Ok(java),
+        Some(version) => format!("{} is version {version}", java.display()),
+        None => format!("{} does not start", java.display()),
+    };
+    let needed = match (versions.start(), versions.end()) {
+        (oldest, newest) if oldest == newest => oldest.to_string(),
+        (oldest, &u32::MAX) => format!("{oldest} or newer"),
+        (oldest, newest) => format!("{oldest} to {newest}"),
+    };
+    Err(format!("{system} needs JDK {needed}, but {found}; install one, and set JAVA_HOME to it"))
+}
+
+fn version(java: &Path) -> Option<u32> {
+    let output = Command::new(java).arg("-version").output().ok()?;
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    let quoted = text.split("version \"").nth(1)?;
+    let mut numbers =
+        quoted.strip_prefix("1.").unwrap_or(quoted).split(|c: char| !c.is_ascii_digit());
+    numbers.next()?.parse().ok()
+}
+
+/// Creates a folder in the user's cache, and locks it against other runs until the file is dropped.
+pub fn cache(name: &str) -> Result<(PathBuf, File), String> {
+    let variable = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let root = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
+    let root = root.ok_or("there is no folder for downloads; set XDG_CACHE_HOME")?;
+    let folder = root.join("kaen-log").join(name);
+    let lock = fs::create_dir_all(&folder).and_then(|()| File::create(folder.join("lock")));
+    let lock = lock.and_then(|lock| lock.lock().map(|()| lock));
+    Ok((folder.clone(), lock.map_err(|error| unwritable(&folder, &error))?))
+}
+
+pub fn unwritable(folder: &Path, error: &io::Error) -> String {
+    format!("{}: {error}; set XDG_CACHE_HOME to a writable folder", folder.display())
+}
+
+/// Returns a folder with the jars of these artifacts and their dependencies. Each artifact is a
+/// group, a name and a version.
+pub fn fetch(name: &str, artifacts: &[[&str; 3]]) -> Result<PathBuf, String> {
+    let (folder, _lock) = cache(name)?;
+    let jars = folder.join("jars");
+    if jars.is_dir() {
+        return Ok(jars);
+    }
+    print_error(&format!("conform: fetching {name} with Maven into {}", folder.display()));
+    let dependency = |[group, artifact, version]: &[&str; 3]| {
+        format!(
+            "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
+             <version>{version}</version></dependency>"
+        )
+    };
+    let dependencies: String = artifacts.iter().map(dependency).collect();
+    let pom = format!(
+        "<project><modelVersion>4.0.0</modelVersion><groupId>klog</groupId>\
+         <artifactId>drill</artifactId><version>1</version>\
+         <dependencies>{dependencies}</dependencies></project>\n"
+    );
+    fs::write(folder.join("pom.xml"), pom).map_err(|error| unwritable(&folder, &error))?;
+    let mut maven = Command::new("mvn");
+    // An old JDK in `JAVA_HOME` may be too old for Maven, or for a repository's certificate.
+    if version(Path::new("java")).is_some() {
+        maven.env_remove("JAVA_HOME");
+    }
+    maven.args(["--batch-mode", "dependency:copy-dependencies", "-DoutputDirectory=partial"]);
+    let output = maven.current_dir(&folder).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("`mvn` does not start: {error}; install Maven"))?;
+    if !output.status.success() {
+        let log = folder.join("maven.log");
+        let _ = fs::write(&log, [output.stdout, output.stderr].concat());
+        return Err(format!(
+            "Maven could not fetch {name} (see {}); check the release, and that Maven Central is \
+             reachable",
+            log.display()
+        ));
+    }
+    fs::rename(folder.join("partial"), &jars).map_err(|error| unwritable(&folder, &error))?;
+    Ok(jars)
+}

@@ -1,0 +1,27 @@
+//! klog's brokers, as children of this program.
+
+use std::io;
+use std::process::Command;
+
+use klog_trace::open::action::Node;
+
+use super::cluster::{Layout, System};
+use crate::open::chaos::Launcher;
+
+pub struct Klog {
+    pub name: String,
+    pub launcher: Launcher,
+}
+
+impl System for Klog {
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn node(&self, layout: &Layout, node: Node) -> io::Result<Command> {
+        let (clients, controller) = (layout.address(node), layout.controller_address(node));
+        let listeners = format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controller}\n");
+        let settings = layout.write_settings(node, &(layout.quorum_settings(node) + &listeners))?;
+        Ok(self.launcher.command(&settings))
+    }
+}

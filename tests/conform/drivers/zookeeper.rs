@@ -1,0 +1,77 @@
+//! The partition's state and an operator's requests, for Kafka on ZooKeeper. A broker's metadata
+//! shows a change of the ISR only seconds later, and old releases have no request for an election.
+
+use std::io;
+use std::net::SocketAddr;
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::wire::{Reader, Writer, connect};
+
+const STATE: &str = "/brokers/topics/drill/partitions/0/state";
+const REASSIGNMENT: &str = "/admin/reassign_partitions";
+const ELECTION: &str = "/admin/preferred_replica_election";
+const TIMEOUT_MS: i32 = 10_000;
+const NO_NODE: i32 = -101;
+
+#[derive(Clone, Copy, Debug)]
+pub struct ZooKeeper(pub SocketAddr);
+
+#[derive(Debug, Deserialize)]
+pub struct PartitionState {
+    pub leader: i32,
+    pub isr: Vec<i32>,
+}
+
+impl ZooKeeper {
+    pub fn partition(self) -> io::Result<Option<PartitionState>> {
+        Ok(self.get(STATE)?.map(|json| serde_json::from_slice(&json)).transpose()?)
+    }
+
+    /// Whether the controller has carried out every request.
+    pub fn is_idle(self) -> io::Result<bool> {
+        Ok(self.get(REASSIGNMENT)?.is_none() && self.get(ELECTION)?.is_none())
+    }
+
+    pub fn reorder(self, replicas: &[i32]) -> io::Result<()> {
+        let partition = json!({"topic": "drill", "partition": 0, "replicas": replicas});
+        self.create(REASSIGNMENT, &json!({"version": 1, "partitions": [partition]}).to_string())
+    }
+
+    pub fn elect_preferred(self) -> io::Result<()> {
+        let partition = json!({"topic": "drill", "partition": 0});
+        self.create(ELECTION, &json!({"version": 1, "partitions": [partition]}).to_string())
+    }
+
+    fn get(self, path: &str) -> io::Result<Option<Vec<u8>>> {
+        let no_watch = 0;
+        let request = Writer::default().i32(4).bytes(path.as_bytes()).raw(&[no_watch]);
+        self.call(&request)?.map(|mut response| response.bytes()).transpose()
+    }
+
+    fn create(self, path: &str, data: &str) -> io::Result<()> {
+        let (every_permission, persistent) = (31, 0);
+        let request = Writer::default().i32(1).bytes(path.as_bytes()).bytes(data.as_bytes());
+        let request = request.i32(1).i32(every_permission).bytes(b"world").bytes(b"anyone");
+        self.call(&request.i32(persistent)).map(drop)
+    }
+
+    /// Sends one request in a session of its own. Returns `None` if the node does not exist.
+    fn call(self, request: &Writer) -> io::Result<Option<Reader>> {
+        let mut socket = connect(self.0, TIMEOUT_MS)?;
+        Writer::default().i32(0).i64(0).i32(TIMEOUT_MS).i64(0).bytes(&[0; 16]).send(&mut socket)?;
+        Reader::receive(&mut socket)?;
+        Writer::default().i32(1).raw(&request.0).send(&mut socket)?;
+        let mut response = Reader::receive(&mut socket)?;
+        let close_session = -11;
+        Writer::default().i32(2).i32(close_session).send(&mut socket)?;
+        Reader::receive(&mut socket)?;
+        let _request_and_transaction = response.take(12)?;
+        match response.i32()? {
+            0 => Ok(Some(response)),
+            NO_NODE => Ok(None),
+            code => Err(io::Error::other(format!("ZooKeeper responds with error {code}"))),
+        }
+    }
+}

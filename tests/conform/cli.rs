@@ -7,6 +7,7 @@ mod core_set;
 mod corrupt;
 mod cover;
 mod crash_points;
+mod drill;
 mod edges;
 mod explore;
 mod help;
@@ -40,6 +41,8 @@ use crate::open::files;
 
 /// Exit code for a usage error or unreadable input.
 pub const USAGE: u8 = 2;
+/// Exit code when no drill loses a record, but one could not be set up.
+const NOT_SET_UP: u8 = 3;
 /// Exit code when a generated file is out of date, or a check misses a deliberate error.
 const UNEXPECTED: u8 = 16;
 /// Exit code when the model and the implementation differ, or clients see an anomaly.
@@ -67,6 +70,12 @@ enum Command {
     /// Replay traces on the implementation, comparing its state after every step.
     #[command(after_help = help::REPLAY)]
     Replay(replay::Args),
+    /// Try the model's ways of losing a record on klog, Kafka, Fluss or your own system.
+    #[command(after_help = help::DRILL)]
+    Drill(drill::Args),
+    /// Serve as the driver of a built-in system for `conform drill`.
+    #[command(hide = true)]
+    Driver(drill::BuiltIn),
     /// Compare the model and the implementation on every transition of a scenario.
     #[command(after_help = help::EDGES)]
     Edges(edges::Args),
@@ -145,9 +154,12 @@ pub fn main() -> ExitCode {
 /// Runs the command and returns the exit code.
 fn run(args: &Args) -> u8 {
     match args.command {
-        // These commands need no progress reports: `explore` and `chaos-broker` serve until they
-        // are killed, and `results` runs commands that report their own progress.
-        Command::Explore(_) | Command::ChaosBroker(_) | Command::Results(_) => dispatch(args),
+        // These commands need no progress reports: the first three serve until they are ended, and
+        // `results` runs commands that report their own progress.
+        Command::Explore(_)
+        | Command::ChaosBroker(_)
+        | Command::Driver(_)
+        | Command::Results(_) => dispatch(args),
         _ => progress::during(|| dispatch(args)),
     }
 }
@@ -155,6 +167,8 @@ fn run(args: &Args) -> u8 {
 fn dispatch(args: &Args) -> u8 {
     match &args.command {
         Command::Replay(args) => replay::run(args),
+        Command::Drill(args) => drill::run(args),
+        Command::Driver(args) => drill::serve(args),
         Command::Edges(args) => edges::run(args),
         Command::CrashPoints(args) => crash_points::run(args),
         Command::Cover(args) => cover::run(args),

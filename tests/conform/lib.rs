@@ -38,6 +38,8 @@ pub mod open {
     pub mod corrupt;
     pub mod cover;
     pub mod crash_points;
+    pub(crate) mod drill;
+    pub(crate) mod drivers;
     pub mod exempt;
     pub mod explore;
     pub mod files;
@@ -50,6 +52,7 @@ pub mod open {
     pub mod mutants;
     pub mod nearest;
     pub mod own;
+    pub(crate) mod pipe;
     pub mod replay;
     pub mod rng;
     pub mod script;

@@ -5,12 +5,14 @@ The command `mutants`, which puts bugs into the code, needs a build with `--feat
 
 Examples:
   conform replay         replay the model's traces on the real code
+  conform drill --list   the losses that it can try on any real system
   conform explore        compare model and code in the browser
   conform replay --help  show a command's flags and examples
 
 Exit codes:
   0   every check passed
   2   usage error or unreadable input
+  3   no drill loses a record, but one could not be set up
   16  the core set or a figure is out of date, or an altered trace passes for no known reason
   17  the model and the implementation differ, or clients of the implementation see an anomaly
   18  a trace does not replay (a step is not enabled, or a predicted divergence is missing),
@@ -24,7 +26,17 @@ Examples:
   conform replay                                      replay every committed trace
   conform replay traces/conform --verbose             replay a folder, with a row for each trace
   conform replay x.jsonl --disk memory                replay one trace, in memory only
+  conform replay --exec 'python3 replica.py'          replay on a replica in any language
   conform replay --format json                        print the results as JSON
+";
+
+pub const DRILL: &str = "\
+Exits with 17 if a record is lost, and otherwise with 3 if a drill could not be set up.
+
+Examples:
+  conform drill --list                                   the drills, step by step
+  conform drill KIP-101 --system kafka --release 0.10.2  one drill, on stock brokers
+  conform drill --driver ./my-driver --junit drills.xml  every drill, on your own system
 ";
 
 pub const EDGES: &str = "\

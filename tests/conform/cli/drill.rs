@@ -1,0 +1,270 @@
+//! `conform drill`: runs the model's drills on a real cluster.
+
+mod report;
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use clap::{ValueEnum, value_parser};
+use klog_check::names;
+use klog_check::protocol_file::read_json;
+use klog_drill::catalogue;
+use klog_drill::drill::{self, Drill};
+use klog_drill::forecast::{Prediction, predict};
+use klog_model::open::protocol::Protocol;
+
+use super::{INTERNAL, complain, exit_after_output, print_text, progress};
+use crate::open::chaos::Launcher;
+use crate::open::drill::driver::Driver;
+use crate::open::drill::protocol::schema;
+use crate::open::drill::trial::Plan;
+use crate::open::drivers::kafka::{Kafka, Release};
+use crate::open::drivers::klog::Klog;
+use crate::open::drivers::{cluster, fluss};
+use crate::open::pipe::shell;
+use report::{Report, Row};
+
+/// Longer than a parked fetch and the backoff after a failed one, with Kafka's defaults.
+const PACE_MS: u64 = 1500;
+
+const ATTEMPTS: &str = "Attempts";
+const OUTPUT: &str = "Output";
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The drills to run [default: all].
+    #[arg(value_name = "DRILL")]
+    names: Vec<String>,
+    #[command(flatten)]
+    built_in: BuiltIn,
+    /// Run your own system through this shell command; see docs/drivers.md.
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["system", "release"])]
+    driver: Option<String>,
+    /// Show what the model of this protocol or protocol file predicts [default: the system's own].
+    #[arg(long, value_name = "NAME")]
+    protocol: Option<String>,
+    /// Take the drills from this file of `check drill --write` [default: the built-in ones].
+    #[arg(long, value_name = "FILE")]
+    drills: Option<PathBuf>,
+    /// List the drills and their steps, and run nothing.
+    #[arg(long, help_heading = OUTPUT)]
+    list: bool,
+    /// Print the JSON schema of the driver protocol, and run nothing.
+    #[arg(long, exclusive = true, help_heading = OUTPUT)]
+    schema: bool,
+    /// Run a drill that loses a record this many times in all.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = value_parser!(u8).range(1..=100), help_heading = ATTEMPTS)]
+    repeat: u8,
+    /// Give a drill up after this many attempts that did not reach its situation.
+    #[arg(long, value_name = "N", default_value_t = 3)]
+    #[arg(value_parser = value_parser!(u8).range(1..=100), help_heading = ATTEMPTS)]
+    attempts: u8,
+    /// How long the brokers run undisturbed after each step. Sessions and waits grow with it.
+    #[arg(long, value_name = "MS", default_value_t = PACE_MS)]
+    #[arg(value_parser = value_parser!(u64).range(1..=600_000), help_heading = ATTEMPTS)]
+    pace_ms: u64,
+    /// How long a driver may take to respond; five times that to greet, create or start.
+    #[arg(long, value_name = "S", default_value_t = 60)]
+    #[arg(value_parser = value_parser!(u64).range(1..=86_400), help_heading = ATTEMPTS)]
+    timeout_seconds: u64,
+    /// Keep each cluster's files and logs in this folder.
+    #[arg(long, value_name = "FOLDER", help_heading = OUTPUT)]
+    keep: Option<PathBuf>,
+    /// Also write the results to this file as JUnit XML.
+    #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
+    junit: Option<PathBuf>,
+    /// The output format.
+    #[arg(long, default_value = "human", help_heading = OUTPUT)]
+    format: super::Format,
+    /// Print the steps of every attempt, not only those of the first loss.
+    #[arg(long, short, help_heading = OUTPUT)]
+    verbose: bool,
+}
+
+/// The arguments that choose a built-in system. They are also those of `conform driver`, the hidden
+/// command that is the driver of klog and of Kafka.
+#[derive(Debug, clap::Args)]
+pub struct BuiltIn {
+    /// Run a built-in system. Kafka and Fluss need a JDK, and are fetched with Maven.
+    #[arg(long)]
+    system: Option<System>,
+    /// The release of Kafka, from 0.10.2 to 4.4 [default: 4.4].
+    #[arg(long, value_name = "VERSION", value_parser = Release::parse)]
+    release: Option<Release>,
+    /// Plant this fault in klog (`check list faults`); repeatable.
+    #[cfg_attr(feature = "mutants", arg(long, value_name = "NAME"))]
+    #[cfg_attr(not(feature = "mutants"), arg(skip))]
+    mutant: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum System {
+    Klog,
+    Kafka,
+    Fluss,
+}
+
+impl BuiltIn {
+    fn mutant_flags(&self) -> Vec<String> {
+        self.mutant.iter().flat_map(|name| ["--mutant".to_owned(), name.clone()]).collect()
+    }
+
+    fn release(&self) -> Release {
+        self.release.clone().unwrap_or_else(Release::latest)
+    }
+
+    /// The name of the system's model.
+    fn protocol(&self) -> Option<String> {
+        Some(match self.system? {
+            System::Klog => [&["klog".to_owned()], &self.mutant[..]].concat().join("+"),
+            System::Kafka => format!("kafka-{}", self.release().number()),
+            System::Fluss => "fluss-0.9".to_owned(),
+        })
+    }
+
+    /// Fetches what the system needs, and returns the command line of its driver.
+    fn prepare(&self, system: System) -> Result<Vec<OsString>, String> {
+        if self.release.is_some() && system != System::Kafka {
+            return Err("--release is for --system kafka; leave it out".into());
+        }
+        if !self.mutant.is_empty() && system != System::Klog {
+            return Err("--mutant is for --system klog; leave it out".into());
+        }
+        let flags = match system {
+            System::Fluss => return Ok(vec!["sh".into(), fluss::prepare()?.into()]),
+            System::Kafka => {
+                Kafka::prepare(self.release())?;
+                vec!["kafka".to_owned(), "--release".to_owned(), self.release().number()]
+            }
+            System::Klog => {
+                #[cfg(feature = "mutants")]
+                crate::open::mutants::switches(&super::faults(&self.mutant)?)?;
+                [vec!["klog".to_owned()], self.mutant_flags()].concat()
+            }
+        };
+        let words = [this_program()?.into(), "driver".into(), "--system".into()];
+        Ok(words.into_iter().chain(flags.into_iter().map(OsString::from)).collect())
+    }
+}
+
+fn this_program() -> Result<PathBuf, String> {
+    std::env::current_exe().map_err(|error| format!("conform cannot find itself: {error}"))
+}
+
+/// Runs `conform driver`.
+pub fn serve(args: &BuiltIn) -> u8 {
+    let served = || match args.system {
+        Some(System::Klog) => {
+            let arguments = [vec!["chaos-broker".to_owned()], args.mutant_flags()].concat();
+            let launcher = Launcher { program: this_program()?, arguments };
+            Ok(cluster::serve(&Klog { name: args.protocol().unwrap_or_default(), launcher }))
+        }
+        Some(System::Kafka) => Ok(cluster::serve(&Kafka::prepare(args.release())?)),
+        _ => Err("give --system klog or --system kafka".to_owned()),
+    };
+    match served() {
+        Ok(Ok(())) => 0,
+        Ok(Err(error)) => complain(&format!("conform: the driver failed: {error}")).max(INTERNAL),
+        Err(error) => complain(&format!("conform: {error}")),
+    }
+}
+
+pub fn run(args: &Args) -> u8 {
+    if args.schema {
+        return exit_after_output(print_text(&schema()), 0);
+    }
+    let result = chosen_drills(args).and_then(|drills| {
+        if args.list { Ok((report::list(&drills), 0)) } else { run_all(args, &drills) }
+    });
+    match result {
+        Ok((text, exit)) => exit_after_output(print_text(&text), exit),
+        Err(error) => complain(&format!("conform: {error}")),
+    }
+}
+
+fn chosen_drills(args: &Args) -> Result<Vec<Drill>, String> {
+    let drills = match &args.drills {
+        Some(file) => drill::parse(&read_json(file, "drills", "`check drill --write`")?)
+            .map_err(|error| format!("{}: {error}", file.display()))?,
+        None => catalogue::stored(),
+    };
+    if drills.is_empty() {
+        return Err("the file has no drills; leave --drills out for the built-in ones".into());
+    }
+    if args.names.is_empty() {
+        return Ok(drills);
+    }
+    let find = |typed: &String| {
+        // A fault, under any of its names, stands for the shortest drill that it explains.
+        let fault = names::fault(typed).ok().map(|fault| vec![fault.info().name.to_owned()]);
+        let explained =
+            drills.iter().filter(|drill| fault.iter().any(|one| drill.causes.contains(one)));
+        let named = drills.iter().find(|drill| drill.name.eq_ignore_ascii_case(typed));
+        named.or(explained.min_by_key(|drill| drill.steps.len())).cloned().ok_or_else(|| {
+            format!("there is no drill `{}`; see `conform drill --list`", names::shown(typed))
+        })
+    };
+    args.names.iter().map(find).collect()
+}
+
+fn run_all(args: &Args, drills: &[Drill]) -> Result<(String, u8), String> {
+    let protocol = args.protocol.clone().or_else(|| args.built_in.protocol());
+    let protocol = protocol.map(|name| names::protocol_or_file(&name, Path::new("")));
+    let protocol: Option<Protocol> = protocol.transpose()?;
+    let driver: Box<dyn Fn() -> Command> = match (&args.driver, args.built_in.system) {
+        (Some(line), _) => Box::new(|| shell(line)),
+        (None, Some(system)) => {
+            let words = args.built_in.prepare(system)?;
+            Box::new(move || {
+                let mut command = Command::new(&words[0]);
+                command.args(&words[1..]);
+                command
+            })
+        }
+        (None, None) => return Err("name a --system, or give the --driver of your own".into()),
+    };
+    let mut report = Report::new(args, drills, protocol.as_ref());
+    let write_junit = |report: &Report<'_>| {
+        let Some(file) = &args.junit else { return Ok(()) };
+        let refusal = |why: &str| format!("{}: {why}; change --junit", file.display());
+        let is_input = |drills: &PathBuf| drills.canonicalize().ok() == file.canonicalize().ok();
+        if args.drills.as_ref().is_some_and(is_input) {
+            return Err(refusal("this file has the drills"));
+        }
+        fs::write(file, report.junit()).map_err(|error| refusal(&error.to_string()))
+    };
+    write_junit(&report)?;
+    let patience = Duration::from_secs(args.timeout_seconds);
+    progress::status("starting the driver".into());
+    let greeting = Driver::start(driver(), patience, None)?.greeting;
+    report.system = greeting.system;
+    let plan = Plan {
+        driver: &*driver,
+        patience,
+        pace: Duration::from_millis(args.pace_ms),
+        attempts: args.attempts,
+        repeats: args.repeat,
+        keep: args.keep.as_deref(),
+    };
+    for (number, drill) in (1..).zip(drills) {
+        let place = format!("drill {number} of {} ({})", drills.len(), drill.name);
+        let progress = |what: &str| progress::status(format!("{place}, {what}"));
+        let prediction = protocol.as_ref().map(|protocol| predict(drill, protocol));
+        let is_loss_predicted = prediction == Some(Prediction::Lost);
+        match plan.run(drill, &greeting.declines, is_loss_predicted, &progress) {
+            Ok(trial) => report.add(Row { drill, trial, prediction }),
+            Err(error) if number == 1 => return Err(error),
+            // The verdicts so far are still printed.
+            Err(error) => {
+                complain(&format!("conform: {error}"));
+                break;
+            }
+        }
+        write_junit(&report)?;
+    }
+    Ok((report.text(), report.exit()))
+}

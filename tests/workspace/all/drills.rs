@@ -1,0 +1,239 @@
+//! The drills: what `check drill` finds, and how `conform drill` judges what a driver tells it.
+
+#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
+
+use klog_check::names;
+use klog_drill::catalogue;
+use klog_drill::forecast::{Prediction, predict};
+use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
+
+use crate::support::{CommandResult, binary, golden, run, run_in, unwrapped};
+
+// ---- The search ----
+
+#[test]
+#[ignore = "slow"]
+fn the_stored_drills_are_what_the_search_finds() {
+    let folder = tempdir().unwrap();
+    let ran = run_in(folder.path(), "check", &["drill", "--all", "--write", "drills.jsonl"]);
+    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    golden(catalogue::PATH, &fs::read_to_string(folder.path().join("drills.jsonl")).unwrap());
+}
+
+#[test]
+fn klog_keeps_every_record_in_every_stored_drill() {
+    let klog = names::protocol("klog").unwrap();
+    for drill in catalogue::stored() {
+        assert_eq!(predict(&drill, &klog), Prediction::Kept, "{}", drill.name);
+    }
+}
+
+#[test]
+fn the_models_of_releases_lose_records_where_the_releases_do() {
+    let drills = catalogue::stored();
+    for (name, protocol, expected) in [
+        ("truncate-to-hw", "kafka-0.10.2", Prediction::Lost),
+        ("truncate-to-hw", "kafka-0.11", Prediction::Kept),
+        ("truncate-without-leader", "fluss-0.9", Prediction::Lost),
+        ("truncate-without-leader", "kafka-4.4", Prediction::Kept),
+        ("X1", "kafka-4.4", Prediction::Lost),
+    ] {
+        let drill = drills.iter().find(|drill| drill.name == name).expect(name);
+        let protocol = names::protocol(protocol).unwrap();
+        assert_eq!(predict(drill, &protocol), expected, "{name} under {}", protocol.name);
+    }
+}
+
+#[test]
+fn a_search_prints_its_drill_or_says_that_it_is_bounded() {
+    let ran = run("check", &["drill", "--fault", "acknowledge-on-append", "--steps", "3"]);
+    assert!(ran.out.starts_with("An operator can force a loss"), "{}{}", ran.out, ran.err);
+    assert!(ran.out.contains("pause b2, which keeps its session"), "{}", ran.out);
+    let ran = run("check", &["drill", "--steps", "4"]);
+    assert!(
+        ran.out.starts_with("klog has no drill") && ran.out.contains("Bounded:"),
+        "{}",
+        ran.out
+    );
+}
+
+// ---- The verdicts ----
+
+/// A system that elects `$ELECTS` when a broker stops, and whose log keeps the values in `$KEEPS`.
+const DRIVER: &str = r#"
+echo '{"protocol":1,"system":"toy <&>"}'
+sleep 600 >/dev/null 2>&1 &
+echo $! >>helpers
+leader=1 acknowledged= values=
+while read -r line; do
+  case $line in
+    *'"op":"status"'*) echo "{\"leader\":$leader,\"acknowledged\":[${acknowledged#,}]}" ;;
+    *'"op":"read"'*) echo "{\"values\":[${values#,}]}" ;;
+    *'"op":"write"'*)
+      value=${line##*:} value=${value%?}
+      acknowledged=$acknowledged,$value
+      case $value in $KEEPS) values=$values,$value ;; esac
+      echo '{}' ;;
+    *'"op":"stop"'*) leader=$ELECTS; echo "${ON_STOP:-{\}}" ;;
+    *) echo '{}' ;;
+  esac
+done
+"#;
+
+/// Writes the toy driver, and a drill that takes these steps before b1 stops and b2 must lead.
+fn toy(before: &[Value]) -> TempDir {
+    let step = |operation: &Value, leader| {
+        let situation = json!({"leader": leader, "isr": [], "acknowledged": [1]});
+        json!({"do": operation, "then": [situation]})
+    };
+    let steps = before.iter().map(|operation| step(operation, 1));
+    let steps: Vec<_> = steps.chain([step(&json!({"stop": 1}), 2)]).collect();
+    let drill =
+        json!({"name": "toy", "loses": "acknowledged", "causes": [["why"]], "steps": steps});
+    let folder = tempdir().unwrap();
+    let header = r#"{"format":"klog-drills","version":1}"#;
+    fs::write(folder.path().join("toy.jsonl"), format!("{header}\n{drill}\n")).unwrap();
+    fs::write(folder.path().join("toy.sh"), DRIVER).unwrap();
+    folder
+}
+
+fn drill(folder: &TempDir, driver: &str, flags: &[&str]) -> CommandResult {
+    let words = ["drill", "--drills", "toy.jsonl", "--pace-ms", "10", "--driver", driver];
+    let ran = run_in(folder.path(), "conform", &[&words, flags].concat());
+    assert_helpers_end(folder.path());
+    ran
+}
+
+fn assert_helpers_end(folder: &Path) {
+    let runs = |pid: &str| {
+        let state = Command::new("ps").args(["-o", "stat=", "-p", pid]).output().unwrap().stdout;
+        !state.is_empty() && !state.contains(&b'Z')
+    };
+    for pid in fs::read_to_string(folder.join("helpers")).unwrap_or_default().lines() {
+        let still_runs = |_| {
+            runs(pid) && {
+                sleep(Duration::from_millis(100));
+                true
+            }
+        };
+        assert!(!(0..150).all(still_runs), "process {pid} is left behind");
+    }
+}
+
+fn attempts(folder: &TempDir, driver: &str) -> (Option<i32>, Vec<String>) {
+    let ran = drill(folder, driver, &["--format", "json"]);
+    let report: Value = serde_json::from_str(&ran.out).expect(&ran.err);
+    let attempts = report["drills"][0]["attempts"].as_array().unwrap().iter();
+    (ran.code, attempts.map(|attempt| attempt["result"].as_str().unwrap().to_owned()).collect())
+}
+
+#[test]
+fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
+    let folder = toy(&[json!("write")]);
+    let driver = "ELECTS=2 KEEPS='*[13]?' sh toy.sh";
+    let ran = drill(&folder, driver, &["--repeat", "2", "--junit", "toy.xml"]);
+    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
+    for part in [
+        "toy <&> LOSES a record in 1 of 1 drill",
+        "LOST in 2 of 2",
+        "r2 was acknowledged, and is gone",
+        "s stop b1 b2 leads",
+        "it has r1, r3 suspect why",
+        r"drill toy --driver 'ELECTS=2 KEEPS='\''*[13]?'\'' sh toy.sh' --drills toy.jsonl",
+    ] {
+        assert!(unwrapped(&ran.out).contains(part), "no {part:?} in {}", ran.out);
+    }
+    let xml = fs::read_to_string(folder.path().join("toy.xml")).unwrap();
+    let xml = roxmltree::Document::parse(&xml).unwrap();
+    assert_eq!(xml.root_element().attribute("name"), Some("toy <&>"));
+    assert_eq!(xml.descendants().filter(|node| node.has_tag_name("failure")).count(), 1);
+}
+
+#[test]
+fn a_missed_situation_is_tried_again_and_never_counts_as_kept() {
+    let folder = toy(&[]);
+    assert_eq!(attempts(&folder, "ELECTS=2 KEEPS='*' sh toy.sh"), (Some(0), vec!["kept".into()]));
+    let missed = vec!["not-set-up".to_owned(); 3];
+    assert_eq!(attempts(&folder, "ELECTS=1 KEEPS='*' sh toy.sh"), (Some(3), missed));
+    let lost = attempts(&folder, "ELECTS=1 KEEPS='*2?' sh toy.sh");
+    assert_eq!(lost, (Some(17), vec!["lost".into()]), "a loss counts wherever it happens");
+}
+
+#[test]
+fn a_system_may_elect_the_other_follower() {
+    let driver = "ELECTS=3 KEEPS='*' sh toy.sh";
+    assert_eq!(attempts(&toy(&[]), driver).1, ["kept"], "the followers are still alike");
+    let told_apart = toy(&[json!({"pause": 2})]);
+    assert_eq!(attempts(&told_apart, driver).1, ["not-set-up", "kept"]);
+}
+
+#[test]
+fn a_declined_step_is_not_tried_again() {
+    let driver = r#"ON_STOP='{"declined":"no signals"}' ELECTS=2 KEEPS='*' sh toy.sh"#;
+    assert_eq!(attempts(&toy(&[]), driver), (Some(3), vec!["not-set-up".into()]));
+    let ran = drill(&toy(&[]), r#"echo '{"protocol":1,"system":"s","declines":["stop"]}'"#, &[]);
+    assert!(ran.out.contains("could not be set up: the driver declines stop."), "{}", ran.out);
+}
+
+#[test]
+fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
+    let greets = |rest: &str| format!(r#"echo '{{"protocol":1,"system":"s"}}'; {rest}"#);
+    let responds = |line: &str| greets(&format!("while read -r line; do echo '{line}'; done"));
+    for (driver, part) in [
+        ("exit 7".to_owned(), "ended (exit status: 7) before its greeting"),
+        ("echo Starting up".to_owned(), "printed `Starting up` as its greeting"),
+        (r#"echo '{"protocol":2,"system":"s"}'"#.to_owned(), "speaks protocol 2"),
+        (greets("read -r line || exit; sleep 600 & echo $! >>helpers; wait"), "within 5 s"),
+        (greets("read -r line; exit 1"), "before its response to {"),
+        (responds(r#"{"leder":1}"#), "unknown field `leder`"),
+        (responds("{}"), "without a list in `acknowledged`"),
+        (responds(r#"{"leader":0,"acknowledged":[]}"#), "reports broker 0"),
+        (responds(r#"{"leader":1,"acknowledged":["x"]}"#), "which nobody wrote"),
+        ("tr -d '\\n' </dev/zero".to_owned(), "more than 1 MiB"),
+    ] {
+        let ran = drill(&toy(&[]), &driver, &["--timeout-seconds", "1"]);
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{driver}: {}", ran.err);
+        assert!(ran.err.contains(part) && ran.err.contains("docs/drivers.md"), "{}", ran.err);
+    }
+}
+
+#[test]
+fn a_driver_that_fails_later_leaves_the_earlier_verdicts_and_no_green_report() {
+    let folder = toy(&[json!("write")]);
+    let driver = "echo >>starts; [ $(wc -l <starts) -le 2 ] && ELECTS=2 KEEPS='*[13]?' sh toy.sh";
+    let ran = drill(&folder, driver, &["toy", "toy", "--junit", "toy.xml"]);
+    assert_eq!(ran.code, Some(2), "{}", ran.err);
+    assert!(unwrapped(&ran.out).contains("LOSES a record in 1 of 2 drills; 1 did not run"));
+    let xml = fs::read_to_string(folder.path().join("toy.xml")).unwrap();
+    assert!(xml.contains(r#"tests="2" failures="1" errors="1""#), "{xml}");
+}
+
+#[test]
+fn no_process_outlives_a_conform_that_is_killed() {
+    let folder = toy(&[]);
+    let driver = "sleep 600 & echo $! >>helpers; kill -KILL $PPID";
+    let mut conform = Command::new(binary("conform"));
+    conform.args(["drill", "--driver", &format!("sleep 1; {driver}")]).current_dir(&folder);
+    assert_eq!(conform.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap().code(), None);
+    assert!(folder.path().join("helpers").exists());
+    assert_helpers_end(folder.path());
+}
+
+#[test]
+fn the_schema_of_the_driver_protocol_is_current() {
+    golden("docs/driver.schema.json", &run("conform", &["drill", "--schema"]).out);
+}
+
+#[test]
+#[ignore = "slow"]
+fn real_brokers_of_klog_keep_every_record() {
+    let ran = run("conform", &["drill", "--system", "klog", "--pace-ms", "400"]);
+    assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
+}

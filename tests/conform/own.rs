@@ -7,6 +7,8 @@
 
 mod brokers;
 mod diagnosis;
+mod remote;
+pub(crate) mod traces;
 
 use std::fmt;
 use std::hash::Hash;
@@ -179,7 +181,8 @@ pub(crate) fn check_under<B: Broker>(
         Err(_) => (WalkSummary::default(), Some(Vec::new())),
     };
     let found = path.map(|path| {
-        let (difference, nearest) = fresh.difference_at(&system, &path);
+        let (difference, nearest) =
+            fresh.difference_at(&system, &path).expect("a broker must be deterministic");
         walked.difference = Some(difference);
         let mistake = diagnosis::find_known_bug(&fresh, &system, &path, threads);
         // A broker that acts on a stale message matches every faulty protocol that keeps the

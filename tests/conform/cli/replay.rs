@@ -1,6 +1,7 @@
 //! `conform replay`: replays traces on the implementation and reports each result.
 
 mod account;
+mod exec;
 mod text;
 
 use std::path::{Path, PathBuf};
@@ -26,6 +27,10 @@ const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
 pub struct Args {
     /// Trace files or folders [default: every committed trace, or the embedded ones].
     traces: Vec<PathBuf>,
+    /// Replay on the replica that this shell command starts, not on klog; see docs/replicas.md.
+    /// It has no --disk or --verbose.
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["disk", "verbose"])]
+    exec: Option<String>,
     /// Replay only on this kind of disk [default: both].
     #[arg(long)]
     disk: Option<DiskKind>,
@@ -100,6 +105,9 @@ pub fn run(args: &Args) -> u8 {
         Ok(found) => found,
         Err(what) => return complain(&what),
     };
+    if let Some(command) = &args.exec {
+        return exec::run(command, &found, args.format);
+    }
     let paths = super::progress::counted("trace", found);
     let all: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();
     let outcomes: Vec<&Outcome> = all.iter().flat_map(|it| &it.outcomes).collect();

@@ -2,11 +2,13 @@
 //! result with the model.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use klog_model::open::system::network::{self, InFlight};
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_model::open::system::{Outcome, System};
 use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::bounds::Bounds;
 use klog_trace::open::diff::diff;
 use klog_trace::open::message::Kind;
 use klog_trace::open::{Action, BrokerView, Connection, Envelope, World};
@@ -19,7 +21,11 @@ use crate::open::replay::{Failure, FailureKind, Mismatch, NodeDifference, compar
 
 /// The brokers under test, in order of id.
 #[derive(Clone)]
-pub struct Brokers<B>(Vec<B>);
+pub struct Brokers<B> {
+    all: Vec<B>,
+    /// The paths of the fields that are not compared.
+    not_kept: Arc<[&'static str]>,
+}
 
 /// How the brokers deviate from the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +71,12 @@ pub struct ReplayedStep<'s, B> {
 
 impl<B: Broker> Brokers<B> {
     pub fn new(brokers: Node, make: impl Fn(Node) -> B) -> Self {
-        Self((1..=brokers).map(make).collect())
+        Self { all: (1..=brokers).map(make).collect(), not_kept: B::NOT_KEPT.into() }
+    }
+
+    /// Replaces [`Broker::NOT_KEPT`], for a broker that tells its fields only at run time.
+    pub fn ignoring(self, not_kept: &[&'static str]) -> Self {
+        Self { not_kept: not_kept.into(), ..self }
     }
 
     /// Returns a copy of the brokers that has applied the initial metadata. Each follower has sent
@@ -87,11 +98,11 @@ impl<B: Broker> Brokers<B> {
     }
 
     pub fn views(&self) -> Vec<BrokerView> {
-        self.0.iter().map(Broker::view).collect()
+        self.all.iter().map(Broker::view).collect()
     }
 
     pub fn consumers(&self) -> Vec<Option<ConsumerOffsets>> {
-        self.0.iter().map(Broker::consumers).collect()
+        self.all.iter().map(Broker::consumers).collect()
     }
 
     fn dispatch(
@@ -101,7 +112,7 @@ impl<B: Broker> Brokers<B> {
         output: &mut Output,
     ) -> Result<(), NotSupported> {
         output.from = to;
-        self.0[usize::from(to) - 1].take(input, output)
+        self.all[usize::from(to) - 1].take(input, output)
     }
 
     /// Takes the step that leads the model from `before` to `outcome`, and compares.
@@ -114,7 +125,9 @@ impl<B: Broker> Brokers<B> {
         skipped: &mut SkippedChecks,
     ) -> Result<(), Disagreement> {
         let mut output = Output::of(CONTROLLER);
-        for (to, input) in inputs(before, action, &outcome.row).ok_or(NotSupported)? {
+        for (to, input) in
+            inputs(&system.bounds, before, action, &outcome.row).ok_or(NotSupported)?
+        {
             self.dispatch(to, input, &mut output)?;
         }
         if let Some(follower) = outcome.idle {
@@ -145,11 +158,11 @@ impl<B: Broker> Brokers<B> {
         skipped: &mut SkippedChecks,
     ) -> Vec<NodeDifference> {
         let mut differences = Vec::new();
-        for (id, broker) in (1..).zip(&self.0) {
+        for (id, broker) in (1..).zip(&self.all) {
             compare_field("", id, row.broker(id), &broker.view(), &mut differences);
         }
         differences.retain(|row| {
-            let path = B::NOT_KEPT.iter().find(|path| is_under(&row.difference.field, path));
+            let path = self.not_kept.iter().find(|path| is_under(&row.difference.field, path));
             path.map(|path| *skipped.fields.entry(path).or_default() += 1).is_none()
         });
         let sender = expected.first().or(sent.first()).map_or(CONTROLLER, |envelope| envelope.from);
@@ -164,7 +177,7 @@ impl<B: Broker> Brokers<B> {
         skipped: &mut SkippedChecks,
         differences: &mut Vec<NodeDifference>,
     ) {
-        for (id, broker) in (1..).zip(&self.0).filter(|(id, _)| model.leads(*id).is_some()) {
+        for (id, broker) in (1..).zip(&self.all).filter(|(id, _)| model.leads(*id).is_some()) {
             let expected =
                 ConsumerOffsets { readable: model.readable(id), end: model.told_end(id) };
             match broker.consumers() {
@@ -205,7 +218,7 @@ impl<B: Broker> Brokers<B> {
         let mut output = Output::of(to);
         copy.dispatch(to, Input::Message(from, message), &mut output)?;
         let index = usize::from(to) - 1;
-        if copy.0[index].view() == self.0[index].view() {
+        if copy.all[index].view() == self.all[index].view() {
             Ok(output.sent)
         } else {
             Err(acts_on_stale(envelope, "changes"))
@@ -247,19 +260,17 @@ impl<B: Broker> Brokers<B> {
     }
 
     /// Replays a path that is known to end in a difference. Returns that difference, and the step
-    /// of the model that best matches what the brokers did.
-    ///
-    /// # Panics
-    /// If there is no difference this time, which means that a broker is nondeterministic.
+    /// of the model that best matches what the brokers did. If there is no difference this time,
+    /// a broker is nondeterministic.
     pub fn difference_at(
         &self,
         system: &System,
         path: &[Action],
-    ) -> (Difference, Option<NearestStep>) {
+    ) -> Option<(Difference, Option<NearestStep>)> {
         let trace = trace_of(system, path, "own");
         let ReplayedStep { before, brokers, disagreement } =
             self.replay_path(system, path, |_, _, _| ());
-        let why = match disagreement.expect("a broker must be deterministic") {
+        let why = match disagreement? {
             Disagreement::Fields(differences) => {
                 let mut mismatch = Mismatch::new(&trace, path.len(), differences);
                 let steps = (1..).zip(path).map(|(step, action)| (step, action.to_string()));
@@ -275,13 +286,13 @@ impl<B: Broker> Brokers<B> {
         system.enabled(&before, &mut enabled);
         let distance = |outcome: &Outcome<'_>| {
             let views =
-                (1..).zip(&brokers.0).map(|(id, b)| diff(outcome.row.broker(id), &b.view()));
-            let kept = |field: &str| !B::NOT_KEPT.iter().any(|outer| is_under(field, outer));
+                (1..).zip(&brokers.all).map(|(id, b)| diff(outcome.row.broker(id), &b.view()));
+            let kept = |field: &str| !self.not_kept.iter().any(|outer| is_under(field, outer));
             Some(views.flatten().filter(|row| kept(&row.field)).count())
         };
         let nearest = path.last().and_then(|_| nearest::among(system, &before, enabled, distance));
         let failure = Failure::at(path.len(), path.last().copied(), why);
-        (Difference { trace, failure }, nearest)
+        Some((Difference { trace, failure }, nearest))
     }
 }
 
@@ -289,7 +300,7 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
     type Tally = SkippedChecks;
 
     fn fingerprint(&self, _: FingerprintScope) -> u64 {
-        fingerprint(&self.0)
+        fingerprint(&self.all)
     }
 
     fn step(
@@ -311,6 +322,7 @@ impl<B: Broker> SystemUnderTest for Brokers<B> {
 /// Translates an action into inputs, each with the broker that receives it. The list is empty for a
 /// step of the controller. Returns `None` if no [`Input`] expresses the action.
 fn inputs<'a>(
+    bounds: &Bounds,
     before: &State<'a>,
     action: Action,
     after: &State<'_>,
@@ -323,7 +335,9 @@ fn inputs<'a>(
     };
     match action {
         Action::Produce { broker, acks } => {
-            one(broker, Input::Produce { value: before.client().produced + 1, acks })
+            // The first values belong to the idempotent producer, if there is one beside this one.
+            let batches = if bounds.has_two_producers() { bounds.records } else { 0 };
+            one(broker, Input::Produce { value: batches + before.client().produced + 1, acks })
         }
         Action::DeliverFetch { from, to, connection } => {
             delivered(from, to, connection, Kind::Fetch)

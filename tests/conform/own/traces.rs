@@ -1,0 +1,177 @@
+//! Replays the steps of traces on a replica in another program, and names the bug that it has.
+//!
+//! A trace supplies only its bounds and its actions. What must happen comes from klog's rules, so
+//! the trace of a fault leads a correct replica through the situation in which that fault shows.
+
+use std::collections::BTreeMap;
+
+use klog_model::open::protocol::Protocol;
+use klog_model::open::search::record::split_enabled;
+use klog_model::open::system::System;
+use klog_trace::open::{Action, Trace};
+
+use super::brokers::{Brokers, Disagreement};
+use super::diagnosis::known_bugs;
+use super::remote::{Remote, Shared};
+use crate::open::replay::Failure;
+
+/// The most differing traces on which every known bug is tried.
+const SAMPLE: usize = 12;
+
+/// How far a replica has followed one trace.
+#[derive(Debug)]
+pub struct Replayed {
+    /// The steps that agree.
+    pub steps: usize,
+    /// The actions of the trace that klog's rules do not enable.
+    pub skipped: usize,
+    pub ending: Ending,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Ending {
+    Agrees,
+    /// Why the replay cannot go on.
+    Declined(String),
+    Differs,
+}
+
+/// A known bug that explains a difference.
+#[derive(Debug)]
+pub struct Suspect {
+    pub name: &'static str,
+    pub what: String,
+    /// The traces whose first difference the bug explains, by index.
+    pub explains: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub struct Summary {
+    pub replays: Vec<Replayed>,
+    pub not_kept: Vec<&'static str>,
+    /// The index of the trace with an early difference, and that difference.
+    pub difference: Option<(usize, Failure)>,
+    pub suspect: Option<Suspect>,
+}
+
+impl Summary {
+    /// How many traces were stopped for each reason.
+    pub fn declined(&self) -> BTreeMap<&str, usize> {
+        let mut reasons = BTreeMap::new();
+        for replay in &self.replays {
+            if let Ending::Declined(why) = &replay.ending {
+                *reasons.entry(why.as_str()).or_default() += 1;
+            }
+        }
+        reasons
+    }
+}
+
+/// An error is one line about a program that breaks the protocol. `name` names a trace by its
+/// index.
+pub fn replay_all(
+    command: &str,
+    traces: &[Trace],
+    name: impl Fn(usize) -> String,
+) -> Result<Summary, String> {
+    let program = Shared::start(command)?;
+    let replays = traces.iter().enumerate().map(|(at, trace)| {
+        replay(&program, &Protocol::klog(), trace).map_err(|error| format!("{}: {error}", name(at)))
+    });
+    let replays = replays.collect::<Result<Vec<_>, _>>()?;
+    let mut differing: Vec<usize> = (0..traces.len()).collect();
+    differing.retain(|at| replays[*at].ending == Ending::Differs);
+    differing.sort_by_key(|at| replays[*at].steps);
+    let is_explained = |protocol: &Protocol, at: usize| {
+        gets_past(&program, protocol, &traces[at], replays[at].steps)
+    };
+    let suspect = suspect(&differing, is_explained)?;
+    let shown = suspect.as_ref().map_or(&differing, |suspect| &suspect.explains).first();
+    let difference = match shown {
+        Some(&at) => Some((at, difference(&program, &traces[at], &replays[at])?)),
+        None => None,
+    };
+    Ok(Summary { replays, not_kept: program.not_kept(), difference, suspect })
+}
+
+fn difference(program: &Shared, trace: &Trace, replayed: &Replayed) -> Result<Failure, String> {
+    let (system, mut path) = script(&Protocol::klog(), trace);
+    let fresh = brokers(program, &system);
+    path.truncate(replayed.steps + usize::from(fresh.started(&system).is_ok()));
+    let Some((difference, _)) = fresh.difference_at(&system, &path) else {
+        let problem = "the replica responds differently to the same inputs after a reset";
+        return Err(program.lock().error.take().unwrap_or_else(|| problem.to_owned()));
+    };
+    Ok(*difference.failure)
+}
+
+fn script(protocol: &Protocol, trace: &Trace) -> (System, Vec<Action>) {
+    let system = System::new(protocol.clone(), trace.header.bounds.clone());
+    let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
+    let path = split_enabled(&system, &actions).0;
+    (system, path)
+}
+
+fn brokers(program: &Shared, system: &System) -> Brokers<Remote> {
+    let make = |me| program.broker(me, &system.bounds);
+    Brokers::new(system.bounds.brokers, make).ignoring(&program.not_kept())
+}
+
+fn replay(program: &Shared, protocol: &Protocol, trace: &Trace) -> Result<Replayed, String> {
+    let (system, path) = script(protocol, trace);
+    let mut steps = 0;
+    let last = brokers(program, &system).replay_path(&system, &path, |_, _, _| steps += 1);
+    let mut program = program.lock();
+    if let Some(error) = program.error.take() {
+        return Err(error);
+    }
+    let ending = match last.disagreement {
+        None => Ending::Agrees,
+        Some(Disagreement::NotSupported) => {
+            Ending::Declined(program.declined.take().unwrap_or_else(|| {
+                format!("{} (the protocol has no such input)", path[steps].kind())
+            }))
+        }
+        Some(_) => Ending::Differs,
+    };
+    Ok(Replayed { steps, skipped: trace.steps.len() - path.len(), ending })
+}
+
+/// Whether the replica agrees with this protocol in the step after the `agreed` ones, in which it
+/// differs from klog.
+fn gets_past(
+    program: &Shared,
+    protocol: &Protocol,
+    trace: &Trace,
+    agreed: usize,
+) -> Result<bool, String> {
+    let [faulty, correct] = [protocol, &Protocol::klog()].map(|rules| script(rules, trace).1);
+    let has_same_steps = faulty.get(..=agreed) == correct.get(..=agreed);
+    Ok(has_same_steps && replay(program, protocol, trace)?.steps > agreed)
+}
+
+/// Returns the known bug that explains the most of a sample of the differing traces, if that is at
+/// least a quarter of them.
+fn suspect(
+    differing: &[usize],
+    is_explained: impl Fn(&Protocol, usize) -> Result<bool, String>,
+) -> Result<Option<Suspect>, String> {
+    let explained = |protocol: &Protocol, traces: &[usize]| -> Result<Vec<usize>, String> {
+        let verdicts = traces.iter().map(|at| Ok(is_explained(protocol, *at)?.then_some(*at)));
+        verdicts.filter_map(Result::transpose).collect()
+    };
+    let stride = differing.len().div_ceil(SAMPLE).max(1);
+    let sample: Vec<usize> = differing.iter().copied().step_by(stride).collect();
+    let (mut best, mut most) = (None, sample.len().saturating_sub(1) / 4);
+    for (name, what, protocol) in known_bugs(&Protocol::klog()) {
+        if most == sample.len() {
+            break;
+        }
+        let count = explained(&protocol, &sample)?.len();
+        if count > most {
+            (best, most) = (Some((name, what, protocol)), count);
+        }
+    }
+    let Some((name, what, protocol)) = best else { return Ok(None) };
+    Ok(Some(Suspect { name, what, explains: explained(&protocol, differing)? }))
+}

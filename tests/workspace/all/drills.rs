@@ -198,7 +198,8 @@ fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
         (responds(r#"{"leader":1,"acknowledged":["x"]}"#), "which nobody wrote"),
         ("tr -d '\\n' </dev/zero".to_owned(), "more than 1 MiB"),
     ] {
-        let ran = drill(&toy(&[]), &driver, &["--timeout-seconds", "1"]);
+        let patience = if part.starts_with("within") { "1" } else { "60" };
+        let ran = drill(&toy(&[]), &driver, &["--timeout-seconds", patience]);
         assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{driver}: {}", ran.err);
         assert!(ran.err.contains(part) && ran.err.contains("docs/drivers.md"), "{}", ran.err);
     }

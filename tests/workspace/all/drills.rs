@@ -169,7 +169,7 @@ fn a_missed_situation_is_tried_again_and_never_counts_as_kept() {
 #[test]
 fn a_system_may_elect_the_other_follower() {
     let driver = "ELECTS=3 KEEPS='*' sh toy.sh";
-    assert_eq!(attempts(&toy(&[]), driver).1, ["kept"], "the followers are still alike");
+    assert_eq!(attempts(&toy(&[]), driver).1, ["kept"], "nothing has told the followers apart");
     let told_apart = toy(&[json!({"pause": 2})]);
     assert_eq!(attempts(&told_apart, driver).1, ["not-set-up", "kept"]);
 }

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::args::BenchFormat as Format;
 use super::exit::{self, CommandResult};
 use super::invocation::{Invocation, quoted};
-use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, WHAT};
+use super::model_args::{DEFAULT_PROTOCOL, ProtocolArgs, WHAT};
 use super::progress::Counter;
 use super::saving::write_atomically;
 use crate::names;
@@ -33,15 +33,8 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Args {
-    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
-    #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
-    protocol: String,
-    /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
-    #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT)]
-    faults: Vec<String>,
-    /// Replace a rule (`check list rules`) with 'NAME: EXPRESSION'; repeatable.
-    #[arg(long = "rule", value_name = "RULE", help_heading = WHAT)]
-    rules: Vec<String>,
+    #[command(flatten)]
+    what: ProtocolArgs,
     /// Search every fault and every protocol, as for the built-in drills. It takes minutes.
     #[arg(long, conflicts_with_all = ["protocol", "faults", "rules"], help_heading = WHAT)]
     all: bool,
@@ -73,7 +66,7 @@ struct Searched {
 }
 
 pub fn drill(args: &Args) -> CommandResult {
-    let protocols = if args.all { every_protocol()? } else { vec![chosen_protocol(args)?] };
+    let protocols = if args.all { every_protocol()? } else { vec![args.what.model().resolve()?.1] };
     let (mut drills, mut searched) = (Vec::new(), Vec::new());
     for (protocol, findings) in protocols.iter().zip(search_each(&protocols, args)) {
         let add = |found| catalogue::add(&mut drills, found, protocol);
@@ -106,16 +99,6 @@ pub fn drill(args: &Args) -> CommandResult {
         }
     };
     Ok((exit::OK, text))
-}
-
-fn chosen_protocol(args: &Args) -> Result<Protocol, String> {
-    let model = ModelArgs {
-        protocol: args.protocol.clone(),
-        faults: args.faults.clone(),
-        rules: args.rules.clone(),
-        ..ModelArgs::default()
-    };
-    Ok(model.resolve()?.1)
 }
 
 /// Each release and shipped file, and then each fault alone. In this order a fault shares the drill

@@ -28,6 +28,31 @@ const CLUSTER: &str = "Cluster and clients";
 const FAILURES: &str = "Failure budgets";
 const SETTINGS: &str = "Model settings";
 
+/// A protocol and its changes, for a command that takes no bounds.
+#[derive(Debug, ClapArgs)]
+pub struct ProtocolArgs {
+    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
+    protocol: String,
+    /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
+    #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT)]
+    faults: Vec<String>,
+    /// Replace a rule (`check list rules`) with 'NAME: EXPRESSION'; repeatable.
+    #[arg(long = "rule", value_name = "RULE", help_heading = WHAT)]
+    rules: Vec<String>,
+}
+
+impl ProtocolArgs {
+    pub fn model(&self) -> ModelArgs {
+        ModelArgs {
+            protocol: self.protocol.clone(),
+            faults: self.faults.clone(),
+            rules: self.rules.clone(),
+            ..ModelArgs::default()
+        }
+    }
+}
+
 /// A scenario, a protocol, and overrides of their faults and bounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, ClapArgs)]
 #[command(allow_negative_numbers = true)]

@@ -18,7 +18,7 @@ use super::args::ShowProgress;
 use super::counterexample::{counterexample, follow_up_commands};
 use super::exit::{self, CommandResult, UsageError};
 use super::invocation::{Invocation, quoted};
-use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, WHAT};
+use super::model_args::ProtocolArgs;
 use super::progress::Counter;
 use super::run::run_sweep;
 use crate::parallel::threads;
@@ -51,15 +51,8 @@ const SOLVER: &str = "Solver";
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Args {
-    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
-    #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
-    protocol: String,
-    /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
-    #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT)]
-    faults: Vec<String>,
-    /// Replace a rule (`check list rules`) with 'NAME: EXPRESSION'; repeatable.
-    #[arg(long = "rule", value_name = "RULE", help_heading = WHAT)]
-    rules: Vec<String>,
+    #[command(flatten)]
+    what: ProtocolArgs,
     /// Print the proof's steps and invariant, and the rules that it does not cover.
     #[arg(long, group = "task", help_heading = INSTEAD)]
     list: bool,
@@ -96,10 +89,7 @@ pub struct Args {
 }
 
 pub fn prove(args: &Args) -> CommandResult {
-    let (protocol, faults, rules) =
-        (args.protocol.clone(), args.faults.clone(), args.rules.clone());
-    let protocol =
-        ModelArgs { protocol, faults, rules, ..ModelArgs::default() }.resolve_quietly()?.1;
+    let protocol = args.what.model().resolve_quietly()?.1;
     let changes = changes(&protocol);
     let (spec, threads) = (spec_of(&changes)?, threads(args.threads));
     if args.list {

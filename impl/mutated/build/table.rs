@@ -492,22 +492,56 @@ rows! {
     "acknowledge-on-append" "replica/leader.rs"
         "match acks {" => "match (if $on && acks == -1 { 1 } else { acks }) {";
 
-    // Only a leader stores delayed produces, so this mutant can keep them only if the broker goes
-    // directly from leading one epoch to leading another.
-    "waiters-survive-lost-leadership" "replica/metadata.rs"
-        "self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);" =>
-        "let mut delayed = Default::default();
-        if let (true, Role::Leader(before)) = ($on && leads, &mut self.role) {
-            delayed = std::mem::take(&mut before.waiting);
-        }
-        $was";
+    // Only a leader stores delayed produces, so the next three mutants need a place for them while
+    // the replica has another role. It is empty unless one of them is enabled.
+    "waiters-survive-lost-leadership" "replica.rs"
+        "doubts_log_start: bool," => "$was pub(crate) kept: leader::DelayedProduces,";
+    "waiters-survive-lost-leadership" "replica.rs"
+        "doubts_log_start: false," => "$was kept: BTreeMap::new(),";
+    "waiters-survive-lost-leadership" "replica.rs"
+        "doubts_log_start: _," => "$was kept: _,";
     "waiters-survive-lost-leadership" "replica/metadata.rs"
         "Leader::new(self.log.leo, isr)" =>
-        "{
-            let mut leader = Leader::new(self.log.leo, isr);
-            leader.waiting = delayed;
-            leader
+        "Leader { waiting: std::mem::take(&mut self.kept), ..$was }";
+
+    "waiters-survive-lost-leadership" "replica/metadata.rs"
+        "self.registration = Some(known);
+        if self.role == Role::Failed {" =>
+        "if let (true, Role::Leader(before)) = ($on, &mut self.role) {
+            self.kept.append(&mut before.waiting);
+        }
+        $was";
+
+    "re-election-continues-leadership" "replica/metadata.rs"
+        "self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);" =>
+        "if let (true, Role::Leader(before)) = ($on && leads, &mut self.role) {
+            self.kept.append(&mut before.waiting);
+        }
+        $was";
+
+    "acknowledge-by-follower-hw" "replica/metadata.rs"
+        "let replicas = known.replicas.clone();" =>
+        "$was
+        if let (true, Role::Leader(before)) = ($on, &mut self.role) {
+            self.kept.append(&mut before.waiting);
         }";
+    "acknowledge-by-follower-hw" "replica/leader.rs"
+        "pub(super) fn complete_produces(&mut self, effects: &mut Vec<ReplicaEffect>) {" =>
+        "$was
+        let hw = self.log.hw;
+        self.kept.retain(|&request, delayed| {
+            let (error, base_offset) = (ErrorCode::None, Some(delayed.base));
+            let is_due = $on && delayed.required <= hw;
+            effects.extend(is_due.then_some(ReplicaEffect::AnswerProduce {
+                request,
+                error,
+                base_offset,
+            }));
+            !is_due
+        });";
+    "acknowledge-by-follower-hw" "server/steps/hosted.rs"
+        "leader.is_some_and(|leader| leader.waiting.values().any(|it| it.required <= hw))" =>
+        "$was || $on && self.replica().kept.values().any(|delayed| delayed.required <= hw)";
 
     "check-min-isr-not-before-append" "replica/leader.rs"
         "effects.push(produce_error(request, error));" =>

@@ -15,14 +15,6 @@ pub const NO_MUTANT: &[(&str, &str)] = &[
         "a node reads and encodes the records in the step that builds the response, so nothing is \
          read at send time",
     ),
-    (
-        "acknowledge-by-follower-hw",
-        "delayed produces belong to the leader's state, so a follower has nowhere to keep them",
-    ),
-    (
-        "re-election-continues-leadership",
-        "it would be the same mutant as `waiters-survive-lost-leadership`",
-    ),
     ("metadata-as-delta", "a replica receives full images and keeps none to compute a delta from"),
     (
         "crash-counts-as-power-loss",
@@ -52,7 +44,7 @@ const SURVIVORS: &[(&str, &str)] = &[
 
 /// Traces of faulty protocols that no mutant reproduces to the end, each with the reason.
 const NOT_REPRODUCED: &[(&str, &str)] = &[
-    ("acknowledge-by-follower-hw", "the fault has no mutant"),
+    ("acknowledge-by-follower-hw", FOLLOWER_WAITS),
     ("append-higher-epoch-from-reply", "it needs `answer-read-at-send` too, which has no mutant"),
     (
         "flush-result-without-epoch",
@@ -69,12 +61,10 @@ const NOT_REPRODUCED: &[(&str, &str)] = &[
         "the trace records what remains on disk past the log end, which the implementation does \
          not expose",
     ),
-    (
-        "waiters-survive-lost-leadership",
-        "in the trace a follower keeps delayed produces; the mutant keeps them only between \
-         consecutive leader epochs of the same broker",
-    ),
+    ("waiters-survive-lost-leadership", FOLLOWER_WAITS),
 ];
+
+const FOLLOWER_WAITS: &str = "the trace records the delayed produces of a follower, which the implementation does not expose";
 
 /// Why this mutant is expected to survive.
 pub fn of_survivor(name: &str) -> Option<&'static str> {

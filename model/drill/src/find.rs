@@ -1,5 +1,5 @@
 //! Finds the drills of one protocol: for each cause of a loss, the shortest list of operations that
-//! loses a record in every order of messages, and keeps it without that cause.
+//! loses a record in every order of messages, and keeps it under klog's rules.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};

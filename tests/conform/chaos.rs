@@ -7,17 +7,14 @@
 //! | `run.rs` | executes the steps, heals the cluster, and reads everything back |
 //! | `cluster.rs`, `process.rs` | the supervisor, and a broker as its child |
 //! | `proxy.rs`, `power.rs` | the network between brokers, and what a power loss does to a log |
-//! | `clients.rs`, `history.rs` | the clients, and the anomalies in their responses |
-//! | `retries.rs` | one more client: idempotent retries, deletions and offset commits |
+//!
+//! The clients and the judge of their responses are those of the simulator.
 
-mod clients;
 mod cluster;
 mod episodes;
-mod history;
 mod power;
 mod process;
 mod proxy;
-mod retries;
 mod run;
 mod schedule;
 
@@ -25,12 +22,10 @@ pub use episodes::{generate, generate_only};
 pub use process::{Launcher, serve};
 pub use schedule::{Flow, Lane, Schedule, Step};
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::ops::AddAssign;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -45,9 +40,9 @@ pub const SCHEDULE_FILE: &str = "schedule.jsonl";
 pub const PROCESS_LOGS: &str = "process-logs";
 
 /// A topic with min ISR 2 that is never flushed.
-const STEADY: &str = "steady";
+const STEADY: &str = "t0";
 /// A topic with `flush.messages=1`, whose min ISR changes. It loses nothing in a power loss.
-const FLUSHED: &str = "flushed";
+const FLUSHED: &str = "t1";
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -152,44 +147,16 @@ pub fn run(schedule: &Schedule, folder: &Path, options: &Options) -> io::Result<
     let folder = &folder.canonicalize()?;
     fs::write(folder.join(SCHEDULE_FILE), schedule.to_text())?;
     let mut run = Run::new(Cluster::new(schedule, folder, options)?);
-    run.go(schedule)?;
-    let report = Report::of(&run);
-    for partition in run.clients.partitions.iter().filter(|_| !report.findings.is_empty()) {
-        let file = folder.join(format!("history-{}.txt", partition.name()));
-        fs::write(file, partition.told.to_text())?;
+    let report = run.go(schedule)?;
+    if let Some(clients) = run.clients.as_ref().filter(|_| !report.findings.is_empty()) {
+        for (partition, history) in clients.histories() {
+            fs::write(folder.join(format!("history-{partition}.txt")), history)?;
+        }
     }
     Ok(report)
 }
 
 impl Report {
-    fn of(run: &Run) -> Self {
-        let mut report = Self { counts: run.cluster.counts, findings: Vec::new() };
-        let (mut anomalies, mut losers) = (BTreeMap::new(), Vec::new());
-        for partition in &run.clients.partitions {
-            let (told, lost) = (&partition.told, partition.told.lost());
-            report.counts.records_sent += told.senders.len() as u64;
-            report.counts.records_acknowledged += told.history.acknowledged().count() as u64;
-            report.counts.records_polled += told.history.polled().count() as u64;
-            report.counts.records_lost += lost;
-            losers.extend((lost > 0).then(|| format!("{lost} in {}", partition.name())));
-            for (class, text) in told.anomalies(run.stall.is_none()) {
-                anomalies.entry(class).or_insert(format!("{text} ({})", partition.name()));
-            }
-        }
-        let lost = (!losers.is_empty()).then(|| losers.join(", "));
-        let garbled = run.clients.garbled.first().map(|why| format!("garbled: {why}"));
-        report.add(Kind::Lost, lost);
-        let tally = &run.tally;
-        let counts = &mut report.counts;
-        [counts.retries, counts.deletions, counts.offset_commits] =
-            [&tally.retries, &tally.deletions, &tally.commits].map(|it| it.load(Ordering::SeqCst));
-        let retried = tally.anomaly.lock().ok().and_then(|it| it.clone());
-        report.add(Kind::Anomaly, anomalies.into_values().chain(garbled).chain(retried));
-        report.add(Kind::BrokerFailed, run.cluster.failures.first().cloned());
-        report.add(Kind::Stalled, run.stall.clone());
-        report
-    }
-
     /// Adds the model's verdict on the process logs of the run in this folder.
     pub fn judge(&mut self, folder: &Path) {
         match judge(&folder.join(PROCESS_LOGS)) {

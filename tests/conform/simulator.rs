@@ -15,7 +15,7 @@
 //! CONTRIBUTING.md explains how to add a kind of failure.
 
 mod chance;
-mod clients;
+pub(crate) mod clients;
 mod copies;
 mod disk;
 mod executor;

@@ -142,6 +142,8 @@ impl Cluster {
              klog.process.log.dir={}\n\
              auto.create.topics.enable=false\n\
              auto.leader.rebalance.enable=false\n\
+             group.initial.rebalance.delay.ms=0\n\
+             group.min.session.timeout.ms=100\n\
              klog.log.partitions=false\n\
              num.io.threads=1\n\
              {timers}",

@@ -70,10 +70,6 @@ impl View {
         Self { index: metadata.index, brokers, topics: topics.collect() }
     }
 
-    pub fn partition(&self, (topic, index): (&str, i32)) -> Option<&PartitionImage> {
-        self.topics.get(topic)?.1.get(index as usize)
-    }
-
     /// Returns the partitions that get records all the time, so that their leaders notice a lagging
     /// follower.
     pub fn polled(&self) -> impl Iterator<Item = &PartitionImage> {

@@ -1,23 +1,20 @@
 //! Executes the steps of a schedule under client load, and then reads every replica back.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use klog::replica::io::PartitionImage;
 use klog::server::metadata::{Command, Placement};
 use klog::server::settings::TopicConfig;
+use klog_host::os::block_on;
 use klog_trace::open::action::Node;
 
-use super::clients::{Clients, Partition};
 use super::cluster::{Cluster, Doom, SESSION_MS, id};
-use super::history::Reader;
-use super::retries::{OFFSETS, RETRIED, Retrier, Tally};
 use super::schedule::{Flow, Lane, Schedule, Step};
-use super::{FLUSHED, STEADY};
+use super::{FLUSHED, Kind, Report};
+use crate::open::simulator::clients::{Clients, Place, Work};
 
-/// The interval between the clients' rounds of requests.
+/// The mean interval between the requests of the busiest clients.
 const TICK: Duration = Duration::from_millis(16);
 
 /// How long a step waits for its condition. After a timeout the run goes on and does not fail, but
@@ -28,60 +25,76 @@ const MOMENT: Duration = Duration::from_millis(SESSION_MS as u64 * 2);
 /// to each other one in some partition.
 const ORDERS: [[Node; 3]; 6] = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2], [2, 1, 3], [3, 2, 1]];
 
-#[derive(Debug)]
+/// The size of the values that are used to fill a disk.
+const LARGE: usize = 150_000;
+
 pub struct Run {
-    pub cluster: Cluster,
-    pub clients: Clients,
-    pub tally: Arc<Tally>,
+    cluster: Cluster,
+    /// They start once the topics exist.
+    pub clients: Option<Clients>,
     /// A description of the first timeout while waiting for the healed cluster to recover, if any.
-    pub stall: Option<String>,
+    stall: Option<String>,
     episode: String,
-    next_tick: Instant,
 }
 
-/// Returns the partitions for a cluster of this size.
-fn partitions(brokers: Node) -> Vec<Partition> {
+/// Returns the replicas of each partition of the steady, the flushed and the trimmed topic.
+fn assignments(brokers: Node) -> [Vec<[Node; 3]>; 3] {
     let further = (4..=brokers).map(|broker| [broker, broker - 1, broker - 3]);
-    let steady = (0..).zip(ORDERS.into_iter().chain(further)).map(|it| (STEADY, it));
-    let flushed = (0..).zip(ORDERS).take(3).map(|it| (FLUSHED, it));
-    let new = |(topic, (index, replicas)): (_, (_, [Node; 3]))| {
-        Partition::new(topic, index, replicas.to_vec())
-    };
-    steady.chain(flushed).map(new).collect()
+    [ORDERS.into_iter().chain(further).collect(), ORDERS[..3].to_vec(), ORDERS[..1].to_vec()]
 }
 
 impl Run {
     pub fn new(cluster: Cluster) -> Self {
-        let clients =
-            Clients::new(partitions(cluster.brokers().count() as Node), cluster.options.slowdown);
-        let (episode, next_tick) = ("the start".to_owned(), Instant::now());
-        Self { cluster, clients, tally: Arc::default(), stall: None, episode, next_tick }
+        Self { cluster, clients: None, stall: None, episode: "the start".to_owned() }
     }
 
     /// Executes the schedule, and then reads the logs back. Skips the remaining steps if the
     /// cluster stalls or a broker fails.
-    pub fn go(&mut self, schedule: &Schedule) -> io::Result<()> {
+    pub fn go(&mut self, schedule: &Schedule) -> io::Result<Report> {
         self.recover()?;
-        self.create_topics(schedule.segment_bytes)?;
-        let brokers = (1..=3).map(|broker| self.cluster.address(broker)).collect();
-        let retrier = Retrier::start(brokers, self.slowed(TICK));
-        self.tally = retrier.tally.clone();
+        self.create_topics(schedule)?;
+        if !self.has_failed() {
+            self.start_clients(schedule)?;
+        }
         for step in &schedule.steps {
-            if self.stall.is_none() && self.cluster.failures.is_empty() {
+            if !self.has_failed() {
                 self.take(step)?;
             }
         }
         self.recover()?;
-        let progress = |run: &Self| {
-            [&run.tally.acknowledged, &run.tally.commits].map(|it| it.load(Ordering::SeqCst))
-        };
-        let before = progress(self);
-        self.read_back()?;
-        let goes_on =
-            |run: &Self| progress(run).iter().zip(before).all(|(now, before)| *now > before);
-        self.insist("the idempotent producer or its commits did not resume", |_| Ok(()), goes_on)?;
-        drop(retrier);
-        self.cluster.end()
+        let read_back = |clients: &Clients| block_on(clients.finish(self.patience()));
+        let (counts, findings) = self.clients.as_ref().map(read_back).unwrap_or_default();
+        self.cluster.end()?;
+        let mut report = Report { counts, findings };
+        report.counts += self.cluster.counts;
+        report.add(Kind::BrokerFailed, self.cluster.failures.first().cloned());
+        report.add(Kind::Stalled, self.stall.take());
+        Ok(report)
+    }
+
+    fn has_failed(&self) -> bool {
+        self.stall.is_some() || !self.cluster.failures.is_empty()
+    }
+
+    /// How long the cluster may take to recover. A run that has failed does not wait long.
+    fn patience(&self) -> Duration {
+        if self.has_failed() { self.slowed(MOMENT) } else { self.cluster.options.patience }
+    }
+
+    fn start_clients(&mut self, schedule: &Schedule) -> io::Result<()> {
+        let partitions = assignments(schedule.brokers).map(|topic| topic.len() as u8);
+        let tick_ms = self.slowed(TICK).as_millis() as u32;
+        let work = Work::of_script(partitions, schedule.segment_bytes, tick_ms);
+        let address = |broker| self.cluster.address(broker).to_string();
+        let (host, brokers) = (klog_quorum::os_host()?, self.cluster.brokers().map(address));
+        // No loss is excused.
+        let clients = Clients::start(host, brokers.collect(), &work, schedule.seed, <_>::default());
+        self.clients = Some(block_on(clients));
+        Ok(())
+    }
+
+    fn set_producing(&self, is_on: bool) {
+        self.clients.iter().for_each(|clients| clients.set_producing(is_on));
     }
 
     fn take(&mut self, step: &Step) -> io::Result<()> {
@@ -121,10 +134,10 @@ impl Run {
                 let fence = known.map(|it| Command::Fence { broker: id(broker), epoch: it.epoch });
                 self.operate(fence.into_iter().collect())?;
             }
-            Step::MoveLeaders { to } => self.move_leaders(|_| to, Some(to))?,
+            Step::MoveLeaders { to } => self.move_leaders(to)?,
             Step::Ambush { to, ms } => self.ambush(to, Duration::from_millis(ms.into()))?,
             Step::MinIsr { to } => self.set_min_isr(to)?,
-            Step::Producers { on } => self.clients.are_producing = on,
+            Step::Producers { on } => self.set_producing(on),
         }
         Ok(())
     }
@@ -133,7 +146,7 @@ impl Run {
         time * self.cluster.options.slowdown.into()
     }
 
-    /// Runs the clients until `is_so` holds or the time is up. Returns whether it holds.
+    /// Listens to the brokers until `is_so` holds or the time is up. Returns whether it holds.
     fn until(&mut self, time: Duration, is_so: impl Fn(&Self) -> bool) -> io::Result<bool> {
         let deadline = Instant::now() + self.slowed(time);
         while !is_so(self) {
@@ -141,11 +154,7 @@ impl Run {
             if now >= deadline {
                 return Ok(false);
             }
-            if now >= self.next_tick {
-                self.clients.tick(&self.cluster);
-                self.next_tick = now + self.slowed(TICK);
-            }
-            self.cluster.listen(self.next_tick.min(deadline) - now)?;
+            self.cluster.listen(self.slowed(TICK).min(deadline - now))?;
         }
         Ok(true)
     }
@@ -157,16 +166,14 @@ impl Run {
         attempt: impl Fn(&mut Self) -> io::Result<()>,
         is_so: impl Fn(&Self) -> bool,
     ) -> io::Result<()> {
-        let has_failed = self.stall.is_some() || !self.cluster.failures.is_empty();
-        let patience = self.cluster.options.patience;
-        let deadline = Instant::now() + if has_failed { self.slowed(MOMENT) } else { patience };
+        let deadline = Instant::now() + self.patience();
         while Instant::now() < deadline {
             attempt(self)?;
             if self.until(TICK * 20, &is_so)? {
                 return Ok(());
             }
         }
-        let (episode, seconds) = (&self.episode, patience.as_secs());
+        let (episode, seconds) = (&self.episode, self.cluster.options.patience.as_secs());
         let stall =
             format!("after {episode}, {what} within {seconds} s{}", self.cluster.ailments());
         self.stall.get_or_insert(stall);
@@ -189,13 +196,20 @@ impl Run {
 
     /// Makes a broker exit. It is killed if it takes too long, so that no fault outlasts its step.
     fn doom(&mut self, broker: Node, doom: Doom) -> io::Result<()> {
-        if self.cluster.doom(broker, doom) {
-            self.clients.filling = Some(broker).filter(|_| doom == Doom::FullDisk);
-            self.until(MOMENT * 2, |run| !run.cluster.is_running(broker))?;
-            self.clients.filling = None;
-            self.cluster.kill(broker)?;
+        if !self.cluster.doom(broker, doom) {
+            return Ok(());
         }
-        Ok(())
+        let [steady, ..] = assignments(self.cluster.brokers().count() as Node);
+        let hosted = steady.iter().position(|replicas| replicas.contains(&broker));
+        let place = Place { topic: 0, partition: hosted.expect("every broker has one") as i32 };
+        let deadline = Instant::now() + self.slowed(MOMENT * 2);
+        while self.cluster.is_running(broker) && Instant::now() < deadline {
+            if let Some(clients) = self.clients.as_ref().filter(|_| doom == Doom::FullDisk) {
+                clients.write_large(place, LARGE);
+            }
+            self.until(TICK * 4, |run| !run.cluster.is_running(broker))?;
+        }
+        self.cluster.kill(broker)
     }
 
     fn operate(&mut self, commands: Vec<Command>) -> io::Result<()> {
@@ -206,22 +220,17 @@ impl Run {
         Ok(())
     }
 
-    /// Moves each partition's leadership. `others` is the leader for the [`Retrier`]'s partitions.
-    fn move_leaders(
-        &mut self,
-        leader_of: impl Fn(&Partition) -> Node,
-        others: Option<Node>,
-    ) -> io::Result<()> {
-        let view = &self.cluster.view;
-        let command = |(topic, index, to): (&str, i32, Node)| {
-            let (image, to) = (view.partition((topic, index))?, id(to));
-            let is_needed = image.replicas.contains(&to) && image.leader != Some(to);
-            is_needed
-                .then_some(Command::MoveLeader { partition: (view.topics[topic].0, index), to })
-        };
-        let polled = self.clients.partitions.iter().map(|it| (it.topic, it.index, leader_of(it)));
-        let others = others.into_iter().flat_map(|to| [(RETRIED, 0, to), (OFFSETS, 0, to)]);
-        self.operate(polled.chain(others).filter_map(command).collect())
+    /// Makes the broker the leader of each partition that it hosts.
+    fn move_leaders(&mut self, to: Node) -> io::Result<()> {
+        let (to, mut commands) = (id(to), Vec::new());
+        for (topic, partitions) in self.cluster.view.topics.values() {
+            for (index, image) in (0..).zip(partitions) {
+                if image.replicas.contains(&to) && image.leader != Some(to) {
+                    commands.push(Command::MoveLeader { partition: (*topic, index), to });
+                }
+            }
+        }
+        self.operate(commands)
     }
 
     fn ambush(&mut self, to: Node, time: Duration) -> io::Result<()> {
@@ -229,7 +238,7 @@ impl Run {
         let follows = |it: &PartitionImage| it.isr.contains(&id(to)) && it.leader != Some(id(to));
         while Instant::now() < deadline {
             if self.until(TICK, |run| run.cluster.view.polled().any(follows))? {
-                self.move_leaders(|_| to, Some(to))?;
+                self.move_leaders(to)?;
                 self.until(TICK / 4, |_| false)?;
             }
         }
@@ -244,25 +253,28 @@ impl Run {
         self.operate(topic.map(|topic| Command::Configure { topic, values }).into_iter().collect())
     }
 
-    fn create_topics(&mut self, segment_bytes: u32) -> io::Result<()> {
-        let create = |name: &str| {
-            let partitions = self.clients.partitions.iter().filter(|it| it.topic == name);
-            let own = [RETRIED, OFFSETS].iter().zip(&ORDERS).filter(|it| *it.0 == name);
-            let replicas = partitions.map(|it| &it.replicas[..]).chain(own.map(|it| &it.1[..]));
-            let replicas = replicas.map(|it| it.iter().copied().map(id).collect());
+    fn create_topics(&mut self, schedule: &Schedule) -> io::Result<()> {
+        let create = |(topic, assignment): (usize, Vec<[Node; 3]>)| {
+            let name = Place::name(topic);
             let mut config = TopicConfig {
                 min_isr: 2,
                 retention_ms: None,
-                segment_bytes,
+                segment_bytes: schedule.segment_bytes,
                 ..TopicConfig::default()
             };
             if name == FLUSHED {
                 config.flush_messages = 1;
             }
-            let placement = Placement::Assigned(replicas.collect());
-            Command::CreateTopic { name: name.to_owned(), placement, config }
+            let replicas = assignment.iter().map(|replicas| replicas.map(id).to_vec());
+            Command::CreateTopic {
+                name,
+                placement: Placement::Assigned(replicas.collect()),
+                config,
+            }
         };
-        let commands = [STEADY, FLUSHED, RETRIED, OFFSETS].map(create).to_vec();
+        let topics = assignments(schedule.brokers).into_iter().enumerate();
+        let offsets = (Place::OFFSETS, vec![ORDERS[1]]);
+        let commands: Vec<_> = topics.chain([offsets]).map(create).collect();
         let attempt = |run: &mut Self| run.operate(commands.clone());
         self.insist("the topics were not created", attempt, |run| {
             run.cluster.view.topics.len() == commands.len()
@@ -273,7 +285,7 @@ impl Run {
     /// episodes.
     fn recover(&mut self) -> io::Result<()> {
         self.cluster.network.heal();
-        self.clients.are_producing = true;
+        self.set_producing(true);
         let revive = |run: &mut Self| {
             run.cluster.brokers().try_for_each(|broker| {
                 run.cluster.pause(broker, false)?;
@@ -282,41 +294,11 @@ impl Run {
         };
         self.insist("the cluster did not recover", revive, |run| run.cluster.is_whole())
     }
+}
 
-    /// Makes each replica leader in turn and reads its whole log, which also reveals damage on
-    /// followers. The producers keep running, so that new records fill the offsets of any lost
-    /// ones.
-    fn read_back(&mut self) -> io::Result<()> {
-        for turn in 0..3 {
-            for partition in &mut self.clients.partitions {
-                partition.audited = Some(partition.replicas[turn]);
-            }
-            self.audit()?;
-        }
-        self.clients.are_producing = false;
-        self.insist("a produce got no response", |_| Ok(()), |run| run.clients.are_idle())?;
-        self.audit()
-    }
-
-    /// Reads up to the last record acknowledged so far, and one more if the producers are running.
-    fn audit(&mut self) -> io::Result<()> {
-        let more = u64::from(self.clients.are_producing);
-        let end = |it: &Partition| {
-            it.told.history.acknowledged().map(|record| record.0 + 1).max().unwrap_or(0) + more
-        };
-        let ends: Vec<u64> = self.clients.partitions.iter().map(end).collect();
-        let is_read = |(it, end): (&Partition, &u64)| {
-            it.audited.and_then(|broker| it.positions.get(&Reader::Auditor(broker))) >= Some(end)
-        };
-        self.insist(
-            "the logs could not be written and read back",
-            |run| {
-                run.move_leaders(
-                    |it| it.audited.unwrap_or_default(),
-                    run.clients.partitions[0].audited,
-                )
-            },
-            |run| run.clients.partitions.iter().zip(&ends).all(is_read),
-        )
+/// The clients' thread ends with their last task.
+impl Drop for Run {
+    fn drop(&mut self) {
+        self.clients.iter().for_each(Clients::stop);
     }
 }

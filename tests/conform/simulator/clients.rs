@@ -1,8 +1,9 @@
-//! The clients of a simulated run. They speak Kafka's protocol to the brokers, and nothing else.
+//! The clients of `conform chaos`, for simulated and for real brokers. They speak Kafka's protocol
+//! to the brokers, and nothing else.
 //!
 //! | file | job |
 //! |---|---|
-//! | `work.rs` | the workload that a seed chooses |
+//! | `work.rs` | the workload that a seed chooses, and that of a script |
 //! | `scene.rs`, `client.rs` | shared state, and each client's connections |
 //! | `producer.rs`, `records.rs` | producers, and their batches |
 //! | `consumer.rs`, `reads.rs` | consumers, and their requests |
@@ -24,6 +25,7 @@ mod records;
 mod scene;
 mod work;
 
+pub use scene::Place;
 pub use work::Work;
 
 use std::collections::BTreeMap;
@@ -44,7 +46,8 @@ use member::Member;
 use operator::Operator;
 use probe::Probe;
 use producer::Producer;
-use scene::{Place, Scene};
+use records::Draft;
+use scene::Scene;
 use work::Habits;
 
 /// How long a healthy cluster may take to create the topics.
@@ -163,9 +166,30 @@ impl Clients {
         result
     }
 
+    /// Pauses or resumes the producers.
+    pub fn set_producing(&self, is_on: bool) {
+        self.scene.are_producing.store(is_on, Ordering::SeqCst);
+    }
+
+    /// Sends one record of this size to the partition's leader, and does not wait for the response.
+    pub fn write_large(&self, place: Place, bytes: usize) {
+        let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        let draft = Draft { key: None, bytes: Some(bytes), timestamp: self.scene.host.wall_ms() };
+        self.spawn("producer", async move {
+            let Some(broker) = client.route(place).await else { return };
+            let batch = client.batch(place, &[draft], 0, None);
+            client.produce(broker, &[(-1, vec![batch])]).await;
+        });
+    }
+
+    /// Makes each client end after its current round.
+    pub fn stop(&self) {
+        self.scene.is_over.store(true, Ordering::SeqCst);
+    }
+
     /// Stops the clients, reads every replica back, and judges the run. The cluster must be healed.
     pub async fn finish(&self, patience: Duration) -> (Counts, Vec<Finding>) {
-        self.scene.is_over.store(true, Ordering::SeqCst);
+        self.stop();
         // The result can be ignored, because the probe reports its findings to the judge.
         self.probe(patience, Probe::recovered).await.ok();
         self.scene.judge(|judge| {
@@ -177,6 +201,12 @@ impl Clients {
     /// Returns the findings so far, the most serious first. Each text begins with its class.
     pub fn findings(&self) -> Vec<Finding> {
         self.scene.judge(|it| it.verdict.findings())
+    }
+
+    /// Returns a text for each partition, with a line for each batch that was acknowledged or polled.
+    pub fn histories(&self) -> Vec<(Place, String)> {
+        let history = |place: &Place| (*place, self.scene.judge(|judge| judge.history(*place)));
+        self.scene.places.iter().map(history).collect()
     }
 
     /// Returns the counts so far.

@@ -79,7 +79,10 @@ fn a_run_with_bad_disks_and_a_power_loss_passes() {
     let ran = chaos(out.path(), &args.split(' ').collect::<Vec<_>>());
     assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
     let report: Value = serde_json::from_str(&ran.out).expect("one document");
-    for count in ["events", "elections", "records_acknowledged", "power_losses", "full_disks"] {
+    for count in ["events", "elections", "records_acknowledged", "power_losses", "full_disks"]
+        .into_iter()
+        .chain(["retries", "deletions", "offset_commits"])
+    {
         assert!(report["total"][count].as_u64() > Some(0), "{count}: {report}");
     }
     assert_eq!(fs::read_dir(out.path()).expect("a folder").count(), 0);
@@ -98,7 +101,7 @@ fn a_power_loss_of_all_brokers_is_noticed() {
     assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
     assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
-    assert!(ran.out.contains("clients saw: lost-write: value "), "{}", ran.out);
+    assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
     assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
     let again = ran.out.split("--schedule ").nth(1).and_then(|it| it.split(' ').next());
     assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));

@@ -170,6 +170,12 @@ impl Judge {
         }
     }
 
+    /// Describes the committed batches of the partition's latest log, one on each line.
+    pub fn history(&self, place: Place) -> String {
+        let log = &self.partitions[&place].1[self.latest(place.topic)];
+        log.committed.values().map(|batch| batch.describe() + "\n").collect()
+    }
+
     /// Runs the checks that need the whole history.
     pub fn close(&mut self) {
         for (asked, logs) in self.partitions.values_mut() {

@@ -1,4 +1,4 @@
-//! The simulated operator. Each kind of admin operation (`Chore`) runs in its own task, and is
+//! The operator. Each kind of admin operation (`Chore`) runs in its own task, and is
 //! logged for the run's timeline.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 
 use super::Place;
 use super::client::{Client, Layout};
-use super::work::Chore;
+use super::work::{Chore, Work};
 use crate::open::simulator::chance::Chance as _;
 
 pub struct Operator {
@@ -34,6 +34,7 @@ impl Operator {
             Chore::DeleteRecords | Chore::ChangeMinIsr | Chore::Recreate => scene.places.clone(),
         };
         places.retain(|it| chore != Chore::Recreate || it.topic > 0);
+        places.retain(|place| !scene.work.is_scripted || place.topic == Work::TRIMMED);
         let place = *places.get(self.client.rng.below(places.len()))?;
         if chore == Chore::DeleteRecords {
             return self.delete_records(place).await;
@@ -56,7 +57,9 @@ impl Operator {
     }
 
     fn say(&self, line: &str) {
-        self.client.scene.host.say(line);
+        if !self.client.scene.work.is_scripted {
+            self.client.scene.host.say(line);
+        }
     }
 
     /// Counts an operation if it succeeded.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use klog::storage::log::batch::{self, CODECS};
 use klog::types::ErrorCode;
@@ -149,7 +150,9 @@ impl Producer {
     pub async fn run(client: Client, number: usize, plan: work::Producer) {
         let mut producer = Self { client, number, plan, id: None, streams: BTreeMap::new() };
         while producer.client.pause().await {
-            producer.round().await;
+            if producer.client.scene.are_producing.load(Ordering::SeqCst) {
+                producer.round().await;
+            }
         }
     }
 

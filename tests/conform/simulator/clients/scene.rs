@@ -64,6 +64,7 @@ pub struct Scene {
     last_batches: Mutex<BTreeMap<(Place, usize), Batch>>,
     /// When the current liveness probe began, if one is running.
     pub probed_since: Mutex<Option<Duration>>,
+    pub are_producing: AtomicBool,
     pub is_over: AtomicBool,
 }
 
@@ -81,6 +82,7 @@ impl Scene {
             losses,
             last_batches: Mutex::default(),
             probed_since: Mutex::default(),
+            are_producing: AtomicBool::new(true),
             is_over: AtomicBool::new(false),
         }
     }

@@ -20,6 +20,10 @@ pub struct Work {
     pub(super) offsets_partitions: u8,
     /// How often retention and the cleaner look at a log.
     upkeep_ms: u32,
+    /// Whether a script drives real brokers. The operator then keeps no timeline, and touches only
+    /// the topic `TRIMMED`.
+    #[serde(skip)]
+    pub(super) is_scripted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +121,62 @@ pub(super) enum Chore {
 }
 
 impl Work {
+    /// The topic of a scripted run whose oldest records are deleted.
+    pub(super) const TRIMMED: usize = 2;
+
+    /// Returns the workload of a scripted run, whose topics exist and have these partition counts.
+    ///
+    /// A script holds a race open for only a few ticks, and needs new records in each. So most
+    /// producers give up at once on a write that waits for a follower. The others wait for a late
+    /// acknowledgement.
+    pub(crate) fn of_script(partitions: [u8; 3], segment_bytes: u32, tick_ms: u32) -> Self {
+        use Mode::{AcksAll, AnyAcks, Idempotent};
+        let topic = |partitions| Topic {
+            partitions,
+            replicas: 3,
+            min_isr: 2,
+            segment_bytes,
+            segment_ms: None,
+            flush_messages: None,
+            retention: Retention::Forever,
+            keys: None,
+            tombstone_ms: None,
+        };
+        let habits = |pause_ticks: u32, timeout_ticks: u32, stubbornness| Habits {
+            pause_ms: pause_ticks * tick_ms,
+            timeout_ms: timeout_ticks * tick_ms,
+            stubbornness,
+            is_bursty: false,
+        };
+        let producer = |(mode, habits)| Producer {
+            habits,
+            mode,
+            pipeline: 1,
+            records: 3,
+            value_bits: 3,
+            compresses: false,
+        };
+        let (hasty, patient, stubborn) = (habits(1, 2, 1), habits(2, 64, 1), habits(2, 64, 10));
+        let producers = [
+            (AcksAll, hasty),
+            (AnyAcks, hasty),
+            (AcksAll, patient),
+            (AcksAll, stubborn),
+            (Idempotent, patient),
+        ];
+        let consumer = |habits| Consumer { habits, is_tight: false, seeks: true };
+        Self {
+            topics: partitions.map(topic).to_vec(),
+            producers: producers.map(producer).to_vec(),
+            consumers: [hasty, stubborn].map(consumer).to_vec(),
+            groups: vec![Group { habits: habits(4, 8, 1), members: 1, churns: false }],
+            chores: vec![(Chore::DeleteRecords, 8 * tick_ms)],
+            offsets_partitions: 1,
+            upkeep_ms: 1000,
+            is_scripted: true,
+        }
+    }
+
     /// Generates a random workload for a cluster of at least two brokers.
     pub fn of_seed(rng: &mut SplitMix64, brokers: u8) -> Self {
         let flushes = rng.ratio(1, 4);
@@ -141,7 +201,17 @@ impl Work {
         }
         let (offsets_partitions, upkeep_ms) =
             (rng.one_of(&[1, 1, 2]), rng.one_of(&[200, 700, 2000]));
-        Self { topics, producers, consumers, groups, chores, offsets_partitions, upkeep_ms }
+        let is_scripted = false;
+        Self {
+            topics,
+            producers,
+            consumers,
+            groups,
+            chores,
+            offsets_partitions,
+            upkeep_ms,
+            is_scripted,
+        }
     }
 
     /// Enlarges the segments. Each segment roll waits for several flushes, so with small segments a

@@ -1,11 +1,10 @@
 //! The supervisor: it starts, signals and kills the brokers, adds end markers to their process
 //! logs, and collects what they report.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
@@ -16,12 +15,15 @@ use klog::types::BrokerId;
 use klog::witness::{End, end_log};
 use klog_host::os::ReservedPort;
 use klog_trace::open::action::Node;
+use rustix::io::Errno;
 use rustix::process::Signal;
 
-use super::process::{Letter, News, Order, Process, View};
+use super::process::{Letter, News, Order, View, spawn};
 use super::proxy::{Entrance, Network, Route};
 use super::schedule::Schedule;
 use super::{Counts, Options, PROCESS_LOGS, STEADY, power};
+use crate::open::drivers::cluster::escaped;
+use crate::open::drivers::process::{Ending, Process};
 
 /// `replica.lag.time.max.ms`.
 pub const LAG_MS: u16 = 150;
@@ -132,7 +134,6 @@ impl Cluster {
         let voters = self.brokers().map(voter).collect::<Vec<_>>().join(",");
         let slowed = |ms| u32::from(ms) * u32::from(self.options.slowdown);
         let timers = TIMERS.map(|(name, ms)| format!("{name}={}\n", slowed(ms))).concat();
-        let shown = |path: PathBuf| path.display().to_string().replace('\\', "\\\\");
         format!(
             "node.id={broker}\n\
              listeners=PLAINTEXT://{listener},CONTROLLER://{controller}\n\
@@ -148,8 +149,8 @@ impl Cluster {
              num.io.threads=1\n\
              {timers}",
             entrance(None, broker),
-            shown(self.path(broker, "")),
-            shown(self.folder.join(PROCESS_LOGS)),
+            escaped(&self.path(broker, "")),
+            escaped(&self.folder.join(PROCESS_LOGS)),
         )
     }
 
@@ -241,15 +242,9 @@ impl Cluster {
             entrance.open(&self.network)?;
         }
         let incarnation = self.host(broker).incarnation + 1;
-        let errors = File::create(self.path(broker, &format!("-{incarnation}.stderr")))?;
-        let (settings, inbox) = (self.path(broker, ".properties"), self.news.0.clone());
-        let process = Process::spawn(
-            &self.options.launcher,
-            &settings,
-            errors,
-            (broker, incarnation),
-            inbox,
-        )?;
+        let errors = self.path(broker, &format!("-{incarnation}.stderr"));
+        let command = self.options.launcher.command(&self.path(broker, ".properties"));
+        let process = spawn(command, errors, (broker, incarnation), self.news.0.clone())?;
         self.hosts[usize::from(broker) - 1].incarnation = incarnation;
         *self.running(broker) = Some(Running { process, view: None, is_paused: false, doom: None });
         Ok(())
@@ -270,11 +265,12 @@ impl Cluster {
         let is_ready = |it: &&mut Running| it.view.is_some() && !it.is_paused;
         let Some(running) = self.running(broker).as_mut().filter(is_ready) else { return false };
         running.doom = Some(doom);
-        running.process.order(&match doom {
+        let order = match doom {
             Doom::ShutDown => Order::ShutDown,
             Doom::FullDisk => Order::FillDisk,
             Doom::FailedFlush => Order::FailFlush,
-        });
+        };
+        order.send(&mut running.process);
         true
     }
 
@@ -316,33 +312,22 @@ impl Cluster {
     /// Cleans up after a broker that has exited by itself.
     fn reap(&mut self, broker: Node) -> io::Result<()> {
         let Some(running) = self.running(broker) else { return Ok(()) };
-        let (doom, Some(status)) = (running.doom, running.process.status()?) else { return Ok(()) };
+        let (doom, Some(ending)) = (running.doom, running.process.ending()?) else { return Ok(()) };
         *self.running(broker) = None;
-        self.account_for(broker, doom, status)?;
+        self.account_for(broker, doom, &ending);
         self.bury(broker, End::Crash)
     }
 
     /// Counts a broker's exit if the injected fault `doom` caused it. Otherwise records a failure.
-    fn account_for(&mut self, broker: Node, doom: Option<Doom>, how: ExitStatus) -> io::Result<()> {
-        let name = format!("-{}.stderr", self.host(broker).incarnation);
-        let said = String::from_utf8_lossy(&fs::read(self.path(broker, &name))?).into_owned();
-        let last = said.lines().last().unwrap_or_default();
-        let blames = |errno: rustix::io::Errno| last.contains(&io::Error::from(errno).to_string());
-        let panic = said.find("panicked at");
-        match doom.filter(|_| panic.is_none()) {
-            Some(Doom::ShutDown) if how.success() => self.counts.shutdowns += 1,
-            Some(Doom::FullDisk) if blames(rustix::io::Errno::FBIG) => self.counts.full_disks += 1,
-            Some(Doom::FailedFlush) if blames(rustix::io::Errno::IO) => {
-                self.counts.failed_flushes += 1;
-            }
-            _ => {
-                let panic =
-                    panic.map(|at| said[at..].lines().take(2).collect::<Vec<_>>().join(" "));
-                let why = panic.as_deref().unwrap_or(last);
-                self.failures.push(format!("b{broker} exited ({how}): {why}"));
-            }
+    fn account_for(&mut self, broker: Node, doom: Option<Doom>, ending: &Ending) {
+        let blames = |errno| ending.last_line().contains(&io::Error::from(errno).to_string());
+        let (status, reason) = (ending.status, ending.reason());
+        match doom.filter(|_| ending.panic().is_none()) {
+            Some(Doom::ShutDown) if status.success() => self.counts.shutdowns += 1,
+            Some(Doom::FullDisk) if blames(Errno::FBIG) => self.counts.full_disks += 1,
+            Some(Doom::FailedFlush) if blames(Errno::IO) => self.counts.failed_flushes += 1,
+            _ => self.failures.push(format!("b{broker} exited ({status}): {reason}")),
         }
-        Ok(())
     }
 
     fn bury(&mut self, broker: Node, end: End) -> io::Result<()> {
@@ -364,7 +349,7 @@ impl Cluster {
         if let Some((_, _, broker)) = self.brokers().filter_map(rank).min() {
             self.proposals.0 += 1;
             let order = Order::Propose(self.proposals.0, commands);
-            self.running(broker).iter_mut().for_each(|it| it.process.order(&order));
+            self.running(broker).iter_mut().for_each(|running| order.send(&mut running.process));
         }
     }
 

@@ -2,14 +2,14 @@
 //! standard output, and exits when standard input closes.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::Stdio;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Scope};
 use std::time::Duration;
 
@@ -21,12 +21,13 @@ use klog::types::BrokerId;
 use klog::wire::TopicId;
 use klog_trace::open::action::Node;
 use rustix::io::Errno;
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::SIGTERM;
 use signal_hook::iterator::Signals;
 
 use super::{FLUSHED, STEADY, json};
+use crate::open::drivers::process::Process;
 
 /// The number of bytes by which the largest file may still grow on a "full" disk. A process log
 /// takes seconds to grow this much, but a segment takes only two large records. So the first write
@@ -103,62 +104,30 @@ impl Launcher {
     }
 }
 
-/// A running child, which is killed when this is dropped.
-#[derive(Debug)]
-pub(super) struct Process(Child);
-
-/// Prevents child processes from being spawned. Hold this lock while binding a port again: until a
-/// child calls `exec`, it has copies of all our sockets, which keeps their ports in use even after
-/// we close them.
-pub(super) fn no_spawns() -> MutexGuard<'static, ()> {
-    static SPAWNING: Mutex<()> = Mutex::new(());
-    SPAWNING.lock().unwrap_or_else(PoisonError::into_inner)
+/// Starts a broker. Its reports go to `inbox`, tagged with `sender`.
+pub(super) fn spawn(
+    mut command: std::process::Command,
+    errors: PathBuf,
+    sender: (Node, u32),
+    inbox: Sender<Letter>,
+) -> io::Result<Process> {
+    // Give the child its own process group. If this process dies while the child is paused, the
+    // kernel then sends the child SIGHUP and SIGCONT, so it is not left behind.
+    command.process_group(0);
+    let mut process = Process::spawn(command, errors, Some(Stdio::piped()))?;
+    let lines = BufReader::new(process.child.stdout.take().expect("piped")).lines();
+    thread::Builder::new().spawn(move || {
+        let news = lines.map_while(|line| serde_json::from_str(&line.ok()?).ok());
+        news.map(|news| (sender, news)).try_for_each(|news| inbox.send(news)).is_ok()
+    })?;
+    Ok(process)
 }
 
-impl Process {
-    /// Starts a broker. Its reports go to `inbox`, tagged with `sender`.
-    pub fn spawn(
-        launcher: &Launcher,
-        settings: &Path,
-        errors: File,
-        sender: (Node, u32),
-        inbox: Sender<Letter>,
-    ) -> io::Result<Self> {
-        let mut command = launcher.command(settings);
-        // Give the child its own process group. If this process dies while the child is paused, the
-        // kernel then sends the child SIGHUP and SIGCONT, so it is not left behind.
-        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
-        let mut process = {
-            let _alone = no_spawns();
-            Self(command.spawn()?)
-        };
-        let lines = BufReader::new(process.0.stdout.take().expect("piped")).lines();
-        thread::Builder::new().spawn(move || {
-            let news = lines.map_while(|line| serde_json::from_str(&line.ok()?).ok());
-            news.map(|news| (sender, news)).try_for_each(|news| inbox.send(news)).is_ok()
-        })?;
-        Ok(process)
-    }
-
-    /// Sends an order. It is dropped if the process has just died.
-    pub fn order(&mut self, order: &Order) {
-        let line = json(order) + "\n";
-        let _ = self.0.stdin.as_mut().expect("piped").write_all(line.as_bytes());
-    }
-
-    pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.0), signal)?)
-    }
-
-    pub fn status(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.0.try_wait()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+impl Order {
+    /// The order is dropped if the process has just died.
+    pub fn send(&self, to: &mut Process) {
+        let line = json(self) + "\n";
+        let _ = to.child.stdin.as_mut().expect("piped").write_all(line.as_bytes());
     }
 }
 

@@ -6,19 +6,20 @@
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use klog_host::os::ReservedPort;
 use klog_trace::open::action::Node;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
+use super::process::Process;
 use super::wire::Client;
 use super::zookeeper::ZooKeeper;
 use crate::open::drill::protocol::{Greeting, Request, Response, VERSION};
@@ -133,12 +134,9 @@ pub fn serve(system: &dyn System) -> io::Result<()> {
             (request, Some(cluster)) => cluster.handle(request),
             (_, None) => Err(io::Error::other("there is no cluster")),
         };
-        print(&response.unwrap_or_else(|error| match error.kind() {
-            io::ErrorKind::Unsupported => {
-                Response { declined: Some(error.to_string()), ..Response::default() }
-            }
-            _ => Response { error: Some(error.to_string()), ..Response::default() },
-        }))?;
+        let failure =
+            |error: io::Error| Response { error: Some(error.to_string()), ..Response::default() };
+        print(&response.unwrap_or_else(failure))?;
     }
     Ok(())
 }
@@ -151,7 +149,7 @@ struct Cluster<'a> {
     system: &'a dyn System,
     layout: Layout,
     replicas: Vec<i32>,
-    processes: BTreeMap<Node, Child>,
+    processes: BTreeMap<Node, Process>,
     zookeeper: Option<ZooKeeper>,
     acknowledged: Vec<String>,
     acknowledgements: (Sender<String>, Receiver<String>),
@@ -181,7 +179,7 @@ impl<'a> Cluster<'a> {
         if let Some(command) = self.system.zookeeper(&self.layout)? {
             self.spawn(ZOOKEEPER, command)?;
             let zookeeper = ZooKeeper(self.layout.zookeeper_address());
-            self.await_node(ZOOKEEPER, |_| zookeeper.is_idle().is_ok())?;
+            self.await_node(ZOOKEEPER, |_| zookeeper.is_electing().is_ok())?;
             self.zookeeper = Some(zookeeper);
         }
         // On ZooKeeper, the first broker becomes the controller.
@@ -265,58 +263,53 @@ impl<'a> Cluster<'a> {
         if is_reordered {
             self.reorder(&orders[0])?;
         }
-        match self.zookeeper {
-            Some(zookeeper) => {
-                zookeeper.elect_preferred().and_then(|()| self.await_idle(zookeeper))
-            }
-            None => self.client(CONTROLLER).elect_preferred(),
-        }?;
-        if is_reordered { self.reorder(&orders[1]) } else { Ok(()) }
+        self.elect_preferred()?;
+        // ZooKeeper takes one reassignment at a time, and keeps it while a replica is out of sync.
+        let is_stuck = self.zookeeper.map_or(Ok(false), ZooKeeper::is_reassigning)?;
+        if is_reordered && !is_stuck { self.reorder(&orders[1]) } else { Ok(()) }
+    }
+
+    fn elect_preferred(&mut self) -> io::Result<()> {
+        let Some(zookeeper) = self.zookeeper else {
+            return self.client(CONTROLLER).elect_preferred();
+        };
+        zookeeper.elect_preferred()?;
+        self.await_node(CONTROLLER, |_| matches!(zookeeper.is_electing(), Ok(false)))
     }
 
     fn reorder(&mut self, replicas: &[i32]) -> io::Result<()> {
         let Some(zookeeper) = self.zookeeper else {
             return self.client(CONTROLLER).reorder(replicas);
         };
-        if self.leader_and_isr()?.1.len() < replicas.len() {
-            let why = "on ZooKeeper, the replicas change their order only while all are in sync";
-            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
-        }
+        let can_complete = self.leader_and_isr()?.1.len() == replicas.len();
         zookeeper.reorder(replicas)?;
-        self.await_idle(zookeeper)
-    }
-
-    fn await_idle(&mut self, zookeeper: ZooKeeper) -> io::Result<()> {
-        self.await_node(CONTROLLER, |_| zookeeper.is_idle().unwrap_or(false))
+        self.await_node(CONTROLLER, |_| {
+            zookeeper.replicas().is_ok_and(|order| order == replicas)
+                && zookeeper.is_reassigning().is_ok_and(|goes_on| !goes_on || !can_complete)
+        })
     }
 
     // ---- Processes ----
-
-    fn log(&self, node: Node) -> PathBuf {
-        self.layout.data(node).with_extension("log")
-    }
 
     fn launch(&mut self, node: Node) -> io::Result<()> {
         self.spawn(node, self.system.node(&self.layout, node)?)
     }
 
     fn spawn(&mut self, node: Node, mut command: Command) -> io::Result<()> {
-        let log = File::options().create(true).append(true).open(self.log(node))?;
-        command.current_dir(&self.layout.folder).stdin(Stdio::piped());
-        self.processes.insert(node, command.stdout(log.try_clone()?).stderr(log).spawn()?);
+        command.current_dir(&self.layout.folder);
+        let log = self.layout.data(node).with_extension("log");
+        self.processes.insert(node, Process::spawn(command, log, None)?);
         Ok(())
     }
 
     fn signal(&mut self, node: Node, signal: Signal) -> io::Result<()> {
-        Ok(kill_process(self.running(node)?, signal)?)
+        self.running(node)?.signal(signal)
     }
 
-    fn running(&mut self, node: Node) -> io::Result<Pid> {
+    fn running(&mut self, node: Node) -> io::Result<&Process> {
         let process = self.processes.get_mut(&node).ok_or(io::ErrorKind::NotFound)?;
-        let Some(status) = process.try_wait()? else { return Ok(Pid::from_child(process)) };
-        let log = String::from_utf8_lossy(&fs::read(self.log(node))?).into_owned();
-        let reason = log.lines().rfind(|line| line.contains("Exception") || line.contains("Error"));
-        let reason = reason.or(log.lines().last()).unwrap_or_default();
+        let Some(ending) = process.ending()? else { return Ok(process) };
+        let (status, reason) = (ending.status, ending.reason());
         Err(io::Error::other(format!("node {node} has ended ({status}): {reason}")))
     }
 
@@ -349,12 +342,5 @@ impl<'a> Cluster<'a> {
             thread::sleep(Duration::from_millis(2));
         }
         Ok(())
-    }
-}
-
-impl Drop for Cluster<'_> {
-    fn drop(&mut self) {
-        self.processes.values_mut().for_each(|process| drop(process.kill()));
-        self.processes.values_mut().for_each(|process| drop(process.wait()));
     }
 }

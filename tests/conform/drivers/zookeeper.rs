@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::wire::{Reader, Writer, connect};
 
+const TOPIC: &str = "/brokers/topics/drill";
 const STATE: &str = "/brokers/topics/drill/partitions/0/state";
 const REASSIGNMENT: &str = "/admin/reassign_partitions";
 const ELECTION: &str = "/admin/preferred_replica_election";
@@ -29,9 +30,19 @@ impl ZooKeeper {
         Ok(self.get(STATE)?.map(|json| serde_json::from_slice(&json)).transpose()?)
     }
 
-    /// Whether the controller has carried out every request.
-    pub fn is_idle(self) -> io::Result<bool> {
-        Ok(self.get(REASSIGNMENT)?.is_none() && self.get(ELECTION)?.is_none())
+    pub fn replicas(self) -> io::Result<Vec<i32>> {
+        let topic: serde_json::Value =
+            serde_json::from_slice(&self.get(TOPIC)?.unwrap_or_default())?;
+        Ok(serde_json::from_value(topic["partitions"]["0"].clone())?)
+    }
+
+    /// A reassignment changes the order of the replicas at once, but lasts until all are in sync.
+    pub fn is_reassigning(self) -> io::Result<bool> {
+        Ok(self.get(REASSIGNMENT)?.is_some())
+    }
+
+    pub fn is_electing(self) -> io::Result<bool> {
+        Ok(self.get(ELECTION)?.is_some())
     }
 
     pub fn reorder(self, replicas: &[i32]) -> io::Result<()> {

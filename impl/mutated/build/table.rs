@@ -585,6 +585,13 @@ rows! {
 
     "elect-outside-isr" "controller.rs"
         "candidates.contains(id) && is_active(id)" => "is_active(id)";
+    // Such an election is announced as unclean.
+    "elect-outside-isr" "controller.rs"
+        "elr.remove(&leader);" =>
+        "if let Some(safeguards) = self.safeguards.as_mut().filter(|_| $on) {
+            safeguards.had_unclean_election |= !elr.contains(&leader);
+        }
+        $was";
 
     "unclean-counts-as-clean" "controller.rs"
         "let clean = clean_shutdown == Some(old.epoch);" =>

@@ -160,11 +160,12 @@ impl System for Kafka {
 
     fn node(&self, layout: &Layout, node: Node) -> io::Result<Command> {
         let mut own = if self.has_zookeeper() {
+            // ZooKeeper's client is silent for up to a third of its session even without a pause.
             format!(
                 "broker.id={node}\nzookeeper.connect={}\nzookeeper.session.timeout.ms={}\n\
                  zookeeper.connection.timeout.ms=60000\n",
                 layout.zookeeper_address(),
-                layout.session_ms(node)
+                layout.session_ms(node) * 5 / 4
             )
         } else {
             layout.quorum_settings(node)

@@ -236,7 +236,8 @@ public final class Driver {
   }
 
   private void startServer(int id) throws IOException {
-    long session = id == COORDINATOR ? 600_000 : cluster.get("session_ms").asLong();
+    // ZooKeeper's client is silent for up to a third of its session even without a pause.
+    long session = id == COORDINATOR ? 600_000 : cluster.get("session_ms").asLong() * 5 / 4;
     Files.write(
         home(id).resolve("server.yaml"),
         List.of(

@@ -324,7 +324,7 @@ impl Attempt<'_> {
     fn await_step(&mut self, step: &Step, is_hurried: bool) -> Result<(), Obstacle> {
         let is_slow = matches!(step.operation, Operation::Start(_) | Operation::Wait);
         let (overdue, patience) = if is_slow { (6, START_PATIENCE) } else { (1, STEP_PATIENCE) };
-        let any = [&step.then[..], &step.or].concat();
+        let (any, former_leader) = ([&step.then[..], &step.or].concat(), self.told.leader);
         if self.until(overdue, |attempt| attempt.reaches(&step.then))?.is_none() {
             self.until(patience, |attempt| attempt.reaches(&any))?;
         }
@@ -335,8 +335,9 @@ impl Attempt<'_> {
             return Ok(());
         }
         let expected = self.situation_with_cast(&step.then[0]);
+        let elected = expected.leader.filter(|leader| Some(*leader) != former_leader);
         self.record.elected_another =
-            expected.leader.zip(self.told.leader).is_some_and(|(one, other)| one != other);
+            elected.zip(self.told.leader).is_some_and(|(one, other)| one != other);
         let late = expected.acknowledged.iter().find(|sent| !self.told.acknowledged.contains(sent));
         let is_in_place = (expected.leader, &expected.isr) == (self.told.leader, &self.told.isr);
         Err(Obstacle::Missed(match late.filter(|_| is_in_place) {

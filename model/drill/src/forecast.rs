@@ -32,13 +32,13 @@ pub fn predict(drill: &Drill, protocol: &Protocol) -> Prediction {
     let script = (&drill.operations()[..], &at_once[..]);
     let forecast = follow(protocol, Backlog::of(protocol), script, is_on_course);
     let endings = forecast.map(|forecast| forecast.endings).unwrap_or_default();
-    let is_lost = endings.iter().any(|ending| matches!(ending, Ending::Lost(_)));
-    match (is_lost, endings.contains(&Ending::Kept)) {
-        (true, true) => Prediction::Either,
-        (true, false) => Prediction::Lost,
-        (false, true) => Prediction::Kept,
-        (false, false) => Prediction::NotSetUp,
-    }
+    let predictions = endings.into_iter().map(|ending| match ending {
+        Ending::Kept => Prediction::Kept,
+        Ending::Lost(_) => Prediction::Lost,
+        Ending::Unavailable => Prediction::NotSetUp,
+    });
+    let combine = |one, other| if one == other { one } else { Prediction::Either };
+    predictions.reduce(combine).unwrap_or(Prediction::NotSetUp)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -64,7 +64,8 @@ const NOT_REPRODUCED: &[(&str, &str)] = &[
     ("waiters-survive-lost-leadership", FOLLOWER_WAITS),
 ];
 
-const FOLLOWER_WAITS: &str = "the trace records the delayed produces of a follower, which the implementation does not expose";
+const FOLLOWER_WAITS: &str =
+    "the trace records a follower's delayed produces, which the code does not expose";
 
 /// Why this mutant is expected to survive.
 pub fn of_survivor(name: &str) -> Option<&'static str> {

@@ -203,7 +203,7 @@ impl Clients {
         self.scene.judge(|it| it.verdict.findings())
     }
 
-    /// Returns a text for each partition, with a line for each batch that was acknowledged or polled.
+    /// Returns a text for each partition, with a line for each acknowledged or polled batch.
     pub fn histories(&self) -> Vec<(Place, String)> {
         let history = |place: &Place| (*place, self.scene.judge(|judge| judge.history(*place)));
         self.scene.places.iter().map(history).collect()

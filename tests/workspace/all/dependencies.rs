@@ -55,6 +55,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
         &[
             "klog",
             "klog-host",
+            "klog-quorum",
             "klog-trace",
             "klog-check",
             "klog-drill",

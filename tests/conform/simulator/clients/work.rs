@@ -126,7 +126,7 @@ impl Work {
 
     /// Returns the workload of a scripted run, whose topics exist and have these partition counts.
     ///
-    /// A script holds a race open for only a few ticks, and needs new records in each. So most
+    /// A script holds a race open for only a few ticks, and needs new records in each. So two
     /// producers give up at once on a write that waits for a follower. The others wait for a late
     /// acknowledgement.
     pub(crate) fn of_script(partitions: [u8; 3], segment_bytes: u32, tick_ms: u32) -> Self {

@@ -52,13 +52,13 @@ impl fmt::Debug for CustomRules {
 pub type Version = (&'static str, &'static str, &'static [Fault]);
 
 /// Every version, oldest first. Each has its own faults and those of all later versions, except
-/// that the oldest lacks `truncation-before-fetch`. docs/limits.md says what each leaves out.
+/// that the oldest lacks two faults of the epoch lookup. docs/limits.md says what each leaves out.
 pub const LADDER: &[Version] = &[
     ("kafka-0.10", "truncation to the high watermark, no fencing", &[Fault::TruncateToHw]),
     (
         "kafka-0.11",
-        "truncation by leader epoch (KIP-101), exact epoch lookup",
-        &[Fault::EpochLookupExact],
+        "truncation by leader epoch (KIP-101), exact lookup of epochs that have records",
+        &[Fault::EpochLookupExact, Fault::NoEpochEntryWithoutRecords],
     ),
     (
         "kafka-2.0",
@@ -99,8 +99,8 @@ pub const LADDER: &[Version] = &[
 /// The protocol version that `conform kafka` compares with Apache Kafka's own classes.
 pub const KAFKA: &str = "kafka-4.x";
 
-/// The faults that only [`KAFKA`] has. Older versions do not inherit them, because they were tested
-/// only on Kafka 4.4.
+/// The faults of [`KAFKA`] that older versions do not inherit, because they were found on Kafka
+/// 4.4. A version gets one of them only once a drill has shown it there.
 pub const KAFKA_ALONE: &[Fault] = &[
     Fault::NoHwOnMinIsrChange,
     Fault::HwBeforeMinIsrRises,
@@ -135,10 +135,15 @@ impl Protocol {
             LADDER[at..].iter().flat_map(|version| version.2).copied().collect();
         if at == 0 {
             // The oldest version truncates to its high watermark, and has no OffsetForLeaderEpoch.
-            faults.retain(|fault| *fault != Fault::TruncationBeforeFetch);
+            let of_lookups = [Fault::TruncationBeforeFetch, Fault::NoEpochEntryWithoutRecords];
+            faults.retain(|fault| !of_lookups.contains(fault));
         }
         if name == KAFKA {
             faults.extend(KAFKA_ALONE);
+        }
+        if name == "kafka-3.7" {
+            // The drill X1 shows it on 3.9 with KRaft. ZooKeeper's controller skips no epoch.
+            faults.push(Fault::ReElectionContinuesLeadership);
         }
         if at + 1 < LADDER.len() {
             faults.extend(KAFKA_RECOVERY.iter().chain(FORMER_RULES));

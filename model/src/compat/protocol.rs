@@ -54,7 +54,7 @@ const fn version(at: usize, faults: &'static [Fault]) -> Version {
 
 pub const LADDER: [Version; 8] = [
     version(0, &[Fault::TruncateToHw]),
-    version(1, &[Fault::EpochLookupExact]),
+    version(1, &[Fault::EpochLookupExact, Fault::NoEpochEntryWithoutRecords]),
     version(2, &[Fault::UnfencedFetch, Fault::ResumeEpochAfterRestart]),
     version(3, &[Fault::RevertOnLostAnswer, Fault::TruncationBeforeFetch]),
     version(4, &[Fault::JoinWhileFenced, Fault::StaleBrokerEpochRejoins, Fault::HwUnderMinIsr]),

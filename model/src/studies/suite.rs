@@ -162,7 +162,7 @@ fn ladder() -> Vec<SuiteRun> {
     vec![
         version("kafka-0.10", "one-crash", CommittedSurvives, 9),
         version("kafka-0.10", "both-lose-power", LogsMatch, 9),
-        version("kafka-0.11", "fast-failover", LogsMatch, 13),
+        version("kafka-0.11", "fast-failover", LogsMatch, 16),
         version("kafka-2.0", "zombie", CandidatesComplete, 14),
         version("kafka-2.1", "isr-race", CandidatesComplete, 6),
         version("kafka-2.7", "fenced", IsrSound, 4),

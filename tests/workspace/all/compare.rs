@@ -48,8 +48,8 @@ fn epochs_end_the_divergence_and_do_not_undo_a_power_loss() {
 
 #[test]
 fn a_harm_on_both_sides_is_not_called_agreement() {
-    let lines = compare("kafka-0.10", "kafka-0.11", "diverge/kip101-scenario-2");
-    let first = "kafka-0.10 and kafka-0.11 behave the same in all 9 steps of this trace";
+    let lines = compare("kafka-0.10", "kafka-2.0", "diverge/kip101-scenario-2");
+    let first = "kafka-0.10 and kafka-2.0 behave the same in all 9 steps of this trace";
     let harm = "the logs of b1 and b2 diverge at offset 0 (resume-epoch-after-restart)";
     let last = "both have the fault resume-epoch-after-restart; kafka-2.1 is the first without it";
     assert_eq!([&lines[0], &lines[lines.len() - 1]], [first, last]);

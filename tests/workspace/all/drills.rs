@@ -41,6 +41,8 @@ fn the_models_of_releases_lose_records_where_the_releases_do() {
     for (name, protocol, expected) in [
         ("truncate-to-hw", "kafka-0.10.2", Prediction::Lost),
         ("truncate-to-hw", "kafka-0.11", Prediction::Kept),
+        ("last-replica-standing-without-elr", "kafka-0.11", Prediction::NotSetUp),
+        ("X1", "kafka-3.9", Prediction::Lost),
         ("truncate-without-leader", "fluss-0.9", Prediction::Lost),
         ("truncate-without-leader", "kafka-4.4", Prediction::Kept),
         ("X1", "kafka-4.4", Prediction::Lost),

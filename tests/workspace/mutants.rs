@@ -7,6 +7,8 @@ use std::process::Command;
 use klog_conform::open::mutants::bugs::bugs;
 use klog_conform::open::mutants::kill::Corpus;
 use klog_conform::open::mutants::{inconsistencies, mutants, reasons};
+use klog_drill::drill::Drill;
+use klog_model::open::protocol::fault::Fault;
 use klog_trace::open::property::Property;
 use serde_json::Value;
 
@@ -97,4 +99,22 @@ fn clients_of_real_processes_lose_what_was_acknowledged_on_append() {
     let report =
         json(&format!("chaos --mutant acknowledge-on-append --out {}", out.path().display()));
     assert_eq!(report["mutants"][0]["finding"]["kind"], "lost", "{report}");
+}
+
+#[test]
+fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
+    let mut drills = klog_drill::catalogue::stored();
+    drills.sort_by_key(|drill| drill.steps.len());
+    let mut planted = 0;
+    for fault in Fault::ALL.iter().map(|fault| fault.info().name) {
+        let is_its_own = |drill: &&Drill| drill.causes.iter().any(|cause| *cause == [fault]);
+        let Some(drill) = drills.iter().find(is_its_own) else { continue };
+        let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
+        conform.args(["drill", &drill.name, "--system=klog", "--pace-ms=600", "--mutant", fault]);
+        let output = conform.output().expect("it starts");
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(17), "{fault}: {report}");
+        planted += 1;
+    }
+    assert_eq!(planted, 13);
 }

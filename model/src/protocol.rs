@@ -138,6 +138,10 @@ impl Protocol {
             let of_lookups = [Fault::TruncationBeforeFetch, Fault::NoEpochEntryWithoutRecords];
             faults.retain(|fault| !of_lookups.contains(fault));
         }
+        // The header of a trace keeps this order, and released traces list this fault later.
+        if let Some(place) = faults.iter().position(|fault| *fault == Fault::HwUnderMinIsr) {
+            faults.swap(place, place + 1);
+        }
         if name == KAFKA {
             faults.extend(KAFKA_ALONE);
         }

@@ -114,7 +114,7 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
         ("kafka-0.11", &["join-isr-while-fenced", "equal-partition-epoch-cancels-pending"]),
         (
             "kafka-2.7 --scenario last-replica",
-            &["hw-under-min-isr", "last-replica-standing-without-elr"],
+            &["last-replica-standing-without-elr", "hw-under-min-isr"],
         ),
         ("kafka-3.7 --scenario last-replica", &["last-replica-standing-without-elr"]),
     ] {

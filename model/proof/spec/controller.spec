@@ -113,6 +113,8 @@ step complete_reassignment
   require one-remains: target(n_kept) and assigned(n_kept)
   require all-flush: all n: target(n) =>
     must_flush(newest, n) and up(n) and version(n) = newest and flushing(n)
+  check removal-begins-epoch "The removal of a replica begins a leader epoch."
+    rule removal_bumps_epoch()
   set dropped := now
   set keeper := n_kept
 

@@ -40,7 +40,11 @@ fn every_mutant_is_killed_or_has_a_reason() {
     assert!(!results.is_empty());
     for name in mutants().map(|fault| fault.info().name) {
         let result = results.iter().find(|result| result["name"] == name).expect(name);
-        assert_eq!(result["survives"], reasons::of_survivor(name).is_some(), "{result}");
+        let reason = reasons::of_survivor(name);
+        assert_eq!(result["survives"], reason.is_some(), "{result}");
+        if reason.is_some_and(|reason| !reason.starts_with("equivalent:")) {
+            assert!(result["noticed"]["committed traces"].is_string(), "{result}");
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Explains the faults that have no mutant, the mutants that no check kills, and the traces that
+//! Explains the faults that have no mutant, the mutants that no scenario kills, and the traces that
 //! their mutants do not reproduce.
 //!
 //! A fault whose mutant is killed and reproduces its trace needs no entry here.
@@ -23,7 +23,7 @@ pub const NO_MUTANT: &[(&str, &str)] = &[
     ),
 ];
 
-/// Mutants that no check kills.
+/// Mutants that survive the edges of the scenarios. Each is equivalent, or a stored trace kills it.
 const SURVIVORS: &[(&str, &str)] = &[
     (
         "start-over-out-of-range",
@@ -39,6 +39,11 @@ const SURVIVORS: &[(&str, &str)] = &[
     (
         "reply-matched-by-nothing",
         "equivalent: only one proposal is ever in flight (rule S3), so every response matches it",
+    ),
+    (
+        "elect-past-emptied-log",
+        "only its stored traces kill it: it takes three brokers and four failures, which is more \
+         than any scenario has",
     ),
 ];
 

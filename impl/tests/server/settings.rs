@@ -71,6 +71,31 @@ klog: s: controller.quorum.voters is missing; add it, with a value like 1@localh
 }
 
 #[test]
+fn a_setting_with_which_kafka_rejects_clients_is_refused() {
+    let parse = |line: &str| Settings::parse("s", &format!("{CLEAN}{line}"));
+    for line in [
+        "ssl.principal.mapping.rules=RULE:^CN=(.*),OU=prod$/$1/",
+        "ssl.principal.mapping.rules=RULE:^CN=(.*),OU=DEFAULT$/$1/",
+        "ssl.principal.mapping.rules=",
+        "listener.name.plaintext.ssl.principal.mapping.rules=RULE:^CN=a$/a/",
+        "principal.builder.class=example.OnlyStaff",
+        "security.providers=example.Provider",
+        "ssl.trustmanager.algorithm=Spiffe",
+    ] {
+        let said = parse(line).unwrap_err().to_string();
+        assert!(said.starts_with("s:8: ") && said.ends_with("if that is acceptable"), "{said}");
+    }
+    for line in [
+        "ssl.principal.mapping.rules=DEFAULT",
+        "ssl.principal.mapping.rules=RULE:^CN=(.*),OU=prod$/$1/L, DEFAULT",
+        "listener.name.plaintext.ssl.principal.mapping.rules=RULE:^CN=a$/a/,DEFAULT",
+        "ssl.trustmanager.algorithm=PKIX",
+    ] {
+        assert!(parse(line).is_ok(), "{line}");
+    }
+}
+
+#[test]
 fn no_mistyped_secret_is_printed() {
     for line in ["sasl.pasword=s3", "sasl.password=\ns3", "sasl.passwords3", "ssl.key=a\nMIs3/A=="]
     {

@@ -165,13 +165,8 @@ impl Draft {
                 Ok(it.has_effect)
             }
             Answer::Ignored => Ok(false),
-            Answer::Only(values, why) => {
-                let is_one =
-                    values.iter().any(|it| it.eq_ignore_ascii_case(&value.replace(' ', "")));
-                is_one
-                    .then_some(true)
-                    .ok_or_else(|| format!("{why}; remove it if that is acceptable"))
-            }
+            Answer::Only(accepted, _) if is_one_of(accepted, value) => Ok(true),
+            Answer::Only(_, why) => Err(format!("{why}; remove it if that is acceptable")),
         }
     }
 
@@ -199,6 +194,15 @@ impl Draft {
         }
         Ok(true)
     }
+}
+
+/// Whether a value matches one of the patterns of [`Answer::Only`], ignoring case and spaces.
+fn is_one_of(patterns: &[&str], value: &str) -> bool {
+    let value = value.replace(' ', "").to_lowercase();
+    let matches = |pattern: String| {
+        pattern.strip_prefix('*').map_or(value == pattern, |end| value.ends_with(end))
+    };
+    patterns.iter().map(|pattern| pattern.to_lowercase()).any(matches)
 }
 
 /// Splits `listener.name.LISTENER.SETTING` into the listener and the setting.

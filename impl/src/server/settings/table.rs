@@ -28,7 +28,8 @@ pub(super) enum Answer {
     OfTopics(TopicSetting),
     /// A setting that is accepted but has no effect. The broker logs that once at startup.
     Ignored,
-    /// The only accepted values, and the reason for rejecting all others.
+    /// The only accepted values, and the reason for rejecting all others. A leading `*` matches any
+    /// prefix.
     Only(&'static [&'static str], &'static str),
 }
 
@@ -276,8 +277,24 @@ pub(super) const SETTINGS: &[(&str, Answer)] = &[
     ("authorizer.class.name", Only(&[""], "klog has no ACLs, so all clients have full access")),
     (
         "alter.config.policy.class.name create.topic.policy.class.name config.providers \
-         sasl.server.callback.handler.class ssl.engine.factory.class",
+         sasl.server.callback.handler.class security.providers ssl.engine.factory.class",
         Only(&[""], "klog loads no Java classes"),
+    ),
+    (
+        "principal.builder.class",
+        Only(
+            &["", "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
+            "klog loads no Java classes",
+        ),
+    ),
+    // Kafka rejects a certificate that no rule matches, and `DEFAULT` matches every certificate.
+    (
+        "ssl.principal.mapping.rules",
+        Only(&["DEFAULT", "*,DEFAULT"], "klog also admits the certificates that no rule matches"),
+    ),
+    (
+        "ssl.trustmanager.algorithm",
+        Only(&["PKIX", "SunX509"], "klog admits every certificate that the trust store verifies"),
     ),
     ("log.cleaner.enable", Only(&["true"], "klog cannot disable the log cleaner")),
     ("group.max.size max.connections.per.ip", Only(&["2147483647"], "klog has no such limit")),
@@ -342,13 +359,12 @@ pub(super) const SETTINGS: &[(&str, Answer)] = &[
     ),
     // These matter only with a SASL mechanism, keystore type or authorizer that klog rejects.
     (
-        "allow.everyone.if.no.acl.found super.users principal.builder.class \
-         connection.failed.authentication.delay.ms sasl.client.callback.handler.class \
-         sasl.kerberos.* sasl.login.* sasl.oauthbearer.* sasl.mechanism.controller.protocol \
-         sasl.server.max.receive.size security.providers ssl.allow.* \
+        "allow.everyone.if.no.acl.found super.users connection.failed.authentication.delay.ms \
+         sasl.client.callback.handler.class sasl.kerberos.* sasl.login.* sasl.oauthbearer.* \
+         sasl.mechanism.controller.protocol sasl.server.max.receive.size ssl.allow.* \
          ssl.endpoint.identification.algorithm ssl.key.password ssl.keymanager.algorithm \
-         ssl.keystore.password ssl.principal.mapping.rules ssl.protocol ssl.provider \
-         ssl.secure.random.implementation ssl.trustmanager.algorithm ssl.truststore.password",
+         ssl.keystore.password ssl.protocol ssl.provider ssl.secure.random.implementation \
+         ssl.truststore.password",
         Ignored,
     ),
     // Settings of Kafka 3, which Kafka 4 ignores too.

@@ -13,7 +13,7 @@ pub(crate) use sources::Sources;
 pub(crate) use table::{TopicSetting, is_ignored};
 pub use topic::{Cleanup, PER_MILLION, TopicConfig};
 pub(crate) use topic::{Intake, Values, checked, resolve};
-pub(crate) use values::Kind;
+pub(crate) use values::{Kind, complaint};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -96,6 +96,17 @@ fn a_setting_with_which_kafka_rejects_clients_is_refused() {
 }
 
 #[test]
+fn a_default_retention_of_zero_is_refused() {
+    for line in ["log.retention.hours=0", "log.retention.minutes=-0", "log.retention.ms=00"] {
+        let said = Settings::parse("s", &format!("{CLEAN}{line}")).unwrap_err().to_string();
+        let why = "it would delete every record at once; write -1 for no limit";
+        assert_eq!(said, format!("s:8: {line}: {why}"));
+    }
+    let overridden = format!("{CLEAN}log.retention.hours=0\nlog.retention.ms=5");
+    assert_eq!(Settings::parse("s", &overridden).unwrap().topic.retention_ms, Some(5));
+}
+
+#[test]
 fn no_mistyped_secret_is_printed() {
     for line in ["sasl.pasword=s3", "sasl.password=\ns3", "sasl.passwords3", "ssl.key=a\nMIs3/A=="]
     {

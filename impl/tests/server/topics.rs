@@ -416,6 +416,18 @@ fn items_are_appended_to_a_list_and_subtracted() {
 }
 
 #[test]
+fn a_retention_of_zero_is_for_one_topic_and_never_for_all() {
+    let cluster = start(1, "");
+    let at = &mut cluster.connect(1);
+    cluster.topic("create t --config retention.ms=0");
+    let configs = vec![AlterConfig { name: "log.retention.ms", operation: 0, value: Some("0") }];
+    let resources = vec![AlterResource { resource_type: 4, name: "", configs }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let response: IncrementalAlterConfigsResponse<'_> = at.call(1, &request).unwrap();
+    assert_eq!(response.resources[0].error, ErrorCode::InvalidConfig);
+}
+
+#[test]
 fn a_value_is_described_with_each_of_its_sources() {
     let cluster = start(1, "log.retention.minutes=1");
     let at = &mut cluster.connect(1);

@@ -8,7 +8,7 @@ use super::topics::spare_offsets;
 use super::{Changes, Outcome, named, status};
 use crate::server::metadata::{Command, CommandV2, Edit, Edits, Metadata, Reply, Topic, refuse};
 use crate::server::requester::Requester;
-use crate::server::settings::{Kind, TopicConfig, TopicSetting, Values, is_ignored};
+use crate::server::settings::{Kind, TopicConfig, TopicSetting, Values, complaint, is_ignored};
 use crate::server::shared::Shared;
 use crate::types::ErrorCode;
 use crate::wire::{self, DEFAULT_SOURCE};
@@ -279,7 +279,7 @@ pub fn edit(name: &str, operation: i8, value: Option<&str>) -> Outcome<(String, 
 fn of_defaults(asked: &wire::AlterResource<'_>, edits: &Edits) -> Outcome<Edits> {
     let is_for_all = (asked.resource_type, asked.name) == (wire::BROKER_RESOURCE, "");
     let each = edits.iter().filter_map(|(name, edit)| match TopicSetting::with_default(name) {
-        Some(it) if is_for_all => Some(Ok((it.name.to_owned(), edit.clone()))),
+        Some(setting) if is_for_all => Some(of_default(setting, name, edit)),
         _ if *edit == Edit::Delete || is_ignored(name) => None,
         _ => Some(refuse(
             ErrorCode::InvalidRequest,
@@ -287,6 +287,16 @@ fn of_defaults(asked: &wire::AlterResource<'_>, edits: &Edits) -> Outcome<Edits>
         )),
     });
     each.collect()
+}
+
+/// Validates an edit of the broker setting `name`, which is the default of `setting`.
+fn of_default(setting: &TopicSetting, name: &str, edit: &Edit) -> Outcome<(String, Edit)> {
+    if let Edit::Set(value) = edit
+        && let Err(why) = setting.check_default(value)
+    {
+        return refuse(ErrorCode::InvalidConfig, complaint(name, value, &why));
+    }
+    Ok((setting.name.to_owned(), edit.clone()))
 }
 
 /// Builds a topic's settings for metadata version 1, where a topic copies one broker's defaults.

@@ -222,10 +222,10 @@ fn in_ms(setting: &TopicSetting, name: &str, value: &str) -> Result<String, Stri
     let unit = match name.rsplit('.').next() {
         Some("hours") => 3_600_000,
         Some("minutes") => 60_000,
-        _ => return setting.kind.check(value),
+        _ => return setting.check_default(value),
     };
     let ms = value.parse().map(|count: i64| count.saturating_mul(unit).max(-1).to_string());
-    setting.kind.check(ms.as_deref().unwrap_or(value))
+    setting.check_default(ms.as_deref().unwrap_or(value))
 }
 
 /// Whether `name` may be part of a secret, and so must not appear in error messages. The parser

@@ -401,6 +401,16 @@ impl TopicSetting {
         Self::all().map(|it| it.0).find(|it| it.name == name)
     }
 
+    /// Validates a value as the default for all topics, and returns its normalised form. As in
+    /// Kafka, only a single topic may have a retention of 0.
+    pub fn check_default(&self, text: &str) -> Result<String, String> {
+        let value = self.kind.check(text)?;
+        if self.name == "retention.ms" && value == "0" {
+            return Err("it would delete every record at once; write -1 for no limit".to_owned());
+        }
+        Ok(value)
+    }
+
     /// Returns the topic-level name for a broker setting.
     pub(super) fn name_for(name: &str) -> Option<&'static str> {
         if let (_, OfTopics(it)) = row(name)? { Some(it.name) } else { None }

@@ -301,11 +301,6 @@ impl Draft {
                 "this node.id is in controller.quorum.voters; write broker,controller",
             ),
             (
-                "default.replication.factor",
-                !self.is_observer && it.replication_factor as usize > it.voters.len(),
-                "it exceeds the number of voters; lower it",
-            ),
-            (
                 "broker.heartbeat.interval.ms",
                 it.heartbeat_interval * 2 > it.session_timeout,
                 "sessions would expire; use at most half of broker.session.timeout.ms",

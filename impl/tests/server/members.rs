@@ -55,6 +55,23 @@ fn three_brokers_grow_to_five_and_shrink_to_three() {
 }
 
 #[test]
+fn a_voter_restarts_with_fewer_voters_than_replicas() {
+    let mut fleet = Fleet::started(CURRENT);
+    fleet.succeed("quorum remove-voter 3");
+    fleet.voters = vec![1, 2];
+    fleet.shut_down(1);
+    fleet.start(&[1]);
+    fleet.succeed("topic create later");
+    assert_eq!(replicas(&fleet, "later"), 3);
+}
+
+/// Returns the replication factor of a topic.
+fn replicas(fleet: &Fleet, topic: &str) -> usize {
+    let described = fleet.json(&format!("describe partitions {topic}"));
+    described["partitions"][0]["replicas"].as_array().unwrap().len()
+}
+
+#[test]
 fn a_dead_voter_is_replaced_at_another_address() {
     let mut fleet = Fleet::started(CURRENT);
     let load = Load::on(&fleet);

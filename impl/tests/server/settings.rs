@@ -124,11 +124,6 @@ fn settings_that_do_not_fit_each_other_are_refused() {
         ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: the quorum's port"),
         (
             "# A comment",
-            "default.replication.factor=3",
-            "s:1: default.replication.factor: it exceeds the number",
-        ),
-        (
-            "# A comment",
             "broker.session.timeout.ms=3000",
             "s: broker.heartbeat.interval.ms: sessions",
         ),

@@ -12,6 +12,8 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde_json::json;
+
 use super::groups::partition_of;
 use super::metadata::{
     Command, MAX_PARTITIONS, Metadata, Refusal, Reply, Topic, Versioned, refuse,
@@ -167,8 +169,12 @@ async fn find_coordinator(
     request: &wire::FindCoordinatorRequest<'_>,
     to: Requester<'_>,
 ) -> Vec<u8> {
-    if request.key_type == 0 {
-        create_on_first_use(shared, &[OFFSETS_TOPIC]).await;
+    let lacks_brokers = request.key_type == 0 && {
+        let errors = create_on_first_use(shared, &[OFFSETS_TOPIC]).await;
+        errors.get(OFFSETS_TOPIC) == Some(&ErrorCode::InvalidReplicationFactor)
+    };
+    if lacks_brokers {
+        shared.warn_seldom("groups-wait", json!({}), TOO_FEW_BROKERS);
     }
     let metadata = shared.metadata();
     let find = |key| {
@@ -178,6 +184,9 @@ async fn find_coordinator(
         });
         let (error, why) = match (request.key_type, leader) {
             (0, Some(_)) => (ErrorCode::None, None),
+            (0, None) if lacks_brokers => {
+                (ErrorCode::CoordinatorNotAvailable, Some(TOO_FEW_BROKERS))
+            }
             (0, None) => (ErrorCode::CoordinatorNotAvailable, Some("its log has no leader")),
             (1, _) => {
                 let error =
@@ -201,6 +210,9 @@ async fn find_coordinator(
         coordinators: request.keys.iter().copied().map(find).collect(),
     })
 }
+
+const TOO_FEW_BROKERS: &str =
+    "groups need as many brokers as offsets.topic.replication.factor; start more, or lower it";
 
 /// The error code for transactional requests. It is the only code that makes librdkafka stop
 /// retrying and show our message. Java's producer would hide the message, so FindCoordinator uses

@@ -71,7 +71,7 @@ pub struct Settings {
     pub response_max_bytes: usize,
     pub max_queued_bytes: usize,
     pub offsets_partitions: i32,
-    /// `offsets.topic.replication.factor`, capped at the number of voters.
+    /// `offsets.topic.replication.factor`. Its default is lowered in a smaller cluster.
     pub offsets_replication_factor: i16,
     pub offsets_segment_bytes: u32,
     pub(crate) groups: groups::Config,
@@ -153,6 +153,16 @@ impl Settings {
         let written = resolve(&[&self.defaults]).0.values();
         let changed = self.topic.values().into_iter().filter(|it| written[&it.0] != it.1);
         self.defaults.clone().into_iter().chain(changed).collect()
+    }
+
+    /// Returns the replication factor of `__consumer_offsets`, given how many brokers have
+    /// registered. Only the default is lowered to the size of the cluster.
+    pub(crate) fn offsets_replicas(&self, registered: usize) -> i16 {
+        if self.wording.given.contains_key("offsets.topic.replication.factor") {
+            return self.offsets_replication_factor;
+        }
+        let brokers = registered.max(self.voters.len());
+        self.offsets_replication_factor.min(brokers.try_into().unwrap_or(i16::MAX))
     }
 
     /// Returns the listeners that clients are expected to use. The inter-broker listener is assumed
@@ -273,7 +283,6 @@ impl Draft {
         it.max_queued_bytes = it.max_queued_bytes.max(2 * it.max_request_bytes as usize);
         let first = metadata_dir.as_ref().or(it.log_dirs.first());
         it.quorum_dir = first.map(|it| it.join(QUORUM_DIRECTORY)).unwrap_or_default();
-        it.offsets_replication_factor = it.offsets_replication_factor.min(it.voters.len() as i16);
         self.misfits()
     }
 

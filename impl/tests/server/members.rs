@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use crate::fleet::{CURRENT, Fleet, Load};
+use crate::groups::connect;
 use crate::support::{TOPIC, eventually, reserved_address};
 
 #[test]
@@ -63,6 +64,23 @@ fn a_voter_restarts_with_fewer_voters_than_replicas() {
     fleet.start(&[1]);
     fleet.succeed("topic create later");
     assert_eq!(replicas(&fleet, "later"), 3);
+}
+
+#[test]
+fn the_offsets_have_replicas_on_observers_too() {
+    for (setting, waits) in [("offsets.topic.replication.factor=3", true), ("", false)] {
+        let mut fleet = Fleet::new(CURRENT);
+        (fleet.voters, fleet.more) = (vec![1], setting);
+        let first = fleet.addresses[&1][0].clone();
+        fleet.start(&[1]);
+        if waits {
+            assert!(connect(&first, "group").is_none());
+            fleet.refuse("topic describe __consumer_offsets", "__consumer_offsets");
+        }
+        fleet.start(&[2, 3]);
+        eventually("the group has a coordinator", || connect(&first, "group"));
+        assert_eq!(replicas(&fleet, "__consumer_offsets"), 3);
+    }
 }
 
 /// Returns the replication factor of a topic.

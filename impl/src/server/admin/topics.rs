@@ -211,7 +211,8 @@ pub async fn create_on_first_use<'a>(
             continue;
         }
         let changes = changes.get_or_insert_with(|| Changes::new(shared, false));
-        let made = create(changes, name, defaults(&shared.settings, name)).await;
+        let made =
+            create(changes, name, defaults(&shared.settings, name, known.brokers().len())).await;
         errors.extend(made.err().map(|Refusal { error, .. }| match error {
             // Clients retry after LEADER_NOT_AVAILABLE.
             ErrorCode::RequestTimedOut | ErrorCode::TopicAlreadyExists => {
@@ -223,7 +224,7 @@ pub async fn create_on_first_use<'a>(
     errors
 }
 
-fn defaults(it: &Settings, name: &str) -> (Placement, Edits) {
+fn defaults(it: &Settings, name: &str, brokers: usize) -> (Placement, Edits) {
     let spread =
         |partitions, replication_factor| Placement::Spread { partitions, replication_factor };
     if name == OFFSETS_TOPIC {
@@ -232,7 +233,7 @@ fn defaults(it: &Settings, name: &str) -> (Placement, Edits) {
             ("segment.bytes", it.offsets_segment_bytes.to_string()),
         ];
         let edits = own.map(|(name, value)| (name.to_owned(), Edit::Set(value)));
-        (spread(it.offsets_partitions, it.offsets_replication_factor), edits.into())
+        (spread(it.offsets_partitions, it.offsets_replicas(brokers)), edits.into())
     } else {
         (spread(it.partitions, it.replication_factor), Edits::new())
     }

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::cluster::{consume, kill_all, produce, start};
+use crate::fleet::{CURRENT, Fleet};
 use crate::operating::{metrics_listeners, run, sums, until};
 use crate::retention::delete;
 use crate::strays::{await_line, member, partition, serve};
@@ -90,6 +91,29 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     eventually("nothing waits", || (run(&brokers[1], "elect").0 == 0).then_some(()));
     let _third = started(dir, [2]);
     await_line(dir, &member(2), "orders-0.1-stray");
+}
+
+#[test]
+fn the_forced_elections_of_one_request_are_committed_together() {
+    const PARTITIONS: usize = 60;
+    let mut fleet = Fleet::new(CURRENT);
+    fleet.start(&[1, 2, 3]);
+    fleet.succeed(&format!("topic create t --partitions {PARTITIONS}"));
+    fleet.succeed("may-stop 1 --wait 60");
+    fleet.running.clear();
+    for id in [1, 2] {
+        fs::remove_file(fleet.dir.path().join(format!("data-{id}/.klog_acknowledged"))).unwrap();
+    }
+    fleet.start(&[1, 2]);
+    eventually("every partition waits for broker 3", || {
+        let described = fleet.json("describe partitions t");
+        let waits = |partition: &Value| partition["awaited"] == json!([3]);
+        described["partitions"].as_array()?.iter().all(waits).then_some(())
+    });
+    let entries = || fleet.json("quorum describe")["high_watermark"].as_u64().unwrap() as usize;
+    let before = entries();
+    assert_eq!(fleet.succeed("elect --accept-loss").matches(" leads\n").count(), PARTITIONS);
+    assert!(entries() - before < PARTITIONS);
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub async fn elect_leaders(
     for wire::TopicPartitions { name, partitions } in asked {
         let mut told = Vec::new();
         for index in partitions {
-            let outcome = elect(&mut changes, request.election_type, name, index).await;
+            let outcome = elect(&mut changes, request.election_type, name, index);
             // As in Kafka, a request for all partitions omits those that need no election.
             if request.topics.is_some() || status(&outcome).0 != ErrorCode::ElectionNotNeeded {
                 told.push((index, outcome));
@@ -37,8 +37,10 @@ pub async fn elect_leaders(
         }
         outcomes.push((name, told));
     }
-    if request.election_type == 0 {
-        commit_moves(shared, &known, &mut outcomes).await;
+    match pending(&known, &mut outcomes) {
+        none if none.is_empty() => {}
+        elections if request.election_type == 0 => commit_moves(shared, elections).await,
+        elections => commit_forced(shared, elections).await,
     }
     let topics = outcomes.iter().map(|(name, outcomes)| {
         let partitions = outcomes.iter().map(|(partition, outcome)| {
@@ -54,22 +56,52 @@ pub async fn elect_leaders(
 /// The outcome for each partition of a topic.
 type Elected<'a> = (&'a str, Vec<(i32, Outcome<()>)>);
 
-/// Commits the preferred leader elections that are `Ok` in `outcomes`. If a partition's leadership
-/// does not move, its outcome becomes an error.
-async fn commit_moves(shared: &Shared, known: &Metadata, outcomes: &mut [Elected<'_>]) {
-    let mut moves = Vec::new();
+/// An election that is not yet committed: the partition, its preferred replica, and the outcome.
+type Pending<'a> = (PartitionId, BrokerId, &'a mut Outcome<()>);
+
+/// Returns the elections that are `Ok` so far.
+fn pending<'a>(known: &Metadata, outcomes: &'a mut [Elected<'_>]) -> Vec<Pending<'a>> {
+    let mut all = Vec::new();
     for (name, told) in outcomes {
         let Some(topic) = known.topic_named(name) else { continue };
-        for (index, outcome) in told.iter_mut().filter(|it| it.1.is_ok()) {
-            let to = topic.partitions[*index as usize].partition().replicas[0];
-            moves.push((((topic.id, *index), to), outcome));
+        for (index, outcome) in told.iter_mut().filter(|(_, outcome)| outcome.is_ok()) {
+            let preferred = topic.partitions[*index as usize].partition().replicas[0];
+            all.push(((topic.id, *index), preferred, outcome));
         }
     }
-    let proposed = shared.move_leaders(moves.iter().map(|it| it.0).collect()).await;
+    all
+}
+
+fn leader(metadata: &Metadata, (topic, index): PartitionId) -> Option<BrokerId> {
+    metadata.topic(topic)?.partition(index)?.partition().leader
+}
+
+/// Commits preferred leader elections. If a partition's leadership does not move, its outcome
+/// becomes an error.
+async fn commit_moves(shared: &Shared, elections: Vec<Pending<'_>>) {
+    let moves = elections.iter().map(|(id, preferred, _)| (*id, *preferred)).collect();
+    let proposed = shared.move_leaders(moves).await;
     let now = shared.metadata();
-    for (((topic, index), to), outcome) in moves {
-        if now.topic(topic).and_then(|it| it.partition(index)?.partition().leader) != Some(to) {
-            *outcome = proposed.clone().and(unavailable(to));
+    for (id, preferred, outcome) in elections {
+        if leader(&now, id) != Some(preferred) {
+            *outcome = proposed.clone().and(unavailable(preferred));
+        }
+    }
+}
+
+/// Elects leaders from the replicas that have reported their logs, even if records may be lost
+/// (rule Y8). If a partition gets no leader, its outcome becomes an error.
+async fn commit_forced(shared: &Shared, elections: Vec<Pending<'_>>) {
+    let ids: BTreeSet<_> = elections.iter().map(|(id, ..)| *id).collect();
+    let inputs = ids.into_iter().map(|id| (id, RecoveryInput::ElectAnyway)).collect();
+    let proposed = shared.propose(&CommandV2::Recover(inputs)).await;
+    let now = shared.metadata();
+    let message = "no running replica has reported a log; start one, or reassign the partition to \
+                   a running broker";
+    for (id, _, outcome) in elections {
+        if leader(&now, id).is_none() {
+            *outcome =
+                proposed.clone().and(refuse(ErrorCode::EligibleLeadersNotAvailable, message));
         }
     }
 }
@@ -79,14 +111,9 @@ fn unavailable(preferred: BrokerId) -> Outcome<()> {
     refuse(ErrorCode::PreferredLeaderNotAvailable, message)
 }
 
-/// Runs one election. A preferred leader election is only tried on the request's copy of the
-/// metadata. [`commit_moves`] commits that election later.
-async fn elect(
-    changes: &mut Changes<'_>,
-    election_type: i8,
-    name: &str,
-    index: i32,
-) -> Outcome<()> {
+/// Tries one election on the request's copy of the metadata. The elections of a request are then
+/// committed together.
+fn elect(changes: &mut Changes<'_>, election_type: i8, name: &str, index: i32) -> Outcome<()> {
     let topic = named(changes.draft()?, name)?;
     let Some(controller) = topic.partition(index) else {
         return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
@@ -101,23 +128,8 @@ async fn elect(
             _ => unavailable(to),
         },
         (1, Some(_)) => refuse(ErrorCode::ElectionNotNeeded, "it has a leader"),
-        (1, None) => elect_anyway(changes, partition).await,
+        (1, None) => Ok(()),
         _ => refuse(ErrorCode::InvalidRequest, "an election is preferred (0) or unclean (1)"),
-    }
-}
-
-/// Elects a leader from the replicas that have reported their logs, even if records may be lost
-/// (rule Y8).
-async fn elect_anyway(changes: &Changes<'_>, id: PartitionId) -> Outcome<()> {
-    changes.shared.propose(&CommandV2::Recover(vec![(id, RecoveryInput::ElectAnyway)])).await?;
-    let metadata = changes.shared.metadata();
-    match metadata.topic(id.0).and_then(|topic| topic.partition(id.1)?.partition().leader) {
-        Some(_) => Ok(()),
-        None => refuse(
-            ErrorCode::EligibleLeadersNotAvailable,
-            "no running replica has reported a log; start one, or reassign the partition to a \
-             running broker",
-        ),
     }
 }
 

@@ -114,6 +114,13 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Makes the bytes and the length of the file at this path durable.
     fn flush(&self, path: &Path) -> io::Result<()>;
 
+    /// Makes every earlier write to the file system that holds `directory` durable.
+    fn flush_all(&self, directory: &Path) -> io::Result<()>;
+
+    /// Drops a file's flushed pages from the page cache, so that the next read shows what the disk
+    /// holds. After a failed flush the cache can hold pages that will never reach the disk.
+    fn evict(&self, path: &Path) -> io::Result<()>;
+
     /// Locks a file, creating it if needed. Fails with `WouldBlock` if it is already locked.
     fn lock(&self, path: &Path) -> io::Result<Held>;
 

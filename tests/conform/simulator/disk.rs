@@ -219,6 +219,18 @@ impl Files for Mount {
         self.flush_by(|store| store.file(path).map(|file| store.files[file].flush()))
     }
 
+    fn flush_all(&self, _directory: &Path) -> io::Result<()> {
+        self.flush_by(|store| {
+            store.directories.iter_mut().for_each(store::Directory::flush);
+            store.files.iter_mut().for_each(store::Content::flush);
+            Ok(())
+        })
+    }
+
+    fn evict(&self, path: &Path) -> io::Result<()> {
+        self.disk()?.store.file(path).map(drop)
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Held> {
         let mut disk = self.disk()?;
         if disk.store.find(path).is_none() {

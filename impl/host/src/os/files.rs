@@ -99,6 +99,38 @@ impl Files for OsFiles {
         (self.flush)(path)
     }
 
+    #[cfg(target_os = "linux")]
+    fn flush_all(&self, directory: &Path) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(patiently(|| fs::File::open(directory))?)?)
+    }
+
+    /// Other systems have no call that waits for a whole file system, so each file is flushed.
+    #[cfg(not(target_os = "linux"))]
+    fn flush_all(&self, directory: &Path) -> io::Result<()> {
+        for (name, is_directory) in self.list(directory)? {
+            let path = directory.join(&name);
+            if is_directory {
+                self.flush_all(&path)?;
+            } else if !name.ends_with("lock") {
+                // Closing a lock file would release its lock.
+                sync_file(&path)?;
+            }
+        }
+        self.sync_directory(directory)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, path: &Path) -> io::Result<()> {
+        let file = patiently(|| fs::File::open(path))?;
+        Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
+    }
+
+    /// macOS drops the pages of a failed flush by itself.
+    #[cfg(not(target_os = "linux"))]
+    fn evict(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Held> {
         Ok(Box::new(Lock::take(path)?))
     }

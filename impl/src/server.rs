@@ -25,6 +25,7 @@
 //! | `process.rs` | startup and shutdown |
 //! | `adoption.rs` | the first start on Kafka's folders |
 //! | `profile.rs` | announces this broker's settings to the cluster |
+//! | `joining.rs` | finds or founds the cluster |
 //! | `session.rs` | registration, heartbeats, fencing, ISR proposals |
 //! | `recovery.rs` | reports of logs for partitions without a leader |
 //! | `ports.rs` | listeners and connection limits |
@@ -39,6 +40,7 @@
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | log lines |
 //! | `shared.rs` | the state that all tasks share |
+//! | `voter.rs` | this broker's member of the quorum, which applies the committed commands |
 //! | `responses.rs` | sends responses, in request order |
 //! | `frames.rs` | reads frames from a socket |
 //! | `metrics.rs` | counters and histograms |
@@ -56,6 +58,7 @@ mod error;
 mod exporter;
 mod frames;
 mod groups;
+mod joining;
 mod journal;
 mod link;
 mod login;
@@ -73,6 +76,7 @@ pub mod settings;
 mod shared;
 pub(crate) mod steps;
 mod threads;
+mod voter;
 mod worker;
 
 pub use broker::Broker;

@@ -16,7 +16,7 @@ use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
 use super::worker::{Common, Damage, Storage, Worker, drop_logs};
-use super::{adoption, profile, recovery, session};
+use super::{adoption, joining, profile, recovery, session};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::{Identity, TopicPartition};
@@ -114,7 +114,7 @@ impl Process {
             damage.tell(shared, name, &format!("{what}: {}", it.error));
         }
         let kafkas = adoption::metadata_log(&shared.settings, &*shared.host.files());
-        let identity = session::join_cluster(shared, identity, kafkas.is_some()).await?;
+        let identity = joining::join_cluster(shared, identity, kafkas.is_some()).await?;
         if let Some(path) =
             kafkas.filter(|_| shared.metadata().legacy().cluster_id != identity.cluster_id)
         {

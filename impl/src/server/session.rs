@@ -9,122 +9,22 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, CommandV3, LATEST_VERSION, Refusal, Reply, Versioned};
+use super::metadata::{Command, CommandV2, Refusal, Reply, Versioned};
 use super::shared::{Mail, Shared};
 use super::worker::Proposals;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
-use crate::storage::data::layout::Identity;
 use crate::types::{BrokerEpoch, ErrorCode};
-use crate::wire::TopicId;
 use crate::witness::PartitionId;
 
 /// The interval between session checks.
 pub const TICK: Duration = Duration::from_millis(20);
 
-/// How long a voter with an empty folder waits before it logs what it is waiting for. This is also
-/// the minimum interval between such messages.
-const QUIET: Duration = Duration::from_secs(3);
-
-/// Creates the cluster unless it exists, and catches up with its metadata. Also starts the tasks
-/// that expire sessions and rebalance leaders while this broker leads the quorum. Folders taken
-/// over from Kafka keep Kafka's cluster id.
-pub async fn join_cluster(
-    shared: &Arc<Shared>,
-    own: Option<Identity>,
-    is_kafkas: bool,
-) -> Result<Identity, ServerError> {
-    await_admission(shared).await?;
-    shared.spawn("sessions", count_sessions(shared.clone()))?;
-    if shared.settings.rebalances {
-        shared.spawn("leaders", rebalance(shared.clone()))?;
-    }
-    let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
-    let cluster_id = own.clone().unwrap_or(TopicId(random(shared)?).to_string());
-    insist(shared, &Command::Found { cluster_id, nonce: random(shared)? }).await?.ok();
-    let cluster_id = shared.metadata().cluster_id.clone();
-    if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
-        return Err(foreign((own, cluster_id)));
-    }
-    // Another voter may have detected meanwhile that this folder is a restored copy.
-    await_admission(shared).await?;
-    warn_of_stale_voters(shared);
-    shared.quorum.name_cluster(&cluster_id).await;
-    let supported = supported_version(shared).await;
-    if (shared.metadata().version() + 1..=supported).contains(&2) {
-        insist(shared, &CommandV2::Begin).await?.ok();
-    }
-    if (shared.metadata().version() + 1..=supported).contains(&3) {
-        insist(shared, &CommandV3::Begin).await?.ok();
-    }
-    if shared.metadata().version() < LATEST_VERSION {
-        shared.spawn("upgrade", upgrade(shared.clone()))?;
-    }
-    Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
-}
-
-/// Warns if `controller.quorum.voters` is out of date. A broker that loses its folder has only that
-/// setting to find its cluster.
-fn warn_of_stale_voters(shared: &Shared) {
-    let voters = shared.quorum.voters();
-    if !shared.settings.voters.keys().map(|id| id.0 as u64).eq(voters.keys().copied()) {
-        let all: Vec<_> = voters.iter().map(|(id, at)| format!("{id}@{at}")).collect();
-        let message =
-            format!("the voters have changed; set controller.quorum.voters={}", all.join(","));
-        shared.warn("stale-voters", json!({}), &message);
-    }
-}
-
-/// Returns the highest metadata version that every member of the quorum is known to support. In a
-/// new cluster, a voter that does not respond is assumed to support the latest version.
-async fn supported_version(shared: &Shared) -> u32 {
-    let metadata = shared.metadata();
-    if metadata.version() == LATEST_VERSION {
-        return LATEST_VERSION;
-    }
-    let Some(versions) = shared.quorum.versions().await else { return metadata.version() };
-    let of_absent = if metadata.brokers().is_empty() { LATEST_VERSION } else { metadata.version() };
-    versions.into_iter().map(|version| version.unwrap_or(of_absent)).fold(LATEST_VERSION, u32::min)
-}
-
-async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
-    while shared.runs_after(shared.settings.heartbeat_interval).await {
-        if shared.metadata().version() == LATEST_VERSION {
-            let message = format!("the cluster is at metadata version {LATEST_VERSION}");
-            shared.info("metadata-version", json!({"version": LATEST_VERSION}), &message);
-            break;
-        }
-        let supported = supported_version(&shared).await;
-        match shared.metadata().version() {
-            1 if supported >= 2 => _ = shared.propose(&CommandV2::Begin).await,
-            2 if supported >= 3 => _ = shared.propose(&CommandV3::Begin).await,
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-/// Waits until this broker's voter has caught up with the quorum. The broker serves no client
-/// before that. An operator who replaces disks one at a time can therefore move on to the next
-/// broker as soon as this one serves clients.
-async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
-    let (mut said, mut due) = (String::new(), shared.host.now() + QUIET);
-    while let Some(message) = shared.quorum.awaited() {
-        check_quorum(shared)?;
-        if shared.host.now() >= due && message != said {
-            shared.warn("empty-voter", json!({}), &message);
-            (said, due) = (message, shared.host.now() + QUIET);
-        }
-        shared.host.sleep(TICK).await;
-    }
-    check_quorum(shared)
-}
-
 /// Fails if this broker has failed, or if most voters belong to another cluster.
-fn check_quorum(shared: &Shared) -> Result<(), ServerError> {
+pub fn check_quorum(shared: &Shared) -> Result<(), ServerError> {
     shared.failure().or_else(|| shared.quorum.foreign_majority().map(foreign)).map_or(Ok(()), Err)
 }
 
-fn foreign((own, theirs): (String, String)) -> ServerError {
+pub fn foreign((own, theirs): (String, String)) -> ServerError {
     ServerError::Refused(format!(
         "this broker's folders belong to cluster {own:?}, and the voters to {theirs:?}; change \
          log.dirs and metadata.log.dir, or controller.quorum.voters"
@@ -248,6 +148,15 @@ pub async fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), Ser
     Ok(())
 }
 
+/// Starts the tasks that expire sessions and rebalance leaders while this broker leads the quorum.
+pub fn start_leaders_duties(shared: &Arc<Shared>) -> Result<(), ServerError> {
+    shared.spawn("sessions", count_sessions(shared.clone()))?;
+    if shared.settings.rebalances {
+        shared.spawn("leaders", rebalance(shared.clone()))?;
+    }
+    Ok(())
+}
+
 async fn count_sessions(shared: Arc<Shared>) -> Result<(), ServerError> {
     while shared.runs_after(TICK).await {
         fence_silent(&shared).await;
@@ -351,7 +260,7 @@ pub async fn leave(shared: &Shared, epoch: BrokerEpoch) {
         .await;
 }
 
-fn random<const N: usize>(shared: &Shared) -> Result<[u8; N], ServerError> {
+pub fn random<const N: usize>(shared: &Shared) -> Result<[u8; N], ServerError> {
     let mut bytes = [0; N];
     shared
         .host

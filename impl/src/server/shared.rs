@@ -11,15 +11,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use klog_host::{Host, Task};
-use klog_quorum::{Quorum, StateMachine};
+use klog_quorum::Quorum;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::error::ServerError;
 use super::frames::{Frame, lock};
-use super::metadata::{
-    Command, CommandV2, LATEST_VERSION, Metadata, Refusal, Reply, Topic, Versioned,
-};
+use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Topic, Versioned};
 use super::metrics::Metrics;
 use super::responses::Responses;
 use super::settings::Settings;
@@ -27,9 +25,9 @@ use super::steps::coordinator::Question;
 use super::steps::fetcher::Answer;
 use super::steps::hosted::Hosted;
 use super::steps::parts::{Proposal, Report, Ticket, Work};
+use super::voter::{self, Published};
 use crate::groups;
 use crate::replica::io::AlterPartitionResponse;
-use crate::security::ClientAuth;
 use crate::storage::disk::FsDisk;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::{PartitionId, Witness};
@@ -81,74 +79,8 @@ pub struct Shared {
     pub has_ended: AtomicBool,
     pub next_warning_ms: AtomicI64,
     published: Arc<Published>,
-    failure: OnceLock<ServerError>,
-}
-
-/// The committed metadata, and the shards to notify of changes.
-struct Published {
-    metadata: watch::Sender<Arc<Metadata>>,
     shards: Vec<UnboundedSender<Mail>>,
-    /// Whether the quorum has committed metadata that this release cannot read.
-    is_too_new: AtomicBool,
-}
-
-/// The quorum's state machine.
-struct Applier(Arc<Published>, Option<Arc<Witness>>);
-
-impl StateMachine for Applier {
-    fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
-        let mut reply = Ok(Ok(Reply::Done));
-        self.0.change(|metadata| reply = metadata.apply_entry(index, command, self.1.as_deref()));
-        Ok(serde_json::to_vec(&self.0.readable(reply)?)?)
-    }
-
-    fn check(&self, command: &[u8]) -> io::Result<()> {
-        let mut draft = Metadata::clone(&self.0.metadata.borrow());
-        draft.apply_entry(draft.index + 1, command, None).map(drop)
-    }
-
-    fn version(&self) -> u32 {
-        self.0.metadata.borrow().version()
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        let metadata = self.0.metadata.borrow().clone();
-        metadata.to_snapshot()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> io::Result<()> {
-        let restored = self.0.readable(Metadata::from_snapshot(snapshot))?;
-        self.0.change(|metadata| *metadata = restored);
-        Ok(())
-    }
-}
-
-impl Published {
-    fn readable<T>(&self, read: io::Result<T>) -> io::Result<T> {
-        read.inspect_err(|_| self.is_too_new.store(true, Ordering::SeqCst))
-    }
-
-    /// Changes the metadata. Shards are notified under the lock, so they see the change before any
-    /// request that relies on it.
-    fn change(&self, change: impl FnOnce(&mut Metadata)) {
-        self.metadata.send_modify(|metadata| {
-            change(Arc::make_mut(metadata));
-            self.shards.iter().for_each(|shard| drop(shard.send(Mail::Metadata)));
-        });
-    }
-}
-
-fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
-    let own = settings.security_of(&settings.controller_listener).0;
-    let (server, mut hosts) = (own.server(ClientAuth::Required)?, None);
-    own.check_own(&settings.quorum_address().host)?;
-    for listener in settings.client_listeners() {
-        let (theirs, auth) = settings.security_of(listener);
-        if auth != ClientAuth::None && own.shares_a_ca_with(theirs)? {
-            hosts = Some(own.host_verifier()? as _);
-        }
-    }
-    Ok(klog_quorum::Tls { server, client: own.client()?, hosts })
+    failure: OnceLock<ServerError>,
 }
 
 impl Shared {
@@ -159,31 +91,17 @@ impl Shared {
         cluster: Option<String>,
         witness: Option<Arc<Witness>>,
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
-        let tls = settings.controller_listener.protocol.has_tls.then(|| quorum_tls(&settings));
-        let tls = tls.transpose().map_err(ServerError::Refused)?;
-        let (shards, inboxes) = (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
-        let published = Arc::new(Published {
-            metadata: watch::Sender::default(),
-            shards,
-            is_too_new: false.into(),
-        });
-        let config = klog_quorum::Config {
-            id: settings.node_id.0 as u64,
-            voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
-            cluster,
-            version: LATEST_VERSION,
-            listen: settings.controller_listener.bound.to_string(),
-            address: settings.quorum_address().to_string(),
-            folder: settings.quorum_dir.clone(),
-            election_timeout: settings.election_timeout,
-            tls,
-        };
-        let machine = Box::new(Applier(published.clone(), witness.clone()));
-        let quorum = Quorum::start(config, machine, voter_host).await;
+        let (shards, inboxes): (Vec<UnboundedSender<Mail>>, _) =
+            (0..settings.shards).map(|_| mpsc::unbounded_channel()).unzip();
+        let notified = shards.clone();
+        let notify = move || notified.iter().for_each(|shard| drop(shard.send(Mail::Metadata)));
+        let published = Arc::new(Published::new(notify));
+        let quorum =
+            voter::start(&settings, voter_host, cluster, &published, witness.clone()).await?;
         let shared = Self {
             settings,
             host,
-            quorum: quorum.map_err(|error| ServerError::Refused(error.to_string()))?,
+            quorum,
             metrics: Arc::new(Metrics::new()),
             witness,
             connections: Mutex::default(),
@@ -191,6 +109,7 @@ impl Shared {
             has_ended: AtomicBool::new(false),
             next_warning_ms: AtomicI64::new(0),
             published,
+            shards,
             failure: OnceLock::new(),
         };
         Ok((Arc::new(shared), inboxes))
@@ -275,7 +194,7 @@ impl Shared {
 
     /// Sends a message to a shard. Returns false if the shard has stopped.
     pub fn send(&self, shard: usize, mail: Mail) -> bool {
-        self.published.shards[shard].send(mail).is_ok()
+        self.shards[shard].send(mail).is_ok()
     }
 
     /// Returns the status of every replica on this broker, sorted by name.

@@ -1,0 +1,107 @@
+//! How a starting broker finds or founds its cluster, and raises the metadata version.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::error::ServerError;
+use super::metadata::{Command, CommandV2, CommandV3, LATEST_VERSION};
+use super::session::{TICK, check_quorum, foreign, insist, random, start_leaders_duties};
+use super::shared::Shared;
+use crate::storage::data::layout::Identity;
+use crate::wire::TopicId;
+
+/// How long a voter with an empty folder waits before it logs what it is waiting for. This is also
+/// the minimum interval between such messages.
+const QUIET: Duration = Duration::from_secs(3);
+
+/// Creates the cluster unless it exists, and catches up with its metadata. Folders taken over from
+/// Kafka keep Kafka's cluster id.
+pub async fn join_cluster(
+    shared: &Arc<Shared>,
+    own: Option<Identity>,
+    is_kafkas: bool,
+) -> Result<Identity, ServerError> {
+    await_admission(shared).await?;
+    start_leaders_duties(shared)?;
+    let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
+    let cluster_id = own.clone().unwrap_or(TopicId(random(shared)?).to_string());
+    insist(shared, &Command::Found { cluster_id, nonce: random(shared)? }).await?.ok();
+    let cluster_id = shared.metadata().cluster_id.clone();
+    if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
+        return Err(foreign((own, cluster_id)));
+    }
+    // Another voter may have detected meanwhile that this folder is a restored copy.
+    await_admission(shared).await?;
+    warn_of_stale_voters(shared);
+    shared.quorum.name_cluster(&cluster_id).await;
+    let supported = supported_version(shared).await;
+    if (shared.metadata().version() + 1..=supported).contains(&2) {
+        insist(shared, &CommandV2::Begin).await?.ok();
+    }
+    if (shared.metadata().version() + 1..=supported).contains(&3) {
+        insist(shared, &CommandV3::Begin).await?.ok();
+    }
+    if shared.metadata().version() < LATEST_VERSION {
+        shared.spawn("upgrade", upgrade(shared.clone()))?;
+    }
+    Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
+}
+
+/// Warns if `controller.quorum.voters` is out of date. A broker that loses its folder has only that
+/// setting to find its cluster.
+fn warn_of_stale_voters(shared: &Shared) {
+    let voters = shared.quorum.voters();
+    if !shared.settings.voters.keys().map(|id| id.0 as u64).eq(voters.keys().copied()) {
+        let all: Vec<_> = voters.iter().map(|(id, at)| format!("{id}@{at}")).collect();
+        let message =
+            format!("the voters have changed; set controller.quorum.voters={}", all.join(","));
+        shared.warn("stale-voters", json!({}), &message);
+    }
+}
+
+/// Returns the highest metadata version that every member of the quorum is known to support. In a
+/// new cluster, a voter that does not respond is assumed to support the latest version.
+async fn supported_version(shared: &Shared) -> u32 {
+    let metadata = shared.metadata();
+    if metadata.version() == LATEST_VERSION {
+        return LATEST_VERSION;
+    }
+    let Some(versions) = shared.quorum.versions().await else { return metadata.version() };
+    let of_absent = if metadata.brokers().is_empty() { LATEST_VERSION } else { metadata.version() };
+    versions.into_iter().map(|version| version.unwrap_or(of_absent)).fold(LATEST_VERSION, u32::min)
+}
+
+async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
+    while shared.runs_after(shared.settings.heartbeat_interval).await {
+        if shared.metadata().version() == LATEST_VERSION {
+            let message = format!("the cluster is at metadata version {LATEST_VERSION}");
+            shared.info("metadata-version", json!({"version": LATEST_VERSION}), &message);
+            break;
+        }
+        let supported = supported_version(&shared).await;
+        match shared.metadata().version() {
+            1 if supported >= 2 => _ = shared.propose(&CommandV2::Begin).await,
+            2 if supported >= 3 => _ = shared.propose(&CommandV3::Begin).await,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Waits until this broker's voter has caught up with the quorum. The broker serves no client
+/// before that. An operator who replaces disks one at a time can therefore move on to the next
+/// broker as soon as this one serves clients.
+async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
+    let (mut said, mut due) = (String::new(), shared.host.now() + QUIET);
+    while let Some(message) = shared.quorum.awaited() {
+        check_quorum(shared)?;
+        if shared.host.now() >= due && message != said {
+            shared.warn("empty-voter", json!({}), &message);
+            (said, due) = (message, shared.host.now() + QUIET);
+        }
+        shared.host.sleep(TICK).await;
+    }
+    check_quorum(shared)
+}

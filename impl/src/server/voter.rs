@@ -1,0 +1,112 @@
+//! Starts this broker's member of the quorum, and applies the committed commands to the metadata.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use klog_host::Host;
+use klog_quorum::{Quorum, StateMachine};
+use tokio::sync::watch;
+
+use super::error::ServerError;
+use super::metadata::{LATEST_VERSION, Metadata, Reply};
+use super::settings::Settings;
+use crate::security::ClientAuth;
+use crate::witness::Witness;
+
+/// Starts the member on `host`. `cluster` is the cluster id in the data folders, if they have one.
+pub async fn start(
+    settings: &Settings,
+    host: Arc<dyn Host>,
+    cluster: Option<String>,
+    published: &Arc<Published>,
+    witness: Option<Arc<Witness>>,
+) -> Result<Quorum, ServerError> {
+    let tls = settings.controller_listener.protocol.has_tls.then(|| quorum_tls(settings));
+    let config = klog_quorum::Config {
+        id: settings.node_id.0 as u64,
+        voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
+        cluster,
+        version: LATEST_VERSION,
+        listen: settings.controller_listener.bound.to_string(),
+        address: settings.quorum_address().to_string(),
+        folder: settings.quorum_dir.clone(),
+        election_timeout: settings.election_timeout,
+        tls: tls.transpose().map_err(ServerError::Refused)?,
+    };
+    let machine = Box::new(Applier(published.clone(), witness));
+    let started = Quorum::start(config, machine, host).await;
+    started.map_err(|error| ServerError::Refused(error.to_string()))
+}
+
+fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
+    let own = settings.security_of(&settings.controller_listener).0;
+    let (server, mut hosts) = (own.server(ClientAuth::Required)?, None);
+    own.check_own(&settings.quorum_address().host)?;
+    for listener in settings.client_listeners() {
+        let (theirs, auth) = settings.security_of(listener);
+        if auth != ClientAuth::None && own.shares_a_ca_with(theirs)? {
+            hosts = Some(own.host_verifier()? as _);
+        }
+    }
+    Ok(klog_quorum::Tls { server, client: own.client()?, hosts })
+}
+
+/// The committed metadata.
+pub struct Published {
+    pub metadata: watch::Sender<Arc<Metadata>>,
+    /// Whether the quorum has committed metadata that this release cannot read.
+    pub is_too_new: AtomicBool,
+    notify_shards: Box<dyn Fn() + Send + Sync>,
+}
+
+impl Published {
+    pub fn new(notify_shards: impl Fn() + Send + Sync + 'static) -> Self {
+        let (metadata, is_too_new) = Default::default();
+        Self { metadata, is_too_new, notify_shards: Box::new(notify_shards) }
+    }
+
+    fn readable<T>(&self, read: io::Result<T>) -> io::Result<T> {
+        read.inspect_err(|_| self.is_too_new.store(true, Ordering::SeqCst))
+    }
+
+    /// Changes the metadata. Shards are notified under the lock, so they see the change before any
+    /// request that relies on it.
+    fn change(&self, change: impl FnOnce(&mut Metadata)) {
+        self.metadata.send_modify(|metadata| {
+            change(Arc::make_mut(metadata));
+            (self.notify_shards)();
+        });
+    }
+}
+
+/// The quorum's state machine.
+struct Applier(Arc<Published>, Option<Arc<Witness>>);
+
+impl StateMachine for Applier {
+    fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>> {
+        let mut reply = Ok(Ok(Reply::Done));
+        self.0.change(|metadata| reply = metadata.apply_entry(index, command, self.1.as_deref()));
+        Ok(serde_json::to_vec(&self.0.readable(reply)?)?)
+    }
+
+    fn check(&self, command: &[u8]) -> io::Result<()> {
+        let mut draft = Metadata::clone(&self.0.metadata.borrow());
+        draft.apply_entry(draft.index + 1, command, None).map(drop)
+    }
+
+    fn version(&self) -> u32 {
+        self.0.metadata.borrow().version()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        let metadata = self.0.metadata.borrow().clone();
+        metadata.to_snapshot()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> io::Result<()> {
+        let restored = self.0.readable(Metadata::from_snapshot(snapshot))?;
+        self.0.change(|metadata| *metadata = restored);
+        Ok(())
+    }
+}

@@ -157,6 +157,13 @@ impl Clients {
         client.elect(broker, (topic, partition), 1).await;
     }
 
+    /// Asks once to make a broker a voter or an observer. Returns whether it is one afterwards.
+    pub async fn set_voter(&self, member: u8, is_voter: bool) -> bool {
+        let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        let broker = client.any_broker();
+        client.set_voter(broker, member, is_voter).await
+    }
+
     /// Awaits `wait`. If that takes long, the clients pause until it completes, so that overload is
     /// not mistaken for a stall.
     pub async fn relenting<T>(&self, wait: impl Future<Output = T>) -> T {

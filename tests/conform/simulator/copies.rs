@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use klog::controller::RecoveryInput;
 use klog::replica::io::Effect;
+use klog::storage::log::batch::BatchHeader;
 use klog::types::Epoch;
 use klog::witness::event::{FlushConfirmed, Reassigned};
 use klog::witness::line::{Decision, Line, Role, Step};
@@ -26,7 +27,7 @@ use serde::Serialize;
 use super::executor::Place;
 use super::lock;
 use crate::open::chaos::{Finding, Kind};
-use logs::{Log, Logs};
+use logs::{Batch, Log, Logs};
 
 /// Counts how a run's failures affected the committed records that had not been deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -40,6 +41,8 @@ pub struct Survival {
     pub forced_elections: u64,
     /// Records that forced elections gave up, although a copy had survived.
     pub records_given_up: u64,
+    /// 1 if most voters have lost the metadata log. The model does not judge such a run.
+    pub lost_majorities: u64,
 }
 
 /// A loss of committed records from the end of a partition's log. No broker is at fault, so the
@@ -55,6 +58,8 @@ pub struct Loss {
     pub offsets: Range<u64>,
     /// The highest log start offset before the loss.
     pub start: u64,
+    /// Whether the records below `start` were destroyed rather than deleted.
+    pub is_at_front: bool,
     /// The committed batches of the longest log that survived the failure.
     pub left: Vec<Vec<u8>>,
 }
@@ -88,6 +93,9 @@ impl Epochs {
     }
 }
 
+/// The first offset of some batches, each with the offset after its last record.
+type Batches = BTreeSet<(u64, u64)>;
+
 #[derive(Default)]
 struct Partition {
     /// The metadata log index of the latest assignment, and the assigned brokers. The list is empty
@@ -117,6 +125,10 @@ struct Partition {
     deleted: u64,
     /// The offsets of the records that had only one copy left at some point.
     lone: BTreeSet<u64>,
+    /// The committed batches that failures have taken from before the end of each broker's log.
+    holes: BTreeMap<Place, Batches>,
+    /// The batches among those that had no good copy left.
+    destroyed: Batches,
 }
 
 impl Copies {
@@ -131,7 +143,7 @@ impl Copies {
                 Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
             ) if *index >= partition.replicas.0 => {
                 let replicas = shows.image.partition.replicas.iter().map(|it| it.0 as Place);
-                partition.replicas = (*index, replicas.collect());
+                partition.assign(*index, replicas.collect());
             }
             Event::Line(Line::Deleted { .. }) => partition.replicas = (u64::MAX, Vec::new()),
             Event::Line(Line::Restored(_)) => drop(partition.leaders.remove(&broker)),
@@ -144,13 +156,18 @@ impl Copies {
             }
             Event::Line(Line::Step(step)) => {
                 let begun = partition.follow(broker, step);
+                if begun.is_some() && partition.has_lost_front(step.log.start.0) {
+                    (partition.start, partition.deleted) = (step.log.start.0, step.log.start.0);
+                    let loss = partition.cut((now, of), partition.end);
+                    lock(&self.losses).push(Loss { is_at_front: true, ..loss });
+                }
                 if let Some(epoch) = begun
                     && let Err(text) =
                         partition.check_leader(broker, epoch, step.log.start.0..step.log.leo.0)
                 {
                     let (end, is_forced) =
                         (partition.common_end(broker), partition.forced.contains(&epoch));
-                    if is_forced {
+                    if is_forced || partition.first_destroyed().is_some_and(|hole| hole <= end) {
                         lock(&self.losses)
                             .push(Loss { is_forced, ..partition.cut((now, of), end) });
                     } else {
@@ -183,18 +200,36 @@ impl Copies {
         for (&of, partition) in &mut self.partitions {
             let key = (of.0.to_string(), of.1);
             let replicas = &partition.replicas.1;
+            let log_of = |broker: &Place| disks[usize::from(*broker)].get(&key);
+            // A restored backup can have records that the replica had replaced.
+            for header in log_of(&victim).into_iter().flat_map(Log::good_batches) {
+                let (written, base) =
+                    (partition.written.entry(victim).or_default(), header.base_offset.0);
+                if let Some(epoch) =
+                    header.leader_epoch.filter(|epoch| written.at(base) != Some(*epoch))
+                {
+                    written.write(base, epoch);
+                }
+            }
             let Some(log) = before.get(&key).filter(|_| replicas.contains(&victim)) else {
                 continue;
             };
-            let log_of = |broker: &Place| disks[usize::from(*broker)].get(&key);
-            let copies: Vec<_> = replicas.iter().filter_map(log_of).collect();
+            let logs = replicas.iter().filter_map(|broker| Some((*broker, log_of(broker)?)));
+            let logs: BTreeMap<_, _> = logs.collect();
+            let copies: Vec<_> = logs.values().copied().collect();
             let taken = log_of(&victim).map_or(0, |it| partition.reach(it))..partition.reach(log);
             partition.topic.clone_from(&log.topic);
+            partition.note_holes(victim, log, &logs);
             if let Some(end) = partition.count(taken, &copies) {
                 let loss = partition.cut((at, of), end);
                 lock(&self.losses).push(Loss { left: partition.left(&copies), ..loss });
             }
         }
+    }
+
+    /// Accepts assignments from any metadata log index again, because that log is rolled back.
+    pub fn forget_metadata(&mut self) {
+        self.partitions.values_mut().for_each(|partition| partition.replicas.0 = 0);
     }
 
     /// Whether two replicas of the partition have different records at one offset.
@@ -235,6 +270,7 @@ impl Copies {
             records_with_no_copy: lost(false),
             forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
             records_given_up: lost(true),
+            lost_majorities: 0,
         }
     }
 
@@ -253,6 +289,52 @@ impl Copies {
 }
 
 impl Partition {
+    /// Takes a new assignment. A replica that is dropped may have had the last good copy of a batch
+    /// that is damaged on the others, and no broker can know that before it reads the batch.
+    fn assign(&mut self, index: u64, replicas: Vec<Place>) {
+        if self.replicas.1.iter().any(|broker| !replicas.contains(broker)) {
+            self.destroyed.extend(self.holes.values().flatten());
+        }
+        self.replicas = (index, replicas);
+    }
+
+    /// Notes the holes that a failure has made in the log of `victim`, which was `before`, and the
+    /// holes that no replica can fill any more. `logs` has the log of each replica.
+    fn note_holes(&mut self, victim: Place, before: &Log, logs: &BTreeMap<Place, &Log>) {
+        let after = logs.get(&victim).map(|log| (self.good_batches(log), self.reach(log)));
+        let (kept, reach) = after.unwrap_or_default();
+        let taken = &self.good_batches(before) - &kept;
+        self.holes.entry(victim).or_default().extend(taken.range(..(reach, 0)));
+        let mut unfilled = &taken & &self.holes.values().flatten().copied().collect();
+        for (broker, log) in logs {
+            let (good, reach) = (self.good_batches(log), self.reach(log));
+            let is_hole = |batch: &_| self.holes.get(broker).is_some_and(|own| own.contains(batch));
+            // A log that reaches past a batch without a hole has it, or has compacted it away.
+            unfilled.retain(|batch| !good.contains(batch) && (reach < batch.1 || is_hole(batch)));
+        }
+        self.destroyed.extend(unfilled);
+    }
+
+    fn good_batches(&self, log: &Log) -> Batches {
+        let is_committed = |header: &&BatchHeader| {
+            let base = header.base_offset.0;
+            base < self.end && header.leader_epoch == self.committed.at(base)
+        };
+        let offsets = |header: &BatchHeader| (header.base_offset.0, header.next_offset().0);
+        log.good_batches().filter(is_committed).map(offsets).collect()
+    }
+
+    /// Returns the first committed batch that has no good copy, and that no leader has deleted. The
+    /// records after it count as lost too.
+    fn first_destroyed(&self) -> Option<u64> {
+        self.destroyed.iter().find(|(_, next)| self.deleted < *next).map(|(base, _)| *base)
+    }
+
+    /// Whether a log starts above the deleted records because failures have destroyed its front.
+    fn has_lost_front(&self, start: u64) -> bool {
+        self.deleted < start && self.first_destroyed().is_some_and(|hole| hole < start)
+    }
+
     /// Tracks a broker's log and role. Returns the leader epoch if it becomes leader in this step.
     fn follow(&mut self, broker: Place, step: &Step) -> Option<Epoch> {
         self.ends.insert(broker, step.log.leo.0);
@@ -323,7 +405,7 @@ impl Partition {
         let mut reach = 0;
         'log: for segment in &log.segments {
             reach = segment.base.max(reach);
-            for (header, _) in &segment.batches {
+            for Batch { header, .. } in &segment.batches {
                 if header.leader_epoch != self.committed.at(header.base_offset.0) {
                     break 'log;
                 }
@@ -349,9 +431,21 @@ impl Partition {
     fn cut(&mut self, (at, of): (Duration, PartitionId), end: u64) -> Loss {
         let (topic, offsets, start) = (self.topic.clone(), end..self.end, self.start);
         self.lone.split_off(&end);
+        for batches in self.holes.values_mut().chain([&mut self.destroyed]) {
+            batches.split_off(&(end, 0));
+        }
         (self.start, self.end) = (start.min(end), end);
         self.deleted = self.deleted.min(end);
-        Loss { at, is_forced: false, topic, of, offsets, start, left: Vec::new() }
+        Loss {
+            at,
+            is_forced: false,
+            topic,
+            of,
+            offsets,
+            start,
+            is_at_front: false,
+            left: Vec::new(),
+        }
     }
 
     /// Returns the committed batches of the longest log. Among equally long logs, it picks the most
@@ -359,7 +453,8 @@ impl Partition {
     fn left(&self, logs: &[&Log]) -> Vec<Vec<u8>> {
         let committed = |log: &&Log| {
             let batches = log.segments.iter().flat_map(|it| &it.batches);
-            batches.filter(|it| it.0.next_offset().0 <= self.end).map(|it| it.1.clone()).collect()
+            let batches = batches.filter(|batch| batch.header.next_offset().0 <= self.end);
+            batches.map(|batch| batch.bytes.clone()).collect()
         };
         let longest = logs.iter().filter(|it| self.reach(it) == self.end);
         longest.map(committed).min_by_key(Vec::len).unwrap_or_default()

@@ -1,6 +1,9 @@
 //! A simulated disk. Its calls take time, can fail, and can crash the calling process.
 
 mod store;
+mod tamper;
+
+pub use tamper::Backup;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,6 +61,8 @@ pub struct Disk {
     pub fuse: Option<Fuse>,
     /// The number of flushes that succeed before one fails.
     pub good_flushes: Option<u32>,
+    /// Whether that failure drops the file's unflushed pages.
+    pub drops_pages: bool,
     /// The free space in bytes, if it is limited.
     pub room: Option<u64>,
     /// Whether the next power loss may keep later pages of a file without earlier ones.
@@ -76,6 +81,7 @@ impl Disk {
             slow_flushes: Vec::new(),
             fuse: None,
             good_flushes: None,
+            drops_pages: false,
             room: None,
             makes_holes: false,
         }
@@ -84,12 +90,6 @@ impl Disk {
     pub fn lose_power(&mut self) {
         (self.boots, self.booted) = (self.boots + 1, None);
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
-    }
-
-    /// Simulates a disk replacement by removing this top-level folder. No process may be running.
-    pub fn replace(&mut self, folder: &Path) {
-        self.store.set(folder, None).expect("the root is there");
-        self.store.directories[0].flush();
     }
 
     /// Removes one of the [`slow_flushes`](Self::slow_flushes).
@@ -137,6 +137,18 @@ impl Mount {
             fuse.calls -= 1;
         }
         work(disk)
+    }
+
+    fn flush_file(&self, file: usize) -> io::Result<()> {
+        let flushed = self.flush_by(|store| {
+            store.files[file].flush();
+            Ok(())
+        });
+        let disk = &mut *self.disk()?;
+        if flushed.is_err() && disk.drops_pages {
+            disk.store.files[file].drop_pages(&mut disk.rng);
+        }
+        flushed
     }
 
     fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
@@ -216,7 +228,8 @@ impl Files for Mount {
     }
 
     fn flush(&self, path: &Path) -> io::Result<()> {
-        self.flush_by(|store| store.file(path).map(|file| store.files[file].flush()))
+        let file = self.disk()?.store.file(path)?;
+        self.flush_file(file)
     }
 
     fn flush_all(&self, _directory: &Path) -> io::Result<()> {
@@ -228,7 +241,8 @@ impl Files for Mount {
     }
 
     fn evict(&self, path: &Path) -> io::Result<()> {
-        self.disk()?.store.file(path).map(drop)
+        let store = &mut self.disk()?.store;
+        store.file(path).map(|file| store.files[file].evict())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Held> {
@@ -245,7 +259,7 @@ impl Files for Mount {
     }
 
     /// Returns the inode number and change time. Inode numbers are never reused, and a directory's
-    /// change time is 0. `is_written` is always true, because only brokers change simulated files.
+    /// change time is 0. `is_written` is always true, as after `cp` without `-p`.
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let store = &self.disk()?.store;
         let (inode, changed) = match store.find(path).ok_or(ErrorKind::NotFound)? {
@@ -343,9 +357,6 @@ impl File for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.mount.flush_by(|store| {
-            store.files[self.file].flush();
-            Ok(())
-        })
+        self.mount.flush_file(self.file)
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use klog::server::settings::Settings;
+use klog::storage::data::layout::QUORUM_DIRECTORY;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +22,14 @@ const VERSION: u32 = 1;
 const MAX_BYTES: u64 = 1 << 20;
 const MAX_MS: u32 = 600_000;
 
-/// The folder of a broker's logs.
-pub const DATA: &str = "/data";
+/// The folders that a broker's `log.dirs` can name.
+pub const FOLDERS: [&str; 3] = ["/data", "/data2", "/data3"];
+const QUORUM_DISK: &str = "/quorum";
+
+/// Returns where the files of a folder are while its disk is not mounted.
+pub fn unmounted(folder: &Path) -> PathBuf {
+    folder.with_extension("unmounted")
+}
 
 /// The brokers, workload and failures of one run. A plan determines the run exactly.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,8 +49,11 @@ pub(super) struct Stage {
     pub ms: u32,
     /// The settings that all brokers share.
     pub settings: BTreeMap<String, u32>,
-    /// Whether the quorum's folder is on a disk of its own, which is never replaced.
+    /// Whether the quorum's folder is on a disk of its own.
     pub has_quorum_disk: bool,
+    /// How many folders `log.dirs` names after the first.
+    #[serde(default)]
+    pub more_folders: u8,
     pub work: Work,
     pub slow_disks: Option<SlowDisks>,
     pub lasting_cut: Option<LastingCut>,
@@ -145,7 +155,20 @@ pub(super) enum What {
     },
     FailFlush {
         after: u32,
+        /// Whether the unflushed pages then stay in the page cache, but never reach the disk.
+        #[serde(default)]
+        drops_pages: bool,
     },
+    /// The broker's files are changed while it runs, or else after `stop`. The files of the quorum
+    /// are spared under the same condition as for `ReplaceDisk`.
+    Tamper {
+        how: Tamper,
+        stop: Option<Stop>,
+    },
+    /// The operator makes the broker an observer, and later a voter again.
+    ChangeVoters,
+    /// All brokers are killed. A majority of the voters lose the metadata log, but not this broker.
+    LoseMajority,
     SlowFlushes {
         ms: u32,
     },
@@ -162,6 +185,65 @@ pub(super) enum What {
     /// The operator makes the broker leader of every partition whose ISR it is in.
     Lead,
     Cut(Links),
+}
+
+/// A change to a broker's files that the broker has not made. Each `nth` counts modulo the number
+/// of candidates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub(super) enum Tamper {
+    FlipBit {
+        file: Pick,
+        bit: u32,
+    },
+    RemoveFile {
+        file: Pick,
+    },
+    /// Removes a partition's directory.
+    RemoveLog {
+        nth: u8,
+    },
+    /// The disk of a data folder dies. It is replaced, or else taken out of `log.dirs`.
+    LoseFolder {
+        nth: u8,
+        is_replaced: bool,
+    },
+    /// The broker starts without the disk of a data folder, and the operator mounts it later.
+    Unmount {
+        nth: u8,
+    },
+    /// The data folders are backed up, and restored `age_ms` later. A snapshot keeps the files'
+    /// change times.
+    Restore {
+        age_ms: u32,
+        is_snapshot: bool,
+    },
+}
+
+/// Selects the `nth` file of a kind, or of all files if no kind is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Pick {
+    pub kind: Option<u8>,
+    pub nth: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Stop {
+    ShutDown,
+    Kill,
+    PowerLoss,
+}
+
+impl From<Stop> for What {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::ShutDown => Self::ShutDown,
+            Stop::Kill => Self::Die { how: Death::Kill, at_call: None },
+            Stop::PowerLoss => Self::Die { how: Death::PowerLoss, at_call: None },
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,7 +292,25 @@ pub(super) fn millis(ms: u32) -> Duration {
 }
 
 impl Stage {
-    pub fn settings_of(&self, broker: Place) -> Result<Settings, String> {
+    /// Returns the data folders with which each broker begins.
+    pub fn folders(&self) -> Vec<PathBuf> {
+        FOLDERS.iter().take(1 + usize::from(self.more_folders)).map(Into::into).collect()
+    }
+
+    /// Returns the quorum's folder of a broker with these data folders.
+    pub fn quorum_folder(&self, folders: &[PathBuf]) -> PathBuf {
+        let parent = if self.has_quorum_disk { Path::new(QUORUM_DISK) } else { &folders[0] };
+        parent.join(QUORUM_DIRECTORY)
+    }
+
+    /// Returns a broker's settings. `more` has further lines for its properties file.
+    pub fn settings_of(
+        &self,
+        broker: Place,
+        folders: &[PathBuf],
+        more: &str,
+    ) -> Result<Settings, String> {
+        let folders: Vec<_> = folders.iter().map(|folder| folder.to_string_lossy()).collect();
         let voters: Vec<_> =
             (1..=self.brokers).map(|id| format!("{id}@b{id}:{QUORUM_PORT}")).collect();
         let rebalances = self.settings.contains_key("leader.imbalance.check.interval.seconds");
@@ -218,14 +318,15 @@ impl Stage {
             "node.id={broker}\n\
              listeners=PLAINTEXT://{},CONTROLLER://b{broker}:{QUORUM_PORT}\n\
              controller.quorum.voters={}\n\
-             log.dirs={DATA}\n\
+             log.dirs={}\n\
              auto.leader.rebalance.enable={rebalances}\n\
-             klog.log.format=json\n",
+             klog.log.format=json\n{more}",
             address(broker),
             voters.join(","),
+            folders.join(","),
         );
         if self.has_quorum_disk {
-            text += "metadata.log.dir=/quorum\n";
+            let _ = writeln!(text, "metadata.log.dir={QUORUM_DISK}");
         }
         let own = self.settings.iter().map(|(name, value)| (name.as_str(), value.to_string()));
         for (name, value) in own.chain(self.work.broker_settings()) {
@@ -239,6 +340,9 @@ impl Stage {
     fn check(&self) -> Result<(), String> {
         if !(3..=5).contains(&self.brokers) || self.ms > MAX_MS {
             return Err(format!("write 3 to 5 brokers, and at most {MAX_MS} ms"));
+        }
+        if usize::from(self.more_folders) >= FOLDERS.len() {
+            return Err(format!("write more_folders below {}", FOLDERS.len()));
         }
         if let Some(bound) = self.work.broken_bound(self.brokers) {
             return Err(format!("the workload is invalid; write {bound}"));
@@ -257,7 +361,7 @@ impl Stage {
             [cut.who, cut.links.peers].iter().try_for_each(|who| who.check(self.brokers))?;
             cut.meanwhile.iter().try_for_each(|it| it.check(self.brokers))?;
         }
-        self.settings_of(1).map(drop)
+        self.settings_of(1, &self.folders(), "").map(drop)
     }
 }
 
@@ -276,6 +380,11 @@ impl Failure {
     fn check(&self, brokers: Place) -> Result<(), String> {
         if let What::Cut(links) = &self.what {
             links.peers.check(brokers)?;
+        }
+        if let What::Tamper { how, stop: None } = self.what
+            && !matches!(how, Tamper::FlipBit { .. })
+        {
+            return Err("only a bit can flip while the broker runs; write a stop".to_owned());
         }
         self.who.check(brokers)
     }

@@ -3,6 +3,7 @@
 mod cluster;
 mod failures;
 mod operator;
+mod tampering;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -18,13 +19,13 @@ use super::disk::{FAILED_FLUSH, NO_SPACE};
 use super::executor::{Fate, quietly};
 use super::lock;
 use super::network::Lane;
-use super::plan::{Failure, LastingCut, Plan, SlowDisks, millis};
+use super::plan::{Failure, LastingCut, Plan, SlowDisks, What, millis};
 use super::story::Story;
 use super::world::{Said, World, address};
 use crate::open::chaos::{Counts, Finding, Kind, Report};
 use crate::open::judge::{JudgeError, ProcessLog, judge_in_memory};
 use cluster::{Cluster, TICK};
-use failures::{Scene, inflict};
+use failures::Scene;
 
 /// The result of a run.
 #[derive(Debug)]
@@ -50,7 +51,8 @@ pub struct Outcome {
 /// A misbehaving broker yields a finding in the outcome, never an `Err`.
 pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let world = World::new(plan.stage.seed);
-    let (machine, settings) = (world.boot(0), plan.stage.settings_of(1)?);
+    let (machine, settings) =
+        (world.boot(0), plan.stage.settings_of(1, &plan.stage.folders(), "")?);
     let cluster = Cluster::new(world.clone(), machine.clone(), plan.stage.clone());
     let patience = patience + settings.lag_max + settings.fetch_timeout;
     let clients = Arc::new(OnceLock::new());
@@ -60,7 +62,7 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         patience,
         session: settings.session_timeout,
     };
-    cluster.start()?;
+    cluster.start(operator::remedy);
     let failures = plan.failures.clone();
     let ran = world.run(&machine, async move {
         run.cluster.unless_one_fails(Box::pin(run.go(failures))).await
@@ -68,6 +70,8 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let has_panicked = matches!(machine.life.fate.get(), Some(Fate::Panic(_)));
     let (simulated, digest) = (world.now(), world.executor.digest());
     world.close();
+    let altered: Vec<_> =
+        cluster.brokers().filter(|broker| cluster.state().seat(*broker).is_altered).collect();
     let (logs, times) = cluster.take_logs();
     let mut state = cluster.state();
     let mut report = Report { counts: state.counts, findings: std::mem::take(&mut state.findings) };
@@ -89,18 +93,24 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         began: state.began,
         refusal: None,
     };
-    report.findings.extend(story.journal.iter().find_map(given_up));
+    let mut of_sound_disks = story.journal.iter().filter(|said| !altered.contains(&said.place));
+    report.findings.extend(of_sound_disks.find_map(given_up));
     let copies = lock(&world.copies);
     let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
     story.notes.extend(lock(&copies.losses).iter().filter(|it| !it.offsets.is_empty()).map(note));
     report.findings.splice(..0, copies.finding(name));
-    let judged = quietly(|| judge(&logs, copies.offsets_excused(), &mut report));
+    let judged = if state.has_lost_majority {
+        Ok(None)
+    } else {
+        quietly(|| judge(&logs, copies.offsets_excused(), &mut report))
+    };
     story.refusal = judged.map_err(|why| format!("the judge {why}"))?.map(|(log, event)| {
         (times[log][event], logs[log].events[event].partition().and_then(name))
     });
     report.findings.sort_by_key(|it| it.kind);
     let tally = clients.get().map(Clients::tally).unwrap_or_default();
-    let survival = copies.survival();
+    let survival =
+        Survival { lost_majorities: state.has_lost_majority.into(), ..copies.survival() };
     Ok(Outcome { report, simulated, digest, tally, survival, plan: plan.clone(), story, logs })
 }
 
@@ -161,6 +171,20 @@ fn records_cut(logs: &[ProcessLog]) -> u64 {
         own.for_each(|it| it.1.1 |= log.ending == Ending::PowerLoss);
     }
     cut
+}
+
+/// Injects the failure at its start time after `origin`. Returns when the failure is undone.
+async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, failure: Failure) {
+    let Some(start) = failures::await_start(&cluster, origin, &failure).await else { return };
+    let (_, brokers, time) = &start;
+    match failure.what {
+        What::Tamper { how, stop } => {
+            tampering::tamper(&cluster, brokers, (how, stop), *time).await
+        }
+        What::ChangeVoters => tampering::change_voters(&cluster, &clients, brokers[0], *time).await,
+        What::LoseMajority => tampering::lose_majority(&cluster, brokers[0], *time).await,
+        _ => failures::inflict(&cluster, &clients, failure, start).await,
+    }
 }
 
 struct Run {

@@ -10,7 +10,7 @@ use super::clients::Work;
 use super::executor::Place;
 use super::network::{Harm, Lane};
 use super::plan::{Call, Cue, Death, Failure, LastingCut, Links, Plan, SlowDisks, Stage};
-use super::plan::{Way, What, Who};
+use super::plan::{Pick, Stop, Tamper, Way, What, Who};
 use crate::open::rng::SplitMix64;
 
 /// The length of the period in which failures occur.
@@ -18,6 +18,9 @@ const RUN_MS: u32 = 30_000;
 
 /// The value of `--episode` that lets the seed choose more kinds of failure than those named.
 const EVERYTHING: &str = "everything";
+
+/// A rare kind, because the model cannot judge a run in which the metadata is rolled back.
+const LOST_MAJORITY: &str = "lost-majority";
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -27,6 +30,8 @@ enum Kind {
     Total(fn(&mut Dice) -> What),
     /// All brokers go down at once, and some come back with an empty disk.
     OutageWithNewDisks,
+    /// The files of some brokers are changed, in one case of three during an outage of all.
+    Tampering(fn(&mut Dice) -> Tamper),
     /// See [`SlowDisks`].
     SlowDisks,
     /// A [`LastingCut`]. The seed picks one of these sets of connection kinds to cut.
@@ -38,7 +43,7 @@ const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
 /// Every kind of failure: its name for `--episode`, its relative frequency, and how it is
 /// generated.
-const KINDS: [(&str, u64, Kind); 24] = [
+const KINDS: [(&str, u64, Kind); 33] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(|it| What::Die { how: Death::Kill, at_call: it.call() })),
     ("power-loss", 3, Kind::Passing(|it| it.death(Death::PowerLoss))),
@@ -55,7 +60,7 @@ const KINDS: [(&str, u64, Kind); 24] = [
     ("packet-loss", 3, Kind::Passing(Dice::packet_loss)),
     ("lossy-network", 3, Kind::Total(Dice::packet_loss)),
     ("slow-flush", 2, Kind::Passing(|it| What::SlowFlushes { ms: it.spread(10, 2000) })),
-    ("failed-flush", 1, Kind::Passing(|it| What::FailFlush { after: it.spread(1, 32) - 1 })),
+    ("failed-flush", 1, Kind::Passing(|dice| dice.failed_flush(false))),
     ("full-disk", 1, Kind::Passing(|it| What::FillDisk { room: it.spread(1, 16_384) })),
     ("replaced-disk", 1, Kind::Passing(|_| What::ReplaceDisk)),
     ("lasting-slow-flush", 0, Kind::SlowDisks),
@@ -63,6 +68,15 @@ const KINDS: [(&str, u64, Kind); 24] = [
     ("reckless-replacement", 1, Kind::OutageWithNewDisks),
     ("blackout", 1, Kind::Total(|_| What::Die { how: Death::PowerLoss, at_call: None })),
     ("lasting-cut-of-followers", 0, Kind::LastingCut(&[&[Lane::Brokers]])),
+    ("dropped-pages", 1, Kind::Passing(|dice| dice.failed_flush(true))),
+    ("flipped-bit", 2, Kind::Tampering(Dice::flipped_bit)),
+    ("missing-file", 1, Kind::Tampering(|dice| Tamper::RemoveFile { file: dice.file() })),
+    ("missing-log", 1, Kind::Tampering(|dice| Tamper::RemoveLog { nth: dice.nth() })),
+    ("dead-folder", 1, Kind::Tampering(Dice::dead_folder)),
+    ("unmounted-folder", 1, Kind::Tampering(|dice| Tamper::Unmount { nth: dice.nth() })),
+    ("restored-backup", 1, Kind::Tampering(Dice::restored_backup)),
+    ("voter-change", 1, Kind::Passing(|_| What::ChangeVoters)),
+    (LOST_MAJORITY, 1, Kind::Passing(|_| What::LoseMajority)),
 ];
 
 impl Plan {
@@ -86,6 +100,7 @@ impl Plan {
             ms: RUN_MS,
             settings,
             has_quorum_disk: dice("folders").rng.ratio(1, 2),
+            more_folders: dice("log.dirs").rng.one_of(&[0, 0, 1, 2]),
             work: if has_slow_disks { work.for_slow_disks() } else { work },
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
             lasting_cut: lanes.map(|lanes| dice("lasting cut").lasting_cut(lanes)),
@@ -109,6 +124,7 @@ fn kinds(seed: u64, names: &[String]) -> Result<Vec<(u64, Kind)>, String> {
         let mut rng = stream(seed, name, 0);
         let is_drawn = match kind {
             Kind::SlowDisks | Kind::LastingCut([[Lane::Brokers]]) => rng.ratio(1, 8),
+            _ if *name == LOST_MAJORITY => rng.ratio(1, 8),
             Kind::LastingCut(_) => rng.ratio(1, 3),
             _ => rng.ratio(quarters, 4),
         };
@@ -174,12 +190,19 @@ impl Dice {
                     Some((_, Kind::Passing(what))) => (what(self), self.who()),
                     Some((_, Kind::Total(what))) => (what(self), Who::All),
                     Some((_, Kind::OutageWithNewDisks)) => (self.outage(), Who::All),
+                    Some((_, Kind::Tampering(how))) => self.tampering(how),
                     _ => continue,
                 };
                 let mut cue =
                     || self.rng.ratio(cued_quarters, 4).then(|| self.rng.one_of(&Cue::ALL));
                 let (cue, last_cue) = (cue(), cue());
                 let for_ms = self.span();
+                if let What::Tamper { stop: Some(stop), .. } = what
+                    && self.rng.ratio(1, 3)
+                {
+                    let (what, who, for_ms) = (stop.into(), Who::All, self.span());
+                    failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
+                }
                 failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
                 if let Some((_, Kind::OutageWithNewDisks)) = kind {
                     let (what, who, for_ms) = (What::ReplaceDisk, self.who(), self.span());
@@ -232,6 +255,38 @@ impl Dice {
             1 => What::Die { how: Death::PowerLoss, at_call: None },
             _ => What::Die { how: Death::Kill, at_call: None },
         }
+    }
+
+    fn failed_flush(&mut self, drops_pages: bool) -> What {
+        What::FailFlush { after: self.spread(1, 32) - 1, drops_pages }
+    }
+
+    fn tampering(&mut self, how: fn(&mut Self) -> Tamper) -> (What, Who) {
+        let how = how(self);
+        let stop = self.rng.one_of(&[Stop::ShutDown, Stop::ShutDown, Stop::Kill, Stop::PowerLoss]);
+        let keeps_running = matches!(how, Tamper::FlipBit { .. }) && self.rng.ratio(1, 3);
+        let who = if self.rng.ratio(1, 8) { Who::All } else { self.who() };
+        (What::Tamper { how, stop: (!keeps_running).then_some(stop) }, who)
+    }
+
+    fn nth(&mut self) -> u8 {
+        self.rng.next_u64() as u8
+    }
+
+    fn file(&mut self) -> Pick {
+        Pick { kind: Some(self.nth()), nth: self.nth().into() }
+    }
+
+    fn flipped_bit(&mut self) -> Tamper {
+        Tamper::FlipBit { file: self.file(), bit: self.rng.next_u64() as u32 }
+    }
+
+    fn dead_folder(&mut self) -> Tamper {
+        Tamper::LoseFolder { nth: self.nth(), is_replaced: self.rng.ratio(1, 2) }
+    }
+
+    fn restored_backup(&mut self) -> Tamper {
+        Tamper::Restore { age_ms: self.spread(100, 16_000), is_snapshot: self.rng.ratio(1, 2) }
     }
 
     fn clock_step(&mut self) -> What {

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::chance::stream;
 use super::copies::{Copies, logs};
-use super::disk::{Disk, Mount};
+use super::disk::Disk;
 use super::executor::{Executor, Fate, Life, Place};
 use super::lock;
 use super::machine::Machine;
@@ -115,14 +115,12 @@ impl World {
 
     /// Applies a failure that destroys data, and recounts the copies of committed records. Every
     /// such failure must go through this function.
-    pub fn damage(&self, place: Place, failure: impl FnOnce(&mut Disk)) {
-        let read = |disk: &Arc<Mutex<Disk>>| {
-            let (disk, executor) = (disk.clone(), self.executor.clone());
-            logs::read(&Mount { disk, life: Arc::default(), executor })
-        };
-        let before = read(&self.disks[usize::from(place)]);
-        failure(&mut self.disk(place));
-        lock(&self.copies).hit(self.now(), (place, &before), &self.disks.each_ref().map(read));
+    pub fn damage<T>(&self, place: Place, failure: impl FnOnce(&mut Disk) -> T) -> T {
+        let before = logs::read(&self.disk(place));
+        let result = failure(&mut self.disk(place));
+        let after = self.disks.each_ref().map(|disk| logs::read(&lock(disk)));
+        lock(&self.copies).hit(self.now(), (place, &before), &after);
+        result
     }
 
     /// Runs all tasks until `work`, a task of `process`, completes. Fails if it can never complete.

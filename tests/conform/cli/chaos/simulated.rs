@@ -145,6 +145,7 @@ impl<'a> Simulation<'a> {
             |count: fn(Survival) -> u64| all.iter().filter(|it| count(it.survival) > 0).count();
         let (one, none) = (runs(|it| it.records_with_one_copy), runs(|it| it.records_with_no_copy));
         let (forced, given_up) = (runs(|it| it.forced_elections), runs(|it| it.records_given_up));
+        let unjudged = runs(|survival| survival.lost_majorities);
         let written = match self.args.format {
             Format::Human => {
                 let failures = match self.tell(all, first) {
@@ -156,7 +157,8 @@ impl<'a> Simulation<'a> {
                 let time = format!("simulated time: {simulated:.0} s, {pace}\n");
                 let copies = format!(
                     "runs in which a record had one copy left: {one}, no copy left: {none}\n\
-                     runs with a forced election: {forced}, in which it lost records: {given_up}\n"
+                     runs with a forced election: {forced}, in which it lost records: {given_up}\n\
+                     runs that lost most voters, which the model does not judge: {unjudged}\n"
                 );
                 print_text(&[summary(&ran, &total, seconds), copies, time, failures].concat())
             }
@@ -168,6 +170,7 @@ impl<'a> Simulation<'a> {
                 "runs_with_no_copy": none,
                 "runs_with_forced_election": forced,
                 "runs_with_records_given_up": given_up,
+                "runs_with_lost_majority": unjudged,
                 "runs": all,
                 "seconds": seconds,
                 "simulated_seconds": simulated,

@@ -2,6 +2,8 @@
 //!
 //! A topic that is deleted and created again has several *incarnations*.
 
+use std::time::Duration;
+
 use klog::types::ErrorCode;
 use klog::wire::{self, ApiId, TopicId};
 
@@ -11,6 +13,9 @@ use crate::open::simulator::chance::Chance as _;
 
 /// The brokers ignore this timeout.
 const TIMEOUT_MS: i32 = 30_000;
+
+/// How long a broker may wait for the quorum's leader during a change of voters.
+const QUORUM_TIME: Duration = Duration::from_secs(20);
 
 impl Client {
     /// Creates a topic with randomly assigned replicas.
@@ -126,6 +131,28 @@ impl Client {
         let reply = self.call(broker, request).await?;
         let response: wire::ElectLeadersResponse<'_> = self.decode(&reply)?;
         Some(response.topics.first()?.partitions.first()?.error)
+    }
+
+    /// Sends AddRaftVoter or RemoveRaftVoter, and returns whether `member` has the wanted role
+    /// afterwards. `klog::wire` keeps these messages private, so they are written out here.
+    pub async fn set_voter(&mut self, broker: u8, member: u8, is_voter: bool) -> bool {
+        let (no_cluster_id, any_folder) = ([0], [0; 16]);
+        let (member, timeout) = (i32::from(member).to_be_bytes(), TIMEOUT_MS.to_be_bytes());
+        let (api, body, already) = if is_voter {
+            let body = [&no_cluster_id[..], &timeout, &member, &any_folder, &[1, 0]].concat();
+            (ApiId::AddRaftVoter, body, ErrorCode::DuplicateVoter)
+        } else {
+            let body = [&no_cluster_id[..], &member, &any_folder, &[0]].concat();
+            (ApiId::RemoveRaftVoter, body, ErrorCode::VoterNotFound)
+        };
+        // Version 0, correlation id 0, an empty client id and no tagged fields.
+        let message = [&api.key().to_be_bytes()[..], &[0; 9], &body].concat();
+        let frame = [&(message.len() as u32).to_be_bytes()[..], &message].concat();
+        let request = Request { frame, version: 0, wait: Some(QUORUM_TIME) };
+        let Some(reply) = self.call(broker, request).await else { return false };
+        // The error code follows the length, the header and the throttle time.
+        let error = reply.frame.get(13..15);
+        [ErrorCode::None, already].iter().any(|done| error == Some(&done.code().to_be_bytes()))
     }
 
     /// Deletes the records below `to`, or below the high watermark if `to` is `None`. Returns the

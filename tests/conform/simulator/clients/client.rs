@@ -24,15 +24,15 @@ const RELIEF: Duration = Duration::from_secs(10);
 
 /// An encoded request.
 pub struct Request {
-    frame: Vec<u8>,
-    version: i16,
+    pub frame: Vec<u8>,
+    pub version: i16,
     /// How long the broker may wait before it responds. `None` if it does not respond.
     pub wait: Option<Duration>,
 }
 
 /// A response that is not decoded yet.
 pub struct Reply {
-    frame: Vec<u8>,
+    pub frame: Vec<u8>,
     version: i16,
     broker: u8,
     /// When the request was sent.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use klog::storage::log::batch::{self, BatchHeader};
-use klog_host::{Files, Open};
 
-use crate::open::simulator::plan::DATA;
+use crate::open::simulator::disk::Disk;
+use crate::open::simulator::plan::{FOLDERS, unmounted};
 
 /// Logs by topic id (as written in `partition.metadata`) and partition index.
 pub type Logs = BTreeMap<(String, i32), Log>;
@@ -20,37 +20,58 @@ pub struct Log {
 
 pub struct Segment {
     pub base: u64,
-    /// The batches before the first torn one. Batches after a hole do not count as part of the log.
-    pub batches: Vec<(BatchHeader, Vec<u8>)>,
+    /// The batches before the first torn one, as they were written. Batches after a torn one do not
+    /// count as part of the log.
+    pub batches: Vec<Batch>,
 }
 
-pub fn read(disk: &dyn Files) -> Logs {
-    let log = |(name, _): (String, bool)| {
-        let (folder, (topic, index)) = (Path::new(DATA).join(&name), name.rsplit_once('-')?);
+pub struct Batch {
+    pub header: BatchHeader,
+    pub bytes: Vec<u8>,
+    /// Whether a bit of it has flipped since it was written.
+    pub is_rotten: bool,
+}
+
+impl Log {
+    pub fn good_batches(&self) -> impl Iterator<Item = &BatchHeader> {
+        let batches = self.segments.iter().flat_map(|segment| &segment.batches);
+        batches.filter(|batch| !batch.is_rotten).map(|batch| &batch.header)
+    }
+}
+
+/// Reads the logs of all data folders. A log on a disk that is not mounted has survived too, and
+/// takes precedence.
+pub fn read(disk: &Disk) -> Logs {
+    let mounted = FOLDERS.iter().map(Into::into);
+    let folders = mounted.chain(FOLDERS.iter().map(|folder| unmounted(folder.as_ref())));
+    folders.flat_map(|folder| logs_in(disk, &folder)).collect()
+}
+
+fn logs_in(disk: &Disk, folder: &Path) -> Logs {
+    let log = |name: String| {
+        let (directory, (topic, index)) = (folder.join(&name), name.rsplit_once('-')?);
         let index = index.parse().ok()?;
-        let metadata = String::from_utf8(bytes(disk, &folder.join("partition.metadata"))?).ok()?;
+        let metadata = disk.content(&directory.join("partition.metadata"))?.written();
+        let metadata = String::from_utf8(metadata).ok()?;
         let id = metadata.split_once("topic_id: ")?.1.lines().next()?.to_owned();
-        let files = disk.list(&folder).ok()?;
-        let segments = files.iter().filter_map(|it| segment(disk, &folder, &it.0)).collect();
+        let files = disk.names(&directory);
+        let segments = files.iter().filter_map(|file| segment(disk, &directory, file)).collect();
         Some(((id, index), Log { topic: topic.to_owned(), segments }))
     };
-    disk.list(DATA.as_ref()).into_iter().flatten().filter_map(log).collect()
+    disk.names(folder).into_iter().filter_map(log).collect()
 }
 
-fn segment(disk: &dyn Files, folder: &Path, name: &str) -> Option<Segment> {
+fn segment(disk: &Disk, directory: &Path, name: &str) -> Option<Segment> {
     // Read `.swap` files too, because the cleaner may already have removed the segments that they
     // replace.
     let base = name.trim_end_matches(".swap").strip_suffix(".log")?.parse().ok()?;
-    let all = bytes(disk, &folder.join(name))?;
-    let (mut rest, mut batches) = (&all[..], Vec::new());
-    while let Ok(header) = batch::verify(rest) {
-        batches.push((header, rest.split_off(..header.bytes as usize)?.to_vec()));
+    let content = disk.content(&directory.join(name))?;
+    let (written, mut position, mut batches) = (content.written(), 0, Vec::new());
+    while let Ok(header) = batch::verify(&written[position..]) {
+        let span = position..position + header.bytes as usize;
+        position = span.end;
+        let is_rotten = content.is_rotten(&span);
+        batches.push(Batch { header, bytes: written[span].to_vec(), is_rotten });
     }
     Some(Segment { base, batches })
-}
-
-fn bytes(disk: &dyn Files, path: &Path) -> Option<Vec<u8>> {
-    let file = disk.open(path, Open::Read).ok()?;
-    let mut bytes = vec![0; file.len().ok()? as usize];
-    file.read_at(&mut bytes, 0).ok().map(|()| bytes)
 }

@@ -18,7 +18,7 @@ fn disk(log: &str) -> Logs {
     let batches = records(log).map(|(offset, epoch)| {
         let mut bytes = batch::build(&[NewRecord::default()]).unwrap();
         batch::stamp(&mut bytes, Offset(offset), epoch);
-        (batch::verify(&bytes).unwrap(), bytes)
+        Batch { header: batch::verify(&bytes).unwrap(), bytes, is_rotten: false }
     });
     let segment = Segment { base: log.matches('-').count() as u64, batches: batches.collect() };
     [((OF.0.to_string(), 0), Log { topic: "t0".to_owned(), segments: vec![segment] })].into()

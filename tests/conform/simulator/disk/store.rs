@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::path::Path;
 
 use crate::open::rng::SplitMix64;
@@ -16,7 +17,7 @@ pub enum Node {
     Directory(usize),
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Content {
     pub bytes: Vec<u8>,
     /// The length of the durable prefix of `bytes`.
@@ -27,9 +28,74 @@ pub struct Content {
     overwritten: BTreeMap<usize, Vec<u8>>,
     /// When the file was last written.
     pub changed: Nanos,
+    /// The bits that have flipped, as a mask for each byte position.
+    rot: BTreeMap<usize, u8>,
+    /// The bytes that are only in the page cache, because their flush failed. The disk has zeros
+    /// there. The flag says whether their loss has been counted.
+    dropped: Vec<(Range<usize>, bool)>,
 }
 
 impl Content {
+    /// Returns the length of the durable prefix.
+    pub fn flushed(&self) -> usize {
+        self.clean
+    }
+
+    /// Returns the bytes without their flipped bits, and without the pages that count as dropped.
+    pub fn written(&self) -> Vec<u8> {
+        let mut bytes = self.bytes.clone();
+        self.rot.iter().for_each(|(position, mask)| bytes[*position] ^= mask);
+        let counted = self.dropped.iter().filter(|(_, is_counted)| *is_counted);
+        counted.for_each(|(span, _)| bytes[span.clone()].fill(0));
+        bytes
+    }
+
+    pub fn is_rotten(&self, span: &Range<usize>) -> bool {
+        self.rot.range(span.clone()).any(|(_, mask)| *mask != 0)
+    }
+
+    pub fn flip(&mut self, bit: usize) -> Option<usize> {
+        let (position, mask) = ((bit / 8).checked_rem(self.clean)?, 1 << (bit % 8));
+        self.bytes[position] ^= mask;
+        *self.rot.entry(position).or_default() ^= mask;
+        Some(position)
+    }
+
+    /// Returns the content as a backup restores it.
+    pub fn restored(mut self, copied_at: Option<Nanos>) -> Self {
+        self.evict();
+        self.flush();
+        Self { changed: copied_at.unwrap_or(self.changed), ..self }
+    }
+
+    /// Fails a flush as Linux does: the pages count as clean, although some were never written.
+    pub fn drop_pages(&mut self, rng: &mut SplitMix64) {
+        let (unflushed, drops_all) = (self.clean..self.bytes.len(), rng.ratio(1, 2));
+        for sector in (unflushed.start / SECTOR * SECTOR..unflushed.end).step_by(SECTOR) {
+            let span = sector.max(unflushed.start)..unflushed.end.min(sector + SECTOR);
+            if !span.is_empty() && (drops_all || rng.ratio(1, 2)) {
+                self.dropped.push((span, false));
+            }
+        }
+        self.flush();
+    }
+
+    pub fn has_uncounted_drop(&self) -> bool {
+        self.dropped.iter().any(|(_, is_counted)| !is_counted)
+    }
+
+    pub fn count_dropped(&mut self) {
+        self.dropped.iter_mut().for_each(|(_, is_counted)| *is_counted = true);
+    }
+
+    /// Replaces the cached pages with what the disk holds.
+    pub fn evict(&mut self) {
+        for (span, _) in std::mem::take(&mut self.dropped) {
+            self.rot.retain(|position, _| !span.contains(position));
+            self.bytes[span].fill(0);
+        }
+    }
+
     pub fn write_at(&mut self, bytes: &[u8], position: usize) {
         let end = position + bytes.len();
         for at in (position / SECTOR * SECTOR..end.min(self.clean)).step_by(SECTOR) {
@@ -38,6 +104,7 @@ impl Content {
         }
         self.bytes.resize(end.max(self.bytes.len()), 0);
         self.bytes[position..end].copy_from_slice(bytes);
+        self.rot.retain(|rotten, _| !(position..end).contains(rotten));
     }
 
     pub fn truncate(&mut self, length: usize) {
@@ -46,6 +113,11 @@ impl Content {
             self.clean = length;
         }
         self.bytes.resize(length, 0);
+        self.rot.split_off(&length);
+        self.dropped.retain_mut(|(span, _)| {
+            span.end = span.end.min(length);
+            span.start < span.end
+        });
     }
 
     pub fn flush(&mut self) {
@@ -54,6 +126,7 @@ impl Content {
     }
 
     fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
+        self.evict();
         for (at, old) in std::mem::take(&mut self.overwritten) {
             if rng.ratio(2, 3) {
                 self.bytes.iter_mut().skip(at).zip(old).for_each(|(byte, old)| *byte = old);

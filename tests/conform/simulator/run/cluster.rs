@@ -1,6 +1,7 @@
 //! The supervisor, which restarts each broker whenever it is down, and collects its events.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -19,15 +20,18 @@ use tokio::sync::Notify;
 
 use crate::open::chaos::{Counts, Finding, Kind};
 use crate::open::judge::ProcessLog;
-use crate::open::simulator::disk::{FAILED_FLUSH, NO_SPACE};
+use crate::open::simulator::disk::{Disk, FAILED_FLUSH, NO_SPACE};
 use crate::open::simulator::executor::{Fate, Place};
 use crate::open::simulator::lock;
 use crate::open::simulator::machine::Machine;
-use crate::open::simulator::plan::{Cue, DATA, Stage};
+use crate::open::simulator::plan::{Cue, Stage, unmounted};
 use crate::open::simulator::world::World;
 
 /// The polling interval of broker processes and of tasks that wait for the cluster.
 pub const TICK: Duration = Duration::from_millis(50);
+
+/// How long a broker may take to shut down before its files are changed.
+const EXIT: Duration = Duration::from_secs(10);
 
 pub fn id(broker: Place) -> BrokerId {
     BrokerId(broker.into())
@@ -59,6 +63,10 @@ pub struct State {
     pub heals_at: Duration,
     /// The name of every topic seen so far.
     pub names: BTreeMap<TopicId, Arc<str>>,
+    /// The broker that the operator has made an observer, or is changing.
+    pub observer: Option<Place>,
+    /// Whether most voters have lost the metadata log at once.
+    pub has_lost_majority: bool,
     newest: Arc<Metadata>,
 }
 
@@ -69,22 +77,24 @@ pub struct Seat {
     /// The number of failures that currently prevent a restart.
     pub holds: u32,
     pub gets_new_disk: bool,
-    /// The number of this broker's processes that ran on disks that have since been replaced.
-    on_former_disks: usize,
+    /// The broker's `log.dirs`, and the lines that the operator has added to its settings.
+    pub folders: Vec<PathBuf>,
+    pub more_settings: String,
+    /// Whether anything but the broker has ever changed its files.
+    pub is_altered: bool,
+    /// The number of this broker's processes that began before it last lost the quorum's log.
+    with_former_log: usize,
 }
 
 impl Seat {
     /// Whether the broker may lack the quorum's log. It has copied that log once it starts serving.
     pub fn is_empty_voter(&self) -> bool {
-        let mut since = self.incarnations[self.on_former_disks..].iter();
-        self.gets_new_disk || !since.any(|it| it.has_started.load(Relaxed))
+        let mut since = self.incarnations[self.with_former_log..].iter();
+        !since.any(|incarnation| incarnation.has_started.load(Relaxed))
     }
 
-    fn takes_new_disk(&mut self) -> bool {
-        if self.gets_new_disk {
-            self.on_former_disks = self.incarnations.len();
-        }
-        std::mem::take(&mut self.gets_new_disk)
+    pub fn loses_quorum_log(&mut self) {
+        self.with_former_log = self.incarnations.len();
     }
 }
 
@@ -93,6 +103,8 @@ pub struct Incarnation {
     /// Whether the machine lost power after the process had exited.
     pub has_lost_power: AtomicBool,
     has_started: AtomicBool,
+    /// Whether the supervisor has dealt with the exit of this process.
+    is_accounted_for: AtomicBool,
     is_leaving: AtomicBool,
     orders: Notify,
     /// The running broker. It is `None` before the broker becomes active, and once it shuts down.
@@ -150,8 +162,18 @@ impl Incarnation {
         self.orders.notify_one();
     }
 
+    /// Returns the message with which the broker has refused to start or to continue.
+    pub fn refusal(&self) -> Option<&str> {
+        let Some(Err(ServerError::Refused(why))) = self.exit.get() else { return None };
+        Some(why)
+    }
+
     /// Runs the broker as `klog serve` does.
-    async fn serve(&self, settings: Settings, witness: Witness) -> Result<(), ServerError> {
+    async fn serve(
+        &self,
+        (settings, witness): (Settings, Witness),
+        is_altered: impl Fn() -> bool,
+    ) -> Result<(), ServerError> {
         let host: Arc<dyn Host> = self.machine.clone();
         let process = Process::start(settings, host.clone(), host.clone(), Some(witness)).await?;
         let mut process = Arc::new(process);
@@ -159,9 +181,13 @@ impl Incarnation {
         *lock(&self.process) = Some(process.clone());
         loop {
             process.failure().map_or(Ok(()), Err)?;
-            // No simulated failure corrupts a log, so letting the broker repair one would hide a
-            // bug.
-            process.damage().map_or(Ok(()), |it| Err(ServerError::Refused(it.to_owned())))?;
+            // Letting the broker repair damage that no failure has caused would hide a bug.
+            if let Some(damage) = process.damage().filter(|_| !is_altered()) {
+                return Err(ServerError::Bug(damage.to_owned()));
+            }
+            if process.must_restart() {
+                self.is_leaving.store(true, Relaxed);
+            }
             if self.is_leaving.load(Relaxed) {
                 lock(&self.process).take();
                 // An operator's proposal may still hold a reference to the process.
@@ -197,12 +223,19 @@ impl State {
         self.newest.clone()
     }
 
+    pub fn forget_metadata(&mut self) {
+        self.newest = Arc::default();
+    }
+
     /// Says why this broker is not active and in sync, or returns `None` if it is.
     pub fn ailment(&mut self, broker: Place) -> Option<String> {
         let metadata = self.metadata();
         let state = metadata.brokers().get(&id(broker)).map(|it| it.state);
         if self.incarnation(broker).process().is_none() || state != Some(BrokerState::Active) {
             return Some(format!("b{broker} is not active"));
+        }
+        if self.observer == Some(broker) {
+            return Some(format!("b{broker} is no voter"));
         }
         metadata.topics().find_map(|topic| {
             let index = topic.partitions.iter().position(|it| {
@@ -217,8 +250,11 @@ impl State {
 
 impl Cluster {
     pub fn new(world: Arc<World>, host: Arc<dyn Host>, stage: Stage) -> Arc<Self> {
+        let seat = |_| Seat { folders: stage.folders(), ..Seat::default() };
         let first = State {
-            seats: (0..stage.brokers).map(|_| Seat::default()).collect(),
+            seats: (0..stage.brokers).map(seat).collect(),
+            observer: None,
+            has_lost_majority: false,
             counts: Counts::default(),
             findings: Vec::new(),
             notes: Vec::new(),
@@ -277,20 +313,26 @@ impl Cluster {
 
     // ---- Processes ----
 
-    pub fn start(self: &Arc<Self>) -> Result<(), String> {
+    /// Starts the brokers. `remedy` is the operator's response to a broker's refusal, and returns
+    /// whether the operator knew one.
+    pub fn start(self: &Arc<Self>, remedy: fn(&Self, Place, &str) -> bool) {
         for broker in self.brokers() {
-            let (cluster, settings) = (self.clone(), self.stage.settings_of(broker)?);
-            self.boot(broker, settings.clone());
-            drop(self.host.spawn("supervisor", Box::pin(cluster.supervise(broker, settings))));
+            self.boot(broker);
+            drop(self.host.spawn("supervisor", Box::pin(self.clone().supervise(broker, remedy))));
         }
-        Ok(())
     }
 
-    fn boot(&self, broker: Place, settings: Settings) {
+    fn boot(self: &Arc<Self>, broker: Place) {
+        let settings = {
+            let mut state = self.state();
+            let Seat { folders, more_settings, .. } = state.seat(broker);
+            self.stage.settings_of(broker, folders, more_settings).expect("the plan is checked")
+        };
         let incarnation = Arc::new(Incarnation {
             machine: self.world.boot(broker),
             has_lost_power: AtomicBool::new(false),
             has_started: AtomicBool::new(false),
+            is_accounted_for: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
             orders: Notify::new(),
             process: Mutex::default(),
@@ -310,9 +352,10 @@ impl Cluster {
                 lock(&witnessed).add(world.now(), event);
             }
         });
-        let machine = incarnation.machine.clone();
+        let (machine, cluster) = (incarnation.machine.clone(), self.clone());
         let main = async move {
-            let exit = incarnation.serve(settings, witness).await;
+            let is_altered = || cluster.state().seat(broker).is_altered;
+            let exit = incarnation.serve((settings, witness), is_altered).await;
             if incarnation.machine.life.end(Fate::Crash) {
                 incarnation.exit.get_or_init(|| exit);
             }
@@ -320,14 +363,22 @@ impl Cluster {
         drop(machine.spawn("main", Box::pin(main)));
     }
 
-    async fn supervise(self: Arc<Self>, broker: Place, settings: Settings) {
+    async fn supervise(self: Arc<Self>, broker: Place, remedy: fn(&Self, Place, &str) -> bool) {
         loop {
             let incarnation = self.state().incarnation(broker);
             while !incarnation.machine.life.is_over() {
                 self.world.ended.notified().await;
             }
             lock(&incarnation.process).take();
-            self.account_for(broker, &incarnation);
+            if self.world.disk(broker).has_dropped_pages() {
+                incarnation.has_lost_power.store(true, Relaxed);
+                self.world.damage(broker, Disk::count_dropped);
+            }
+            let is_altered = self.state().seat(broker).is_altered;
+            if !incarnation.refusal().is_some_and(|why| is_altered && remedy(&self, broker, why)) {
+                self.account_for(broker, &incarnation);
+            }
+            incarnation.is_accounted_for.store(true, Relaxed);
             if self.state().seat(broker).holds == 0 {
                 // Back off for longer if the process failed right at startup.
                 let ticks = if incarnation.machine.now() < TICK { 20 } else { 4 };
@@ -336,14 +387,28 @@ impl Cluster {
             while self.state().seat(broker).holds > 0 {
                 self.released.notified().await;
             }
-            if self.state().seat(broker).takes_new_disk() {
-                self.world.damage(broker, |disk| disk.replace(DATA.as_ref()));
+            if std::mem::take(&mut self.state().seat(broker).gets_new_disk) {
+                let folders = self.state().seat(broker).folders.clone();
+                let all = folders.iter().flat_map(|folder| [folder.clone(), unmounted(folder)]);
+                self.world.damage(broker, |disk| all.for_each(|folder| disk.remove(&folder)));
                 lock(&incarnation.witnessed).add(self.world.now(), Event::DiskReplaced);
                 self.note(format!("b{broker} starts with an empty disk"));
             } else {
                 self.note(format!("b{broker} starts"));
             }
-            self.boot(broker, settings.clone());
+            self.boot(broker);
+        }
+    }
+
+    /// Waits until a broker that was stopped has exited. One that takes too long is killed, as a
+    /// service manager would.
+    pub async fn await_exit(&self, broker: Place) {
+        let (incarnation, deadline) = (self.state().incarnation(broker), self.host.now() + EXIT);
+        while !incarnation.is_accounted_for.load(Relaxed) {
+            if self.host.now() >= deadline {
+                self.world.end(&incarnation.machine, Fate::Crash);
+            }
+            self.host.sleep(TICK / 10).await;
         }
     }
 

@@ -1,6 +1,5 @@
 //! Injects a failure: selects the brokers that it hits, applies it, and later undoes it.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -15,7 +14,9 @@ use crate::open::simulator::disk::Fuse;
 use crate::open::simulator::executor::{Fate, Place};
 use crate::open::simulator::lock;
 use crate::open::simulator::network::{CALLED, CALLER, Cut, Harm, Lane, Route, Side};
-use crate::open::simulator::plan::{Call, Cue, Death, Failure, Links, Way, What, Who, millis};
+use crate::open::simulator::plan::{
+    Call, Cue, Death, Failure, Links, Stop, Way, What, Who, millis,
+};
 
 /// How long a failure waits for its triggering event (`Cue`) before it begins or ends anyway.
 const CUE_PATIENCE: Duration = Duration::from_secs(4);
@@ -29,27 +30,41 @@ pub struct Scene {
     cued: Option<(Place, PartitionId)>,
 }
 
-/// Injects the failure at its start time after `origin`. Returns when the failure is undone.
-pub async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, failure: Failure) {
+/// Waits for the start of a failure after `origin`. Returns the brokers that it hits and how long
+/// it lasts, or `None` if the failures have ended by then.
+pub async fn await_start(
+    cluster: &Cluster,
+    origin: Duration,
+    failure: &Failure,
+) -> Option<(Scene, Vec<Place>, Duration)> {
     let (host, heals_at) = (&cluster.host, cluster.state().heals_at);
     host.sleep_until(heals_at.min(origin + millis(failure.at_ms))).await;
     let scene = Scene { partition: failure.partition, cued: cluster.await_cue(failure.cue).await };
     if host.now() >= heals_at {
-        return;
+        return None;
     }
     let brokers = cluster.resolve(failure.who, scene);
-    let time = millis(failure.for_ms).min(heals_at.saturating_sub(host.now()));
+    cluster.state().last_hit = brokers[0];
+    Some((scene, brokers, millis(failure.for_ms).min(heals_at.saturating_sub(host.now()))))
+}
+
+/// Applies a failure of processes, links or disk calls, and undoes it after `time`.
+pub async fn inflict(
+    cluster: &Cluster,
+    clients: &Clients,
+    failure: Failure,
+    (scene, brokers, time): (Scene, Vec<Place>, Duration),
+) {
+    let host = &cluster.host;
+    let keeps_quorum = cluster.stage.has_quorum_disk || cluster.keeps_quorum_without(&brokers);
     let what = match failure.what {
-        What::ReplaceDisk if !cluster.keeps_quorum_without(&brokers) => {
-            What::Die { how: Death::Kill, at_call: None }
-        }
+        What::ReplaceDisk if !keeps_quorum => Stop::Kill.into(),
         what => what,
     };
     if let What::StepClock { ms: ahead @ 1.. } = what {
         clients.clock_is_ahead(millis(ahead.unsigned_abs()));
     }
-    cluster.state().last_hit = brokers[0];
-    let blow = Blow { cluster: &cluster, what, time };
+    let blow = Blow { cluster, what, time };
     let lasts = async {
         host.sleep(time).await;
         cluster.await_cue(failure.last_cue).await;
@@ -117,17 +132,43 @@ impl Cluster {
     }
 
     /// Whether at least half of the voters would still have the metadata log if these brokers lost
-    /// their disks. With fewer, the quorum needs an operator and may lose metadata.
-    fn keeps_quorum_without(&self, brokers: &[Place]) -> bool {
-        let is_empty = |it: &Place| brokers.contains(it) || self.state().seat(*it).is_empty_voter();
-        self.stage.has_quorum_disk
-            || self.brokers().filter(is_empty).count() * 2 <= self.stage.brokers.into()
+    /// it. With fewer, the quorum needs an operator and may lose metadata. During a change of
+    /// voters this must hold for the voters before and after it.
+    pub fn keeps_quorum_without(&self, brokers: &[Place]) -> bool {
+        let observer = self.state().observer;
+        let is_empty =
+            |voter: &Place| brokers.contains(voter) || self.state().seat(*voter).is_empty_voter();
+        let keeps = |observer: Option<Place>| {
+            let voters = || self.brokers().filter(|broker| Some(*broker) != observer);
+            voters().filter(is_empty).count() * 2 <= voters().count()
+        };
+        keeps(None) && keeps(observer)
     }
 
     /// Shuts these brokers down as an operator would, and restarts them after `work`.
     pub async fn without<T>(&self, brokers: &[Place], work: impl Future<Output = T>) -> T {
         self.note(format!("the operator stops {}", names(brokers)));
-        let blow = Blow { cluster: self, what: What::ShutDown, time: Duration::ZERO };
+        self.holding(brokers, Stop::ShutDown, work).await
+    }
+
+    /// Stops these brokers, awaits `work` once they have exited, and then restarts them.
+    pub async fn while_down<T>(
+        &self,
+        brokers: &[Place],
+        stop: Stop,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let when_down = async {
+            for broker in brokers {
+                self.await_exit(*broker).await;
+            }
+            work.await
+        };
+        self.holding(brokers, stop, when_down).await
+    }
+
+    async fn holding<T>(&self, brokers: &[Place], stop: Stop, work: impl Future<Output = T>) -> T {
+        let blow = Blow { cluster: self, what: stop.into(), time: Duration::ZERO };
         for broker in brokers {
             blow.strike(*broker);
         }
@@ -190,10 +231,16 @@ impl Blow<'_> {
             What::ShutDown => incarnation.shut_down(),
             What::ReplaceDisk => {
                 cluster.state().seat(broker).gets_new_disk = true;
+                if !cluster.stage.has_quorum_disk {
+                    cluster.state().seat(broker).loses_quorum_log();
+                }
                 self.die(broker, Death::Kill, None);
             }
             What::FillDisk { room } => world.disk(broker).room = Some(room.into()),
-            What::FailFlush { after } => world.disk(broker).good_flushes = Some(after),
+            What::FailFlush { after, drops_pages } => {
+                let mut disk = world.disk(broker);
+                (disk.good_flushes, disk.drops_pages) = (Some(after), drops_pages);
+            }
             What::SlowFlushes { ms } => {
                 let until = (world.now() + self.time).as_nanos() as Nanos;
                 world.disk(broker).slow_flushes.push((MS * u64::from(ms), until));
@@ -221,7 +268,9 @@ impl Blow<'_> {
                 cluster
                     .propose(moved.map(|it| Command::MoveLeader { partition: it.0, to }).collect());
             }
-            What::Cut(_) => unreachable!("`inflict` applies cuts itself"),
+            What::Cut(_) | What::Tamper { .. } | What::ChangeVoters | What::LoseMajority => {
+                unreachable!("it is no blow")
+            }
         }
     }
 
@@ -269,16 +318,19 @@ impl Blow<'_> {
                 let calls = if skips_appends { "non-append disk calls" } else { "writes" };
                 format!("will die after {after} {calls}, if they come within {time}")
             }
-            What::Die { .. } | What::ReplaceDisk | What::Cut(_) => return None,
             What::ShutDown => "is told to shut down".to_owned(),
             What::FillDisk { room } => format!("its disk has room for {room} bytes, for {time}"),
-            What::FailFlush { after } => format!("a flush will fail after {after} good ones"),
+            What::FailFlush { after, drops_pages } => {
+                let dropping = if drops_pages { ", and drop its pages" } else { "" };
+                format!("a flush will fail after {after} good ones{dropping}")
+            }
             What::SlowFlushes { ms } => format!("a flush takes up to {ms} ms, for {time}"),
             What::Pause => format!("is paused for {time}"),
             What::StallThreads { ms } => format!("its threads stall for up to {ms} ms, for {time}"),
             What::StepClock { ms } => format!("its wall clock is off by {ms:+} ms for {time}"),
             What::EndSession => "its session expires".to_owned(),
             What::Lead => "the operator asks to make it the leader".to_owned(),
+            _ => return None,
         })
     }
 }
@@ -312,7 +364,7 @@ fn describe(links: &Links, peers: &[Place]) -> String {
     }
 }
 
-fn names(brokers: &[Place]) -> String {
+pub fn names(brokers: &[Place]) -> String {
     brokers.iter().map(|it| format!("b{it}")).collect::<Vec<_>>().join(", ")
 }
 

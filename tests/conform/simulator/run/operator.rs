@@ -1,5 +1,6 @@
-//! Simulates the operator who forces an election when the brokers ask for one after the failures.
+//! Simulates an operator who does what the brokers' messages and the manual say.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use klog_host::Host as _;
@@ -7,7 +8,22 @@ use klog_host::Host as _;
 use super::cluster::{Cluster, TICK};
 use crate::open::simulator::clients::Clients;
 use crate::open::simulator::copies::Copies;
+use crate::open::simulator::executor::Place;
 use crate::open::simulator::lock;
+
+/// Takes the remedy that a broker's refusal names. Returns false if it names none.
+pub fn remedy(cluster: &Cluster, broker: Place, refusal: &str) -> bool {
+    cluster.note(format!("b{broker} refuses to start: {refusal}"));
+    let file = Path::new(refusal.split([':', ' ']).next().unwrap_or_default());
+    let removed = match file.parent() {
+        Some(folder) if refusal.contains("move this file's folder away") => folder,
+        Some(_) if refusal.contains("remove") || refusal.contains("move it elsewhere") => file,
+        _ => return false,
+    };
+    cluster.note(format!("the operator removes {}", removed.display()));
+    cluster.change(broker, |disk| disk.remove(removed));
+    true
+}
 
 /// Forces an election in each leaderless partition whose logs diverge or cannot be compared. Other
 /// leaderless partitions are left alone, so that the run reports them as stalled.

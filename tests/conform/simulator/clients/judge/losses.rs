@@ -38,6 +38,9 @@ impl Judge {
 
 impl Ledger<'_> {
     fn forget(&mut self, loss: &Loss) {
+        if loss.is_at_front {
+            self.log.start = self.log.start.max(loss.start);
+        }
         self.starts_at(None, loss.start, loss.at);
         self.check_history();
         let (log, end) = (&mut *self.log, loss.offsets.start);

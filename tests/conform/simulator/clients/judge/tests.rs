@@ -106,7 +106,16 @@ impl History {
     /// Destroys the last copy of every record from offset `from` on.
     fn destroy(&mut self, topic: usize, from: u64, left: Vec<Vec<u8>>) {
         let (at, topic, of) = (self.now(), Place::name(topic), (TopicId([1; 16]), 0));
-        let loss = Loss { at, is_forced: false, topic, of, offsets: from..9, start: 0, left };
+        let loss = Loss {
+            at,
+            is_forced: false,
+            topic,
+            of,
+            offsets: from..9,
+            start: 0,
+            is_at_front: false,
+            left,
+        };
         self.judge.excuse(&[loss], 1);
     }
 

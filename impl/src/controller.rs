@@ -5,11 +5,15 @@
 //! change. The partition epoch counts the change records (rule K1). The controller learns of
 //! possible data loss only from what a broker reports when it registers (rules B1, B2). If every
 //! replica may have lost data, `controller/recovery.rs` elects a leader by comparing their logs.
+//! It also learns of a loss from a replica that objects to its leader (`controller/checks.rs`).
 
+mod checks;
+mod dispute;
 mod reassignment;
 mod recovery;
 mod registry;
 
+pub use checks::{CheckInput, Objection};
 pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
 pub(crate) use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};
@@ -20,6 +24,7 @@ use crate::replica::io::{
 };
 use crate::replica::isr::effective_min_isr;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
+use checks::History;
 use reassignment::Placement;
 use recovery::Recovery;
 use serde::{Deserialize, Serialize};
@@ -141,12 +146,14 @@ pub struct Controller {
     safeguards: Option<Safeguards>,
 }
 
-/// The state of rules J12 and T11.
+/// The state of rules J12, T11 and W1 to W9.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Safeguards {
     /// The replicas that flush for the reassignment, with the partition epoch of their reports.
     flushing: BTreeMap<BrokerId, PartitionEpoch>,
     had_unclean_election: bool,
+    #[serde(default)]
+    history: History,
 }
 
 /// How a broker's process exited (rule D3).
@@ -227,12 +234,15 @@ impl Controller {
     }
 
     /// Enables the rules of metadata version 3: a replica is dropped only after the remaining ones
-    /// have flushed (rules J11, J12), replicas learn of unclean elections (rule T11), and an
-    /// election doubts emptied logs (rule Y9). The caller must give each replica its
-    /// [`Self::notice`], and pass its reports to [`Self::confirm_flush`].
+    /// have flushed (rules J11, J12), replicas learn of unclean elections (rule T11), an
+    /// election doubts emptied logs (rule Y9), and replicas check each other (rules W1 to W8). The
+    /// caller must give each replica its [`Self::notice`], and pass its reports to
+    /// [`Self::confirm_flush`] and [`Self::check`].
     #[must_use]
     pub fn with_safeguards(mut self) -> Self {
-        self.safeguards.get_or_insert_default();
+        // Any earlier election may have been unclean.
+        let history = History { unclean_epoch: self.partition.leader_epoch, ..History::default() };
+        self.safeguards.get_or_insert(Safeguards { history, ..Safeguards::default() });
         self
     }
 
@@ -531,6 +541,8 @@ impl Controller {
                 self.forget_members();
                 if let Some(safeguards) = &mut self.safeguards {
                     safeguards.had_unclean_election = true;
+                    safeguards.history.unclean_epoch = Epoch(self.partition.leader_epoch.0 + 1);
+                    safeguards.history.had_records = false;
                 }
                 Some(leader)
             }
@@ -591,8 +603,10 @@ impl Controller {
         let no_candidates = self.elr == Elr::On && candidates.is_empty() && !self.waits_for_logs();
         let last_known = current.last_leader.filter(|id| no_candidates && is_active(id));
         let any = || match self.unclean {
-            UncleanElection::Allowed => current.replicas.iter().copied().find(is_active),
-            UncleanElection::Forbidden => None,
+            UncleanElection::Allowed if !self.is_disputed() => {
+                current.replicas.iter().copied().find(is_active)
+            }
+            UncleanElection::Allowed | UncleanElection::Forbidden => None,
         };
         last_known.or_else(any).map_or(ElectionResult::NoLeader, ElectionResult::Unclean)
     }
@@ -610,6 +624,7 @@ impl Controller {
         Notice {
             is_relied_on: self.relied_on().contains(&broker),
             had_unclean_election: safeguards.had_unclean_election,
+            checks: self.checks_of(broker),
         }
     }
 
@@ -649,6 +664,7 @@ impl Controller {
         assert!(isr.is_disjoint(elr), "in ISR and ELR at once");
         assert!(isr.len() < self.min_isr() || elr.is_empty(), "ELR despite min ISR (Z1)");
         assert!(self.elr == Elr::On || elr.is_empty(), "ELR is off");
+        assert!(!self.is_disputed() || leader.is_none(), "a leader despite a dispute (W5)");
         let inactive = isr.iter().any(|&id| !self.is_active(id));
         match self.elr {
             _ if replicas.is_empty() => {}

@@ -11,6 +11,7 @@
 //! | [`leader`] | produce, **serving a fetch** (`on_fetch`), AlterPartition, high watermark |
 //! | [`follower`] | sending a fetch, then truncating or appending |
 //! | [`isr`] | **who joins the ISR** (`expand_isr`), who leaves, follower progress |
+//! | `objection.rs` | a replica refuses to give up committed records |
 //! | [`log_state`] | offsets and the leader epoch cache |
 //! | [`io`] | the input and effect types |
 
@@ -20,13 +21,15 @@ pub mod isr;
 pub mod leader;
 pub mod log_state;
 mod metadata;
+mod objection;
 
 pub use crate::compat::replica::*;
 pub use leader::Leader;
 pub use metadata::Registration;
+pub use objection::Grounds;
 
-use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
-use io::{BrokerImage, LogShape, ReplicaEffect, ReplicaInput, RequestId};
+use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
+use io::{BrokerImage, Checks, LogShape, ReplicaEffect, ReplicaInput, RequestId};
 use isr::Membership;
 use leader::{FetchPass, Produce};
 use log_state::{LogState, MAX_OFFSET};
@@ -55,7 +58,8 @@ impl Config {
 /// A replica's current role, with the state that belongs to it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// No metadata has arrived yet, or this broker is not in the assignment.
+    /// No metadata has arrived yet, this broker is not in the assignment, or it refuses to lead
+    /// (rule W3).
     Idle,
     /// Fetches from the leader, or waits until one is elected.
     Follower,
@@ -78,10 +82,13 @@ pub struct Replica {
     in_flight: Option<io::AlterPartitionRequest>,
     is_relied_on: bool,
     doubts_log_start: bool,
+    checks: Option<Checks>,
+    objection: Option<(Epoch, Grounds)>,
 }
 
 /// A borrowed view of a [`Replica`], for code that must inspect the whole state. It lacks only
-/// [`Replica::is_relied_on`] and [`Replica::doubts_log_start`].
+/// [`Replica::is_relied_on`], [`Replica::doubts_log_start`], [`Replica::checks`] and
+/// [`Replica::objection`].
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Parts<'a> {
@@ -117,6 +124,8 @@ impl Replica {
             in_flight: None,
             is_relied_on: false,
             doubts_log_start: false,
+            checks: None,
+            objection: None,
         };
         replica.assert_invariants();
         replica
@@ -208,6 +217,8 @@ impl Replica {
         let Self {
             is_relied_on: _,
             doubts_log_start: _,
+            checks: _,
+            objection: _,
             id,
             config,
             log,

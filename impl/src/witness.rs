@@ -15,14 +15,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
 use crate::controller::{
-    Controller, ControllerEffect, ControllerInput, FlushReport, RecoveryInput,
+    CheckInput, Controller, ControllerEffect, ControllerInput, FlushReport, RecoveryInput,
 };
 use crate::replica::Replica;
-use crate::replica::io::{Notice, ReplicaEffect, ReplicaInput, RequestId};
+use crate::replica::io::{Checks, Notice, ReplicaEffect, ReplicaInput, RequestId};
 use crate::types::{BrokerId, Offset};
 use crate::wire::TopicId;
 pub use event::Event;
-use event::{Compactable, Compacted, FlushConfirmed, Reassigned, Recovering, ReplicaStep};
+use event::{Checked, Compactable, Compacted, FlushConfirmed, Reassigned, Recovering, ReplicaStep};
 use file::LogFile;
 pub use file::{End, end_log, file_name, replace_disk};
 use line::{
@@ -44,6 +44,8 @@ struct Writer {
     output: Output,
     /// The rarely changing part of each replica's state, as it was last written.
     standings: BTreeMap<PartitionId, Standing>,
+    /// The checks of each replica's last notice.
+    checks: BTreeMap<PartitionId, Option<Checks>>,
 }
 
 enum Output {
@@ -83,7 +85,8 @@ impl Witness {
     }
 
     fn with(output: Output) -> Self {
-        Self { writer: Mutex::new(Writer { output, standings: BTreeMap::new() }) }
+        let writer = Writer { output, standings: BTreeMap::new(), checks: BTreeMap::new() };
+        Self { writer: Mutex::new(writer) }
     }
 
     /// Returns a handle for the events of one partition.
@@ -148,6 +151,7 @@ impl Watch<'_> {
         };
         let mut writer = self.witness.writer();
         writer.standings.insert(self.partition, standing);
+        writer.checks.remove(&self.partition);
         writer.record(Event::Line(Line::Restored(restored)));
     }
 
@@ -178,6 +182,13 @@ impl Watch<'_> {
         let current = Standing::of(after);
 
         let mut writer = self.witness.writer();
+        // Checks can change while the image does not, so the judge needs them to tell which of the
+        // controller's states the replica has seen.
+        if let ReplicaInput::Metadata { notice, .. } = input
+            && writer.checks.insert(of, notice.checks).flatten() != notice.checks
+        {
+            writer.record(Event::Notified((of, notice.checks)));
+        }
         let mut standing = None;
         if writer.standings.get(&of) != Some(&current) {
             standing = Some(Box::new(current.clone()));
@@ -292,6 +303,23 @@ impl Watch<'_> {
     ) {
         let (of, did, shows) = (self.partition, effects.to_vec(), ControllerState::of(after));
         self.record(Event::FlushConfirmed(FlushConfirmed { of, index, took, did, shows }));
+    }
+
+    /// Records that the controller accepted the input in the command at `index`.
+    pub fn checked(
+        self,
+        index: u64,
+        took: CheckInput,
+        effects: &[ControllerEffect],
+        after: &Controller,
+    ) {
+        let (of, did, shows) = (self.partition, effects.to_vec(), ControllerState::of(after));
+        self.record(Event::Checked(Checked { of, index, took, did, shows }));
+    }
+
+    /// Records that the command at `index` declared the metadata to be possibly stale.
+    pub fn distrusted(self, index: u64) {
+        self.record(Event::Distrusted((self.partition, index)));
     }
 
     /// Records that the command at `index` deleted the partition.

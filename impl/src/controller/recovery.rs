@@ -25,6 +25,9 @@ pub struct LogReport {
     /// The start offset of each epoch that has records. Nothing is known about offsets below the
     /// first entry.
     pub epochs: Vec<(Epoch, Offset)>,
+    /// The log start and the high watermark. Only a replica that checks its leader reports them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<(Offset, Offset)>,
 }
 
 /// An event that can give a leaderless partition a leader when no eligible replica returns.
@@ -47,7 +50,7 @@ pub(crate) enum Awaited {
     /// A log report from each of these replicas.
     AllOf(Vec<BrokerId>),
     /// An operator's decision, because the reports do not show which log is the committed one
-    /// (rule Y7).
+    /// (rules Y7, W7), or because all of them are empty (rule W3).
     Operator,
 }
 
@@ -76,6 +79,7 @@ impl LogReport {
             leader_epoch,
             leo,
             epochs,
+            committed: replica.checks().map(|_| (log.start, log.hw)),
         })
     }
 
@@ -90,17 +94,42 @@ impl LogReport {
         self
     }
 
-    fn last_epoch(&self) -> Option<Epoch> {
+    pub(super) fn last_epoch(&self) -> Option<Epoch> {
         self.epochs.last().map(|it| it.0)
+    }
+
+    pub(super) fn log_start(&self) -> Offset {
+        self.committed.map_or(Offset(0), |(start, _)| start)
+    }
+
+    pub(super) fn high_watermark(&self) -> Offset {
+        self.committed.map_or(Offset(0), |(_, hw)| hw)
+    }
+
+    /// The part of this log that ends at `end`.
+    pub(super) fn below(&self, end: Offset) -> Self {
+        let leo = self.leo.min(end.max(self.log_start()));
+        let epochs = self.epochs.iter().copied().filter(|&(_, start)| start < leo).collect();
+        Self { leo, epochs, ..self.clone() }
+    }
+
+    /// The part of this log that its replica knows to be committed.
+    pub(super) fn committed(&self) -> Self {
+        self.below(self.high_watermark())
     }
 
     /// Whether `other` is a prefix of this log. It is enough to compare the two logs' epochs at the
     /// last offset of `other`. If this log has deleted that offset, its first epoch must be at
     /// least the last epoch of `other`.
-    fn continues(&self, other: &Self) -> bool {
-        let before = self.epochs.iter().rfind(|it| it.1 < other.leo);
-        self.leo >= other.leo
-            && other.last_epoch().is_none_or(|last| match before {
+    pub(super) fn continues(&self, other: &Self) -> bool {
+        self.reaches(other.leo, other.last_epoch())
+    }
+
+    /// Whether this log continues one that ends at `end`, with a record of `last_epoch`.
+    pub(super) fn reaches(&self, end: Offset, last_epoch: Option<Epoch>) -> bool {
+        let before = self.epochs.iter().rfind(|it| it.1 < end);
+        self.leo >= end
+            && last_epoch.is_none_or(|last| match before {
                 Some(&(epoch, _)) => epoch == last,
                 None => self.epochs.first().is_none_or(|it| it.0 >= last),
             })
@@ -140,23 +169,78 @@ impl Controller {
                     return false;
                 };
                 recovery.reports.insert(report.broker, report);
-                let has_all = self.partition.elr.is_empty() && self.unreported().is_empty();
-                self.best_log()
-                    .filter(|&(_, is_sure)| has_all && is_sure)
-                    .map(|it| Election::To(it.0))
+                self.sure_leader().map(Election::To)
             }
             RecoveryInput::ElectAnyway => {
-                let Some((leader, _)) = self.best_log() else { return false };
+                let Some((leader, _)) = self.choice() else { return false };
                 Some(Election::Anyway(leader))
             }
         };
-        if let Some(election) = election {
+        if let Some(election @ (Election::To(leader) | Election::Anyway(leader))) = election {
+            self.settle_on(leader);
             self.apply_change(BTreeSet::new(), None, election);
             self.update_recovery();
             self.assert_invariants();
             effects.push(ControllerEffect::Metadata(self.image()));
         }
         true
+    }
+
+    /// Returns the replica that the reports so far show to have every surviving committed record.
+    fn sure_leader(&self) -> Option<BrokerId> {
+        if let Some((accused, _)) = self.refutation() {
+            return Some(accused);
+        }
+        if !self.partition.elr.is_empty() || !self.unreported().is_empty() {
+            return None;
+        }
+        let (leader, is_sure) = self.choice()?;
+        let is_empty = self.report_of(leader)?.leo == Offset(0);
+        let has_lost_all = is_empty && self.had_records(); // Rule W3
+        (is_sure && !has_lost_all).then_some(leader)
+    }
+
+    fn choice(&self) -> Option<(BrokerId, bool)> {
+        if self.is_disputed() { self.best_disputed_log() } else { self.best_log() }
+    }
+
+    /// Ends the dispute, if there is one, in favour of this replica. What lies below its log start
+    /// is gone, or given up by the operator.
+    fn settle_on(&mut self, leader: BrokerId) {
+        let start = self.report_of(leader).map_or(Offset(0), LogReport::log_start);
+        let next_epoch = Epoch(self.partition.leader_epoch.0 + 1);
+        let overruled = self.refutation().map(|(_, objector)| (objector, next_epoch));
+        let is_refuted = overruled.is_some();
+        let Some(history) = self.history_mut() else { return };
+        if history.dispute.take().is_none() {
+            return;
+        }
+        history.overruled = overruled;
+        if !is_refuted {
+            history.deletable = history.deletable.map(|deletable| deletable.max(start));
+        }
+    }
+
+    /// Whether `unclean.leader.election.enable` asks for a forced election. That is so in a dispute
+    /// that the logs of all active replicas have not settled.
+    pub(crate) fn awaits_forced_election(&self) -> bool {
+        self.is_disputed()
+            && self.unclean == UncleanElection::Allowed
+            && self.reported().next().is_some()
+            && !self.unreported().into_iter().any(|id| self.is_active(id))
+    }
+
+    /// The reports so far, in the order of the assignment.
+    pub(super) fn reported(&self) -> impl Iterator<Item = &LogReport> {
+        self.partition.replicas.iter().filter_map(|id| self.report_of(*id))
+    }
+
+    pub(super) fn has_forked(&self) -> bool {
+        self.recovery.as_ref().is_some_and(|recovery| recovery.has_forked)
+    }
+
+    fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
+        self.recovery.as_ref()?.reports.get(&broker)
     }
 
     /// Whether the controller still needs this report. The report must come from the current
@@ -182,10 +266,9 @@ impl Controller {
     /// lack a committed record that another reported log has.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports, has_forked } = self.recovery.as_ref()?;
-        let logs = self.partition.replicas.iter().filter_map(|id| reports.get(id));
         let last_leader = self.partition.last_leader.and_then(|id| reports.get(&id));
         let (known, mut longer): (Vec<_>, Vec<_>) =
-            logs.partition(|it| members.contains(&it.broker));
+            self.reported().partition(|it| members.contains(&it.broker));
         let known =
             known.into_iter().filter(|it| last_leader.is_none_or(|last| it.continues(last)));
         let base = last_leader.into_iter().chain(known).min_by_key(|it| Reverse(it.leo));
@@ -209,9 +292,10 @@ impl Controller {
     }
 
     /// Whether the controller waits for log reports instead of electing the last known leader
-    /// (rule Y3).
+    /// (rules Y3, W5).
     pub(super) fn waits_for_logs(&self) -> bool {
-        self.recovery.is_some() && self.unclean == UncleanElection::Forbidden
+        self.is_disputed()
+            || (self.recovery.is_some() && self.unclean == UncleanElection::Forbidden)
     }
 
     /// Updates the recovery state after each change (rules Y2, Y4). A report is dropped when its
@@ -234,6 +318,20 @@ impl Controller {
     pub(super) fn forget_members(&mut self) {
         if let Some(it) = &mut self.recovery {
             (it.members, it.has_forked) = (BTreeSet::new(), true);
+        }
+    }
+
+    /// Forgets the reports, and which replicas had every committed record (rule W5).
+    pub(super) fn forget_logs(&mut self) {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.members.clear();
+        }
+        self.forget_reports();
+    }
+
+    pub(super) fn forget_reports(&mut self) {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.reports.clear();
         }
     }
 
@@ -268,9 +366,9 @@ impl std::fmt::Display for Awaited {
                     list(ids, " and of ")
                 )
             }
-            Self::Operator => f.write_str(
-                "an operator, since the logs do not show which one has the committed records",
-            ),
+            Self::Operator => {
+                f.write_str("an operator, since no log is known to have all committed records")
+            }
         }
     }
 }

@@ -4,8 +4,8 @@
 use super::shell::{self, alter_partition_error, read_request};
 use super::{NodeError, Outgoing, Peer};
 use crate::controller::{
-    Controller, ControllerEffect, ControllerInput, FlushReport, MoveOutcome, ReassignmentError,
-    RecoveryInput,
+    CheckInput, Controller, ControllerEffect, ControllerInput, FlushReport, MoveOutcome,
+    ReassignmentError, RecoveryInput,
 };
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, MetadataImage};
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, PartitionEpoch};
@@ -102,6 +102,11 @@ impl ControllerNode {
     /// See [`Controller::confirm_flush`].
     pub fn confirm_flush(&mut self, report: FlushReport, out: &mut Vec<ControllerOutput>) {
         self.commit(|controller, effects| _ = controller.confirm_flush(report, effects), out);
+    }
+
+    /// See [`Controller::check`].
+    pub fn check(&mut self, input: CheckInput, out: &mut Vec<ControllerOutput>) {
+        self.commit(|controller, effects| _ = controller.check(input, effects), out);
     }
 
     /// Handles a broker's request frame. Appends the resulting metadata updates to `out`, then the

@@ -25,7 +25,8 @@ impl Replica {
         effects.push(ReplicaEffect::SendFetch { to, fetch });
     }
 
-    /// Applies a fetch response and sends the next fetch (rules Q2 to Q6).
+    /// Applies a fetch response and sends the next fetch (rules Q2 to Q6). A response that the
+    /// follower objects to changes nothing (rules W1, W2).
     pub(super) fn on_fetch_response(
         &mut self,
         from: BrokerId,
@@ -34,7 +35,9 @@ impl Replica {
         effects: &mut Vec<ReplicaEffect>,
     ) {
         let Some(epoch) = self.epoch_if_current(from, request) else { return };
+        self.objection = self.grounds_against(&response).map(|grounds| (epoch, grounds));
         match (response.error, response.diverging) {
+            _ if self.objection.is_some() => {}
             (ErrorCode::None, Some(diverging)) if self.cannot_confirm_log_start(diverging) => {
                 self.log.truncate_fully(Offset(0), effects);
             }

@@ -360,11 +360,27 @@ pub struct Notice {
     pub is_relied_on: bool,
     /// The partition has had an unclean election (rule T11).
     pub had_unclean_election: bool,
+    /// What the replica checks its leader against, or `None` if it checks nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checks: Option<Checks>,
+}
+
+/// The facts that explain why a leader may lack committed records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Checks {
+    /// The replica keeps its committed records if the last of them has at least this leader epoch
+    /// (rule W1). It is `None` if the replica must obey this leader (rule W8).
+    pub defends_from: Option<Epoch>,
+    /// The offset below which records may be deleted, or `None` if it is unknown (rule W2).
+    pub deletable: Option<Offset>,
+    /// Records were committed since the last unclean election (rule W3).
+    pub had_records: bool,
 }
 
 impl Notice {
     /// The notice of every image below metadata version 3.
-    pub const NONE: Self = Self { is_relied_on: false, had_unclean_election: false };
+    pub const NONE: Self = Self { is_relied_on: false, had_unclean_election: false, checks: None };
 }
 
 /// The partition's registration in the metadata.

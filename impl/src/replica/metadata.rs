@@ -3,7 +3,7 @@
 use super::io::{MetadataImage, Notice, PartitionImage, ReplicaEffect};
 use super::isr::IsrState;
 use super::leader::Leader;
-use super::{Replica, Role};
+use super::{Grounds, Replica, Role};
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use std::collections::BTreeSet;
 
@@ -29,6 +29,8 @@ enum PartitionUpdate {
     /// A newer partition epoch in the same leader epoch.
     SameEpoch,
     NewEpoch,
+    /// The log has this leader epoch, which the image has not reached.
+    BehindLog(Epoch),
 }
 
 impl Replica {
@@ -53,10 +55,15 @@ impl Replica {
         }
         let brokers_changed = self.brokers != brokers;
         self.brokers = brokers;
+        self.checks = notice.checks;
         self.update_reliance(&partition, notice, effects);
         match self.classify_update(&partition) {
             PartitionUpdate::Ignored if !brokers_changed => return,
             PartitionUpdate::Ignored => {}
+            PartitionUpdate::BehindLog(epoch) => {
+                let objection = (partition.leader_epoch, Grounds::NewerEpoch(epoch));
+                self.objection = self.checks.and(Some(objection));
+            }
             PartitionUpdate::SameEpoch => self.update_within_epoch(partition, effects),
             PartitionUpdate::NewEpoch => {
                 self.doubt_log_start(&partition, notice, effects);
@@ -107,7 +114,7 @@ impl Replica {
 
     /// Decides whether to apply an image (rules L1, M1, gap X2). The image must have a newer
     /// partition epoch. Its leader epoch must be at least the log's latest epoch, and strictly
-    /// greater if this broker is to become the leader.
+    /// greater if this broker is to become the leader (rule W4).
     fn classify_update(&self, image: &PartitionImage) -> PartitionUpdate {
         if let Some(known) = &self.registration {
             if image.partition_epoch <= known.partition_epoch {
@@ -125,8 +132,8 @@ impl Replica {
         }
         let leads = image.leader == Some(self.id);
         match self.log.epochs.latest() {
-            Some(last) if image.leader_epoch < last => PartitionUpdate::Ignored,
-            Some(last) if image.leader_epoch == last && leads => PartitionUpdate::Ignored,
+            Some(last) if image.leader_epoch < last => PartitionUpdate::BehindLog(last),
+            Some(last) if image.leader_epoch == last && leads => PartitionUpdate::BehindLog(last),
             _ => PartitionUpdate::NewEpoch,
         }
     }
@@ -136,12 +143,13 @@ impl Replica {
     fn update_within_epoch(&mut self, image: PartitionImage, effects: &mut Vec<ReplicaEffect>) {
         let (known, isr) = split(image);
         let assigned = known.replicas.contains(&self.id);
+        let is_elected = known.leader == Some(self.id);
         if let Role::Leader(leader) = &mut self.role {
             leader.isr.adopt(&known.replicas, isr);
         }
         self.registration = Some(known);
         match self.role {
-            Role::Idle if assigned => self.become_follower(effects),
+            Role::Idle if assigned && !is_elected => self.become_follower(effects),
             Role::Follower if !assigned => self.leave_assignment(effects),
             _ => {}
         }
@@ -161,11 +169,15 @@ impl Replica {
         let leads = known.leader == Some(self.id);
         let replicas = known.replicas.clone();
         self.registration = Some(known);
+        self.objection = None;
         if self.role == Role::Failed {
             return;
         }
         self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);
-        if leads {
+        if leads && self.has_lost_its_log() {
+            self.role = Role::Idle;
+            self.objection = Some((epoch, Grounds::EmptyLog));
+        } else if leads {
             self.log.begin_epoch(epoch, effects);
             let isr = IsrState::new(self.id, replicas, isr, now_ms);
             self.role = Role::Leader(Leader::new(self.log.leo, isr));

@@ -155,7 +155,10 @@ pub struct Metadata {
     advertised: BTreeMap<BrokerId, Advertised>,
     topics: BTreeMap<TopicId, Arc<Topic>>,
     names: BTreeMap<Arc<str>, TopicId>,
-    /// The log index of the latest topic deletion.
+    /// How far the serial numbers of commands are ahead of their indexes (rule W9).
+    #[serde(default, skip_serializing_if = "is_zero")]
+    skipped: u64,
+    /// The serial number of the latest topic deletion.
     last_deletion: u64,
     /// The metadata imported from Kafka, if any.
     #[serde(default)]
@@ -176,6 +179,11 @@ pub struct Metadata {
 
 fn first_version() -> u32 {
     1
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 type Advertised = (u64, BTreeMap<String, Endpoint>);
@@ -217,6 +225,7 @@ impl Default for Metadata {
             advertised: BTreeMap::new(),
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
+            skipped: 0,
             last_deletion: 0,
             legacy: Arc::default(),
             deleted: Arc::default(),
@@ -290,14 +299,19 @@ impl Metadata {
         lost.copied().unwrap_or(topic.highest_earlier_producer)
     }
 
+    /// Returns the current command's serial number, from which new ids are derived.
+    fn serial(&self) -> u64 {
+        self.index + self.skipped
+    }
+
     /// Returns the id for a topic that the current command creates.
     fn topic_id(&self) -> TopicId {
-        let id = u128::from(u64::from_be_bytes(self.nonce)) << 64 | u128::from(self.index);
+        let id = u128::from(u64::from_be_bytes(self.nonce)) << 64 | u128::from(self.serial());
         TopicId(id.to_be_bytes())
     }
 
-    fn producer_id(&self, index: u64) -> i64 {
-        self.legacy.next_producer_id + index as i64
+    fn producer_id(&self, serial: u64) -> i64 {
+        self.legacy.next_producer_id + serial as i64
     }
 
     /// Applies the command at this index.
@@ -340,7 +354,7 @@ impl Metadata {
                 self.add_partitions(topic, from, placement, witness)?;
             }
             Command::DeleteTopic { topic } => self.delete_topic(topic, witness)?,
-            Command::NewProducer => return Ok(Reply::Producer(self.producer_id(index))),
+            Command::NewProducer => return Ok(Reply::Producer(self.producer_id(self.serial()))),
             Command::Reassign { partition, target } => {
                 self.reassign(partition, target.as_deref(), witness)?;
             }
@@ -491,7 +505,7 @@ impl Metadata {
             let epochs = Arc::make_mut(&mut self.unclean).entry(topic).or_default();
             epochs.insert(index, now.leader_epoch);
             if may_lose {
-                let highest = self.producer_id(self.index);
+                let highest = self.producer_id(self.serial());
                 Arc::make_mut(&mut self.forgotten).entry(topic).or_default().insert(index, highest);
             }
         }
@@ -532,22 +546,30 @@ impl Metadata {
         let highest_earlier_producer = self.producer_id(self.last_deletion);
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
-        self.enable_rules(id, 0, witness);
+        let created = self.enable_rules(id, 0, witness);
+        self.note_created(created);
         Ok(Reply::Created(id))
     }
 
-    /// Gives a topic's partitions from `first` on the rules of the cluster's metadata version.
-    fn enable_rules(&mut self, topic: TopicId, first: usize, witness: Option<&Witness>) {
+    /// Gives a topic's partitions from `first` on the rules of the cluster's metadata version, and
+    /// returns their ids.
+    fn enable_rules(
+        &mut self,
+        topic: TopicId,
+        first: usize,
+        witness: Option<&Witness>,
+    ) -> Vec<PartitionId> {
         let ids: Vec<_> = self.topics[&topic].partition_ids().skip(first).collect();
         self.recover_by_logs(ids.clone(), witness);
-        self.safeguard(ids, witness);
+        self.safeguard(ids.clone(), witness);
+        ids
     }
 
     fn delete_topic(&mut self, id: TopicId, witness: Option<&Witness>) -> Result<(), Refusal> {
         let name = self.existing(id)?.name.clone();
         self.names.remove(&name);
         self.forget_values(id);
-        self.last_deletion = self.index;
+        self.last_deletion = self.serial();
         Arc::make_mut(&mut self.unclean).remove(&id);
         Arc::make_mut(&mut self.forgotten).remove(&id);
         let deleted = Arc::make_mut(&mut self.deleted);
@@ -604,7 +626,8 @@ impl Metadata {
         }
         let added = self.new_partitions((id, count as i32), placement, config, witness)?;
         self.existing(id)?.partitions.extend(added);
-        self.enable_rules(id, count, witness);
+        let created = self.enable_rules(id, count, witness);
+        self.note_created(created);
         Ok(())
     }
 

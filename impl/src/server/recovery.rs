@@ -2,6 +2,8 @@
 //! leader by comparing the logs (rule Y4). Also reports the logs that are flushed for a
 //! reassignment (rule J12), and warns about partitions that stay leaderless.
 
+pub mod checks;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +35,7 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
         let metadata = shared.metadata();
         report(&shared, &metadata).await;
         report_flushes(&shared, &metadata).await;
+        force_elections(&shared, &metadata).await;
         tell(&shared, &metadata, &mut waits);
         let is_newer = |now: &Metadata| now.index != metadata.index;
         let has_changed = shared.await_metadata(pause, is_newer).await;
@@ -81,6 +84,22 @@ async fn report_flushes(shared: &Shared, metadata: &Metadata) {
     let reports: Vec<_> = needed.take(COMMAND_ENTRIES).collect();
     if !reports.is_empty() {
         shared.propose(&CommandV3::ConfirmFlushes(reports)).await.ok();
+    }
+}
+
+/// On the quorum's leader, ends the disputes that must not wait for an operator, because their
+/// topics allow unclean elections.
+async fn force_elections(shared: &Shared, metadata: &Metadata) {
+    if shared.quorum.leader() != Some(shared.settings.node_id.0 as u64) {
+        return;
+    }
+    let partitions =
+        metadata.topics().flat_map(|topic| topic.partition_ids().zip(&topic.partitions));
+    let due = partitions.filter(|(_, controller)| controller.awaits_forced_election());
+    let inputs: Vec<_> =
+        due.map(|(id, _)| (id, RecoveryInput::ElectAnyway)).take(COMMAND_ENTRIES).collect();
+    if !inputs.is_empty() {
+        shared.propose(&CommandV2::Recover(inputs)).await.ok();
     }
 }
 

@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::PartitionId;
 use super::line::{ControllerState, Decision, Follower, Header, Line, Offsets, Standing};
-use crate::controller::{ControllerEffect, FlushReport, Reassignment, RecoveryInput};
-use crate::replica::io::{ReplicaEffect, ReplicaInput};
+use crate::controller::{CheckInput, ControllerEffect, FlushReport, Reassignment, RecoveryInput};
+use crate::replica::io::{Checks, ReplicaEffect, ReplicaInput};
 use crate::types::{BrokerId, Offset};
 
 /// The `version` that a broker writes.
@@ -52,6 +52,15 @@ pub enum Event {
     Safeguarded((PartitionId, u64)),
     /// The controller has accepted a replica's report that it flushes for a reassignment.
     FlushConfirmed(FlushConfirmed),
+    /// Something other than the broker has changed its disk after this process exited, or the
+    /// broker will find that something has. Only [`Self::DiskReplaced`] may follow.
+    DiskAltered,
+    /// The controller has accepted an objection, a planned deletion, or a report of first records.
+    Checked(Checked),
+    /// The replica's next metadata updates come with these checks. A restored replica has none.
+    Notified((PartitionId, Option<Checks>)),
+    /// The metadata may lack changes from before this metadata log index.
+    Distrusted((PartitionId, u64)),
     /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
@@ -94,6 +103,19 @@ pub struct FlushConfirmed {
     pub of: PartitionId,
     pub index: u64,
     pub took: FlushReport,
+    pub did: Vec<ControllerEffect>,
+    pub shows: ControllerState,
+}
+
+/// See [`Event::Checked`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Checked {
+    pub of: PartitionId,
+    pub index: u64,
+    pub took: CheckInput,
     pub did: Vec<ControllerEffect>,
     pub shows: ControllerState,
 }
@@ -147,9 +169,12 @@ impl Event {
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
             | Self::ReplicaStep(ReplicaStep { of, .. })
+            | Self::Checked(Checked { of, .. })
+            | Self::Notified((of, _))
+            | Self::Distrusted((of, _))
             | Self::Damaged(of)
             | Self::Removed(of) => Some(*of),
-            Self::DiskReplaced => None,
+            Self::DiskReplaced | Self::DiskAltered => None,
             Self::Line(line) => line.partition(),
         }
     }
@@ -163,6 +188,8 @@ impl Event {
             | Self::Safeguarded((_, index))
             | Self::FlushConfirmed(FlushConfirmed { index, .. })
             | Self::Compactable(Compactable { index, .. })
+            | Self::Checked(Checked { index, .. })
+            | Self::Distrusted((_, index))
             | Self::Line(
                 Line::Created { index, .. }
                 | Line::Decided(Decision { index, .. })
@@ -203,6 +230,10 @@ impl<'de> Visitor<'de> for ByKind {
             "removed" => content.newtype_variant().map(Event::Removed),
             "damaged" => content.newtype_variant().map(Event::Damaged),
             "replica-step" => content.newtype_variant().map(Event::ReplicaStep),
+            "checked" => content.newtype_variant().map(Event::Checked),
+            "notified" => content.newtype_variant().map(Event::Notified),
+            "distrusted" => content.newtype_variant().map(Event::Distrusted),
+            "disk-altered" => content.unit_variant().map(|()| Event::DiskAltered),
             "disk-replaced" => content.unit_variant().map(|()| Event::DiskReplaced),
             _ => Line::deserialize(EnumAccessDeserializer::new(Begun::<A> { kind, content }))
                 .map(Event::Line),

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Metadata;
-use crate::controller::FlushReport;
+use crate::controller::{CheckInput, FlushReport};
 use crate::witness::{PartitionId, Witness};
 
 /// A command of metadata version 3. A proposer may retry one whose outcome is unknown.
@@ -15,7 +15,17 @@ pub enum CommandV3 {
     /// Reports the replicas that flush for a reassignment (rule J12). Each partition appears once,
     /// and stale reports are skipped.
     ConfirmFlushes(Vec<(PartitionId, FlushReport)>),
+    /// Reports objections, planned deletions and first records (rules W2 to W5). Each partition
+    /// appears once, and stale inputs are skipped.
+    Check(Vec<(PartitionId, CheckInput)>),
+    /// Says that this metadata may lack committed changes, because most voters were lost (rule W9).
+    /// Every broker is fenced, the logs decide each partition's leader, and no epoch or id that the
+    /// lost changes may have issued is issued again.
+    DistrustHistory,
 }
+
+/// How many commands a lost history is assumed to have had at most.
+const LOST_COMMANDS: u64 = 1 << 40;
 
 impl Metadata {
     pub(super) fn apply_v3(&mut self, command: CommandV3, witness: Option<&Witness>) {
@@ -30,6 +40,12 @@ impl Metadata {
                     self.confirm_flush(id, report, witness);
                 }
             }
+            CommandV3::Check(inputs) => {
+                for (id, input) in inputs {
+                    self.check(id, input, witness);
+                }
+            }
+            CommandV3::DistrustHistory => self.distrust_history(witness),
         }
     }
 
@@ -45,6 +61,35 @@ impl Metadata {
             *controller = controller.clone().with_safeguards();
             if let Some(witness) = witness {
                 witness.of(id).safeguarded(index);
+            }
+        }
+    }
+
+    /// Notes that no record of these new partitions has been deleted.
+    pub(super) fn note_created(&mut self, ids: impl IntoIterator<Item = PartitionId>) {
+        for id in ids {
+            let controller = self.controller(id).expect("it exists");
+            *controller = controller.clone().with_nothing_deleted();
+        }
+    }
+
+    fn check(&mut self, id: PartitionId, input: CheckInput, witness: Option<&Witness>) {
+        let (index, mut effects) = (self.index, Vec::new());
+        let Some(controller) = self.controller(id) else { return };
+        if controller.check(input, &mut effects)
+            && let Some(witness) = witness
+        {
+            witness.of(id).checked(index, input, &effects, controller);
+        }
+    }
+
+    fn distrust_history(&mut self, witness: Option<&Witness>) {
+        self.skipped += LOST_COMMANDS;
+        self.registry.distrust_history();
+        for id in self.partition_ids() {
+            self.controller(id).expect("it exists").distrust_history();
+            if let Some(witness) = witness {
+                witness.of(id).distrusted(self.index);
             }
         }
     }

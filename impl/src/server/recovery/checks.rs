@@ -1,0 +1,100 @@
+//! Passes what this broker's replicas have to say to the controller: objections, deletions that
+//! they plan, and their first records (rules W1 to W5).
+
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::sync::Arc;
+
+use serde_json::json;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::{COMMAND_ENTRIES, PAUSES};
+use crate::controller::{CheckInput, Objection};
+use crate::replica::Grounds;
+use crate::server::error::ServerError;
+use crate::server::metadata::{CommandV3, Metadata};
+use crate::server::shared::Shared;
+use crate::witness::PartitionId;
+
+/// The inputs of one round of a shard.
+pub type CheckInputs = Vec<(PartitionId, CheckInput)>;
+
+/// For each partition, the latest input of each kind that the controller may still need.
+type Pending = BTreeMap<PartitionId, Vec<CheckInput>>;
+
+/// Proposes each input until the controller has accepted it, or has no use for it. A shard may
+/// repeat an input at will.
+pub async fn run(
+    shared: Arc<Shared>,
+    mut sent: UnboundedReceiver<CheckInputs>,
+) -> Result<(), ServerError> {
+    let (mut pending, mut rounds) = (Pending::new(), Vec::new());
+    loop {
+        if pending.is_empty() && sent.recv_many(&mut rounds, usize::MAX).await == 0 {
+            return Ok(());
+        }
+        while let Ok(round) = sent.try_recv() {
+            rounds.push(round);
+        }
+        for (id, input) in rounds.drain(..).flatten() {
+            let inputs = pending.entry(id).or_default();
+            inputs.retain(|earlier| discriminant(earlier) != discriminant(&input));
+            inputs.push(input);
+        }
+        drop_needless(&shared.metadata(), &mut pending);
+        if pending.is_empty() || propose(&shared, &pending).await {
+            continue;
+        }
+        if !shared.runs_after(PAUSES[0]).await {
+            return Ok(());
+        }
+    }
+}
+
+fn drop_needless(metadata: &Metadata, pending: &mut Pending) {
+    pending.retain(|&(topic, index), inputs| {
+        let controller = metadata.topic(topic).and_then(|topic| topic.partition(index));
+        inputs.retain(|input| controller.is_some_and(|controller| controller.needs_check(*input)));
+        !inputs.is_empty()
+    });
+}
+
+/// Proposes one input of each partition. Returns whether the quorum has confirmed the command.
+async fn propose(shared: &Shared, pending: &Pending) -> bool {
+    let inputs: CheckInputs =
+        pending.iter().map(|(id, inputs)| (*id, inputs[0])).take(COMMAND_ENTRIES).collect();
+    let is_confirmed = shared.propose(&CommandV3::Check(inputs.clone())).await.is_ok();
+    for (id, input) in inputs.into_iter().filter(|_| is_confirmed) {
+        if let CheckInput::Object(objection) = input {
+            tell(shared, id, objection);
+        }
+    }
+    is_confirmed
+}
+
+/// Logs an objection, unless it came from metadata that was behind.
+fn tell(shared: &Shared, (topic, index): PartitionId, objection: Objection) {
+    let metadata = shared.metadata();
+    let Some(topic) = metadata.topic(topic) else { return };
+    let Some(controller) = topic.partition(index) else { return };
+    let epoch = objection.leader_epoch;
+    if controller.partition().leader_epoch == epoch {
+        return;
+    }
+    let what = match objection.grounds {
+        Grounds::Committed { hw, .. } => {
+            format!("the leader of epoch {epoch} lacks committed records below offset {hw}")
+        }
+        Grounds::LogStart(start) if Some(start) <= controller.deletable() => return,
+        Grounds::LogStart(start) => {
+            format!("the leader of epoch {epoch} starts at offset {start}, without any deletion")
+        }
+        Grounds::EmptyLog => "this broker was elected, but has lost its whole log".to_owned(),
+        Grounds::NewerEpoch(newer) => {
+            format!("the log has leader epoch {newer}, but the metadata only {epoch}")
+        }
+    };
+    let message = format!("{}-{index}: {what}; this broker keeps its log, and objects", topic.name);
+    let facts = json!({"topic": &*topic.name, "partition": index, "grounds": objection.grounds});
+    shared.warn("objection", facts, &message);
+}

@@ -132,6 +132,7 @@ impl Process {
 
         let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs, damaged }));
         let (proposals, proposed) = mpsc::unbounded_channel();
+        let (checks, check_inputs) = mpsc::unbounded_channel();
         let common = Common {
             shared: shared.clone(),
             epoch,
@@ -139,11 +140,13 @@ impl Process {
             damage: damage.clone(),
             acknowledged: acknowledged.clone(),
             proposals,
+            checks,
         };
         for (number, inbox) in inboxes.into_iter().enumerate() {
             Worker::start(number, common.clone(), inbox).await?;
         }
         shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
+        shared.spawn("checks", recovery::checks::run(shared.clone(), check_inputs))?;
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
         shared.spawn("profile", profile::keep(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;

@@ -32,12 +32,14 @@ use super::error::ServerError;
 use super::frames::lock;
 use super::link::Link;
 use super::metadata::Metadata;
+use super::recovery::checks::CheckInputs;
 use super::responses::Responses;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::exchange::Exchange;
 use super::steps::hosted::Hosted;
 use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
 use super::steps::shard::{self, Config, Shard};
+use crate::controller::CheckInput;
 use crate::groups;
 use crate::replica::io::{AlterPartitionResponse, BrokerState, ReplicaInput};
 use crate::storage::data::acknowledged::{Acknowledged, Slot};
@@ -81,6 +83,7 @@ pub struct Common {
     pub acknowledged: Arc<Acknowledged>,
     pub damage: Arc<Damage>,
     pub proposals: UnboundedSender<Proposals>,
+    pub checks: UnboundedSender<CheckInputs>,
 }
 
 pub struct Worker {
@@ -292,6 +295,15 @@ impl Worker {
 
     // ---- The end of a round ----
 
+    /// Passes on what these replicas have to tell the controller (rules W1 to W4).
+    fn send_checks(&self, touched: &[PartitionId]) {
+        let input = |id: &PartitionId| Some((*id, CheckInput::of(self.shard.get(*id)?.replica())?));
+        let inputs: CheckInputs = touched.iter().filter_map(input).collect();
+        if !inputs.is_empty() {
+            self.common.checks.send(inputs).ok();
+        }
+    }
+
     async fn end_round(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         let news = self.shard.shares(round);
@@ -317,6 +329,7 @@ impl Worker {
             return Err(failure);
         }
         self.heed_damage(&touched);
+        self.send_checks(&touched);
         self.note_acknowledged(&touched)?;
         shared.host.settle().await;
         round.now_ms = shared.now_ms();

@@ -22,6 +22,9 @@ pub const QUORUM_DIRECTORY: &str = "__klog_quorum";
 /// The log of Kafka's controller quorum, which is not an ordinary topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
+/// The key of the checksum that klog adds to [`META_FILE`] and [`PARTITION_FILE`].
+const CHECKSUM: &str = "klog.crc32c";
+
 const RESTORE: &str = "nothing was changed; restore this file from a backup, or remove it";
 
 /// A topic's name and a partition's number.
@@ -168,9 +171,42 @@ impl Directory {
         let Some(lines) = read_properties(&self.disk, PARTITION_FILE)? else { return Ok(None) };
         let id = lines.get("topic_id").and_then(|(_, id)| TopicId::parse(id));
         let line = lines.get("topic_id").map_or(2, |it| it.0);
-        id.map(Some)
-            .ok_or_else(|| malformed(&self.disk, PARTITION_FILE, line, "`topic_id: ` and an id"))
+        let missing = || malformed(&self.disk, PARTITION_FILE, line, "`topic_id: ` and an id");
+        let id = id.ok_or_else(missing)?;
+        verify((&self.disk, PARTITION_FILE), &lines, &id.to_string()).map(|()| Some(id))
     }
+}
+
+/// Returns the content of [`PARTITION_FILE`]. Kafka reads only its first two lines.
+pub(crate) fn partition_file(id: TopicId) -> String {
+    format!("version: 0\ntopic_id: {id}\n{CHECKSUM}: {}\n", checksum(&id.to_string()))
+}
+
+/// Whether a directory belongs to this topic, even if one byte of its [`PARTITION_FILE`] is wrong.
+/// The file of another topic differs in both the id and the checksum.
+pub(crate) fn is_of_topic(directory: &FsDisk, id: TopicId) -> bool {
+    let (stored, expected) = (directory.read_file(PARTITION_FILE), partition_file(id));
+    let stored = stored.ok().flatten().unwrap_or_default();
+    let differences = stored.iter().zip(expected.bytes()).filter(|(one, other)| **one != *other);
+    let (disk, checkpoints, high_watermarks) =
+        (directory.clone(), Checkpoints::default(), Offsets::new());
+    let read = Directory { disk, checkpoints, high_watermarks, unknown: None }.topic_id();
+    read.is_ok_and(|read| read == Some(id))
+        || stored.len() == expected.len() && differences.count() <= 1
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc_fast::crc32_iscsi(text.as_bytes()))
+}
+
+/// Checks the checksum of a file's ids, if the file has one.
+fn verify((disk, name): (&FsDisk, &str), lines: &Properties, ids: &str) -> Result<(), LogError> {
+    let Some((line, found)) = lines.get(CHECKSUM).filter(|stored| stored.1 != checksum(ids)) else {
+        return Ok(());
+    };
+    let (file, expected) = (disk.path(name).display().to_string(), "the checksum of the ids above");
+    let found = format!("{:.20?}", found.escape_debug().to_string());
+    Err(LogError::CorruptText { file, line: *line, expected, found, remedy: RESTORE })
 }
 
 /// The ids of a cluster and of one of its brokers.
@@ -192,7 +228,15 @@ impl Identity {
             || malformed(root, META_FILE, node.map_or(1, |it| it.0), "`node.id=` and a number");
         let node_id = node.and_then(|it| it.1.parse().ok()).ok_or_else(wrong)?;
         let cluster_id = lines.get("cluster.id").map(|it| it.1.clone()).unwrap_or_default();
+        verify((root, META_FILE), &lines, &format!("{cluster_id} {node_id}"))?;
         Ok(Some(Self { cluster_id, node_id }))
+    }
+
+    /// Returns the content of [`META_FILE`].
+    pub(super) fn to_text(&self) -> String {
+        let Self { cluster_id, node_id } = self;
+        let checksum = checksum(&format!("{cluster_id} {node_id}"));
+        format!("version=1\ncluster.id={cluster_id}\nnode.id={node_id}\n{CHECKSUM}={checksum}\n")
     }
 }
 

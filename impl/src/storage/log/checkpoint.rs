@@ -2,7 +2,9 @@
 //!
 //! They hold the leader epochs, the high watermark, the log start, a truncation in progress and the
 //! clean shutdown marker. All but the last use Kafka's checkpoint format: a version line, a count
-//! line, and one line per entry.
+//! line, and one line per entry. `checkpoint/text.rs` has that format, and its checksum.
+
+mod text;
 
 use std::collections::BTreeMap;
 
@@ -11,6 +13,8 @@ use serde::Deserialize;
 use super::LogError;
 use crate::storage::disk::Disk;
 use crate::types::{BrokerEpoch, Epoch, Offset};
+use text::{parse_number, read};
+pub(crate) use text::{read as read_lines, write};
 
 // ---- Leader epochs ----
 
@@ -69,8 +73,9 @@ pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 /// the high watermark checkpoint. klog never writes it.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
-const OFFSETS_REMEDY: &str = "nothing was changed; correct this line. If you remove the file, a \
-     loss of committed records can pass for a torn tail";
+const OFFSETS_REMEDY: &str = "nothing was changed; correct this line, and remove the blanks at \
+     the end of the file. If you remove the file, a loss of committed records can pass for a torn \
+     tail";
 
 /// An offset for each partition, by topic name and partition number.
 pub type Offsets = BTreeMap<(String, i32), Offset>;
@@ -202,6 +207,11 @@ pub(super) fn write_offset<D: Disk>(
     write(disk, name, &[offset.to_string()])
 }
 
+/// Keeps the data folder's recovery point and high watermark from applying above `end`.
+pub(crate) fn write_truncation<D: Disk>(disk: &mut D, end: Offset) -> Result<(), LogError> {
+    write_offset(disk, TRUNCATED_FILE, end)
+}
+
 /// The offset in [`COMPACTED_FILE`].
 pub(super) fn read_compacted<D: Disk>(disk: &D) -> Result<Option<Offset>, LogError> {
     read_offset(disk, COMPACTED_FILE, COMPACTED_REMEDY)
@@ -314,101 +324,30 @@ fn parse_clean_shutdown(bytes: &[u8]) -> Option<BrokerEpoch> {
     (version == SHUTDOWN_VERSION && broker_epoch >= 0).then_some(BrokerEpoch(broker_epoch))
 }
 
-// ---- The checkpoint format ----
+// ---- Damaged files ----
 
-/// Reads a version 0 checkpoint. `parse` decodes one entry or returns what it expected. A missing
-/// file has no entries. The count is untrusted, so nothing is preallocated from it.
-fn read<D: Disk, T>(
-    disk: &D,
-    name: &str,
-    remedy: &'static str,
-    mut parse: impl FnMut(&[&str]) -> Result<T, &'static str>,
-) -> Result<Vec<T>, LogError> {
-    let Some(bytes) = disk.read_file(name)? else {
-        return Ok(Vec::new());
-    };
-    let file = disk.path(name).display().to_string();
-    // Accept a byte order mark and trailing white space, which an editor or Kafka on Windows may
-    // leave.
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii_end();
-    // An empty file is valid, because Kafka creates a checkpoint file before it writes to it.
-    if bytes.is_empty() {
-        return Ok(Vec::new());
+/// Replaces a damaged checkpoint or marker file with one that claims nothing. `error` must come
+/// from reading the directory on `disk`. Returns a line for the operator, or `None` if the error is
+/// about something else.
+pub(crate) fn reset_damaged<D: Disk>(
+    disk: &mut D,
+    error: &LogError,
+) -> Result<Option<String>, LogError> {
+    let LogError::CorruptText { file, line, expected, found, .. } = error else { return Ok(None) };
+    let is_file = |name: &&str| disk.path(name).display().to_string() == *file;
+    let lists =
+        [HW_FILE, RECOVERY_POINT_FILE, LOG_START_FILE, CLEANER_FILE, EPOCHS_FILE, INTENT_FILE];
+    if let Some(name) = lists.into_iter().find(is_file) {
+        disk.remove(name)?;
+        disk.sync_dir()?;
+    } else if let Some(name) = [START_FILE, TRUNCATED_FILE].into_iter().find(is_file) {
+        write_offset(disk, name, Offset(0))?;
+    } else if is_file(&COMPACTED_FILE) {
+        write_offset(disk, COMPACTED_FILE, Offset(i64::MAX as u64))?;
+    } else {
+        return Ok(None);
     }
-    let mut lines = Lines { file, rest: text.split(|b| *b == b'\n'), line: 0, remedy };
-    lines.next("version 0", |words| matches!(words, ["0"]).then_some(()))?;
-    let count: u64 = lines.next("a count of lines", |words| match words {
-        [count] => parse_number(count),
-        _ => None,
-    })?;
-    let mut entries = Vec::new();
-    for _ in 0..count {
-        let line = lines.take("as many entries as the count line gives")?;
-        let words = lines.words(line, "text")?;
-        entries.push(parse(&words).map_err(|want| lines.error(want, line))?);
-    }
-    match lines.rest.next() {
-        None => Ok(entries),
-        Some(line) => {
-            lines.line += 1;
-            Err(lines.error("no more entries than the count line gives", line))
-        }
-    }
-}
-
-fn write<D: Disk>(disk: &mut D, name: &str, lines: &[String]) -> Result<(), LogError> {
-    let mut text = format!("0\n{}\n", lines.len());
-    for line in lines {
-        text.push_str(line);
-        text.push('\n');
-    }
-    Ok(disk.replace(name, text.as_bytes())?)
-}
-
-/// Parses unsigned decimal digits that fit in an `i64`.
-fn parse_number<T: TryFrom<u64>>(word: &str) -> Option<T> {
-    let digits = !word.is_empty() && word.bytes().all(|b| b.is_ascii_digit());
-    let number = digits.then(|| word.parse::<i64>().ok())??;
-    T::try_from(number.cast_unsigned()).ok()
-}
-
-/// A line reader that tracks the position for error messages.
-struct Lines<'a> {
-    file: String,
-    rest: std::slice::Split<'a, u8, fn(&u8) -> bool>,
-    line: u64,
-    remedy: &'static str,
-}
-
-impl<'a> Lines<'a> {
-    fn next<T>(
-        &mut self,
-        expected: &'static str,
-        parse: impl FnOnce(&[&str]) -> Option<T>,
-    ) -> Result<T, LogError> {
-        let line = self.take(expected)?;
-        let words = self.words(line, expected)?;
-        parse(&words).ok_or_else(|| self.error(expected, line))
-    }
-
-    fn take(&mut self, expected: &'static str) -> Result<&'a [u8], LogError> {
-        self.line += 1;
-        self.rest.next().ok_or_else(|| self.failed(expected, "the end of the file".to_owned()))
-    }
-
-    fn words(&self, line: &'a [u8], expected: &'static str) -> Result<Vec<&'a str>, LogError> {
-        let text = std::str::from_utf8(line).map_err(|_| self.error(expected, line))?;
-        Ok(text.split_ascii_whitespace().collect())
-    }
-
-    fn error(&self, expected: &'static str, line: &[u8]) -> LogError {
-        // A corrupt file may be one long line; show only its beginning.
-        let shown = String::from_utf8_lossy(&line[..line.len().min(80)]);
-        self.failed(expected, format!("{shown:?}"))
-    }
-
-    fn failed(&self, expected: &'static str, found: String) -> LogError {
-        let (file, line, remedy) = (self.file.clone(), self.line, self.remedy);
-        LogError::CorruptText { file, line, expected, found, remedy }
-    }
+    Ok(Some(format!(
+        "{file} is damaged, and is not believed: in line {line} expected {expected}, found {found}"
+    )))
 }

@@ -300,7 +300,8 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     let log = LogConfig::default();
     let options =
         Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
-    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, Starter::Broker)?;
+    let broker = Starter::Broker { lost: &settings.lost_folders };
+    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, broker)?;
     Ok((dirs, started, identity))
 }
 

@@ -15,7 +15,7 @@ pub use topic::{Cleanup, PER_MILLION, TopicConfig};
 pub(crate) use topic::{Intake, Values, checked, resolve};
 pub(crate) use values::{Kind, complaint};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub struct Settings {
     pub controller_listener: Listener,
     pub voters: BTreeMap<BrokerId, Endpoint>,
     pub log_dirs: Vec<PathBuf>,
+    /// The numbers of the data folders that the operator has given up.
+    pub(crate) lost_folders: BTreeSet<u32>,
     pub quorum_dir: PathBuf,
     /// The folder for the process log, which records the broker's steps for checking against the
     /// model. `None` turns that log off.
@@ -200,6 +202,7 @@ impl Default for Draft {
             controller_listener: Listener::default(),
             voters: BTreeMap::new(),
             log_dirs: Vec::new(),
+            lost_folders: BTreeSet::new(),
             quorum_dir: PathBuf::new(),
             process_logs: None,
             topic: TopicConfig::default(),

@@ -10,8 +10,8 @@ use Answer::{Credential, Honoured, Ignored, OfTopics, Only};
 use super::listeners::{Endpoint, endpoints, listeners, protocols, voters};
 use super::values::Kind::{self, Boolean, Choice, Int, List, Long, Ratio};
 use super::values::{
-    INT, at_most, boolean, client_auth, folder, list, listener_name, ms, number, pause, rack,
-    unless_unlimited,
+    INT, at_most, boolean, client_auth, folder, folder_numbers, list, listener_name, ms, number,
+    pause, rack, unless_unlimited,
 };
 use super::{Draft, QUEUED_BYTES};
 use crate::security::scram::Mechanism;
@@ -185,6 +185,7 @@ pub(super) const SETTINGS: &[(&str, Answer)] = &[
     ("delete.topic.enable", set!(settings.deletes_topics = boolean)),
     ("broker.rack", set!(settings.rack = rack)),
     ("klog.process.log.dir", set!(settings.process_logs = |it| folder(it).map(Some))),
+    ("klog.lost.folders", set!(settings.lost_folders = folder_numbers)),
     ("klog.sasl.users.file", set!(settings.users_file = |it: &str| Ok(Some(PathBuf::from(it))))),
     (
         "klog.metrics.listener",

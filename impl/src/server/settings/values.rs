@@ -1,5 +1,6 @@
 //! Parses the values of settings. Each error says what to write instead.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -126,6 +127,12 @@ pub fn unless_unlimited(text: &str, least: u64, own: u64) -> Result<u64, String>
 /// Parses a delay and raises it to at least 1 ms, so that no loop spins.
 pub fn pause(text: &str) -> Result<Duration, String> {
     ms(0)(text).map(|it| it.max(Duration::from_millis(1)))
+}
+
+pub fn folder_numbers(text: &str) -> Result<BTreeSet<u32>, String> {
+    let numbers = text.split(',').map(str::trim).filter(|number| !number.is_empty());
+    let remedy = "write the numbers that the broker has printed, such as 2,3";
+    numbers.map(|number| number.parse().map_err(|_| remedy.to_owned())).collect()
 }
 
 pub fn rack(text: &str) -> Result<Option<String>, String> {

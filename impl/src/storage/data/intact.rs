@@ -27,14 +27,15 @@ pub struct Intact {
     pub epoch: Option<BrokerEpoch>,
     /// The logs that may have lost records, grouped by reason.
     pub doubted: BTreeMap<&'static str, Vec<TopicPartition>>,
-    /// Whether the shutdown was clean. If so, even partitions that this broker never hosted count
-    /// as intact.
-    is_clean: bool,
     logs: BTreeSet<TopicPartition>,
-    damaged: BTreeSet<TopicPartition>,
 }
 
 impl Evidence {
+    /// Withdraws the evidence for every log.
+    pub fn distrust(&mut self, why: &'static str) {
+        self.logs.values_mut().for_each(|entry| *entry = Err(why));
+    }
+
     pub fn gather(
         former: Result<Former, &'static str>,
         surveyed: &BTreeMap<TopicPartition, Surveyed>,
@@ -50,7 +51,7 @@ impl Evidence {
 
 impl Intact {
     pub fn has(&self, name: &TopicPartition) -> bool {
-        self.is_clean && !self.damaged.contains(name) || self.logs.contains(name)
+        self.logs.contains(name)
     }
 }
 
@@ -75,9 +76,11 @@ impl LogDirs {
             entries.extend(entry.map(|it| (name.clone(), it)));
         }
         let epoch = clean_shutdown.or(evidence.epoch.filter(|_| !entries.is_empty()));
-        let logs = entries.keys().cloned().collect();
-        let damaged = started.damaged.keys().cloned().collect();
-        let intact = Intact { epoch, doubted, is_clean: clean_shutdown.is_some(), logs, damaged };
+        let logs = match clean_shutdown {
+            Some(_) => started.logs.keys().cloned().collect(),
+            None => entries.keys().cloned().collect(),
+        };
+        let intact = Intact { epoch, doubted, logs };
         Ok((intact, Acknowledged::create(&self.folders[0].root, epoch, entries)?))
     }
 }

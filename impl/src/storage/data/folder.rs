@@ -1,0 +1,317 @@
+//! One data folder: its lock, its identity, its checkpoints, and the scan of its logs at startup.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use rustix::io::Errno;
+
+use super::acknowledged::Former;
+use super::layout::{self, Directory, Identity, Purpose, TopicPartition, parse_directory};
+use super::{Damaged, DataError, Opened, Options, Started, Starter, trust};
+use crate::storage::disk::{Disk as _, FsDisk, Lock};
+use crate::storage::log::checkpoint::{self, Offsets};
+use crate::storage::log::{
+    Checkpoints, Log, LogConfig, LogError, SUMMARY_FILE, StoredBatch, Survey, is_segment,
+    split_name,
+};
+use crate::types::{BrokerEpoch, Offset};
+use crate::wire::TopicId;
+
+/// The lock file, which has the same name as in Kafka.
+const LOCK_FILE: &str = ".lock";
+
+#[derive(Debug)]
+pub struct Folder {
+    pub root: FsDisk,
+    _lock: Lock,
+    pub checkpoints: BTreeMap<TopicPartition, Checkpoints>,
+}
+
+/// A log that has been scanned but not yet recovered.
+pub struct Surveyed {
+    pub disk: FsDisk,
+    pub topic_id: Option<TopicId>,
+    pub survey: Survey,
+}
+
+impl Folder {
+    /// Locks a folder and checks it against `identity`, which comes from the broker or from an
+    /// earlier folder.
+    pub fn open(root: FsDisk, identity: &mut Option<Identity>) -> Result<Self, DataError> {
+        let lock = root.lock(LOCK_FILE).map_err(|error| match error.source.kind() {
+            ErrorKind::WouldBlock => DataError::Locked(error),
+            _ => error.into(),
+        })?;
+        if let Some(own) = Identity::read(&root)? {
+            let expected = identity.get_or_insert_with(|| own.clone());
+            let is_same_cluster =
+                own.cluster_id.is_empty() || own.cluster_id == expected.cluster_id;
+            if own.node_id != expected.node_id || !is_same_cluster {
+                let show =
+                    |it: &Identity| format!("node {} of cluster {:?}", it.node_id, it.cluster_id);
+                let (file, own, expected) =
+                    (root.path(layout::META_FILE), show(&own), show(expected));
+                return Err(DataError::Mismatch(format!(
+                    "{}: it belongs to {own}, not to {expected}; name the folders of one broker",
+                    file.display()
+                )));
+            }
+        }
+        Ok(Self { checkpoints: BTreeMap::new(), root, _lock: lock })
+    }
+
+    /// Reads the checkpoints, and makes sure that the scan will see what the disk holds. Returns a
+    /// reason why no log can count as intact, if there is one.
+    pub fn prepare(
+        &mut self,
+        who: Starter<'_>,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<&'static str>, LogError> {
+        let mut doubt = None;
+        self.checkpoints = loop {
+            match layout::read_checkpoints(&self.root) {
+                Err(error) if who != Starter::Tool => {
+                    notes.push(checkpoint::reset_damaged(&mut self.root, &error)?.ok_or(error)?);
+                    doubt = Some("a checkpoint is damaged");
+                }
+                read => break read?,
+            }
+        };
+        if who != Starter::Tool {
+            notes.extend(super::rebuild::finish_interrupted(&self.root)?);
+        }
+        let was_clean = checkpoint::read_clean_shutdown(&self.root)?.is_some();
+        if !was_clean && let Err(error) = self.forget_page_cache() {
+            notes.push(format!("cannot flush {}: {error}", self.root.root().display()));
+            doubt = Some("a flush has failed");
+        }
+        Ok(doubt)
+    }
+
+    /// Flushes the folder, and evicts the segments that may have been unflushed. After a failed
+    /// flush, the page cache can hold records that the disk lacks, and no later flush writes them.
+    fn forget_page_cache(&self) -> io::Result<()> {
+        let (system, names) = (self.root.system(), self.root.directories().unwrap_or_default());
+        let logs: Vec<_> =
+            names.iter().filter_map(|name| Some((name, parse_directory(name)?))).collect();
+        let flushed = if logs.is_empty() { Ok(()) } else { system.flush_all(self.root.root()) };
+        for (name, (partition, _)) in logs.into_iter().filter(|log| log.1.1 == Purpose::Current) {
+            let disk = FsDisk::existing_on(system, self.root.path(name));
+            let known = self.checkpoints.get(&partition).copied().unwrap_or_default();
+            let recovery_point = known.as_amended_in(&disk).unwrap_or_default().recovery_point;
+            let mut segments = disk.list().unwrap_or_default();
+            segments.retain(|name| is_segment(name));
+            let is_below =
+                |name: &String| split_name(name).is_some_and(|(base, _)| base <= recovery_point);
+            for name in &segments[segments.partition_point(is_below).saturating_sub(1)..] {
+                // The scan reports a file that cannot be opened.
+                system.evict(&disk.path(name)).ok();
+            }
+        }
+        flushed
+    }
+
+    /// Scans the folder's logs. Returns the broker epoch in its clean shutdown marker, unless a
+    /// whole log is missing or the marker is stale.
+    pub fn survey(
+        &mut self,
+        (options, who, former): (&Options, Starter<'_>, Option<&Former>),
+        surveyed: &mut BTreeMap<TopicPartition, Surveyed>,
+        Started { notes, has_losses, damaged, .. }: &mut Started,
+    ) -> Result<Option<BrokerEpoch>, DataError> {
+        let (mut inner_markers, names) = (Vec::new(), self.root.directories()?);
+        for name in &names {
+            let path = self.root.path(name);
+            let Some((partition, Purpose::Current)) = parse_directory(name) else {
+                if name != layout::QUORUM_DIRECTORY {
+                    notes.push(format!("{} is left alone", path.display()));
+                }
+                continue;
+            };
+            let other = surveyed.get(&partition).map(|it| it.disk.root());
+            if let Some(other) = other.or(damaged.get(&partition).map(|log| log.disk.root())) {
+                let (one, other) = (path.display(), other.display());
+                let remedy = "move the stale one away; `klog compare` shows how they differ";
+                return Err(DataError::Mismatch(format!("{one} is also at {other}; {remedy}")));
+            }
+            let mut disk = FsDisk::existing_on(self.root.system(), path);
+            inner_markers.push(checkpoint::read_clean_shutdown(&disk)?);
+            let mut resets = Vec::new();
+            let scanned = loop {
+                let scanned = self.survey_log((&partition, &disk), (options, who), former, notes);
+                let Some(error) = scanned.as_ref().err().filter(|_| who != Starter::Tool) else {
+                    break scanned;
+                };
+                let Some(note) = checkpoint::reset_damaged(&mut disk, error)? else {
+                    break scanned;
+                };
+                checkpoint::remove_if_there(&mut disk, SUMMARY_FILE)?;
+                resets.push(note);
+            };
+            notes.extend(resets.iter().cloned());
+            match scanned {
+                Ok(mut log) => {
+                    log.survey.losses.append(&mut resets);
+                    surveyed.insert(partition, log);
+                }
+                Err(error) if who == Starter::Tool => return Err(error.into()),
+                Err(error) => {
+                    let known = self.checkpoints.get(&partition).copied().unwrap_or_default();
+                    damaged.insert(partition, Damaged::of(disk, known, error)?);
+                }
+            }
+        }
+        // In klog's first storage layout each partition directory has its own clean shutdown
+        // marker.
+        let inner = inner_markers.first().copied().flatten();
+        let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
+        let marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
+        let gone = layout::gone(&self.root, &self.checkpoints, &names);
+        // Ignore the marker if `.klog_acknowledged` exists, because a clean shutdown removes that
+        // file. Both can exist if a backup of a running broker was restored over this folder.
+        let has_run = self.root.len(layout::ACKNOWLEDGED_FILE)?.is_some();
+        let marker = marker.filter(|_| gone.is_empty() && !has_run);
+        let is_shorter = |it: &Surveyed| it.survey.damage.is_some() || !it.survey.losses.is_empty();
+        *has_losses |= !gone.is_empty() || surveyed.values().any(is_shorter);
+        notes.extend(gone);
+        let present: BTreeSet<_> =
+            names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();
+        self.checkpoints.retain(|partition, _| present.contains(partition));
+        Ok(marker)
+    }
+
+    /// Scans one log. An invalid last batch normally counts as a torn tail, but counts as
+    /// corruption if it was acknowledged and has its full length. The recovery point is then moved
+    /// past that batch, so that every later startup also finds the corruption.
+    pub fn survey_log(
+        &mut self,
+        (partition, disk): (&TopicPartition, &FsDisk),
+        (options, who): (&Options, Starter<'_>),
+        former: Option<&Former>,
+        notes: &mut Vec<String>,
+    ) -> Result<Surveyed, LogError> {
+        let outer = self.checkpoints.get(partition).map(|it| (partition.clone(), *it));
+        let before = notes.len();
+        let directory = Directory::on(disk.clone(), outer)?;
+        let is_trusted = who != Starter::Tool && trust::is_trusted(&self.root, &directory);
+        let surveyed = Surveyed::of(directory, (options, is_trusted), notes)?;
+        let end = former
+            .filter(|_| surveyed.survey.torn.is_some())
+            .and_then(|it| it.written_end(partition, disk));
+        let Some(end) = end.filter(|end| *end > surveyed.survey.leo) else { return Ok(surveyed) };
+        notes.truncate(before);
+        self.checkpoints.entry(partition.clone()).or_default().recovery_point = end;
+        self.survey_log((partition, disk), (options, Starter::Tool), None, notes)
+    }
+
+    pub fn identify(&mut self, identity: Option<&Identity>) -> Result<(), LogError> {
+        if let (Some(identity), None) = (identity, Identity::read(&self.root)?) {
+            self.root.replace(layout::META_FILE, identity.to_text().as_bytes())?;
+        }
+        Ok(())
+    }
+
+    pub fn remove_acknowledged(&mut self) -> Result<(), LogError> {
+        if checkpoint::remove_if_there(&mut self.root, layout::ACKNOWLEDGED_FILE)? {
+            self.root.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    pub fn partition_at(&self, path: &Path) -> Option<TopicPartition> {
+        let name = path.file_name()?.to_str().filter(|name| self.root.path(name) == path)?;
+        Some(parse_directory(name)?.0)
+    }
+
+    pub fn write(
+        &mut self,
+        name: &str,
+        of: fn(&Checkpoints) -> Option<Offset>,
+    ) -> Result<(), LogError> {
+        let entries = self.checkpoints.iter().filter_map(|it| Some((it.0.clone(), of(it.1)?)));
+        checkpoint::write_offsets(&mut self.root, name, &entries.collect::<Offsets>())
+    }
+}
+
+impl Damaged {
+    /// An unreadable sector counts as damage. Other I/O errors, such as missing permissions or too
+    /// many open files, are returned.
+    fn of(mut disk: FsDisk, known: Checkpoints, error: LogError) -> Result<Self, LogError> {
+        if let LogError::Disk(it) = &error
+            && Errno::from_io_error(&it.source) != Some(Errno::IO)
+        {
+            return Err(error);
+        }
+        // Remove the log's summary file, so that the next startup scans the whole log and finds the
+        // damage again.
+        disk.remove(SUMMARY_FILE).and_then(|()| disk.sync_dir()).ok();
+        Ok(Self {
+            topic_id: Directory::on(disk.clone(), None)
+                .and_then(|log| log.topic_id())
+                .ok()
+                .flatten(),
+            checkpoints: known,
+            disk,
+            error: error.to_string(),
+        })
+    }
+}
+
+impl Surveyed {
+    /// Opens the log, and makes the repairs that the scan calls for.
+    pub fn recover(self, config: LogConfig) -> Result<Opened, LogError> {
+        let Self { disk, topic_id, survey } = self;
+        if let Some(torn) = &survey.torn {
+            // The first flush after a failed writeback reports that failure, which the scan has
+            // already dealt with.
+            disk.system().flush(torn.file.as_ref()).ok();
+        }
+        let known = survey.checkpoints.high_watermark;
+        let (log, _) = Log::recover(disk, config, survey)?;
+        let high_watermark = known.clamp(log.start(), log.leo());
+        Ok(Opened { log, topic_id, high_watermark })
+    }
+
+    fn of(
+        directory: Directory,
+        (options, is_trusted): (&Options, bool),
+        notes: &mut Vec<String>,
+    ) -> Result<Self, LogError> {
+        let (topic_id, Directory { disk, checkpoints, .. }) = (directory.topic_id()?, directory);
+        let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
+        let mut config = options.log;
+        if is_trusted {
+            config.recovery_point = checkpoints.as_amended_in(&disk)?.recovery_point;
+        }
+        let mut survey = Survey::of(&disk, &config, checkpoints, unseen)?;
+        if is_trusted && survey.damage.is_some() && survey.torn.is_none() && !survey.is_hole {
+            // The first scan skipped the log below the recovery point, so scan it all. That part
+            // may have earlier damage, or may show that an offset gap is due to compaction.
+            survey = Survey::of(&disk, &options.log, checkpoints, unseen)?;
+        }
+        let recovery_point = survey.checkpoints.recovery_point;
+        let is_unflushed =
+            (survey.torn.is_some() || survey.is_hole) && survey.leo >= recovery_point;
+        let accepts = options.accept_loss || options.accept_power_loss && is_unflushed;
+        if let Some(damage) = survey.damage.take_if(|_| !accepts) {
+            return Err(damage);
+        }
+        let (path, leo) = (disk.root().display(), survey.leo);
+        notes.extend(survey.chores().iter().map(|chore| format!("{path}: {chore}")));
+        match (&survey.damage, &survey.torn) {
+            (Some(LogError::Corrupt { file, position, .. }), _) => notes.push(format!(
+                "{file}: truncated at byte {position}, so records from offset {leo} on are lost; \
+                 the bytes after it are kept in files that end in .cut"
+            )),
+            (_, Some(torn)) if !survey.is_preallocated => notes.push(format!(
+                "{}: from byte {} on, {} bytes were a torn tail ({}), and are truncated",
+                torn.file, torn.position, torn.bytes, torn.reason
+            )),
+            _ => {}
+        }
+        notes.extend(survey.losses.iter().cloned());
+        Ok(Self { disk, topic_id, survey })
+    }
+}

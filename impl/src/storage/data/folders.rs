@@ -1,0 +1,104 @@
+//! Each data folder of a broker with several names all of them, so that a start notices a disk that
+//! is not mounted, or that was taken out of `log.dirs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::DataError;
+use super::layout::META_FILE;
+use crate::storage::disk::{Disk as _, FsDisk};
+use crate::storage::log::{LogError, checkpoint};
+
+/// Has a line `self NUMBER`, a line `next NUMBER`, and a line `folder NUMBER PATH` for each folder.
+pub const FOLDERS_FILE: &str = "klog-folders";
+
+/// What one folder knows of all. A number identifies a folder wherever it is mounted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Known {
+    own: Option<u32>,
+    /// No number from here on has been given out.
+    next: u32,
+    paths: BTreeMap<u32, String>,
+}
+
+/// The folders of `log.dirs`, in order.
+pub struct Folders(Vec<(FsDisk, Known)>);
+
+impl Folders {
+    /// Fails if a folder names one that is missing, unless the number of that one is in `lost`.
+    /// Changes nothing.
+    pub fn check(roots: Vec<FsDisk>, lost: &BTreeSet<u32>) -> Result<Self, DataError> {
+        let folders: Vec<_> = roots.into_iter().map(|root| (read(&root), root)).collect();
+        for (known, root) in &folders {
+            let is_there = |(number, path): &(&u32, &String)| {
+                // A folder that has lost only this file is recognised by its path.
+                let is_unnumbered = |other: &FsDisk| {
+                    shown(other) == **path && other.system().exists(&other.path(META_FILE))
+                };
+                folders.iter().any(|(other, root)| {
+                    other.own.map_or_else(|| is_unnumbered(root), |own| own == **number)
+                })
+            };
+            let mut missing = known.paths.iter().filter(|folder| !is_there(folder));
+            if let Some((number, path)) = missing.find(|(number, _)| !lost.contains(number)) {
+                return Err(DataError::Mismatch(format!(
+                    "{path} is empty or not in log.dirs, but {} names it as one of this broker's \
+                     folders; mount it, or if it is lost for good, start with \
+                     klog.lost.folders={}",
+                    root.path(FOLDERS_FILE).display(),
+                    lost.iter().chain([number]).map(u32::to_string).collect::<Vec<_>>().join(",")
+                )));
+            }
+        }
+        Ok(Self(folders.into_iter().map(|(known, root)| (root, known)).collect()))
+    }
+
+    /// Makes every folder name all present folders, and no others. A single folder needs no file.
+    pub fn record(mut self) -> Result<(), LogError> {
+        if matches!(&self.0[..], [(_, known)] if known.own.is_none()) {
+            return Ok(());
+        }
+        let mut next = self.0.iter().map(|(_, known)| known.next).max().unwrap_or(0).max(1);
+        // A folder gets its number before any other names it, in case of a crash in between.
+        for (root, known) in self.0.iter_mut().filter(|(_, known)| known.own.is_none()) {
+            *known = Known { own: Some(next), next: next + 1, paths: BTreeMap::new() };
+            next += 1;
+            write(root, known)?;
+        }
+        let numbered = |(root, known): &(FsDisk, Known)| Some((known.own?, shown(root)));
+        let paths: BTreeMap<_, _> = self.0.iter().filter_map(numbered).collect();
+        for (root, known) in &mut self.0 {
+            let all = Known { own: known.own, next, paths: paths.clone() };
+            if *known != all {
+                write(root, &all)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a folder's path as one line, whose words are separated by single spaces.
+fn shown(root: &FsDisk) -> String {
+    root.root().to_string_lossy().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// A damaged file counts as missing. The other folders have the same list.
+fn read(root: &FsDisk) -> Known {
+    let mut known = Known::default();
+    let read = checkpoint::read_lines(root, FOLDERS_FILE, "", |words| {
+        let number = words.get(1).and_then(|word| word.parse().ok()).ok_or("a number")?;
+        match words {
+            ["self", _] => known.own = Some(number),
+            ["next", _] => known.next = number,
+            ["folder", _, path @ ..] => _ = known.paths.insert(number, path.join(" ")),
+            _ => return Err("self, next or folder"),
+        }
+        Ok(())
+    });
+    if read.is_ok() { known } else { Known::default() }
+}
+
+fn write(root: &mut FsDisk, Known { own, next, paths }: &Known) -> Result<(), LogError> {
+    let mut lines = vec![format!("self {}", own.unwrap_or_default()), format!("next {next}")];
+    lines.extend(paths.iter().map(|(number, path)| format!("folder {number} {path}")));
+    checkpoint::write(root, FOLDERS_FILE, &lines)
+}

@@ -28,6 +28,8 @@
 //! | `joining.rs` | finds or founds the cluster |
 //! | `session.rs` | registration, heartbeats, fencing, ISR proposals |
 //! | `recovery.rs` | reports of logs for partitions without a leader |
+//! | `repair.rs` | repairs damaged logs |
+//! | `room.rs` | watches over full disks |
 //! | `ports.rs` | listeners and connection limits |
 //! | `exporter.rs` | the metrics endpoint |
 //! | `connection.rs` | reads requests, within bounded memory |
@@ -71,6 +73,8 @@ mod profile;
 mod recovery;
 mod requester;
 mod responses;
+mod room;
+mod salvage;
 mod session;
 pub mod settings;
 mod shared;

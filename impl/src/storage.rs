@@ -3,3 +3,4 @@
 pub mod data;
 pub mod disk;
 pub mod log;
+pub(crate) mod reserve;

@@ -52,6 +52,17 @@ pub struct Boot {
     pub began: Duration,
 }
 
+/// How much may still be written to a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    /// Only what keeps the broker running.
+    None,
+    /// The disk is full, but small writes can draw on a reserve.
+    Reserve,
+    /// The disk is not known to be full.
+    Enough,
+}
+
 /// A file lock that is released on drop.
 pub type Held = Box<dyn Debug + Send + Sync + UnwindSafe + RefUnwindSafe>;
 
@@ -64,8 +75,19 @@ pub trait File: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Fills `bytes`, starting at `position`. Fails if the file is too short.
     fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()>;
 
+    /// Appends a prefix of `bytes` that is not empty, and returns its length.
+    fn append_some(&self, bytes: &[u8]) -> io::Result<usize>;
+
     /// Appends `bytes`. After an error, any prefix of them may have been written.
-    fn append(&self, bytes: &[u8]) -> io::Result<()>;
+    fn append(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            bytes = &bytes[self.append_some(bytes)?..];
+        }
+        Ok(())
+    }
+
+    /// Makes an empty file take up `length` bytes of the disk. Its content is unspecified.
+    fn allocate(&self, length: u64) -> io::Result<()>;
 
     /// Writes at this position of a file that was opened with [`Open::InPlace`].
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
@@ -135,6 +157,11 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
 
     /// Returns the total and the usable bytes of the disk that holds `directory`.
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]>;
+
+    /// Returns what earlier writes have shown of the disk that holds `directory`. It never blocks.
+    fn room(&self, _directory: &Path) -> Room {
+        Room::Enough
+    }
 }
 
 impl dyn Files + '_ {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use pin_project_lite::pin_project;
 
-pub use files::{Boot, Entry, File, Files, Held, Open, Stamp};
+pub use files::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
 pub use net::{Listener, Socket};
 
 /// A boxed future that runs on a [`Host`].

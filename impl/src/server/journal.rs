@@ -119,6 +119,7 @@ impl Shared {
                 self.of_partition(name, "compacted", facts, &message);
                 self.metrics.cleanings.inc();
             }
+            Event::InTheWay => self.is_in_the_way.store(true, Ordering::SeqCst),
             Event::Uncleanable { name, error } => {
                 let message = format!("{}-{} is no longer compacted: {error}", name.0, name.1);
                 self.warn("uncleanable", about(name, json!({})), &message);

@@ -22,6 +22,7 @@ pub struct Metrics {
     pub set_aside_records: Counter,
     pub connections: Gauge,
     pub damaged_partitions: Gauge,
+    pub full_folders: Gauge,
 }
 
 impl Metrics {
@@ -42,6 +43,7 @@ impl Metrics {
             set_aside_records: Counter::default(),
             connections: Gauge::default(),
             damaged_partitions: Gauge::default(),
+            full_folders: Gauge::default(),
         }
     }
 
@@ -70,5 +72,7 @@ impl Metrics {
         all.register("connections", "connection-count", self.connections.clone());
         let help = "Replicas on this broker whose logs are known to be damaged";
         all.register("damaged_partitions", help, self.damaged_partitions.clone());
+        let help = "Folders of this broker that take no records, because their disks are full";
+        all.register("full_folders", help, self.full_folders.clone());
     }
 }

@@ -15,14 +15,15 @@ use super::ports::Ports;
 use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
-use super::worker::{Common, Damage, Storage, Worker, drop_logs};
-use super::{adoption, joining, profile, recovery, session};
+use super::worker::{Common, Damage, Storage, Worker};
+use super::{adoption, inventory, joining, profile, recovery, repair, room, session};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::{Identity, TopicPartition};
 use crate::storage::data::{LogDirs, Opened, Options, Started, Starter};
 use crate::storage::disk::FsDisk;
 use crate::storage::log::LogConfig;
+use crate::storage::reserve::Reserves;
 use crate::types::BrokerEpoch;
 use crate::witness::{PartitionId, Witness};
 
@@ -68,6 +69,7 @@ impl Process {
         [host, voter_host]: [Arc<dyn Host>; 2],
         witness: Option<Witness>,
     ) -> Result<Self, ServerError> {
+        let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
         let ports = Arc::new(Ports::bind(&settings, &*host).map_err(ServerError::Refused)?);
         let (folders, files) = (open_logs(&settings, &*host)?, host.files());
         host.settle().await;
@@ -87,8 +89,9 @@ impl Process {
         let witness = witness.map(Ok).or_else(|| begin_process_log(&settings)).transpose()?;
         let (shared, inboxes) =
             Shared::start(settings, [host, voter_host], cluster, witness.map(Arc::new)).await?;
-        let joined =
-            Self::join(&shared, folders, (&intact, acknowledged.clone()), inboxes, &ports).await;
+        reserves.refill();
+        let vouched = (&intact, acknowledged.clone());
+        let joined = Self::join(&shared, (folders, reserves), vouched, inboxes, &ports).await;
         if let Err(failure) = &joined {
             revoke_after(failure, &acknowledged);
             end(&shared, &ports).await;
@@ -98,7 +101,7 @@ impl Process {
 
     async fn join(
         shared: &Arc<Shared>,
-        (mut dirs, started, identity): Folders,
+        ((mut dirs, started, identity), reserves): (Folders, Arc<Reserves>),
         (intact, acknowledged): (&Intact, Arc<Acknowledged>),
         inboxes: Vec<Inbox>,
         ports: &Arc<Ports>,
@@ -150,6 +153,8 @@ impl Process {
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
         shared.spawn("profile", profile::keep(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;
+        shared.spawn("repair", repair::run(common))?;
+        shared.spawn("room", room::watch(shared.clone(), reserves, epoch))?;
         ports.open();
         session::await_active(shared, epoch).await?;
         Ok(Self {

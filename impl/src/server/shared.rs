@@ -77,6 +77,8 @@ pub struct Shared {
     pub is_leaving: AtomicBool,
     /// Set when all tasks must stop.
     pub has_ended: AtomicBool,
+    /// Set when a full disk of this broker holds up other replicas.
+    pub is_in_the_way: AtomicBool,
     pub next_warning_ms: AtomicI64,
     published: Arc<Published>,
     shards: Vec<UnboundedSender<Mail>>,
@@ -107,6 +109,7 @@ impl Shared {
             connections: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
+            is_in_the_way: AtomicBool::new(false),
             next_warning_ms: AtomicI64::new(0),
             published,
             shards,

@@ -165,7 +165,8 @@ impl Worker {
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         loop {
-            let due_ms = if self.uncreated.is_empty() { self.shard.due_ms() } else { 0 };
+            let has_creations = !self.uncreated.is_empty() && self.has_room_for_log();
+            let due_ms = if has_creations { 0 } else { self.shard.due_ms() };
             let due = Duration::from_millis(due_ms as u64);
             let first = shared.host.until(due, inbox.recv()).await.flatten();
             let mut round = begin_round(&shared);

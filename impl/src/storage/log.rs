@@ -204,6 +204,10 @@ pub enum LogError {
 }
 
 impl LogError {
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Disk(error) if super::reserve::is_full(&error.source))
+    }
+
     /// Whether the error is about a malformed batch or a checksum mismatch in a segment.
     pub(crate) fn is_invalid_batch(&self) -> bool {
         matches!(self, Self::Corrupt { expected, .. } if expected == segment::BATCH)

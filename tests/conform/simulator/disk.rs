@@ -20,7 +20,8 @@ use super::lock;
 use crate::open::rng::SplitMix64;
 use store::{Node, Store};
 
-const SIZE: u64 = 1 << 40;
+/// The size of a disk, which also sets the size of a broker's reserve. Only a failure fills it.
+const SIZE: u64 = 16 << 20;
 /// The error message of a failed flush.
 pub const FAILED_FLUSH: &str = "the disk has failed to flush";
 /// The error message of a write to a full disk.
@@ -90,6 +91,17 @@ impl Disk {
     pub fn lose_power(&mut self) {
         (self.boots, self.booted) = (self.boots + 1, None);
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
+    }
+
+    fn require_room(&self, bytes: u64) -> io::Result<()> {
+        if self.room.is_some_and(|room| room < bytes) { Err(no_space()) } else { Ok(()) }
+    }
+
+    /// Gives back the room of a file that is about to be removed or replaced.
+    fn free(&mut self, path: &Path) {
+        let size = |content: &store::Content| content.bytes.len() as u64 + content.allocated;
+        let freed = self.content(path).map_or(0, size);
+        self.room = self.room.map(|room| room + freed);
     }
 
     /// Removes one of the [`slow_flushes`](Self::slow_flushes).
@@ -168,6 +180,10 @@ impl Mount {
     }
 }
 
+fn no_space() -> io::Error {
+    io::Error::new(ErrorKind::StorageFull, NO_SPACE)
+}
+
 fn ended() -> io::Error {
     io::Error::other("the process has ended")
 }
@@ -175,7 +191,10 @@ fn ended() -> io::Error {
 impl Files for Mount {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = match how {
-            Open::Create => self.call(Call::Change, |disk| disk.store.create_file(path))?,
+            Open::Create => self.call(Call::Change, |disk| {
+                disk.require_room(1)?;
+                disk.store.create_file(path)
+            })?,
             Open::Read | Open::Append | Open::InPlace => self.disk()?.store.file(path)?,
         };
         Ok(Arc::new(Handle { mount: self.clone(), file, how }))
@@ -205,11 +224,15 @@ impl Files for Mount {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call(Call::Change, |disk| disk.store.rename(from, to))
+        self.call(Call::Change, |disk| {
+            disk.free(to);
+            disk.store.rename(from, to)
+        })
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.call(Call::Change, |disk| {
+            disk.free(path);
             disk.store.file(path).and_then(|_| disk.store.set(path, None))
         })
     }
@@ -314,9 +337,10 @@ impl File for Handle {
         Ok(())
     }
 
-    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+    fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
         self.writable()?.call(Call::Append, |disk| {
-            let mut count = disk.room.unwrap_or(SIZE).min(bytes.len() as u64);
+            disk.require_room(1)?;
+            let mut count = disk.room.unwrap_or(u64::MAX).min(bytes.len() as u64);
             if self.mount.life.is_over() {
                 let torn = disk.rng.between(0, count);
                 count = disk.rng.one_of(&[0, torn, count]);
@@ -326,8 +350,18 @@ impl File for Handle {
             self.mount.executor.absorb(written);
             disk.store.files[self.file].bytes.extend_from_slice(written);
             disk.store.files[self.file].changed = self.mount.executor.now();
-            let full = || io::Error::new(ErrorKind::StorageFull, NO_SPACE);
-            if written.len() < bytes.len() { Err(full()) } else { Ok(()) }
+            Ok(written.len())
+        })
+    }
+
+    /// Stores one byte, and counts the others as taken.
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Append, |disk| {
+            disk.require_room(length)?;
+            disk.room = disk.room.map(|room| room - length);
+            let content = &mut disk.store.files[self.file];
+            (content.bytes, content.allocated) = (vec![0], length - 1);
+            Ok(())
         })
     }
 
@@ -336,7 +370,7 @@ impl File for Handle {
             let content = &mut disk.store.files[self.file];
             let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
             if disk.room.is_some_and(|room| room < more) {
-                return Err(io::Error::new(ErrorKind::StorageFull, NO_SPACE));
+                return Err(no_space());
             }
             if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {
                 disk.room = disk.room.map(|room| room - more);

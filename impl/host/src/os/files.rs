@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
+use rustix::fs::FallocateFlags;
+
 use super::boot;
 use super::descriptors::{OPEN, patiently};
 use super::lock::Lock;
@@ -177,8 +179,23 @@ impl File for OsFile {
         self.0.read_exact_at(bytes, position)
     }
 
-    fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        (&self.0).write_all(bytes)
+    fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
+        match (&self.0).write(bytes) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => self.append_some(bytes),
+            Ok(0) => Err(ErrorKind::WriteZero.into()),
+            written => written,
+        }
+    }
+
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        let allocated = rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, length);
+        if allocated.is_ok() {
+            return Ok(());
+        }
+        // Some file systems cannot allocate. They might compress zeros, so write a pattern.
+        let pattern = (0..length)
+            .map(|at| (at.wrapping_mul(at).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56) as u8);
+        self.append(&pattern.collect::<Vec<_>>()).inspect_err(|_| _ = self.truncate(0))
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {

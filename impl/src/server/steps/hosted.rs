@@ -1,12 +1,20 @@
 //! A partition in its shard, with its delayed Produce and DeleteRecords requests.
 //!
 //! Messages from the core ([`Replica`]) are held back until [`Hosted::release`], which follows the
-//! round's flush. `hosted/reads.rs` has fetches and lookups, and `hosted/upkeep.rs` has flushes,
-//! retention and compaction. `hosted/keeping.rs` sets records aside before a truncation, and
-//! `hosted/summary.rs` lets a broker start without reading the whole log.
+//! round's flush.
+//!
+//! | file in `hosted/` | job |
+//! |---|---|
+//! | `reads.rs` | fetches and lookups |
+//! | `deletion.rs` | DeleteRecords and retention |
+//! | `upkeep.rs` | flushes, rolls and compaction |
+//! | `keeping.rs` | sets records aside before a truncation |
+//! | `room.rs` | turns records away while the disk is full |
+//! | `summary.rs` | lets a broker start without reading the whole log |
 
 mod keeping;
 mod reads;
+mod room;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -275,6 +283,11 @@ impl<D: Disk> Hosted<D> {
         let (request, before, records) = (self.next_request(), self.log().leo(), header.records);
         let time = header.has_append_time().then(|| self.partition.producers.first_time(&header));
         self.produces.insert(request, (producer, time));
+        if self.replica().leader().is_some() && !self.has_room() {
+            self.note_lack_of_room(round);
+            self.acknowledge(request, ErrorCode::KafkaStorageError.into(), round);
+            return request;
+        }
         match self.partition.input_for(&header, (request, acks, timeout_ms), round.now_ms) {
             Ok(input) => _ = self.step_with(input, Payload::Produced { bytes, records }, round),
             Err(rejection) => self.acknowledge(request, rejection.into(), round),
@@ -346,6 +359,7 @@ impl<D: Disk> Hosted<D> {
         max_backoff_ms: i64,
         round: &mut Round<'_>,
     ) {
+        let lacks_room = self.fit_to_disk(&mut answer, round);
         let Answer { request, response, records, spans, corruption, .. } = answer;
         if response.as_ref().is_some_and(|it| it.error == ErrorCode::CorruptMessage) {
             let (name, offset, error) =
@@ -368,7 +382,8 @@ impl<D: Disk> Hosted<D> {
             let (name, offsets) = (self.name.clone(), leo..committed);
             round.out.push(Output::Event(Event::Lost { name, offsets, leader: from }));
         }
-        if fetches && !is_empty && leo == request.offset {
+        let is_stuck = !is_empty || lacks_room || self.replica().objection().is_some();
+        if fetches && is_stuck && leo == request.offset {
             self.backoff_ms = max_backoff_ms.min(2 * backoff_ms + 1);
         }
     }

@@ -157,6 +157,8 @@ pub enum Event {
         bytes_before: u64,
         bytes: u64,
     },
+    /// This replica's full disk holds up the other members of its ISR.
+    InTheWay,
     Uncleanable {
         name: TopicPartition,
         error: String,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klog_host::Room;
 use serde_json::json;
 
 use super::{Worker, drop_logs};
@@ -80,6 +81,8 @@ impl Worker {
         let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / 40;
         let metadata = self.metadata.clone();
         while round.now_ms < ends_ms
+            && !self.uncreated.is_empty()
+            && self.has_room_for_log()
             && let Some(id) = self.uncreated.pop_first()
         {
             self.creations = 1;
@@ -91,7 +94,12 @@ impl Worker {
         Ok(())
     }
 
-    async fn apply_partition(
+    pub(super) fn has_room_for_log(&self) -> bool {
+        let files = self.common.shared.host.files();
+        self.common.shared.settings.log_dirs.iter().any(|folder| files.room(folder) == Room::Enough)
+    }
+
+    pub(super) async fn apply_partition(
         &mut self,
         known: Option<&Controller>,
         (id, topic): (PartitionId, &Topic),
@@ -126,7 +134,11 @@ impl Worker {
         }
         let is_new = has_replica(controller) && self.shard.get(id).is_none();
         if is_new && !self.has_log(id, topic) {
-            if self.creations == 0 {
+            let has_room = self.has_room_for_log();
+            if !has_room && keeping.shares_isr {
+                round.out.push(Output::Event(Event::InTheWay));
+            }
+            if self.creations == 0 || !has_room {
                 self.uncreated.insert(id);
                 return Ok(());
             }
@@ -174,6 +186,7 @@ impl Worker {
             unclean: self.metadata.last_unclean_epoch(id).filter(is_later),
             has_leader: now.leader.is_some(),
             is_assigned: now.replicas.contains(&me),
+            shares_isr: now.isr.contains(&me) && now.isr.len() > 1,
             takes_over: !(removing.is_empty() || removing.contains(&me) || now.isr.contains(&me)),
         }
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog_host::os::{Kept, OsFiles, may_lend};
-use klog_host::{Entry, File, Files, Held, Open};
+use klog_host::{Entry, File, Files, Held, Open, Room};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{Disk, DiskError, DiskOp, MemDisk};
@@ -83,6 +83,11 @@ impl FsDisk {
     /// The file system that holds the directory.
     pub(crate) fn system(&self) -> &Arc<dyn Files> {
         &self.system
+    }
+
+    /// How much may still be written to the directory.
+    pub(crate) fn room(&self) -> Room {
+        self.system.room(&self.root)
     }
 
     /// The sorted names of the subdirectories.

@@ -28,6 +28,8 @@ pub struct Content {
     overwritten: BTreeMap<usize, Vec<u8>>,
     /// When the file was last written.
     pub changed: Nanos,
+    /// The room that the file takes beyond its bytes.
+    pub allocated: u64,
     /// The bits that have flipped, as a mask for each byte position.
     rot: BTreeMap<usize, u8>,
     /// The bytes that are only in the page cache, because their flush failed. The disk has zeros

@@ -412,8 +412,17 @@ impl Cluster {
         }
     }
 
+    /// Whether a folder of this broker has no reserve, because it is new or has used it up.
+    fn lacks_reserve(&self, broker: Place) -> bool {
+        let mut folders = self.state().seat(broker).folders.clone();
+        folders.extend(self.stage.quorum_folder(&folders).parent().map(PathBuf::from));
+        let is_piece = |name: &String| name.starts_with(".klog_reserve");
+        folders.iter().any(|folder| !self.world.disk(broker).names(folder).iter().any(is_piece))
+    }
+
     /// Counts a process's exit. An exit that no injected failure explains becomes a finding.
     fn account_for(&self, broker: Place, incarnation: &Incarnation) {
+        let lacks_reserve = self.lacks_reserve(broker);
         let mut state = self.state();
         let State { counts, findings, notes, .. } = &mut *state;
         let fate = incarnation.machine.life.fate.get();
@@ -422,8 +431,8 @@ impl Cluster {
             (Some(Fate::PowerLoss), _) => (&mut counts.power_losses, "loses power"),
             (Some(Fate::Crash), None) => (&mut counts.kills, "is killed"),
             (_, Some(Ok(()))) => (&mut counts.shutdowns, "has shut down"),
-            (_, Some(Err(why))) if why.contains(NO_SPACE) => {
-                (&mut counts.full_disks, "exits, because its disk is full")
+            (_, Some(Err(why))) if why.contains(NO_SPACE) && lacks_reserve => {
+                (&mut counts.full_disks, "exits, because its disk is full and has no reserve")
             }
             (_, Some(Err(why))) if why.contains(FAILED_FLUSH) => {
                 (&mut counts.failed_flushes, "exits, because a flush has failed")

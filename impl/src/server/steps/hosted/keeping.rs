@@ -26,6 +26,8 @@ pub struct Keeping {
     pub is_assigned: bool,
     /// Whether a reassignment may remove another replica as soon as this one is in sync.
     pub takes_over: bool,
+    /// Whether this replica and some other are in the ISR.
+    pub shares_isr: bool,
 }
 
 impl Keeping {

@@ -66,25 +66,22 @@ impl<D: Disk> Hosted<D> {
         let part = Fetched { hw, log_start, diverging, ..error.into() };
         let Some(ReadRange { from, upto }) = read else { return part };
         let (bytes, is_first) = (room.0.min(fetch.max_bytes as usize) as u64, room.1);
-        let extent = self.log().extent(from, upto, bytes, is_first).and_then(|extent| {
-            if fetch.replica_id.is_some() || !self.retention.times.is_thinned(from..extent.next) {
-                return Ok(extent);
-            }
-            // Skip empty batches. Several clients get stuck on a response that has only those.
-            self.log().extent(self.log().next_records(from, upto)?, upto, bytes, is_first)
-        });
-        let read = extent.and_then(|extent| {
-            let is_full = extent.next < upto;
-            let records = self.read(request, (from, extent), fetch.replica_id.is_some(), round)?;
-            let is_oversized = records.len() as u64 > bytes;
-            Ok(Fetched { records, is_full, is_oversized, ..part })
-        });
-        self.check_read(read).unwrap_or_else(|| {
-            // Only a follower is told about corruption. A consumer gets a storage error, which is
-            // retriable, so it keeps trying until another replica becomes the leader.
-            let is_told = fetch.replica_id.is_some() && self.partition.failure.is_none();
-            if is_told { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }.into()
-        })
+        let is_followers = fetch.replica_id.is_some();
+        let mut read = self.read_range((request, is_followers), range, (bytes, is_first), round);
+        if let (Err(error @ LogError::Corrupt { .. }), true) = (&read, self.keeping.is_some()) {
+            // The batches before the damage are still served, one at a time.
+            self.note_damage(error);
+            read = self.read_range((request, is_followers), range, (0, is_first), round);
+        }
+        let Some((records, is_full)) = self.check_read(read) else {
+            // A storage error is retriable, so a consumer keeps trying until another replica leads.
+            let fails_over = self.keeping.is_some_and(|keeping| keeping.shares_isr);
+            let is_told = (is_followers || !fails_over) && self.partition.failure.is_none();
+            return if is_told { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
+                .into();
+        };
+        let is_oversized = records.len() as u64 > bytes;
+        Fetched { records, is_full, is_oversized, ..part }
     }
 
     /// Reads an extent. Records for a follower are copied now, because they may be truncated before

@@ -50,6 +50,7 @@ fn drops_and_then(
         has_leader: true,
         is_assigned: response.is_some(),
         takes_over: false,
+        shares_isr: false,
     });
     let mut image = Controller::new(vec![LEADER, me], 1, Elr::On).image();
     (image.partition.leader_epoch, image.partition.isr) = (Epoch(1), [LEADER].into());
@@ -154,7 +155,12 @@ fn a_replica_flushes_while_another_may_be_removed_for_it() {
     assert!(!hosted.must_flush(0));
     hosted.expect_removal(0);
     assert_eq!([0, 9999, 10_000].map(|ms| hosted.must_flush(ms)), [true, true, false]);
-    hosted.keeping =
-        Some(Keeping { unclean: None, has_leader: true, is_assigned: true, takes_over: true });
+    hosted.keeping = Some(Keeping {
+        unclean: None,
+        has_leader: true,
+        is_assigned: true,
+        takes_over: true,
+        shares_isr: false,
+    });
     assert!(hosted.must_flush(10_000));
 }

@@ -90,8 +90,8 @@ impl<D: Disk> Hosted<D> {
         self.summarize_if_due(bytes.len() as u64);
     }
 
-    fn roll_if_due(&mut self, wall_ms: i64) {
-        if self.retention.must_roll(&self.partition.log, self.config, wall_ms) {
+    pub(super) fn roll_if_due(&mut self, wall_ms: i64) {
+        if self.retention.must_roll(&self.partition.log, self.config, wall_ms) && self.has_room() {
             let rolled = self.partition.log.roll_now();
             self.check(rolled);
         }

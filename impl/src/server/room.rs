@@ -1,0 +1,135 @@
+//! Watches over full disks: reports them, steps back for the other replicas, and resumes writes.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use klog_host::{Files, Host, Listener, Socket, Task};
+use serde_json::json;
+
+use super::error::ServerError;
+use super::metadata::Command;
+use super::settings::Settings;
+use super::shared::Shared;
+use crate::storage::reserve::Reserves;
+use crate::types::BrokerEpoch;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The least time between two steps back. If every disk is full, they only move the leaders around.
+const STEP_BACK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Returns the reserves of a broker's folders, and hosts whose writes draw on them.
+pub fn with_reserves(
+    settings: &Settings,
+    hosts: [Arc<dyn Host>; 2],
+) -> (Arc<Reserves>, [Arc<dyn Host>; 2]) {
+    let of_quorum = settings.quorum_dir.parent().map(PathBuf::from);
+    let folders = settings.log_dirs.iter().cloned().chain(of_quorum);
+    let reserves = Reserves::new(hosts[0].files(), folders);
+    let hosts = hosts.map(|host| {
+        Arc::new(WithFiles { files: reserves.protect(host.files()), host }) as Arc<dyn Host>
+    });
+    (reserves, hosts)
+}
+
+pub async fn watch(
+    shared: Arc<Shared>,
+    reserves: Arc<Reserves>,
+    epoch: BrokerEpoch,
+) -> Result<(), ServerError> {
+    let (mut told, mut may_step_back_at) = (BTreeSet::new(), Duration::ZERO);
+    while shared.runs_after(CHECK_INTERVAL).await {
+        tell(&shared, &reserves, &mut told);
+        if !told.is_empty() {
+            reserves.refill();
+        }
+        // A fenced broker leaves every ISR and hands over its partitions. It is unfenced at once,
+        // and joins each ISR again when it has caught up.
+        if shared.host.now() >= may_step_back_at
+            && shared.is_in_the_way.swap(false, Ordering::SeqCst)
+        {
+            let broker = shared.settings.node_id;
+            shared.propose(&Command::Fence { broker, epoch }).await.ok();
+            shared.is_in_the_way.store(false, Ordering::SeqCst);
+            may_step_back_at = shared.host.now() + STEP_BACK_INTERVAL;
+        }
+    }
+    Ok(())
+}
+
+/// Logs each folder that has become full, or has room again.
+fn tell(shared: &Shared, reserves: &Reserves, told: &mut BTreeSet<String>) {
+    let full: BTreeSet<_> = reserves.full().iter().map(|path| path.display().to_string()).collect();
+    for path in full.difference(told) {
+        let message = format!(
+            "the disk of {path} is full, so this broker appends no records there; delete a topic \
+             or records, shorten the retention, or enlarge the disk"
+        );
+        shared.warn("disk-full", json!({"path": path}), &message);
+    }
+    for path in told.difference(&full) {
+        shared.info("disk-has-room", json!({"path": path}), &format!("{path} has room again"));
+    }
+    shared.metrics.full_folders.set(full.len() as i64);
+    *told = full;
+}
+
+/// A host with another file system.
+struct WithFiles {
+    host: Arc<dyn Host>,
+    files: Arc<dyn Files>,
+}
+
+impl Host for WithFiles {
+    fn files(&self) -> Arc<dyn Files> {
+        self.files.clone()
+    }
+
+    fn now(&self) -> Duration {
+        self.host.now()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.host.wall_ms()
+    }
+
+    fn sleep_until(&self, at: Duration) -> Task {
+        self.host.sleep_until(at)
+    }
+
+    fn spawn(&self, name: &'static str, task: Task) -> io::Result<()> {
+        self.host.spawn(name, task)
+    }
+
+    fn spawn_blocking(&self, name: &'static str, task: Task) -> io::Result<()> {
+        self.host.spawn_blocking(name, task)
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> io::Result<()> {
+        self.host.random(bytes)
+    }
+
+    fn listen(&self, address: &str) -> io::Result<Arc<dyn Listener>> {
+        self.host.listen(address)
+    }
+
+    fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>> {
+        self.host.connect(address)
+    }
+
+    fn file_limit(&self) -> usize {
+        self.host.file_limit()
+    }
+
+    fn settle(&self) -> Task {
+        self.host.settle()
+    }
+
+    fn say(&self, line: &str) {
+        self.host.say(line);
+    }
+}

@@ -1,0 +1,53 @@
+//! What a replica does on a full disk: it takes no more records, but goes on with everything else.
+
+use klog_host::Room;
+
+use super::Hosted;
+use crate::server::steps::fetcher::Answer;
+use crate::server::steps::parts::{Event, OFFSETS_TOPIC, Output, Round};
+use crate::storage::disk::{Disk, FsDisk};
+use crate::types::Offset;
+
+impl<D: Disk> Hosted<D> {
+    /// Whether records may be appended. Those of consumer groups may draw on the reserve, because
+    /// consumers need them to keep reading.
+    pub(super) fn has_room(&self) -> bool {
+        let needed = if self.name.0 == OFFSETS_TOPIC { Room::Reserve } else { Room::Enough };
+        self.log().disk().directory().is_none_or(|directory| directory.room() >= needed)
+    }
+
+    /// Tells the broker if other replicas could commit records without this one.
+    pub(super) fn note_lack_of_room(&self, round: &mut Round<'_>) {
+        if self.keeping.is_some_and(|keeping| keeping.shares_isr) {
+            round.out.push(Output::Event(Event::InTheWay));
+        }
+    }
+
+    /// Takes from a fetch response what the disk has no room for. The log start stays in it, so
+    /// that the leader's retention frees this disk too. Returns whether anything was taken.
+    pub(super) fn fit_to_disk(&self, answer: &mut Answer, round: &mut Round<'_>) -> bool {
+        let Some(response) = &mut answer.response else { return false };
+        if response.diverging.is_some_and(|(_, end)| !self.has_room_to_copy_from(end)) {
+            answer.response = None;
+        } else if !response.batches.is_empty() && !self.has_room() {
+            (response.batches, answer.spans, answer.records) = (Vec::new(), Vec::new(), 0..0);
+        } else {
+            return false;
+        }
+        self.note_lack_of_room(round);
+        true
+    }
+
+    /// Whether the records that a truncation would remove can be copied first.
+    fn has_room_to_copy_from(&self, from: Offset) -> bool {
+        let log = self.log();
+        let space = |directory: &FsDisk| directory.system().space(directory.root()).ok();
+        let Some([_, usable]) = log.disk().directory().and_then(space) else { return true };
+        let kept =
+            log.bytes_below(from).unwrap_or_default().iter().map(|(_, bytes)| bytes).sum::<u64>();
+        usable >= log.bytes() - kept + COPY_OVERHEAD
+    }
+}
+
+/// A copy also has a directory and some small files.
+const COPY_OVERHEAD: u64 = 32 << 10;

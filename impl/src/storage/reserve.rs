@@ -1,0 +1,259 @@
+//! Keeps a broker running on a full disk.
+//!
+//! Each data folder has some files that only take up space. A write that finds the disk full
+//! deletes one of them and continues, so no write is left half done. The folder then counts as full,
+//! and the broker appends no more records there until it has been able to create that file again.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use klog_host::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
+
+use super::log::SUMMARY_FILE;
+
+/// The number of files in a reserve. There are several, so that they also hold inodes, and so that
+/// another program cannot take the whole reserve at once.
+const PIECES: u32 = 16;
+
+/// The size of each file, unless the reserve would then take more than a sixteenth of the disk.
+const PIECE_BYTES: u64 = 2 << 20;
+
+/// The reserves of a broker's folders.
+#[derive(Debug)]
+pub struct Reserves {
+    files: Arc<dyn Files>,
+    folders: Vec<Reserve>,
+}
+
+#[derive(Debug)]
+struct Reserve {
+    folder: PathBuf,
+    /// The number of pieces that are missing.
+    used: AtomicU32,
+}
+
+impl Reserve {
+    fn piece(&self, number: u32) -> PathBuf {
+        self.folder.join(format!(".klog_reserve{number:02}"))
+    }
+}
+
+impl Reserves {
+    pub fn new(files: Arc<dyn Files>, folders: impl IntoIterator<Item = PathBuf>) -> Arc<Self> {
+        let mut folders: Vec<_> = folders.into_iter().collect();
+        // A folder may lie within another, so the longer path must match first.
+        folders.sort_by(|one, other| other.cmp(one));
+        folders.dedup();
+        let reserve = |folder| Reserve { folder, used: AtomicU32::new(0) };
+        Arc::new(Self { files, folders: folders.into_iter().map(reserve).collect() })
+    }
+
+    /// Returns `files`, but with writes that draw on the reserves.
+    pub fn protect(self: &Arc<Self>, files: Arc<dyn Files>) -> Arc<dyn Files> {
+        Arc::new(Protected { inner: files, reserves: self.clone() })
+    }
+
+    /// Returns the folders that count as full.
+    pub fn full(&self) -> Vec<&Path> {
+        let full = self.folders.iter().filter(|reserve| reserve.used.load(Ordering::SeqCst) > 0);
+        full.map(|reserve| reserve.folder.as_path()).collect()
+    }
+
+    /// Creates the missing pieces of each folder that has room for them, and some room to spare.
+    pub fn refill(&self) {
+        for reserve in &self.folders {
+            let used = reserve.used.load(Ordering::SeqCst);
+            let missing = self.refill_one(reserve);
+            // A write may have used another piece meanwhile. The next refill then counts again.
+            reserve.used.compare_exchange(used, missing, Ordering::SeqCst, Ordering::SeqCst).ok();
+        }
+    }
+
+    /// Returns the number of pieces that are still missing.
+    fn refill_one(&self, reserve: &Reserve) -> u32 {
+        let Ok([total, usable]) = self.files.space(&reserve.folder) else { return 0 };
+        let bytes = PIECE_BYTES.min(total / u64::from(16 * PIECES));
+        let is_missing =
+            |path: &PathBuf| !matches!(self.files.entry(path), Ok(Some(Entry::File(1..))));
+        let mut missing: Vec<_> =
+            (0..PIECES).map(|number| reserve.piece(number)).filter(is_missing).collect();
+        if usable >= (missing.len() as u64 + 2) * bytes {
+            missing.retain(|path| self.create_piece(path, bytes).is_err());
+        }
+        missing.len() as u32
+    }
+
+    fn create_piece(&self, path: &Path, bytes: u64) -> io::Result<()> {
+        let how = if self.files.exists(path) { Open::Append } else { Open::Create };
+        self.files.open(path, how)?.allocate(bytes)
+    }
+
+    fn of(&self, path: &Path) -> Option<&Reserve> {
+        self.folders.iter().find(|reserve| path.starts_with(&reserve.folder))
+    }
+
+    /// Repeats a write to `path` for as long as it finds the disk full and a piece can be deleted.
+    fn retry<T>(&self, path: &Path, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match write() {
+                Err(error) if is_full(&error) && !can_wait(path) && self.release(path) => {}
+                done => return done,
+            }
+        }
+    }
+
+    fn release(&self, path: &Path) -> bool {
+        let Some(reserve) = self.of(path) else { return false };
+        reserve.used.fetch_add(1, Ordering::SeqCst);
+        (0..PIECES).any(|number| self.files.remove(&reserve.piece(number)).is_ok())
+    }
+}
+
+/// Whether an error says that a disk or a quota has no room.
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Whether a file is a cache or a copy, which must not use up the reserve.
+fn can_wait(path: &Path) -> bool {
+    let is_scratch = |path: &Path| path.to_string_lossy().ends_with("-delete");
+    let is_cleaned = path.extension().is_some_and(|extension| extension == "cleaned");
+    is_cleaned || path.ends_with(SUMMARY_FILE) || path.parent().is_some_and(is_scratch)
+}
+
+#[derive(Debug)]
+struct Protected {
+    inner: Arc<dyn Files>,
+    reserves: Arc<Reserves>,
+}
+
+impl Files for Protected {
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
+        let inner = self.reserves.retry(path, || self.inner.open(path, how))?;
+        if how == Open::Read {
+            return Ok(inner);
+        }
+        Ok(Arc::new(ProtectedFile { inner, path: path.into(), reserves: self.reserves.clone() }))
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        self.reserves.retry(path, || self.inner.create_directory(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.reserves.retry(to, || self.inner.rename(from, to))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Held> {
+        self.reserves.retry(path, || self.inner.lock(path))
+    }
+
+    fn room(&self, directory: &Path) -> Room {
+        let used = |reserve: &Reserve| reserve.used.load(Ordering::Relaxed);
+        if self.reserves.folders.iter().all(|reserve| used(reserve) == 0) {
+            return Room::Enough;
+        }
+        match self.reserves.of(directory).map_or(0, used) {
+            0 => Room::Enough,
+            used if used < PIECES / 2 => Room::Reserve,
+            _ => Room::None,
+        }
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
+        self.inner.entry(path)
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>> {
+        self.inner.list(directory)
+    }
+
+    fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
+        self.inner.canonical(path)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.inner.remove(path)
+    }
+
+    fn remove_directory(&self, path: &Path) -> io::Result<()> {
+        self.inner.remove_directory(path)
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        self.inner.sync_directory(path)
+    }
+
+    fn flush(&self, path: &Path) -> io::Result<()> {
+        self.inner.flush(path)
+    }
+
+    fn flush_all(&self, directory: &Path) -> io::Result<()> {
+        self.inner.flush_all(directory)
+    }
+
+    fn evict(&self, path: &Path) -> io::Result<()> {
+        self.inner.evict(path)
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        self.inner.stamp(path)
+    }
+
+    fn time(&self) -> Duration {
+        self.inner.time()
+    }
+
+    fn boot(&self) -> Option<Boot> {
+        self.inner.boot()
+    }
+
+    fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
+        self.inner.space(directory)
+    }
+}
+
+#[derive(Debug)]
+struct ProtectedFile {
+    inner: Arc<dyn File>,
+    path: PathBuf,
+    reserves: Arc<Reserves>,
+}
+
+impl File for ProtectedFile {
+    fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.reserves.retry(&self.path, || self.inner.append_some(bytes))
+    }
+
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.reserves.retry(&self.path, || self.inner.write_at(bytes, position))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.inner.len()
+    }
+
+    fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
+        self.inner.read_at(bytes, position)
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.inner.truncate(length)
+    }
+
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.inner.allocate(length)
+    }
+
+    /// A failed flush is never repeated, because a second one can succeed without writing anything.
+    fn sync(&self) -> io::Result<()> {
+        self.inner.sync()
+    }
+
+    fn of_os(&self) -> Option<&std::fs::File> {
+        self.inner.of_os()
+    }
+}

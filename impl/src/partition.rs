@@ -146,7 +146,7 @@ impl<D: Disk> Partition<D> {
             ReplicaEffect::Flush => _ = self.log.flush()?,
             ReplicaEffect::StoreEpochs { ref entries, when: _ } => {
                 let start = |&(epoch, start)| EpochStart { epoch, start };
-                self.log.store_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
+                self.log.set_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
             }
             ReplicaEffect::SendFetch { .. }
             | ReplicaEffect::SendAlterPartition { .. }

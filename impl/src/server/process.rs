@@ -236,26 +236,6 @@ fn revoke_after(failure: &ServerError, acknowledged: &Acknowledged) {
     }
 }
 
-/// Returns the replicas that may have lost acknowledged records, and logs the reasons.
-fn not_intact(shared: &Shared, intact: &Intact) -> BTreeSet<PartitionId> {
-    for (why, logs) in &intact.doubted {
-        let ((topic, index), more) = (&logs[0], logs.len() - 1);
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let message = format!("{topic}-{index}{more} may lack acknowledged records: {why}");
-        shared.warn("not-intact", json!({"partitions": logs.len()}), &message);
-    }
-    let (metadata, mut all) = (shared.metadata(), BTreeSet::new());
-    for topic in metadata.topics().filter(|_| intact.epoch.is_some()) {
-        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
-            let is_ours = controller.partition().replicas.contains(&shared.settings.node_id);
-            if is_ours && !intact.has(&(topic.name.to_string(), id.1)) {
-                all.insert(id);
-            }
-        }
-    }
-    all
-}
-
 /// Stops the shards. Returns whether the quorum confirmed the shutdown, and the hosted partitions.
 ///
 /// An earlier `Unfence` may be committed after the `ShutDown`. `ShutDown` is therefore proposed

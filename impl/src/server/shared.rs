@@ -29,6 +29,7 @@ use super::voter::{self, Published};
 use crate::groups;
 use crate::replica::io::AlterPartitionResponse;
 use crate::storage::disk::FsDisk;
+use crate::storage::log::Closing;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
 use crate::witness::{PartitionId, Witness};
 
@@ -52,6 +53,13 @@ pub enum Mail {
     /// The partitions that are offline on this broker and whose leaders have responded to a probe,
     /// each with its leader epoch.
     Serving(BTreeMap<PartitionId, Epoch>),
+    /// A damaged log has been repaired, and is ready to be opened.
+    Repaired {
+        id: PartitionId,
+        has_lost_front: bool,
+    },
+    /// These closed segments are flushed.
+    Closed(Vec<(PartitionId, Closing)>),
     Report(oneshot::Sender<Vec<Report>>),
     /// Stops the shard, which replies with its partitions and rejects later requests.
     /// `has_resigned` means that the quorum has confirmed the shutdown. If the broker is active

@@ -6,7 +6,7 @@
 //! | `strays.rs` | sets aside the logs of unknown topics |
 //! | `damage.rs` | replaces damaged logs |
 //! | `offline.rs` | checks that a leader is alive before a log is dropped |
-//! | `chores.rs` | runs the cleaner and the checkpoints in the background |
+//! | `chores.rs` | runs the cleaner, checkpoints and the flushes after rolls in the background |
 //! | `tombstones.rs` | asks the other replicas before a tombstone is removed |
 
 mod chores;
@@ -105,6 +105,11 @@ pub struct Worker {
     calls: u64,
     callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
     cleaner: Option<Cleaner>,
+    /// The logs whose closed segments need a flush, and whether a task is flushing some.
+    unclosed: BTreeSet<PartitionId>,
+    is_closing: bool,
+    /// The logs that were removed during that task, whose successors it has not flushed.
+    replaced: BTreeSet<PartitionId>,
     is_inquiring: bool,
     offline: offline::Offline,
     /// The replicas that have no log yet. `creations` is how many logs this round may still create.
@@ -147,6 +152,9 @@ impl Worker {
             calls: 0,
             callers: BTreeMap::new(),
             cleaner: None,
+            unclosed: BTreeSet::new(),
+            is_closing: false,
+            replaced: BTreeSet::new(),
             is_inquiring: false,
             offline: offline::Offline::default(),
             uncreated: BTreeSet::new(),
@@ -268,6 +276,8 @@ impl Worker {
                 }
             }
             Mail::Serving(leaders) => self.heal(leaders, round).await?,
+            Mail::Repaired { id, has_lost_front } => self.reopen(id, has_lost_front, round).await?,
+            Mail::Closed(closings) => self.end_closing(&closings),
             Mail::Report(reply) => {
                 drop(reply.send(self.shard.all().map(|it| it.report()).collect()));
             }
@@ -329,6 +339,9 @@ impl Worker {
                 .for_each(Hosted::summarize);
             return Err(failure);
         }
+        // A background flush may have consumed the error that this round's flush should have got.
+        shared.failure().map_or(Ok(()), Err)?;
+        self.note_rolls(&touched);
         self.heed_damage(&touched);
         self.send_checks(&touched);
         self.note_acknowledged(&touched)?;

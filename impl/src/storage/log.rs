@@ -6,7 +6,8 @@
 //!
 //! This file has append, flush, read and truncate. Startup finds the segments (`files.rs`), reads
 //! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs`,
-//! [`checkpoint`] and `snapshot.rs`. Compaction is in `cleaner.rs`.
+//! [`checkpoint`] and `snapshot.rs`. Rolls are in `roll.rs`, and compaction in `cleaner.rs`.
+//! `salvage.rs` reads a log that is too damaged to open.
 
 pub mod batch;
 mod check;
@@ -15,6 +16,8 @@ pub(crate) mod cleaner;
 mod copy;
 mod files;
 mod recovery;
+mod roll;
+pub(crate) mod salvage;
 mod segment;
 pub(crate) mod snapshot;
 mod summary;
@@ -26,6 +29,7 @@ pub use crate::compat::log::*;
 pub use checkpoint::{Checkpoints, EpochStart, Intent};
 pub(crate) use files::aborted;
 pub use recovery::{Recovery, TornTail};
+pub(crate) use roll::Closing;
 pub(crate) use segment::split_name;
 pub use segment::{Batches, StoredBatch};
 pub(crate) use summary::SUMMARY_FILE;
@@ -37,6 +41,7 @@ use std::sync::Arc;
 use crate::storage::disk::{Disk, DiskError, EntryChange, MemDisk, Survival};
 use crate::types::{Epoch, Offset};
 use batch::{BatchError, BatchHeader, Record};
+use roll::Rolled;
 use segment::{ENTRY_BYTES, Segment, SegmentReader};
 
 /// The log of one partition.
@@ -55,8 +60,12 @@ pub struct Log<D> {
     /// offset that it will make durable.
     flushes: Vec<(u64, Offset)>,
     flush_count: u64,
-    /// The content of the epoch checkpoint file.
+    rolls_without_flushes: bool,
+    /// The closed segments that may be incomplete after a power loss, oldest first.
+    rolled: Vec<Rolled>,
     epochs: Vec<EpochStart>,
+    /// Whether `epochs` differs from the epoch checkpoint file, in entries that have no records.
+    has_unstored_epochs: bool,
     /// Upper bounds on this log's checkpointed offsets. `checkpointed_start` bounds the log start,
     /// and `checkpointed_end` bounds the recovery point and high watermark. Before the log moves
     /// below a bound, it writes a marker file that overrides the checkpoint.
@@ -268,7 +277,10 @@ impl<D: Disk> Log<D> {
             flushed: self.flushed,
             flushes: self.flushes.clone(),
             flush_count: self.flush_count,
+            rolls_without_flushes: self.rolls_without_flushes,
+            rolled: self.rolled.clone(),
             epochs: self.epochs.clone(),
+            has_unstored_epochs: self.has_unstored_epochs,
             checkpointed_start: self.checkpointed_start,
             checkpointed_end: self.checkpointed_end,
             companions: self.companions.clone(),
@@ -415,11 +427,24 @@ impl<D: Disk> Log<D> {
             epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start < b.start),
             "epochs and their starts grow: {epochs:?}"
         );
-        if epochs != self.epochs {
+        if epochs != self.epochs || self.has_unstored_epochs {
             let written = checkpoint::write_epochs(&mut self.disk, epochs);
             self.fence_on_error(written)?;
-            self.epochs = epochs.to_vec();
+            (self.epochs, self.has_unstored_epochs) = (epochs.to_vec(), false);
         }
+        Ok(())
+    }
+
+    /// Like [`Self::store_epochs`], but an epoch without records is stored only before its first
+    /// record. Recovery would drop its entry anyway, so a change of leader needs no flush.
+    pub(crate) fn set_epochs(&mut self, epochs: &[EpochStart]) -> Result<(), LogError> {
+        self.check_writable()?;
+        let with_records = |all: &[EpochStart]| all.partition_point(|entry| entry.start < self.leo);
+        if epochs[..with_records(epochs)] != self.epochs[..with_records(&self.epochs)] {
+            return self.store_epochs(epochs);
+        }
+        self.has_unstored_epochs |= epochs != self.epochs;
+        self.epochs = epochs.to_vec();
         Ok(())
     }
 
@@ -442,7 +467,8 @@ impl<D: Disk> Log<D> {
     /// epoch that is already stored is skipped, because assigning it again could remove the entries
     /// of later epochs.
     fn assign_epochs_of(&mut self, batches: &[PendingBatch]) -> Result<(), LogError> {
-        if batches.iter().all(|batch| covers(&self.epochs, batch.shape)) {
+        let is_covered = batches.iter().all(|batch| covers(&self.epochs, batch.shape));
+        if batches.is_empty() || is_covered && !self.has_unstored_epochs {
             return Ok(());
         }
         let mut epochs = self.epochs.clone();
@@ -507,32 +533,6 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Starts a new segment at `base`, the new LEO. The previous segment is flushed first, so only
-    /// the last segment can have a torn tail. The directory is synced before anything is written to
-    /// the new segment (bug B76).
-    fn roll(&mut self, base: Offset) -> Result<(), LogError> {
-        if base > self.leo {
-            self.disk.replace(checkpoint::COMPACTED_FILE, &[])?;
-        }
-        let Self { disk, segments, .. } = self;
-        let full = segments.last().expect("a log has a segment");
-        disk.sync_file(&full.log_name)?;
-        disk.sync_file(&full.index_name)?;
-        self.flushed = self.leo;
-        let segment = Segment::create(&mut self.disk, base)?;
-        self.disk.sync_dir()?;
-        self.segments.push(segment);
-        (self.leo, self.flushed) = (base, base);
-        Ok(())
-    }
-
-    /// Rolls the active segment, unless it is empty.
-    pub(crate) fn roll_now(&mut self) -> Result<(), LogError> {
-        self.check_writable()?;
-        let rolled = if self.active().bytes > 0 { self.roll(self.leo) } else { Ok(()) };
-        self.fence_on_error(rolled)
-    }
-
     /// Whether appending `bytes` bytes would start a new segment.
     pub(crate) fn would_roll(&self, bytes: u64) -> bool {
         self.active().bytes + bytes > self.config.segment_bytes.into()
@@ -549,7 +549,7 @@ impl<D: Disk> Log<D> {
         self.check_writable()?;
         if self.flushed < self.leo {
             let name = self.active().log_name.clone();
-            let synced = self.disk.sync_file(&name).map_err(LogError::from);
+            let synced = self.flush_rolled().and_then(|()| Ok(self.disk.sync_file(&name)?));
             self.fence_on_error(synced)?;
             self.flushed = self.leo;
         }
@@ -568,6 +568,8 @@ impl<D: Disk> Log<D> {
     /// The caller syncs the returned file, and then calls [`finish_flush`](Self::finish_flush).
     pub fn start_flush(&mut self) -> Result<Flush, LogError> {
         self.check_writable()?;
+        let flushed = self.flush_rolled();
+        self.fence_on_error(flushed)?;
         self.flush_count += 1;
         self.flushes.push((self.flush_count, self.leo));
         Ok(Flush { file: self.active().log_name.clone(), number: self.flush_count })
@@ -925,7 +927,10 @@ impl<D: Disk> Log<D> {
         for name in self.companions.extract_if(.., is_below) {
             self.disk.remove(&name)?;
         }
-        self.segments.drain(..first).try_for_each(|segment| segment.remove(&mut self.disk))
+        self.segments.drain(..first).try_for_each(|segment| segment.remove(&mut self.disk))?;
+        // Keep the last marker, which also stands for the unflushed name of the active segment.
+        let removed = self.rolled.partition_point(|rolled| rolled.base < base);
+        self.unmark(removed.min(self.rolled.len().saturating_sub(1)))
     }
 
     /// Removes everything at or after `offset` and returns the new LEO (rule T6). A batch that
@@ -979,6 +984,7 @@ impl<D: Disk> Log<D> {
     /// Replaces the segments with one empty segment.
     fn restart(&mut self, start_at: Offset) -> Result<(), LogError> {
         checkpoint::write_intent(&mut self.disk, Intent::StartAt(start_at))?;
+        self.unmark(self.rolled.len())?;
         self.note_truncation(start_at)?;
         self.note_restart(start_at)?;
         for name in std::mem::take(&mut self.companions) {
@@ -1000,6 +1006,7 @@ impl<D: Disk> Log<D> {
         if offset >= self.leo {
             return Ok(());
         }
+        self.close_now()?;
         let keep = self.segment_of(offset);
         let (position, next_base) = self.boundary(keep, offset)?;
         let leo = next_base.min(offset);
@@ -1018,7 +1025,7 @@ impl<D: Disk> Log<D> {
         disk.truncate(&segment.index_name, (entries * ENTRY_BYTES) as u64)?;
         segment.index.truncate(entries);
         segment.bytes = position;
-        // Earlier segments were flushed when they were rolled; this one was flushed just now.
+        // Earlier segments were flushed when they were closed; this one was flushed just now.
         (self.leo, self.flushed) = (leo, leo);
         self.clamp_background_flush();
         self.truncate_companions()?;
@@ -1193,6 +1200,11 @@ pub fn holds_records(name: &str) -> bool {
     is_segment(name.strip_suffix(files::SWAP).unwrap_or(name))
 }
 
+/// Whether a file of this name is a producer snapshot at or below `offset`.
+pub(crate) fn is_snapshot_up_to(name: &str, offset: Offset) -> bool {
+    split_name(name).is_some_and(|(at, suffix)| suffix == files::SNAPSHOT && at <= offset)
+}
+
 /// Whether a file of this name is a segment of a log.
 pub fn is_segment(name: &str) -> bool {
     segment::base_of_log(name).is_some()
@@ -1211,7 +1223,11 @@ pub fn is_own_file(name: &str) -> bool {
         compacted,
         SUMMARY_FILE,
     ];
-    is_segment(name) || segment::base_of_index(name).is_some() || others.contains(&name)
+    let is_marker = split_name(name).is_some_and(|(_, suffix)| suffix == files::UNFLUSHED);
+    is_segment(name)
+        || segment::base_of_index(name).is_some()
+        || is_marker
+        || others.contains(&name)
 }
 
 /// Whether the epoch entry that covers the batch's base offset has the batch's epoch.

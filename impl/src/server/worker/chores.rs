@@ -1,4 +1,5 @@
-//! Runs log cleaning and checkpoints in separate tasks, because they take too long for a round.
+//! Runs log cleaning, checkpoints and the flushes of closed segments in separate tasks, because they
+//! take too long for a round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +13,7 @@ use crate::server::shared::Mail;
 use crate::server::steps::hosted::Hosted;
 use crate::server::steps::parts::Round;
 use crate::server::steps::retention::Successors;
+use crate::storage::log::Closing;
 use crate::witness::PartitionId;
 
 /// A cleaning that is under way. A shard has one at a time.
@@ -56,6 +58,45 @@ impl Worker {
             cleaner.is_cancelled.store(true, Ordering::SeqCst);
             drop(cleaner.done.await);
         }
+    }
+
+    pub(super) fn note_rolls(&mut self, touched: &[PartitionId]) {
+        let has_rolled = |id: &&PartitionId| {
+            self.shard.get(**id).is_some_and(|hosted| hosted.log().needs_closing())
+        };
+        self.unclosed.extend(touched.iter().filter(has_rolled));
+    }
+
+    /// Starts to flush the segments that rolls have closed. The shard gets [`Mail::Closed`] when
+    /// that is done.
+    pub(super) fn close_if_due(&mut self) -> Result<(), ServerError> {
+        if self.is_closing || self.unclosed.is_empty() {
+            return Ok(());
+        }
+        let begin = |id| Some((id, self.shard.get(id)?.log().begin_closing()?));
+        let closings: Vec<_> =
+            std::mem::take(&mut self.unclosed).into_iter().filter_map(begin).collect();
+        let (shared, number) = (self.common.shared.clone(), self.number);
+        self.is_closing = true;
+        self.common.shared.spawn("flusher", async move {
+            for (_, closing) in &closings {
+                closing.flush(&*shared.host.files()).map_err(|error| ServerError::disk(&error))?;
+                shared.host.settle().await;
+            }
+            shared.send(number, Mail::Closed(closings));
+            Ok(())
+        })
+    }
+
+    pub(super) fn end_closing(&mut self, closings: &[(PartitionId, Closing)]) {
+        self.is_closing = false;
+        for (id, closing) in closings.iter().filter(|(id, _)| !self.replaced.contains(id)) {
+            if let Some(hosted) = self.shard.touch(*id) {
+                let finished = hosted.partition.log.finish_closing(closing);
+                hosted.check(finished);
+            }
+        }
+        self.replaced.clear();
     }
 
     /// Writes a checkpoint if one is due (rule D1). This normally happens in the background,

@@ -49,15 +49,11 @@ impl Worker {
         controller: &Controller,
         round: &Round<'_>,
     ) -> Result<bool, ServerError> {
-        let (shared, it) = (&self.common.shared, controller.partition());
-        let (name, me) = ((topic.name.to_string(), id.1), shared.settings.node_id);
+        let (shared, name) = (&self.common.shared, (topic.name.to_string(), id.1));
         let mut storage = lock(&self.common.storage);
         let Some(damaged) = storage.damaged.get(&name).cloned() else { return Ok(false) };
         if damaged.topic_id.is_none_or(|own| own == id.0) {
-            let is_served = self.offline.is_served(id, controller);
-            let is_needed = !is_served || it.isr.contains(&me) || it.elr.contains(&me);
-            if is_needed && it.replicas.contains(&me) {
-                self.offline.ids.insert(id);
+            if controller.partition().replicas.contains(&shared.settings.node_id) {
                 return Ok(true);
             }
             round.witness.iter().for_each(|witness| witness.of(id).damaged());

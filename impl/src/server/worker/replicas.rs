@@ -118,8 +118,10 @@ impl Worker {
             return Ok(());
         }
         let keeping = self.keeping(id, known, controller);
-        let copies_again =
-            topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller);
+        let is_outdated = self.is_outdated(id, controller);
+        let copies_again = topic.config.cleanup != Cleanup::Delete
+            && (is_outdated || controller.reassignment().adding.contains(&me))
+            && has_yet_to_fetch(me, known, controller);
         let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
         if (copies_again || is_removed)
             && self.has_log(id, topic)
@@ -169,6 +171,19 @@ impl Worker {
         Ok(())
     }
 
+    /// Whether the log may have missed tombstones. That is moot once the replica is in the ISR,
+    /// because its log is then the one that counts.
+    fn is_outdated(&self, id: PartitionId, controller: &Controller) -> bool {
+        if !self.common.has_outdated_logs {
+            return false;
+        }
+        let outdated = &mut lock(&self.common.storage).outdated;
+        if controller.partition().isr.contains(&self.common.shared.settings.node_id) {
+            outdated.remove(&id);
+        }
+        outdated.contains(&id)
+    }
+
     fn has_log(&self, id: PartitionId, topic: &Topic) -> bool {
         let name = (topic.name.to_string(), id.1);
         self.shard.get(id).is_some() || lock(&self.common.storage).recovered.contains_key(&name)
@@ -203,6 +218,7 @@ impl Worker {
         let name = &(topic.name.to_string(), id.1);
         self.cancel_cleaning(|it| it == id).await;
         self.slots.remove(&id);
+        self.replaced.extend(self.is_closing.then_some(id));
         let hosted = self.shard.unhost(id, round).map(|it| it.partition);
         if let Some(why) = hosted.as_ref().and_then(|it| it.failure.as_ref()) {
             return Err(ServerError::disk(why));
@@ -243,6 +259,7 @@ impl Worker {
             }
         };
         drop(storage);
+        log.roll_without_flushes();
         let slot = self.common.acknowledged.slot(&name, &log);
         self.slots.insert(id, slot.map_err(|it| ServerError::disk(&it))?);
         let config = replica::Config {
@@ -262,11 +279,10 @@ impl Worker {
 /// replicas have since deleted.
 ///
 /// Discarding the log is safe, because no pending proposal can add this replica to the ISR. Such a
-/// proposal needs a fetch from the replica in the current leader epoch and broker epoch, and the
-/// replica has sent none.
-fn may_have_been_away(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
-    let it = now.partition();
-    now.reassignment().adding.contains(&me)
-        && !(it.isr.contains(&me) || it.elr.contains(&me) || it.leader.is_none())
-        && known.is_none_or(|known| known.partition().leader_epoch != it.leader_epoch)
+/// proposal needs a fetch from the replica in the current leader epoch and broker epoch.
+fn has_yet_to_fetch(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
+    let now = now.partition();
+    now.replicas.contains(&me)
+        && !(now.isr.contains(&me) || now.elr.contains(&me) || now.leader.is_none())
+        && known.is_none_or(|known| known.partition().leader_epoch != now.leader_epoch)
 }

@@ -288,11 +288,11 @@ impl Successor {
 }
 
 impl<D: Disk> Log<D> {
-    /// Selects the closed segments that end at or below `upto`, which must be committed. Closed
-    /// segments are flushed, so a power loss cannot lose a key's new value after its old value was
+    /// Selects the closed segments that end at or below `upto`, which must be committed. Only
+    /// flushed segments count, so a power loss cannot lose a key's new value after its old value was
     /// removed.
     pub(crate) fn plan_cleaning(&self, clean: Offset, upto: Offset) -> Option<Cleaning> {
-        let count = self.segment_of(upto);
+        let count = self.segment_of(upto.min(self.closed_end()));
         let (segments, end) = (self.segments[..count].to_vec(), self.segments[count].base);
         let dirty = clean.max(self.start).min(end)..end;
         let bytes = |from: usize| segments[from..].iter().map(|it| it.bytes).sum();

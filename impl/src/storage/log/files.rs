@@ -14,6 +14,8 @@ use crate::types::Offset;
 pub(super) const SWAP: &str = ".swap";
 pub(super) const CLEANED: &str = ".cleaned";
 const DELETED: &str = ".deleted";
+/// Marks a closed segment that a power loss may have left incomplete.
+pub(super) const UNFLUSHED: &str = ".unflushed";
 
 /// The suffixes of the other files that Kafka keeps next to a segment. Of these, klog writes only
 /// snapshots.
@@ -36,6 +38,8 @@ pub(super) struct Files {
     /// The base offset and size of each index whose log file is missing. Segments that Kafka was
     /// deleting are left out.
     pub orphans: Vec<(Offset, u64)>,
+    /// The base offsets that have an [`UNFLUSHED`] marker.
+    pub unflushed: Vec<Offset>,
 }
 
 impl Files {
@@ -54,6 +58,7 @@ impl Files {
         let obsolete = undone.into_iter().chain(with(CLEANED)).chain(with(DELETED)).map(|it| it.0);
         let temporary = names.iter().filter(|name| name.ends_with(TMP_SUFFIX)).cloned();
         let mut files = Self { obsolete: obsolete.chain(temporary).collect(), ..Self::default() };
+        files.unflushed = with(UNFLUSHED).map(|(_, base)| base).collect();
         let replaced = files.take_swaps(disk, swaps)?;
         let is_truncated = |base: Offset| match intent {
             Some(Intent::To(offset)) => base > offset,

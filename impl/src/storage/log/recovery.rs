@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 
 use super::checkpoint::{self, Checkpoints, EpochStart, Intent};
 use super::files::SWAP;
+use super::roll::Rolled;
 use super::segment::{Segment, StoredBatch};
 use super::survey::Survey;
 use super::{Health, Log, LogConfig, LogError};
@@ -79,16 +80,21 @@ impl<D: Disk> Log<D> {
         let segments = repair(&mut disk, &mut survey, &mut recovery)?;
         let (start, leo, known) = (survey.start, survey.leo, survey.checkpoints);
         let last = segments.last().expect("a log has a segment").base;
+        let marked = std::mem::take(&mut survey.files.unflushed);
+        let unflushed = marked.first().map_or(last, |base| last.min(*base)).max(segments[0].base);
         let mut log = Self {
             disk,
             config,
             segments,
             start,
             leo,
-            flushed: if is_cut { leo } else { last.max(known.recovery_point.min(leo)) },
+            flushed: unflushed.max(known.recovery_point.min(leo)),
             flushes: Vec::new(),
             flush_count: 0,
+            rolls_without_flushes: false,
+            rolled: marked.into_iter().map(|base| Rolled { base, number: 0 }).collect(),
             epochs: survey.epochs.clone(),
+            has_unstored_epochs: false,
             checkpointed_start: survey.outer.start,
             checkpointed_end: if survey.outer == Checkpoints::default() {
                 Offset(0)
@@ -98,6 +104,12 @@ impl<D: Disk> Log<D> {
             companions: std::mem::take(&mut survey.files.companions),
             health: Health::Healthy,
         };
+        if is_cut || log.rolled.last().is_some_and(|rolled| rolled.base >= last) {
+            log.close_now()?;
+        }
+        if is_cut {
+            log.flushed = leo;
+        }
         if survey.intent.is_some() {
             log.note_truncation(leo)?;
         }
@@ -185,7 +197,7 @@ fn repair<D: Disk>(
         disk.rename(&later.log_name, &unused_name(disk, &later.log_name)?)?;
         disk.sync_dir()?;
     }
-    let mut segments = Vec::with_capacity(scans.len());
+    let (count, mut segments) = (scans.len(), Vec::new());
     for (found, scan) in found.iter().zip(scans) {
         let mut segment = Segment { bytes: scan.bytes, ..Segment::at(found.base) };
         disk.open(&segment.log_name)?;
@@ -196,7 +208,8 @@ fn repair<D: Disk>(
             disk.truncate(&segment.log_name, scan.bytes)?;
         }
         let is_last = segments.len() + 1 == survey.files.segments.len();
-        if scan.bytes < found.bytes || is_last && survey.intent.is_some() {
+        let is_cut_after = segments.len() + 1 == count && !is_last;
+        if scan.bytes < found.bytes || is_cut_after || is_last && survey.intent.is_some() {
             disk.sync_file(&segment.log_name)?;
         }
         if segment.read_index(disk)?.as_ref() != Some(&scan.index) {

@@ -358,6 +358,19 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         Ok(false)
     }
 
+    /// Whether a power loss explains the defect at byte `bad`: no valid batch follows it, or a
+    /// sector before the next valid batch was never written.
+    pub(super) fn ends_as_after_power_loss(
+        &mut self,
+        bad: u64,
+        expected: Offset,
+    ) -> Result<bool, DiskError> {
+        match self.valid_batch_after(bad, expected)? {
+            Some(valid) => self.has_unwritten_sector(bad, valid, expected),
+            None => Ok(true),
+        }
+    }
+
     /// Searches for a valid batch after the invalid batch at byte `bad`. Finding one means
     /// corruption rather than a torn tail. `expected` is the base offset that belongs at `bad`.
     pub(super) fn valid_batch_after(

@@ -46,8 +46,9 @@ pub struct Survey {
     pub is_preallocated: bool,
     /// Corruption that prevents opening the log, unless data loss is explicitly accepted.
     pub damage: Option<LogError>,
-    /// Whether `damage` is an unwritten sector in the last segment. A power loss can leave such a
-    /// hole, because unflushed pages reach the disk in any order.
+    /// Whether `damage` is an unwritten sector in the last segment, or lies in a closed segment that
+    /// was not flushed. A power loss can leave such a hole, because unflushed pages reach the disk
+    /// in any order.
     pub(crate) is_hole: bool,
     /// Evidence of lost records, one line each. Any entry makes the previous shutdown count as
     /// unclean.
@@ -201,6 +202,9 @@ impl Survey {
         let mut reader = SegmentReader::sequential(disk, segment);
         let is_last = defect.segment + 1 == self.files.segments.len();
         let is_zero = remedy.is_none() && reader.is_zero_from(position)?;
+        let is_cut_short = !is_last
+            && self.files.unflushed.contains(&segment.base)
+            && reader.ends_as_after_power_loss(position, next)?;
         let Checkpoints { recovery_point, high_watermark, .. } = self.checkpoints;
         let why = if remedy.is_some() {
             // An unwritten sector may have zeroed only the base offset, which the checksum does not
@@ -228,6 +232,7 @@ impl Survey {
                 return Ok(());
             }
         };
+        self.is_hole |= is_cut_short;
         let (found, remedy) = (found + &why, remedy.unwrap_or(CORRUPT));
         self.damage = Some(LogError::Corrupt { file, position, expected, found, remedy });
         Ok(())
@@ -398,7 +403,8 @@ impl<D: Disk> Scanner<'_, D> {
         }
         // An index that covers the missing offsets proves a loss, even if the topic is compacted.
         let is_missing = self.files.orphans.iter().any(|it| (scan.next..next.base).contains(&it.0));
-        if is_missing || segment.is_indexed_from(self.disk, scan.next)? {
+        let may_be_short = self.files.unflushed.contains(&segment.base);
+        if is_missing || may_be_short || segment.is_indexed_from(self.disk, scan.next)? {
             return Ok(Some(gap(CORRUPT)));
         }
         self.gaps.found(|| gap(GAP), scan.next);

@@ -214,14 +214,11 @@ impl Work {
         }
     }
 
-    /// Enlarges the segments. Each segment roll waits for several flushes, so with small segments a
-    /// broker on a slow disk would fall minutes behind.
-    pub fn for_slow_disks(mut self) -> Self {
-        for topic in &mut self.topics {
-            topic.segment_bytes = topic.segment_bytes.max(1 << 16);
-            topic.segment_ms = topic.segment_ms.map(|it| it * 5);
-        }
-        self
+    /// Whether every topic has this many replicas throughout a run.
+    #[cfg(test)]
+    pub fn keeps_replicas(&self, count: u8) -> bool {
+        let moves = self.does(Chore::Reassign) || self.does(Chore::Cancel);
+        !moves && self.topics.iter().all(|topic| topic.replicas == count)
     }
 
     /// Returns a limit that the workload violates on a cluster of this size. A workload read from a

@@ -55,7 +55,16 @@ fn logs_in(disk: &Disk, folder: &Path) -> Logs {
         let metadata = String::from_utf8(metadata).ok()?;
         let id = metadata.split_once("topic_id: ")?.1.lines().next()?.to_owned();
         let files = disk.names(&directory);
-        let segments = files.iter().filter_map(|file| segment(disk, &directory, file)).collect();
+        let mut segments: Vec<_> =
+            files.iter().filter_map(|file| segment(disk, &directory, file)).collect();
+        // A power loss can shorten a closed segment that is not flushed yet, which ends the log.
+        let is_cut_short = |pair: &[Segment]| {
+            files.contains(&format!("{:020}.unflushed", pair[0].base))
+                && pair[0].end() < pair[1].base
+        };
+        if let Some(last) = segments.windows(2).position(is_cut_short) {
+            segments.truncate(last + 1);
+        }
         Some(((id, index), Log { topic: topic.to_owned(), segments }))
     };
     disk.names(folder).into_iter().filter_map(log).collect()

@@ -43,7 +43,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Writes the log's summary file if one is due. `appended` is the size of the upcoming append.
     /// A power loss can invalidate a summary of unflushed batches. A summary is therefore written
-    /// only if the log is flushed, or if the append will flush it by rolling the segment.
+    /// only if the log is flushed, or is about to be, because the append will roll the segment.
     pub(super) fn summarize_if_due(&mut self, appended: u64) {
         if self.keeping.is_none() {
             return;

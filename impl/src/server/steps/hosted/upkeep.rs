@@ -1,4 +1,4 @@
-//! A replica's log maintenance: flushes, retention and compaction.
+//! A replica's log maintenance: flushes, rolls and compaction.
 
 use super::Hosted;
 use crate::partition::Partition;
@@ -64,20 +64,7 @@ impl<D: Disk> Hosted<D> {
         self.step(input, round);
     }
 
-    // ---- Retention ----
-
-    /// Rolls the active segment if it is old, and applies retention on the leader. Followers delete
-    /// only by adopting the leader's log start.
-    pub fn apply_retention(&mut self, round: &mut Round<'_>) {
-        self.roll_if_due(round.wall_ms);
-        let (log, hw) = (self.log(), self.replica().hw());
-        let to = self.retention.retained(log, hw, self.config, round.wall_ms);
-        if to > log.start() && self.leader_epoch().is_some() {
-            let (name, offsets) = (self.name.clone(), log.start()..to);
-            self.step(ReplicaInput::AdvanceLogStart { to }, round);
-            round.out.push(Output::Event(Event::Expired { name, offsets }));
-        }
-    }
+    // ---- Segments ----
 
     /// Prepares for a step that may append these batches. Rolls the segment if it is too old, and
     /// writes the log's summary file if one is due.

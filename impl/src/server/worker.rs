@@ -308,8 +308,12 @@ impl Worker {
 
     /// Passes on what these replicas have to tell the controller (rules W1 to W4).
     fn send_checks(&self, touched: &[PartitionId]) {
-        let input = |id: &PartitionId| Some((*id, CheckInput::of(self.shard.get(*id)?.replica())?));
-        let inputs: CheckInputs = touched.iter().filter_map(input).collect();
+        let of = |hosted: &Hosted<_>| {
+            CheckInput::of(hosted.replica()).into_iter().chain(hosted.wanted_deletion())
+        };
+        let all = touched.iter().filter_map(|id| Some((*id, self.shard.get(*id)?)));
+        let inputs: CheckInputs =
+            all.flat_map(|(id, hosted)| of(hosted).map(move |input| (id, input))).collect();
         if !inputs.is_empty() {
             self.common.checks.send(inputs).ok();
         }

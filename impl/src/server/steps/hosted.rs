@@ -12,6 +12,7 @@
 //! | `room.rs` | turns records away while the disk is full |
 //! | `summary.rs` | lets a broker start without reading the whole log |
 
+mod deletion;
 mod keeping;
 mod reads;
 mod room;
@@ -48,16 +49,6 @@ pub enum Producer {
     Coordinator,
 }
 
-/// A DeleteRecords that waits until every ISR member's log start offset has reached `to`. Like a
-/// delayed produce, it fails when its leader epoch ends (rule V1).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Deletion {
-    to: Offset,
-    epoch: Option<Epoch>,
-    deadline_ms: i64,
-    slot: Slot,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hosted<D> {
     pub partition: Partition<D>,
@@ -71,6 +62,8 @@ pub struct Hosted<D> {
     pub keeping: Option<Keeping>,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,
+    /// Whether the log starts later than any deletion explains, because no replica has its front.
+    pub has_lost_front: bool,
     /// The copies of truncated records that have been neither reported nor deleted yet.
     kept: Vec<keeping::Kept>,
     id: PartitionId,
@@ -81,7 +74,8 @@ pub struct Hosted<D> {
     requests: u64,
     /// The pending produces, each with its append time if the topic uses LogAppendTime.
     produces: BTreeMap<RequestId, (Producer, Option<i64>)>,
-    deletions: Vec<Deletion>,
+    deletions: Vec<deletion::Deletion>,
+    planned: Option<deletion::Planned>,
     /// The log start in each follower's last fetch, and that fetch's leader epoch.
     follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
     /// The fetch backoff. It doubles with each consecutive fetch that makes no progress.
@@ -120,6 +114,7 @@ impl<D: Disk> Hosted<D> {
             requests: 0,
             produces: BTreeMap::new(),
             deletions: Vec::new(),
+            planned: None,
             follower_starts: BTreeMap::new(),
             backoff_ms: 0,
             backed_off: None,
@@ -152,6 +147,7 @@ impl<D: Disk> Hosted<D> {
             requests: self.requests,
             produces: self.produces.clone(),
             deletions: self.deletions.clone(),
+            planned: self.planned,
             follower_starts: self.follower_starts.clone(),
             backoff_ms: self.backoff_ms,
             backed_off: self.backed_off,
@@ -315,38 +311,6 @@ impl<D: Disk> Hosted<D> {
     /// Returns the recipient of a pending produce's outcome.
     pub fn producer(&self, request: RequestId) -> Option<Producer> {
         self.produces.get(&request).map(|it| it.0)
-    }
-
-    /// Handles DeleteRecords (rule G5). Followers learn the new log start from their next fetch.
-    fn delete_records(&mut self, (to, timeout_ms): (i64, i32), slot: Slot, round: &mut Round<'_>) {
-        let (hw, epoch) = (self.replica().hw(), self.leader_epoch());
-        if epoch.is_some() && (to < -1 || to > hw.0 as i64) {
-            return round.out.push(Output::Outcome(slot, ErrorCode::OffsetOutOfRange.into()));
-        }
-        if epoch.is_some() {
-            self.step(
-                ReplicaInput::AdvanceLogStart { to: u64::try_from(to).map_or(hw, Offset) },
-                round,
-            );
-        }
-        let deadline_ms = round.now_ms.saturating_add(timeout_ms.into());
-        self.deletions.push(Deletion { to: self.log().start(), epoch, deadline_ms, slot });
-    }
-
-    /// Returns the outcome of a DeleteRecords, or `None` while it must wait.
-    fn verdict(&self, deletion: &Deletion, now_ms: i64) -> Option<Outcome> {
-        let (epoch, leader) = (self.leader_epoch(), self.replica().leader());
-        let Some(leader) = leader.filter(|_| epoch == deletion.epoch) else {
-            return Some(ErrorCode::NotLeaderOrFollower.into());
-        };
-        let has = |id| {
-            self.follower_starts.get(id).is_some_and(|it| it.0 == epoch && it.1 >= deletion.to)
-        };
-        let isr = leader.isr.membership.maximal();
-        if isr.iter().all(|id| *id == leader.isr.leader || has(id)) {
-            return Some(Outcome { offset: Some(deletion.to), ..ErrorCode::None.into() });
-        }
-        (now_ms >= deletion.deadline_ms).then(|| ErrorCode::RequestTimedOut.into())
     }
 
     // ---- As a follower ----

@@ -159,6 +159,7 @@ impl Worker {
             let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
             if is_new || known.is_none_or(differs) {
                 hosted.step(ReplicaInput::Metadata { now_ms, image, notice }, round);
+                hosted.delete_if_allowed(round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);

@@ -151,7 +151,7 @@ impl<D: Disk> Hosted<D> {
             }
             Err((error, base)) => {
                 let discarded = log.discard_cleaned().map(|()| false);
-                if self.retention.fail(log, base) {
+                if self.retention.fail(log, base, &error) {
                     if error.is_invalid_batch() {
                         self.note_damage(&error);
                     }

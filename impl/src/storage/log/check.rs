@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::batch::{self, BatchHeader};
 use super::segment::SegmentReader;
-use super::{Log, LogError, first_byte};
+use super::{Extent, Log, LogError, first_byte};
 use crate::storage::disk::Disk;
 use crate::types::{Epoch, Offset};
 
@@ -31,6 +31,23 @@ impl<D: Disk> Log<D> {
         }
         // `offsets.end` also came from a batch header, so it may be corrupt too.
         self.check(offsets.start..offsets.end.max(next))
+    }
+
+    /// Like [`Self::check_read`], for the batches from `from` that are sent straight from the file.
+    pub(crate) fn check_extent(&self, from: Offset, extent: &Extent) -> Result<(), LogError> {
+        let mut reader = SegmentReader::checking(&self.disk, &extent.file, extent.bytes.end);
+        let (mut position, mut next) = (extent.bytes.start, from);
+        while position < extent.bytes.end
+            && let Ok(header) = reader.verified(position)?
+            && header.base_offset == next
+            && self.other_epoch(&header, reader.bytes(position, header.bytes)?).is_none()
+        {
+            (position, next) = (position + header.bytes, header.next_offset());
+        }
+        if position == extent.bytes.end && next == extent.next {
+            return Ok(());
+        }
+        self.check(from..extent.next.max(next))
     }
 
     /// Checks the checksums, offsets and epochs of the batches in and around these offsets.

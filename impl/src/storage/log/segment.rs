@@ -285,6 +285,11 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         Self { window_bytes: SEEKING_WINDOW, ..Self::new(disk, &segment.log_name, segment.bytes) }
     }
 
+    /// Creates a reader whose buffer fits in the processor's cache.
+    pub(super) fn checking(disk: &'a D, name: &Arc<str>, end: u64) -> Self {
+        Self { window_bytes: SEQUENTIAL_WINDOW / 2, ..Self::new(disk, name, end) }
+    }
+
     pub(super) fn sequential(disk: &'a D, segment: &Segment) -> Self {
         Self {
             window_bytes: SEQUENTIAL_WINDOW,

@@ -64,7 +64,7 @@ impl<D: Disk> Hosted<D> {
             unreachable!("a fetch ends in its response")
         };
         let part = Fetched { hw, log_start, diverging, ..error.into() };
-        let Some(ReadRange { from, upto }) = read else { return part };
+        let Some(range) = read else { return part };
         let (bytes, is_first) = (room.0.min(fetch.max_bytes as usize) as u64, room.1);
         let is_followers = fetch.replica_id.is_some();
         let mut read = self.read_range((request, is_followers), range, (bytes, is_first), round);
@@ -84,31 +84,54 @@ impl<D: Disk> Hosted<D> {
         Fetched { records, is_full, is_oversized, ..part }
     }
 
-    /// Reads an extent. Records for a follower are copied now, because they may be truncated before
-    /// they are sent. They are also verified, so that corruption does not spread.
-    fn read(
+    /// Reads up to `bytes` of a range. Also returns whether more of it is left.
+    fn read_range(
         &mut self,
-        request: RequestId,
-        (from, Extent { file, bytes, next }): (Offset, Extent),
-        is_followers: bool,
+        (request, is_followers): (RequestId, bool),
+        ReadRange { from, upto }: ReadRange,
+        (bytes, is_first): (u64, bool),
         round: &Round<'_>,
-    ) -> Result<Piece, LogError> {
-        let is_sifted = !is_followers && self.retention.times.is_thinned(from..next);
-        let (length, disk) = (bytes.end - bytes.start, self.partition.log.disk_mut());
-        let is_copied = is_followers || is_sifted || length < COPIED_BYTES;
-        let shared = if is_copied { None } else { disk.share(&file)? };
-        let mut records = Vec::new();
-        if length > 0 && (shared.is_none() || round.witness.is_some()) {
-            records = disk.read_at(&file, bytes.start, length)?.into_owned();
+    ) -> Result<(Piece, bool), LogError> {
+        let (mut from, mut extent) = (from, self.log().extent(from, upto, bytes, is_first)?);
+        let is_sifted = !is_followers && self.retention.times.is_thinned(from..extent.next);
+        if is_sifted {
+            // Skip empty batches. Several clients get stuck on a response that has only those.
+            from = self.log().next_records(from, upto)?;
+            extent = self.log().extent(from, upto, bytes, is_first)?;
         }
-        if is_followers && self.keeping.is_some() {
-            self.log().check_read(&records, from..next)?;
-        }
+        let is_full = extent.next < upto;
+        let must_copy = is_followers || is_sifted;
+        let (mut records, shared) =
+            self.read((from, extent), must_copy, round.witness.is_some())?;
         if is_sifted {
             records = without_empty_batches(&records);
         }
         round.witness.iter().for_each(|witness| witness.of(self.id).read(request, &records));
-        Ok(shared.map_or(Piece::Bytes(records), |file| Piece::InFile(Handle(file), bytes)))
+        Ok((shared.unwrap_or(Piece::Bytes(records)), is_full))
+    }
+
+    /// Reads an extent and verifies it, so that corruption does not spread. Returns its bytes, or
+    /// else the piece of the file to send, or both if the read `is_witnessed`. Records for a
+    /// follower must be copied, because they may be truncated before they are sent.
+    fn read(
+        &mut self,
+        (from, extent): (Offset, Extent),
+        must_copy: bool,
+        is_witnessed: bool,
+    ) -> Result<(Vec<u8>, Option<Piece>), LogError> {
+        let (length, disk) = (extent.bytes.end - extent.bytes.start, self.partition.log.disk_mut());
+        let shared =
+            if must_copy || length < COPIED_BYTES { None } else { disk.share(&extent.file)? };
+        let mut records = Vec::new();
+        if length > 0 && (shared.is_none() || is_witnessed) {
+            records = disk.read_at(&extent.file, extent.bytes.start, length)?.into_owned();
+        }
+        match shared {
+            _ if self.keeping.is_none() => {}
+            Some(_) => self.log().check_extent(from, &extent)?,
+            None => self.log().check_read(&records, from..extent.next)?,
+        }
+        Ok((records, shared.map(|file| Piece::InFile(Handle(file), extent.bytes))))
     }
 
     // ---- Lookups ----

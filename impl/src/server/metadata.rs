@@ -5,6 +5,7 @@
 //! (rule K1).
 
 mod configs;
+mod tombstones;
 mod v2;
 mod v3;
 mod version;
@@ -25,7 +26,7 @@ use crate::controller::{
 };
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState};
 use crate::storage::data::layout::is_topic;
-use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode};
+use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use crate::wire::TopicId;
 use crate::witness::line::Unmodelled;
 use crate::witness::{PartitionId, Witness};
@@ -173,6 +174,9 @@ pub struct Metadata {
     /// The partition may lack the state of producers up to that id.
     #[serde(default)]
     forgotten: Arc<BTreeMap<TopicId, BTreeMap<i32, i64>>>,
+    /// For each partition, the offset below which tombstones may be removed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Offset>>>,
     #[serde(default)]
     configs: Arc<Configs>,
 }
@@ -231,6 +235,7 @@ impl Default for Metadata {
             deleted: Arc::default(),
             unclean: Arc::default(),
             forgotten: Arc::default(),
+            purged: Arc::default(),
             configs: Arc::default(),
         }
     }
@@ -572,6 +577,7 @@ impl Metadata {
         self.last_deletion = self.serial();
         Arc::make_mut(&mut self.unclean).remove(&id);
         Arc::make_mut(&mut self.forgotten).remove(&id);
+        Arc::make_mut(&mut self.purged).remove(&id);
         let deleted = Arc::make_mut(&mut self.deleted);
         deleted.push_back(id);
         deleted.drain(..deleted.len().saturating_sub(DELETIONS));

@@ -133,7 +133,10 @@ impl Process {
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
 
-        let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs, damaged }));
+        let outdated = inventory::outdated(shared, intact, &logs, &damaged);
+        let has_outdated_logs = !outdated.is_empty();
+        let storage = Storage { dirs: Some(dirs), recovered: logs, damaged, outdated };
+        let storage = Arc::new(Mutex::new(storage));
         let (proposals, proposed) = mpsc::unbounded_channel();
         let (checks, check_inputs) = mpsc::unbounded_channel();
         let common = Common {
@@ -141,6 +144,7 @@ impl Process {
             epoch,
             storage: storage.clone(),
             damage: damage.clone(),
+            has_outdated_logs,
             acknowledged: acknowledged.clone(),
             proposals,
             checks,

@@ -66,6 +66,9 @@ pub struct Storage {
     pub recovered: BTreeMap<TopicPartition, Opened>,
     /// The logs found damaged at startup, until they are renamed to stray directories or deleted.
     pub damaged: BTreeMap<TopicPartition, Damaged>,
+    /// The logs found at startup that may have missed tombstones which the other replicas have
+    /// removed, until they are copied again or are elected.
+    pub outdated: BTreeSet<PartitionId>,
 }
 
 impl Storage {
@@ -82,6 +85,8 @@ pub struct Common {
     pub storage: Arc<Mutex<Storage>>,
     pub acknowledged: Arc<Acknowledged>,
     pub damage: Arc<Damage>,
+    /// Whether [`Storage::outdated`] had entries at startup. If not, no shard needs to lock it.
+    pub has_outdated_logs: bool,
     pub proposals: UnboundedSender<Proposals>,
     pub checks: UnboundedSender<CheckInputs>,
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Metadata;
 use crate::controller::{CheckInput, FlushReport};
+use crate::types::{Offset, PartitionEpoch};
 use crate::witness::{PartitionId, Witness};
 
 /// A command of metadata version 3. A proposer may retry one whose outcome is unknown.
@@ -18,6 +19,9 @@ pub enum CommandV3 {
     /// Reports objections, planned deletions and first records (rules W2 to W5). Each partition
     /// appears once, and stale inputs are skipped.
     Check(Vec<(PartitionId, CheckInput)>),
+    /// Says how far every replica of some partitions had compacted its log in a partition epoch, so
+    /// that the tombstones below that offset may be removed.
+    AllowPurges(Vec<(PartitionId, PartitionEpoch, Offset)>),
     /// Says that this metadata may lack committed changes, because most voters were lost (rule W9).
     /// Every broker is fenced, the logs decide each partition's leader, and no epoch or id that the
     /// lost changes may have issued is issued again.
@@ -43,6 +47,11 @@ impl Metadata {
             CommandV3::Check(inputs) => {
                 for (id, input) in inputs {
                     self.check(id, input, witness);
+                }
+            }
+            CommandV3::AllowPurges(purges) => {
+                for (id, epoch, below) in purges {
+                    self.allow_purge(id, epoch, below);
                 }
             }
             CommandV3::DistrustHistory => self.distrust_history(witness),

@@ -131,7 +131,10 @@ impl Worker {
             return Ok(());
         }
         if copies_again {
-            let why = "is being added, and copies the whole log again";
+            let why = "may have missed tombstones, and copies the whole log again";
+            lock(&self.common.storage).outdated.remove(&id);
+            // An outdated log may have committed records, so it is kept like a last copy.
+            let keeping = Keeping { has_leader: !is_outdated, ..keeping };
             self.unhost((id, topic), keeping, why, round).await?;
         }
         let is_new = has_replica(controller) && self.shard.get(id).is_none();
@@ -274,10 +277,10 @@ impl Worker {
     }
 }
 
-/// Whether this replica may have been removed from the partition and added back between the states
-/// `known` and `now`. A removal always bumps the leader epoch. A replica that was added back must
-/// discard its log if the topic is compacted, because it may have missed tombstones that the other
-/// replicas have since deleted.
+/// Whether this replica is about to catch up with a leader from which it has not fetched since the
+/// state `known`. A replica of a compacted topic must then discard a log that may have missed
+/// tombstones. That is so if it is being added, because it may have been removed before, and a
+/// removal always bumps the leader epoch.
 ///
 /// Discarding the log is safe, because no pending proposal can add this replica to the ISR. Such a
 /// proposal needs a fetch from the replica in the current leader epoch and broker epoch.

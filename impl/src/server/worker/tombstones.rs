@@ -2,7 +2,8 @@
 //! replica then has an older value for the key, so the deleted key cannot come back.
 //!
 //! ISR membership does not prove that, because a member may lose an unflushed tombstone in a power
-//! loss. A replica with expired tombstones therefore asks all the other replicas.
+//! loss. A replica with expired tombstones therefore asks all the other replicas. It then
+//! records the result in the metadata, where a replica that is later restored from a backup finds it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +12,15 @@ use super::Worker;
 use crate::replica::io::PartitionImage;
 use crate::server::error::ServerError;
 use crate::server::link;
-use crate::server::metadata::Metadata;
+use crate::server::metadata::{CommandV3, Metadata};
 use crate::server::peers::list_offsets;
 use crate::server::shared::{Mail, Shared};
 use crate::server::steps::requests::COMPACTED_TIMESTAMP;
 use crate::types::{BrokerId, Epoch, Offset};
 use crate::witness::PartitionId;
+
+/// The most partitions in one command. The others are asked about again.
+const PURGES: usize = 2_000;
 
 impl Worker {
     /// Asks the other replicas for their compaction progress, if needed. The shard gets
@@ -33,7 +37,8 @@ impl Worker {
         let (shared, number) = (self.common.shared.clone(), self.number);
         let inquiry = Inquiry { shared: shared.clone(), metadata: self.metadata.clone() };
         self.common.shared.spawn("cleaner", async move {
-            shared.send(number, Mail::Compacted(inquiry.run(own).await));
+            let least = inquiry.run(own).await;
+            shared.send(number, Mail::Compacted(inquiry.record(least).await));
             Ok(())
         })
     }
@@ -45,8 +50,31 @@ struct Inquiry {
 }
 
 impl Inquiry {
+    /// Has the quorum record these offsets, and lowers each to what the metadata then has.
+    async fn record(
+        &self,
+        mut least: BTreeMap<PartitionId, Offset>,
+    ) -> BTreeMap<PartitionId, Offset> {
+        if self.shared.metadata().version() < 3 {
+            return least;
+        }
+        let now = self.shared.metadata();
+        let purge = |(&id, &below): (&PartitionId, &Offset)| {
+            let epoch = self.metadata.topic(id.0)?.partition(id.1)?.partition().partition_epoch;
+            (now.is_settled_in(id, epoch) && now.purged_below(id) < below)
+                .then_some((id, epoch, below))
+        };
+        let purges: Vec<_> = least.iter().filter_map(purge).take(PURGES).collect();
+        if !purges.is_empty() {
+            self.shared.propose(&CommandV3::AllowPurges(purges)).await.ok();
+        }
+        let now = self.shared.metadata();
+        least.iter_mut().for_each(|(id, below)| *below = now.purged_below(*id).min(*below));
+        least
+    }
+
     /// Lowers each offset to the minimum over all replicas. An unresponsive replica counts as 0.
-    async fn run(self, mut least: BTreeMap<PartitionId, Offset>) -> BTreeMap<PartitionId, Offset> {
+    async fn run(&self, mut least: BTreeMap<PartitionId, Offset>) -> BTreeMap<PartitionId, Offset> {
         let Shared { settings, host, .. } = &*self.shared;
         let mut peers = BTreeMap::<BrokerId, Vec<PartitionId>>::new();
         for &id in least.keys() {

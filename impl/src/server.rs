@@ -23,6 +23,7 @@
 //! | `broker.rs` | a broker on threads |
 //! | `threads.rs` | the real host: the system's clocks, threads and sockets |
 //! | `process.rs` | startup and shutdown |
+//! | `inventory.rs` | compares the logs with the metadata at startup |
 //! | `adoption.rs` | the first start on Kafka's folders |
 //! | `profile.rs` | announces this broker's settings to the cluster |
 //! | `joining.rs` | finds or founds the cluster |
@@ -38,6 +39,7 @@
 //! | `groups.rs` | requests about groups |
 //! | `requester.rs` | the context of a request |
 //! | `worker.rs` | a shard's task: its inbox, flushes, logs, cleaner and checkpoints |
+//! | `salvage.rs` | asks other brokers for good batches, and serves them |
 //! | `peers.rs` | queries other brokers about their replicas |
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | log lines |
@@ -60,6 +62,7 @@ mod error;
 mod exporter;
 mod frames;
 mod groups;
+mod inventory;
 mod joining;
 mod journal;
 mod link;
@@ -71,6 +74,7 @@ mod ports;
 mod process;
 mod profile;
 mod recovery;
+mod repair;
 mod requester;
 mod responses;
 mod room;

@@ -21,7 +21,7 @@ use super::shared::{Mail, Shared};
 use super::steps::exchange::Asked;
 use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Door, Named, Route, Split};
-use super::{admin, groups, login};
+use super::{admin, groups, login, salvage};
 use crate::security::{ClientAuth, fingerprint};
 use crate::storage::log::batch::MAX_UNPACKED_BYTES;
 use crate::types::{BrokerId, ErrorCode};
@@ -166,6 +166,12 @@ impl Connection<'_> {
             self.responses.push(Arrival { name, ..arrival }, Pending::Ready(response));
             Ok(())
         };
+        if let Some(wanted) = salvage::decode(&frame.bytes).transpose()? {
+            if !self.may_be(wanted.asker) {
+                return Err(invalid("a request for a repair, which only a broker may send"));
+            }
+            return ready("Salvage", salvage::respond(self.shared, &wanted));
+        }
         let decoded = RequestBody::decode(&frame.bytes);
         if self.is_on_trial.load(Ordering::Relaxed) {
             let sender = decoded.as_ref().ok().and_then(|(_, request)| sender(request));

@@ -1,6 +1,5 @@
 //! A broker's startup and controlled shutdown, on a real or simulated host.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -19,13 +18,13 @@ use super::worker::{Common, Damage, Storage, Worker};
 use super::{adoption, inventory, joining, profile, recovery, repair, room, session};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
-use crate::storage::data::layout::{Identity, TopicPartition};
-use crate::storage::data::{LogDirs, Opened, Options, Started, Starter};
+use crate::storage::data::layout::Identity;
+use crate::storage::data::{LogDirs, Options, Started, Starter};
 use crate::storage::disk::FsDisk;
 use crate::storage::log::LogConfig;
 use crate::storage::reserve::Reserves;
 use crate::types::BrokerEpoch;
-use crate::witness::{PartitionId, Witness};
+use crate::witness::Witness;
 
 /// A running broker. Its tasks run until [`Process::shut_down`], or until their host stops.
 pub struct Process {
@@ -66,7 +65,7 @@ impl Process {
 
     async fn recover_and_join(
         settings: Settings,
-        [host, voter_host]: [Arc<dyn Host>; 2],
+        hosts: [Arc<dyn Host>; 2],
         witness: Option<Witness>,
     ) -> Result<Self, ServerError> {
         let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
@@ -110,12 +109,6 @@ impl Process {
         ports.accept(shared)?;
         shared.settings.wording.notes.iter().for_each(|it| shared.info("settings", json!({}), it));
         started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
-        let damage = Arc::<Damage>::default();
-        for (name, it) in &started.damaged {
-            let what = "stays offline until another broker leads it. If no other replica is left, \
-                        stop this broker and repair it";
-            damage.tell(shared, name, &format!("{what}: {}", it.error));
-        }
         let kafkas = adoption::metadata_log(&shared.settings, &*shared.host.files());
         let identity = joining::join_cluster(shared, identity, kafkas.is_some()).await?;
         if let Some(path) =
@@ -125,11 +118,18 @@ impl Process {
             adoption::adopt(shared, (&path, &identity.cluster_id), &started.logs).await?;
         }
         dirs.identify(&identity)?;
-        let Started { mut logs, damaged, .. } = started;
-        drop_unknown(shared, &mut dirs, &mut logs)?;
+        let Started { mut logs, mut damaged, .. } = started;
+        inventory::drop_unknown(shared, &mut dirs, &mut logs)?;
+        inventory::doubt_starts(shared, &mut logs, &mut damaged);
+        let damage = Arc::<Damage>::default();
+        for (name, log) in &damaged {
+            let what = "stays offline until it is repaired from the other replicas";
+            damage.tell(shared, name, &format!("{what}: {}", log.error));
+        }
         shared.host.settle().await;
         profile::announce(shared, &profile).await?;
-        let epoch = session::register(shared, intact.epoch, not_intact(shared, intact)).await?;
+        let not_intact = inventory::not_intact(shared, intact, &logs);
+        let epoch = session::register(shared, intact.epoch, not_intact).await?;
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
 
@@ -292,31 +292,4 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     let broker = Starter::Broker { lost: &settings.lost_folders };
     let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, broker)?;
     Ok((dirs, started, identity))
-}
-
-/// Deletes the logs of topics that are not in the metadata, or keeps them as stray directories. A
-/// log from another cluster suggests a wrong setting, and fails the startup.
-fn drop_unknown(
-    shared: &Shared,
-    dirs: &mut LogDirs,
-    logs: &mut BTreeMap<TopicPartition, Opened>,
-) -> Result<(), ServerError> {
-    let (metadata, mut unknown) = (shared.metadata(), Vec::new());
-    for (partition, Opened { log, topic_id, .. }) in &*logs {
-        let found = (partition.clone(), *topic_id, log.offsets());
-        match *topic_id {
-            Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {}
-            Some(id) if metadata.may_have_had(id) => unknown.push(found),
-            // The broker crashed while creating this log.
-            None if log.leo().0 == 0 => unknown.push(found),
-            _ => {
-                let path = log.disk().root().display();
-                let remedy = "check metadata.log.dir and the voters, or move it elsewhere";
-                let why = format!("{path} belongs to no topic of this cluster; {remedy}");
-                return Err(ServerError::Refused(why));
-            }
-        }
-    }
-    logs.retain(|partition, _| unknown.iter().all(|it| it.0 != *partition));
-    drop_logs(shared, dirs, unknown)
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `replicas.rs` | opens and deletes logs to match the metadata |
 //! | `strays.rs` | sets aside the logs of unknown topics |
-//! | `damage.rs` | replaces damaged logs |
+//! | `damage.rs` | keeps damaged logs closed until they are repaired |
 //! | `offline.rs` | checks that a leader is alive before a log is dropped |
 //! | `chores.rs` | runs the cleaner, checkpoints and the flushes after rolls in the background |
 //! | `tombstones.rs` | asks the other replicas before a tombstone is removed |
@@ -64,7 +64,7 @@ pub struct Storage {
     pub dirs: Option<LogDirs>,
     /// The logs found at startup, until their shards take them.
     pub recovered: BTreeMap<TopicPartition, Opened>,
-    /// The logs found damaged at startup, until they are renamed to stray directories or deleted.
+    /// The logs found damaged at startup, until they are repaired, set aside or deleted.
     pub damaged: BTreeMap<TopicPartition, Damaged>,
     /// The logs found at startup that may have missed tombstones which the other replicas have
     /// removed, until they are copied again or are elected.
@@ -72,7 +72,7 @@ pub struct Storage {
 }
 
 impl Storage {
-    fn dirs(&mut self) -> &mut LogDirs {
+    pub fn dirs(&mut self) -> &mut LogDirs {
         self.dirs.as_mut().expect("a shard runs")
     }
 }
@@ -224,6 +224,7 @@ impl Worker {
         self.inquire_if_due()?;
         self.probe_if_due()?;
         self.end_round(round).await?;
+        self.close_if_due()?;
         self.checkpoint_if_due()?;
         self.common.shared.host.settle().await;
         Ok(ControlFlow::Continue(()))

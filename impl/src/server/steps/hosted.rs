@@ -105,6 +105,7 @@ impl<D: Disk> Hosted<D> {
             written: Vec::new(),
             keeping: None,
             damage: None,
+            has_lost_front: false,
             kept: Vec::new(),
             id,
             config: TopicConfig::default(),
@@ -138,6 +139,7 @@ impl<D: Disk> Hosted<D> {
             written: self.written.clone(),
             keeping: self.keeping,
             damage: self.damage.clone(),
+            has_lost_front: self.has_lost_front,
             kept: self.kept.clone(),
             id: self.id,
             config: self.config,
@@ -319,7 +321,7 @@ impl<D: Disk> Hosted<D> {
     /// next one backs off for up to `max_backoff_ms`.
     pub fn fetched(
         &mut self,
-        (from, answer, frame): (BrokerId, Answer, &[u8]),
+        (from, mut answer, frame): (BrokerId, Answer, &[u8]),
         max_backoff_ms: i64,
         round: &mut Round<'_>,
     ) {

@@ -1,8 +1,4 @@
-//! Replaces a damaged log with a copy from the leader.
-//!
-//! A log that is found damaged at startup stays offline and untouched until a leader responds. (The
-//! leader in the metadata may be dead, and may come back with an empty disk.) The log is then set
-//! aside and replicated again.
+//! Keeps a damaged log closed until `server/repair.rs` has repaired it.
 //!
 //! If the damage is found later, the broker first restarts to get a new broker epoch. The ISR, the
 //! ELR and in-flight fetches all assume that a log is not lost within a broker epoch.
@@ -40,9 +36,8 @@ impl Damage {
 }
 
 impl Worker {
-    /// Returns true if this replica's log is damaged and must stay offline for now. A damaged log
-    /// that is no longer needed is renamed to a stray directory, or deleted if its topic was
-    /// deleted.
+    /// Returns true if this replica's log is damaged, and waits for its repair. A damaged log that
+    /// is not needed is renamed to a stray directory, or deleted if its topic was deleted.
     pub(super) fn stays_offline(
         &mut self,
         (id, topic): (PartitionId, &Topic),
@@ -59,7 +54,21 @@ impl Worker {
             round.witness.iter().for_each(|witness| witness.of(id).damaged());
         }
         storage.damaged.remove(&name);
-        drop_damaged(shared, storage.dirs(), &name, damaged).map(|()| false)
+        drop_damaged(shared, storage.dirs(), &name, &damaged).map(|()| false)
+    }
+
+    /// Opens a log that has been repaired.
+    pub(super) async fn reopen(
+        &mut self,
+        id: PartitionId,
+        has_lost_front: bool,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let metadata = self.metadata.clone();
+        let Some(topic) = metadata.topic(id.0).filter(|_| !self.has_stopped) else { return Ok(()) };
+        self.apply_partition(None, (id, topic), round).await?;
+        self.shard.touch(id).into_iter().for_each(|hosted| hosted.has_lost_front = has_lost_front);
+        Ok(())
     }
 
     /// Removes each damaged log, on any shard, whose partition is not in the metadata.
@@ -69,7 +78,7 @@ impl Worker {
         for (name, damaged) in storage.damaged.clone() {
             if metadata.topic_named(&name.0).and_then(|it| it.partition(name.1)).is_none() {
                 storage.damaged.remove(&name);
-                drop_damaged(shared, storage.dirs(), &name, damaged)?;
+                drop_damaged(shared, storage.dirs(), &name, &damaged)?;
             }
         }
         Ok(())
@@ -80,8 +89,8 @@ impl Worker {
         let (shared, damage) = (&self.common.shared, &self.common.damage);
         for (id, hosted) in touched.iter().filter_map(|id| Some((*id, self.shard.get(*id)?))) {
             if let Some(error) = hosted.damage.as_ref().filter(|_| self.damaged.insert(id)) {
-                let what = "is served as it is until another replica is in sync. This broker then \
-                            restarts by itself, and copies it again";
+                let what = "is served without the damaged batch until another replica is in sync. \
+                            This broker then restarts by itself, and repairs it";
                 damage.tell(shared, &hosted.name, &format!("{what}: {error}"));
             }
         }
@@ -95,7 +104,7 @@ impl Worker {
             && shared.quorum.leader().is_some()
             && !damage.must_restart.swap(true, Ordering::SeqCst)
         {
-            shared.warn("restart", json!({}), "is restarting to replace a damaged log");
+            shared.warn("restart", json!({}), "is restarting to repair a damaged log");
         }
     }
 }
@@ -106,11 +115,11 @@ fn drop_damaged(
     shared: &Shared,
     dirs: &mut LogDirs,
     name: &TopicPartition,
-    damaged: Damaged,
+    damaged: &Damaged,
 ) -> Result<(), ServerError> {
     if damaged.topic_id.is_some_and(|id| shared.metadata().remembers_deleting(id)) {
         dirs.remove(std::slice::from_ref(name))?;
-    } else if let Some(stray) = dirs.set_aside(name, damaged.offsets)? {
+    } else if let Some(stray) = dirs.set_aside(name, damaged.offsets())? {
         shared.set_aside(name, "this broker no longer needs its damaged log", &stray);
     }
     shared.metrics.damaged_partitions.dec();

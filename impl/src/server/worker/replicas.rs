@@ -16,7 +16,7 @@ use crate::server::journal::last_copy;
 use crate::server::metadata::Topic;
 use crate::server::settings::Cleanup;
 use crate::server::steps::hosted::{Hosted, Keeping};
-use crate::server::steps::parts::Round;
+use crate::server::steps::parts::{Event, Output, Round};
 use crate::types::BrokerId;
 use crate::witness::PartitionId;
 
@@ -251,7 +251,7 @@ impl Worker {
     ) -> Result<(), ServerError> {
         let name = (topic.name.to_string(), id.1);
         let (settings, mut storage) = (&self.common.shared.settings, lock(&self.common.storage));
-        let (log, hw) = match storage.recovered.remove(&name) {
+        let (mut log, hw) = match storage.recovered.remove(&name) {
             Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
             found => {
                 if let Some(former) = found.map(|it| (name.clone(), it.topic_id, it.log.offsets()))

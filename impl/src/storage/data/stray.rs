@@ -54,14 +54,28 @@ pub fn copy(
     from: Offset,
     high_watermark: Offset,
 ) -> Result<Stray, LogError> {
-    let (own, [unfinished, discarded]) = (log.disk(), scratch_names(partition));
-    let root = folder_of(own);
-    root.remove_directory(&unfinished, &discarded)?;
-    let mut disk = FsDisk::open_on(own.system(), root.path(&unfinished))?;
-    log.copy_from(from, &mut disk)?;
-    disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
-    note_committed(&mut disk, partition, high_watermark)?;
-    Ok(Stray { path: rename(&root, &unfinished, partition)?, offsets: from..log.leo() })
+    let own = log.disk();
+    let fill = |mut disk: FsDisk| {
+        log.copy_from(from, &mut disk)?;
+        disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
+        note_committed(&mut disk, partition, high_watermark)
+    };
+    // An unfinished copy could leave the disk too full for the next start.
+    fill(begin_scratch(partition, own)?).inspect_err(|_| _ = remove_scratch(partition, own))?;
+    let [unfinished, _] = scratch_names(partition);
+    Ok(Stray { path: rename(&folder_of(own), &unfinished, partition)?, offsets: from..log.leo() })
+}
+
+/// Creates an empty directory for a copy of the log on `own`, in the same data folder.
+pub(super) fn begin_scratch(partition: &TopicPartition, own: &FsDisk) -> Result<FsDisk, LogError> {
+    remove_scratch(partition, own)?;
+    let [unfinished, _] = scratch_names(partition);
+    Ok(FsDisk::open_on(own.system(), folder_of(own).path(&unfinished))?)
+}
+
+pub(super) fn remove_scratch(partition: &TopicPartition, own: &FsDisk) -> Result<(), LogError> {
+    let [unfinished, discarded] = scratch_names(partition);
+    Ok(folder_of(own).remove_directory(&unfinished, &discarded)?)
 }
 
 /// Deletes a stray directory that [`copy`] has made of the log on `own`.
@@ -71,20 +85,24 @@ pub fn remove(partition: &TopicPartition, own: &FsDisk, stray: &Stray) -> Result
     Ok(folder_of(own).remove_directory(&directory, &discarded)?)
 }
 
-fn folder_of(log: &FsDisk) -> FsDisk {
+pub(super) fn folder_of(log: &FsDisk) -> FsDisk {
     FsDisk::existing_on(log.system(), log.root().parent().unwrap_or(log.root()))
 }
 
 /// The names of a copy while it is made, and while it is deleted. The checksum keeps them unique if
 /// another shard is copying a topic with the same shortened name.
-fn scratch_names(partition: &TopicPartition) -> [String; 2] {
+pub(super) fn scratch_names(partition: &TopicPartition) -> [String; 2] {
     let number = 2 * u64::from(crc_fast::crc32_iscsi(partition.0.as_bytes()));
     [number, number + 1].map(|number| name(partition, number, "delete"))
 }
 
 /// Stores the high watermark inside a stray directory, which the data folder's checkpoints do not
 /// cover.
-fn note_committed(disk: &mut FsDisk, of: &TopicPartition, upto: Offset) -> Result<(), LogError> {
+pub(super) fn note_committed(
+    disk: &mut FsDisk,
+    of: &TopicPartition,
+    upto: Offset,
+) -> Result<(), LogError> {
     checkpoint::write_offsets(disk, checkpoint::HW_FILE, &Offsets::from([(of.clone(), upto)]))
 }
 
@@ -93,7 +111,11 @@ fn name((topic, index): &TopicPartition, number: u64, purpose: &str) -> String {
 }
 
 /// Durably renames a directory to `TOPIC-PARTITION.N-stray`, with the lowest unused number N.
-fn rename(root: &FsDisk, directory: &str, of: &TopicPartition) -> Result<PathBuf, DiskError> {
+pub(super) fn rename(
+    root: &FsDisk,
+    directory: &str,
+    of: &TopicPartition,
+) -> Result<PathBuf, DiskError> {
     let (system, from) = (root.system(), root.path(directory));
     let mut paths = (1..u64::MAX).map(|number| root.path(&name(of, number, "stray")));
     let to = paths.find(|path| !system.exists(path)).expect("a folder has fewer entries");

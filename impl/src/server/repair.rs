@@ -1,0 +1,234 @@
+//! Repairs the logs that were found damaged at startup, and keeps every good batch of them.
+//!
+//! A damaged log stays closed. A new one is built from its good batches, and the holes between them
+//! are filled from any replica that has those records, even from one that is damaged elsewhere.
+//! Records are given up only if the metadata or the leader explains their absence.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog_host::Room;
+use serde_json::json;
+
+use super::error::ServerError;
+use super::frames::lock;
+use super::metadata::Topic;
+use super::salvage::{self, Held};
+use super::shared::Mail;
+use super::worker::Common;
+use crate::controller::Controller;
+use crate::storage::data::Damaged;
+use crate::storage::data::layout::TopicPartition;
+use crate::storage::data::rebuild::Rebuild;
+use crate::storage::log::salvage::{Hole, Salvaged};
+use crate::storage::log::{LogConfig, LogError};
+use crate::types::Offset;
+
+/// The pause between attempts to fill a hole.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// A repair that has begun.
+struct Repair {
+    topic: Arc<Topic>,
+    rebuild: Rebuild,
+    /// The hole of which the operator was last told.
+    told: Option<Offset>,
+    /// Whether the log lacks its front, and no replica has those records.
+    has_lost_front: bool,
+}
+
+enum Progress {
+    Advanced,
+    Complete,
+    Waits,
+}
+
+/// Runs until no log of this broker is damaged.
+pub async fn run(common: Common) -> Result<(), ServerError> {
+    let mut repairs = BTreeMap::<TopicPartition, Repair>::new();
+    loop {
+        let damaged = lock(&common.storage).damaged.clone();
+        let (needed, needless) =
+            repairs.into_iter().partition(|(name, _)| damaged.contains_key(name));
+        repairs = needed;
+        BTreeMap::into_values(needless).try_for_each(|repair: Repair| repair.rebuild.abandon())?;
+        if damaged.is_empty() {
+            return Ok(());
+        }
+        for (name, log) in &damaged {
+            let Some(repair) = repairs.remove(name).map(Ok).or_else(|| begin(&common, name, log))
+            else {
+                continue;
+            };
+            match async { advance(&common, name, repair?).await }.await {
+                Ok(waiting) => repairs.extend(waiting.map(|repair| (name.clone(), repair))),
+                Err(error) => give_up_for_now(&common, (name, log), error)?,
+            }
+        }
+        if !common.shared.runs_after(PAUSE).await {
+            return Ok(());
+        }
+    }
+}
+
+/// Begins a repair, unless the log is not needed, or is another topic's. Its shard removes such a
+/// log.
+fn begin(
+    common: &Common,
+    name: &TopicPartition,
+    log: &Damaged,
+) -> Option<Result<Repair, LogError>> {
+    let topic = common.shared.metadata().topic_named(&name.0)?.clone();
+    let controller = topic.partition(name.1)?;
+    let is_assigned = controller.partition().replicas.contains(&common.shared.settings.node_id);
+    if !is_assigned
+        || log.topic_id.is_some_and(|id| id != topic.id)
+        || log.disk.room() < Room::Enough
+    {
+        return None;
+    }
+    let config = LogConfig { segment_bytes: topic.config.segment_bytes, ..LogConfig::default() };
+    let damaged = (log.disk.clone(), log.checkpoints);
+    let rebuild = Rebuild::begin((name, topic.id), damaged, controller.deletable(), config);
+    Some(rebuild.map(|rebuild| Repair { topic, rebuild, told: None, has_lost_front: false }))
+}
+
+/// Continues a repair as far as possible. Returns it if it must wait.
+async fn advance(
+    common: &Common,
+    name: &TopicPartition,
+    mut repair: Repair,
+) -> Result<Option<Repair>, LogError> {
+    loop {
+        let progress = match repair.rebuild.copy_own()? {
+            Salvaged::Batches(_) => Progress::Advanced,
+            Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,
+            Salvaged::End => Progress::Complete,
+        };
+        if !common.shared.runs_after(Duration::ZERO).await {
+            return Ok(None);
+        }
+        match progress {
+            Progress::Advanced => {}
+            Progress::Complete => return finish(common, name, repair).map(|()| None),
+            Progress::Waits => return Ok(Some(repair)),
+        }
+    }
+}
+
+/// Asks each other replica for the records of a hole, and decides what to do if none has them.
+async fn fill(
+    common: &Common,
+    name: &TopicPartition,
+    repair: &mut Repair,
+    hole: Hole,
+) -> Result<Progress, LogError> {
+    let (shared, id) = (&common.shared, (repair.topic.id, name.1));
+    let metadata = shared.metadata();
+    let Some(controller) = metadata.topic(id.0).and_then(|topic| topic.partition(id.1)) else {
+        return Ok(Progress::Waits);
+    };
+    let mut others = controller.partition().replicas.clone();
+    others.retain(|broker| *broker != shared.settings.node_id);
+    let (mut have_all_responded, mut leaders) = (true, None);
+    for broker in others {
+        let Some((held, bytes)) = salvage::ask(shared, broker, id, hole.start).await else {
+            have_all_responded = false;
+            continue;
+        };
+        if repair.rebuild.fill(&hole, (&bytes, &held.epochs()))? {
+            return Ok(Progress::Advanced);
+        }
+        if controller.partition().leader == Some(broker) {
+            leaders = Some(held);
+        }
+    }
+    let progress = decide(repair, (controller, leaders), have_all_responded, &hole)?;
+    if matches!(progress, Progress::Waits) && have_all_responded && repair.told != Some(hole.start)
+    {
+        repair.told = Some(hole.start);
+        let message = format!(
+            "{}-{}: no replica has a good copy of offset {}; restore the file from a backup, or \
+             stop this broker and run `klog recover --accept-loss` on its folders",
+            name.0, name.1, hole.start
+        );
+        let facts = json!({"topic": name.0, "partition": name.1, "offset": hole.start});
+        shared.warn("unrepairable", facts, &message);
+    }
+    Ok(progress)
+}
+
+/// Decides about a hole that no replica has filled. `leaders` is the leader's response, if any.
+fn decide(
+    repair: &mut Repair,
+    (controller, leaders): (&Controller, Option<Held>),
+    have_all_responded: bool,
+    hole: &Hole,
+) -> Result<Progress, LogError> {
+    let deleted = controller.deletable().or(leaders.as_ref().map(|held| held.start));
+    let is_heard = have_all_responded || leaders.is_some();
+    if let Some(deleted) = deleted.filter(|deleted| is_heard && hole.start < *deleted)
+        && repair.rebuild.is_believed()
+    {
+        return repair.rebuild.start_at(deleted.min(hole.end)).map(|()| Progress::Advanced);
+    }
+    if have_all_responded && repair.rebuild.lacks_front(hole) {
+        repair.has_lost_front = true;
+        return repair.rebuild.start_at(hole.end).map(|()| Progress::Advanced);
+    }
+    // The leader has other records there or none, so these were uncommitted, or were given up.
+    let is_unwanted =
+        |held: Held| !repair.rebuild.is_believed() || !held.is_hole && held.start <= hole.start;
+    if leaders.is_some_and(is_unwanted) {
+        repair.rebuild.end_here();
+        return Ok(Progress::Complete);
+    }
+    Ok(Progress::Waits)
+}
+
+/// Exchanges the logs, and hands the new one to its shard.
+fn finish(common: &Common, name: &TopicPartition, repair: Repair) -> Result<(), LogError> {
+    let (shared, Repair { topic, mut rebuild, has_lost_front, .. }) = (&common.shared, repair);
+    rebuild.flush()?;
+    let mut storage = lock(&common.storage);
+    let (Some(damaged), true) = (storage.damaged.get(name).cloned(), storage.dirs.is_some()) else {
+        return rebuild.abandon();
+    };
+    if let Some(stray) = rebuild.finish()? {
+        shared.set_aside(name, "the repaired log may lack records of the damaged one", &stray);
+    }
+    let opened = storage.dirs().reopen(name, &damaged.disk)?;
+    let Range { start, end } = opened.log.offsets();
+    storage.damaged.remove(name);
+    storage.recovered.insert(name.clone(), opened);
+    drop(storage);
+    shared.metrics.damaged_partitions.dec();
+    let lost = if has_lost_front { "; no replica has the earlier records" } else { "" };
+    let message =
+        format!("{}-{} is repaired, with offsets {start} up to {end}{lost}", name.0, name.1);
+    shared.warn("repaired", json!({"topic": name.0, "partition": name.1}), &message);
+    let id = (topic.id, name.1);
+    shared.send(shared.shard_of(&topic, name.1), Mail::Repaired { id, has_lost_front });
+    Ok(())
+}
+
+/// Handles a failed repair. It begins again later if the disk was full, or is not needed if the log
+/// has been removed meanwhile.
+fn give_up_for_now(
+    common: &Common,
+    (name, log): (&TopicPartition, &Damaged),
+    error: LogError,
+) -> Result<(), ServerError> {
+    if !error.is_disk_full() && lock(&common.storage).damaged.contains_key(name) {
+        return Err(ServerError::disk(&error));
+    }
+    let message = format!("{}-{} is not repaired yet: {error}", name.0, name.1);
+    common.shared.warn_seldom(
+        "not-repaired",
+        json!({"topic": name.0, "partition": name.1}),
+        &message,
+    );
+    Ok(Rebuild::remove_leftovers(name, &log.disk)?)
+}

@@ -1,0 +1,217 @@
+//! Builds a sound log beside a damaged one, from its good batches and those of other replicas, and
+//! then puts it in its place.
+//!
+//! The new log is built under a name that ends in `-delete`. Once complete, it is renamed to one
+//! that ends in [`COMPLETE`]. From then on a starting broker finishes the exchange.
+
+use std::ops::Range;
+use std::path::Path;
+
+use super::layout::{self, PARTITION_FILE, TopicPartition};
+use super::stray::{self, Stray};
+use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::storage::log::batch::{self, BatchHeader};
+use crate::storage::log::checkpoint::{self, Checkpoints};
+use crate::storage::log::salvage::{Hole, Salvage, Salvaged, epoch_at};
+use crate::storage::log::{EpochStart, Log, LogConfig, LogError, is_snapshot_up_to};
+use crate::types::Offset;
+use crate::wire::TopicId;
+
+const COMPLETE: &str = "repaired-future";
+
+pub struct Rebuild {
+    name: TopicPartition,
+    damaged: FsDisk,
+    /// The checkpoints of the damaged log.
+    known: Checkpoints,
+    /// The epochs of the damaged log, or `None` if it is not known to belong to the topic.
+    epochs: Option<Vec<EpochStart>>,
+    log: Log<FsDisk>,
+    start: Offset,
+    /// Everything below this offset has been copied, or given up.
+    cursor: Offset,
+    /// Whether the new log lacks records that the damaged one may have.
+    has_given_up: bool,
+}
+
+impl Rebuild {
+    /// Begins an empty log. It starts at the damaged log's start, or at `deletable` if that is
+    /// lower, because nothing explains the absence of the records in between.
+    pub fn begin(
+        (name, id): (&TopicPartition, TopicId),
+        (mut damaged, outer): (FsDisk, Checkpoints),
+        deletable: Option<Offset>,
+        config: LogConfig,
+    ) -> Result<Self, LogError> {
+        // The scan at startup has stopped at the first damage, and other files may have more.
+        while let Err(error) = Salvage::of(&damaged).map(drop)
+            && checkpoint::reset_damaged(&mut damaged, &error)?.is_some()
+        {}
+        let known = outer.as_amended_in(&damaged).unwrap_or_default();
+        let salvage = Salvage::of(&damaged).ok().filter(|_| layout::is_of_topic(&damaged, id));
+        let own_start = salvage.as_ref().map_or(Offset(0), |own| own.first_base().max(known.start));
+        let start = deletable.map_or(own_start, |deletable| own_start.min(deletable));
+        let mut disk = stray::begin_scratch(name, &damaged)?;
+        disk.replace(PARTITION_FILE, layout::partition_file(id).as_bytes())?;
+        let (mut log, _) = Log::open(disk, config)?;
+        log.truncate_fully(start)?;
+        let epochs = salvage.map(|own| own.epochs);
+        let (name, has_given_up) = (name.clone(), epochs.is_none());
+        Ok(Self { name, damaged, known, epochs, log, start, cursor: start, has_given_up })
+    }
+
+    /// Copies some of the damaged log's good batches, or says why it cannot.
+    pub fn copy_own(&mut self) -> Result<Salvaged, LogError> {
+        if self.epochs.is_none() {
+            // Nothing of such a log is believed, so all of it is a hole.
+            let (start, end) = (self.cursor, Offset(u64::MAX));
+            return Ok(Salvaged::Hole(Hole { start, end, next_epoch: None }));
+        }
+        let salvaged = Salvage::of(&self.damaged)?.read(self.cursor);
+        if let Salvaged::Batches(bytes) = &salvaged {
+            self.append(bytes)?;
+        }
+        Ok(salvaged)
+    }
+
+    /// Fills the front of a hole with another replica's good batches from there on. `theirs` are
+    /// that replica's epochs. Returns false if its records are not the ones that this log had.
+    pub fn fill(
+        &mut self,
+        hole: &Hole,
+        (bytes, theirs): (&[u8], &[EpochStart]),
+    ) -> Result<bool, LogError> {
+        let Some(own) = &self.epochs else { return Ok(false) };
+        // Two logs with the same epoch at an offset have the same records up to that offset.
+        let agrees_after =
+            hole.next_epoch.is_some() && hole.next_epoch == epoch_at(theirs, hole.end);
+        let agrees = |header: &BatchHeader| {
+            let last = Offset(header.next_offset().0 - 1).min(hole.end);
+            let epoch = epoch_at(theirs, last);
+            epoch.is_some() && (agrees_after || epoch == epoch_at(own, last))
+        };
+        let (mut length, mut is_filled) = (0, false);
+        while !is_filled && let Some(header) = batch::verify(&bytes[length..]).ok().filter(agrees) {
+            is_filled = header.next_offset() > hole.end;
+            length += if is_filled { 0 } else { header.bytes as usize };
+        }
+        self.append(&bytes[..length])?;
+        if is_filled {
+            self.cursor = hole.end;
+        }
+        Ok(self.cursor > hole.start)
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<(), LogError> {
+        let Ok(first) = batch::verify(bytes) else { return Ok(()) };
+        if self.is_empty() && first.base_offset < self.log.leo() {
+            self.log.truncate_fully(first.base_offset)?;
+        }
+        self.cursor = self.log.append_follower(bytes)?;
+        Ok(())
+    }
+
+    /// Whether the damaged log is known to belong to the topic, and its epochs can be read.
+    pub fn is_believed(&self) -> bool {
+        self.epochs.is_some()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.log.start() == self.log.leo()
+    }
+
+    /// Whether the damaged log has no file for these offsets at its front.
+    pub fn lacks_front(&self, hole: &Hole) -> bool {
+        self.is_empty() && Salvage::of(&self.damaged).is_ok_and(|own| hole.start < own.first_base())
+    }
+
+    /// Gives up the records below `start`.
+    pub fn start_at(&mut self, start: Offset) -> Result<(), LogError> {
+        (self.start, self.cursor, self.has_given_up) = (start, start, true);
+        self.log.truncate_fully(start).map(drop)
+    }
+
+    /// Gives up the records from the current hole on.
+    pub fn end_here(&mut self) {
+        self.has_given_up = true;
+    }
+
+    /// Deletes the new log, and leaves the damaged one as it is.
+    pub fn abandon(self) -> Result<(), LogError> {
+        Self::remove_leftovers(&self.name, &self.damaged)
+    }
+
+    /// Deletes what a failed rebuild has left beside the damaged log.
+    pub fn remove_leftovers(name: &TopicPartition, damaged: &FsDisk) -> Result<(), LogError> {
+        stray::remove_scratch(name, damaged)
+    }
+
+    /// Flushes the new log, which is the slow part of [`Self::finish`].
+    pub fn flush(&mut self) -> Result<(), LogError> {
+        self.log.flush().map(drop)
+    }
+
+    /// Puts the new log in the place of the damaged one. That one is set aside and returned if it
+    /// may have records that the new log lacks, and is otherwise deleted.
+    pub fn finish(mut self) -> Result<Option<Stray>, LogError> {
+        let (leo, Checkpoints { start, recovery_point, high_watermark, .. }) =
+            (self.log.leo(), self.known);
+        self.log.flush()?;
+        self.log.advance_start(self.start)?;
+        let disk = self.log.disk_mut();
+        for name in self.damaged.list()?.iter().filter(|name| is_snapshot_up_to(name, leo)) {
+            if let (Some(_), Ok(Some(bytes))) = (&self.epochs, self.damaged.read_file(name)) {
+                disk.replace(name, &bytes)?;
+            }
+        }
+        let committed = if self.epochs.is_some() { high_watermark.min(leo) } else { Offset(0) };
+        checkpoint::write_truncation(disk, committed)?;
+        stray::note_committed(disk, &self.name, committed)?;
+        let (root, [scratch, _]) =
+            (stray::folder_of(&self.damaged), stray::scratch_names(&self.name));
+        let complete = root.path(&format!("{}{COMPLETE}", scratch.trim_end_matches("-delete")));
+        rename(&root, disk.root(), &complete)?;
+        let end = recovery_point.max(high_watermark);
+        let kept = self.has_given_up || leo < end;
+        exchange(&root, &complete, &self.name, kept.then_some(start..end.max(leo)))
+    }
+}
+
+/// Finishes each exchange in this data folder that a crash has interrupted. Returns a line for the
+/// operator about each.
+pub(super) fn finish_interrupted(root: &FsDisk) -> Result<Vec<String>, LogError> {
+    let mut notes = Vec::new();
+    for directory in root.directories()?.iter().filter(|name| name.ends_with(COMPLETE)) {
+        let complete = FsDisk::existing_on(root.system(), root.path(directory));
+        let named = checkpoint::read_offsets(&complete, checkpoint::HW_FILE).unwrap_or_default();
+        let Some((name, committed)) = named.into_iter().next() else { continue };
+        let stray = exchange(root, complete.root(), &name, Some(Offset(0)..committed))?;
+        let kept =
+            stray.map(|stray| format!("; the damaged log is kept in {}", stray.path.display()));
+        notes.push(format!("{}-{} is repaired{}", name.0, name.1, kept.unwrap_or_default()));
+    }
+    Ok(notes)
+}
+
+/// Replaces a partition's directory with `complete`. If `kept` gives the offsets of the former
+/// directory, that is set aside instead of being deleted.
+fn exchange(
+    root: &FsDisk,
+    complete: &Path,
+    name: &TopicPartition,
+    kept: Option<Range<Offset>>,
+) -> Result<Option<Stray>, LogError> {
+    let (directory, mut stray) = (format!("{}-{}", name.0, name.1), None);
+    if let Some(offsets) = kept.filter(|_| root.system().exists(&root.path(&directory))) {
+        stray = Some(Stray { path: stray::rename(root, &directory, name)?, offsets });
+    }
+    root.remove_directory(&directory, &stray::scratch_names(name)[1])?;
+    rename(root, complete, &root.path(&directory))?;
+    Ok(stray)
+}
+
+fn rename(root: &FsDisk, from: &Path, to: &Path) -> Result<(), DiskError> {
+    let renamed = root.system().rename(from, to);
+    let renamed = renamed.and_then(|()| root.system().sync_directory(root.root()));
+    renamed.map_err(|error| DiskError::new(DiskOp::Rename, from.to_owned(), error))
+}

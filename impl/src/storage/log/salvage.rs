@@ -1,0 +1,183 @@
+//! Reads the good batches of a damaged log, from its files alone.
+//!
+//! A batch's checksum covers neither its base offset nor its leader epoch. So a batch is good only
+//! if the epoch checkpoint confirms its epoch, and its neighbours confirm its offset.
+
+use super::batch::{self, BatchHeader};
+use super::checkpoint::{self, Checkpoints, EpochStart};
+use super::files::Files;
+use super::segment::{Segment, SegmentReader};
+use super::{LogError, first_byte};
+use crate::storage::disk::{Disk, DiskError};
+use crate::types::{Epoch, Offset};
+
+/// A read stops once it has this many bytes.
+const RUN_BYTES: usize = 1 << 20;
+
+/// What a log has from some offset on.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Salvaged {
+    /// Good batches. None is missing between the offset and the last of them.
+    Batches(Vec<u8>),
+    Hole(Hole),
+    /// No good batch follows.
+    End,
+}
+
+/// Offsets that are damaged or missing, and that a good batch follows.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Hole {
+    pub start: Offset,
+    pub end: Offset,
+    /// The leader epoch of that batch.
+    pub next_epoch: Option<Epoch>,
+}
+
+pub struct Salvage<'a, D> {
+    disk: &'a D,
+    segments: Vec<Segment>,
+    pub epochs: Vec<EpochStart>,
+    /// Compaction explains the gaps within a segment below this offset.
+    compacted: Offset,
+    /// Whether compaction also explains the gaps between segments.
+    has_any_gap: bool,
+}
+
+/// The state of one read.
+struct Run {
+    from: Offset,
+    bytes: Vec<u8>,
+    /// The end of the last good batch.
+    next: Offset,
+    /// Whether records may be missing since `next`.
+    is_broken: bool,
+}
+
+impl<'a, D: Disk> Salvage<'a, D> {
+    pub fn of(disk: &'a D) -> Result<Self, LogError> {
+        let intent = checkpoint::read_intent(disk)?;
+        Ok(Self {
+            disk,
+            segments: Files::list(disk, intent)?.segments,
+            epochs: checkpoint::read_epochs(disk)?,
+            compacted: checkpoint::read_compacted(disk)?.unwrap_or_default(),
+            has_any_gap: Checkpoints::default().as_amended_in(disk)?.cleaned.is_some(),
+        })
+    }
+
+    /// The base offset of the first segment.
+    pub fn first_base(&self) -> Offset {
+        self.segments.first().map_or(Offset(0), |segment| segment.base)
+    }
+
+    /// Reads from the batch that contains `from`, or from the one after a gap that contains it.
+    pub fn read(&self, from: Offset) -> Salvaged {
+        let first = self.segments.partition_point(|segment| segment.base <= from).saturating_sub(1);
+        let next = from.min(self.segments.get(first).map_or(from, |segment| segment.base));
+        let mut run = Run { from, bytes: Vec::new(), next, is_broken: false };
+        for number in first..self.segments.len() {
+            let base = self.segments[number].base;
+            run.is_broken |= base != run.next && (number == first || !self.has_any_gap);
+            run.next = base;
+            match self.read_segment(number, &mut run) {
+                Ok(Some(found)) => return found,
+                Ok(None) => {}
+                // An unreadable sector takes the rest of its segment with it.
+                Err(_) => run.is_broken = true,
+            }
+        }
+        if run.bytes.is_empty() { Salvaged::End } else { Salvaged::Batches(run.bytes) }
+    }
+
+    /// Continues a read in this segment. Returns the result if the read ends there.
+    fn read_segment(&self, number: usize, run: &mut Run) -> Result<Option<Salvaged>, DiskError> {
+        let mut segment = self.segments[number].clone();
+        if segment.base <= run.from {
+            segment.index = segment.read_index(self.disk).ok().flatten().unwrap_or_default();
+        }
+        let mut reader = SegmentReader::sequential(self.disk, &segment);
+        // Begin below `from`, because an index entry confirms only the end of its batch.
+        let mut position = first_byte(&mut reader, &segment, Offset(run.from.0.saturating_sub(1)))?;
+        if position > 0
+            && let Ok(indexed) = reader.header(position)?
+        {
+            run.next = indexed.base_offset.min(run.from);
+        }
+        while position < segment.bytes {
+            let good = self.good_batch(&mut reader, (number, position), run)?;
+            let Some(header) = good else {
+                run.is_broken = true;
+                position = self.position_after_damage(&mut reader, (number, position), run.next)?;
+                continue;
+            };
+            let (base, next) = (header.base_offset, header.next_offset());
+            run.is_broken |= base > run.next && !self.is_compacted_below(base);
+            if next > run.from {
+                if run.is_broken && !run.bytes.is_empty() || run.bytes.len() >= RUN_BYTES {
+                    return Ok(Some(Salvaged::Batches(std::mem::take(&mut run.bytes))));
+                }
+                if run.is_broken && base > run.from {
+                    let hole = Hole { start: run.from, end: base, next_epoch: header.leader_epoch };
+                    return Ok(Some(Salvaged::Hole(hole)));
+                }
+                run.bytes.extend_from_slice(reader.bytes(position, header.bytes)?);
+            }
+            (position, run.next, run.is_broken) = (position + header.bytes, next, false);
+        }
+        Ok(None)
+    }
+
+    fn is_compacted_below(&self, offset: Offset) -> bool {
+        self.has_any_gap || offset <= self.compacted
+    }
+
+    /// Returns the header of the batch at a position of a segment, if that batch is good.
+    fn good_batch(
+        &self,
+        reader: &mut SegmentReader<'_, D>,
+        (number, position): (usize, u64),
+        run: &Run,
+    ) -> Result<Option<BatchHeader>, DiskError> {
+        let Ok(header) = reader.verified(position)? else { return Ok(None) };
+        let (base, next) = (header.base_offset, header.next_offset());
+        let is_legacy = batch::is_legacy(reader.bytes(position, header.bytes)?);
+        let epoch = epoch_at(&self.epochs, Offset(next.0 - 1));
+        if base < run.next || !is_legacy && epoch.is_some() && epoch != header.leader_epoch {
+            return Ok(None);
+        }
+        if base == run.next {
+            return Ok(Some(header));
+        }
+        let following = if position + header.bytes < self.segments[number].bytes {
+            reader.header(position + header.bytes)?.ok().map(|header| header.base_offset)
+        } else {
+            self.segments.get(number + 1).map(|segment| segment.base)
+        };
+        let has_reason_for_gap = run.is_broken || self.is_compacted_below(base);
+        let fits = following.is_none_or(|following| following >= next);
+        Ok((following == Some(next) || has_reason_for_gap && fits).then_some(header))
+    }
+
+    /// Returns the position of the next valid batch, or the segment's size. The damaged batch's own
+    /// length is tried first, because its records may contain something that looks like a batch.
+    fn position_after_damage(
+        &self,
+        reader: &mut SegmentReader<'_, D>,
+        (number, position): (usize, u64),
+        next: Offset,
+    ) -> Result<u64, DiskError> {
+        let size = self.segments[number].bytes;
+        if let Ok(damaged) = reader.header(position)? {
+            let after = position + damaged.bytes;
+            if after == size || reader.verified(after)?.is_ok() {
+                return Ok(after);
+            }
+        }
+        Ok(reader.valid_batch_after(position, next)?.unwrap_or(size))
+    }
+}
+
+/// Returns the leader epoch at an offset, or `None` below the first entry.
+pub fn epoch_at(epochs: &[EpochStart], offset: Offset) -> Option<Epoch> {
+    epochs.iter().rfind(|entry| entry.start <= offset).map(|entry| entry.epoch)
+}

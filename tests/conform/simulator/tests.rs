@@ -1,6 +1,7 @@
 //! Tests of the simulated machine. Whole runs are tested in `tests/workspace`.
 
 mod disk;
+mod every_file;
 mod network;
 mod tasks;
 

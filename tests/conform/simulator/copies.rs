@@ -255,6 +255,23 @@ impl Copies {
         logs().any(|(start, end)| start == end && logs().any(|it| it.0 < end && end < it.1))
     }
 
+    /// Whether every replica has opened an empty log.
+    pub fn are_all_empty(&self, of: PartitionId) -> bool {
+        let Some(Partition { replicas, ends, .. }) = self.partitions.get(&of) else { return false };
+        replicas.1.iter().all(|broker| ends.get(broker).is_none_or(|end| *end == 0))
+    }
+
+    /// Whether failures have destroyed every copy of a committed batch, or whether the `hole` in
+    /// this broker's log is an uncommitted record, which no other replica need have.
+    pub fn is_beyond_repair(&self, of: PartitionId, broker: Place, hole: Option<u64>) -> bool {
+        let Some(partition) = self.partitions.get(&of) else { return false };
+        let is_uncommitted = |offset| {
+            let own = partition.written.get(&broker).and_then(|written| written.at(offset));
+            offset >= partition.end || own != partition.committed.at(offset)
+        };
+        partition.first_destroyed().is_some() || hole.is_some_and(is_uncommitted)
+    }
+
     /// Records the partition's topic name. The clients use it to match a loss to their records.
     pub fn name(&mut self, of: PartitionId, topic: &str) {
         topic.clone_into(&mut self.partitions.entry(of).or_default().topic);

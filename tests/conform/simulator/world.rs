@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use klog_host::Files;
 use tokio::sync::Notify;
 
 use super::chance::stream;
 use super::copies::{Copies, logs};
-use super::disk::Disk;
+use super::disk::{Disk, Mount};
 use super::executor::{Executor, Fate, Life, Place};
 use super::lock;
 use super::machine::Machine;
@@ -116,8 +117,19 @@ impl World {
     /// Applies a failure that destroys data, and recounts the copies of committed records. Every
     /// such failure must go through this function.
     pub fn damage<T>(&self, place: Place, failure: impl FnOnce(&mut Disk) -> T) -> T {
+        self.counting(place, || failure(&mut self.disk(place)))
+    }
+
+    /// Runs an operator's program on the files of a broker that is down. It may destroy data.
+    pub fn run_tool<T>(&self, place: Place, tool: impl FnOnce(&Arc<dyn Files>) -> T) -> T {
+        let (disk, executor) = (self.disks[usize::from(place)].clone(), self.executor.clone());
+        let files: Arc<dyn Files> = Arc::new(Mount { disk, life: Arc::default(), executor });
+        self.counting(place, || tool(&files))
+    }
+
+    fn counting<T>(&self, place: Place, change: impl FnOnce() -> T) -> T {
         let before = logs::read(&self.disk(place));
-        let result = failure(&mut self.disk(place));
+        let result = change();
         let after = self.disks.each_ref().map(|disk| logs::read(&lock(disk)));
         lock(&self.copies).hit(self.now(), (place, &before), &after);
         result

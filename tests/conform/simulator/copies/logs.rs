@@ -32,6 +32,12 @@ pub struct Batch {
     pub is_rotten: bool,
 }
 
+impl Segment {
+    fn end(&self) -> u64 {
+        self.batches.last().map_or(self.base, |batch| batch.header.next_offset().0)
+    }
+}
+
 impl Log {
     pub fn good_batches(&self) -> impl Iterator<Item = &BatchHeader> {
         let batches = self.segments.iter().flat_map(|segment| &segment.batches);
@@ -51,8 +57,10 @@ fn logs_in(disk: &Disk, folder: &Path) -> Logs {
     let log = |name: String| {
         let (directory, (topic, index)) = (folder.join(&name), name.rsplit_once('-')?);
         let index = index.parse().ok()?;
-        let metadata = disk.content(&directory.join("partition.metadata"))?.written();
-        let metadata = String::from_utf8(metadata).ok()?;
+        // The id and its checksum identify the topic despite one wrong byte, but not two.
+        let metadata = disk.content(&directory.join("partition.metadata"))?;
+        let metadata =
+            String::from_utf8(metadata.written()).ok().filter(|_| metadata.rotten_bytes() <= 1)?;
         let id = metadata.split_once("topic_id: ")?.1.lines().next()?.to_owned();
         let files = disk.names(&directory);
         let mut segments: Vec<_> =

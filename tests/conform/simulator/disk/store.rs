@@ -56,6 +56,10 @@ impl Content {
         self.rot.range(span.clone()).any(|(_, mask)| *mask != 0)
     }
 
+    pub fn rotten_bytes(&self) -> usize {
+        self.rot.values().filter(|mask| **mask != 0).count()
+    }
+
     pub fn flip(&mut self, bit: usize) -> Option<usize> {
         let (position, mask) = ((bit / 8).checked_rem(self.clean)?, 1 << (bit % 8));
         self.bytes[position] ^= mask;

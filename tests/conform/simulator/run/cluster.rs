@@ -394,6 +394,9 @@ impl Cluster {
                 lock(&incarnation.witnessed).add(self.world.now(), Event::DiskReplaced);
                 self.note(format!("b{broker} starts with an empty disk"));
             } else {
+                if self.state().seat(broker).is_altered {
+                    lock(&incarnation.witnessed).add(self.world.now(), Event::DiskAltered);
+                }
                 self.note(format!("b{broker} starts"));
             }
             self.boot(broker);

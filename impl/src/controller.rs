@@ -14,6 +14,7 @@ mod recovery;
 mod registry;
 
 pub use checks::{CheckInput, Objection};
+pub use dispute::{Accusation, Accused, Dispute};
 pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
 pub(crate) use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};

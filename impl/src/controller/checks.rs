@@ -99,6 +99,11 @@ impl Controller {
         self.history()?.deletable
     }
 
+    /// The leader epoch before which an unclean election may have given up records (rule W1).
+    pub fn unclean_epoch(&self) -> Epoch {
+        self.history().map_or(Epoch(0), |history| history.unclean_epoch)
+    }
+
     /// Whether the partition is known to have had committed records (rule W3).
     pub fn had_records(&self) -> bool {
         self.history().is_some_and(|history| history.had_records)
@@ -106,7 +111,7 @@ impl Controller {
 
     /// Whether the controller trusts no replica until it has compared the logs (rule W5).
     pub fn is_disputed(&self) -> bool {
-        self.history().is_some_and(|history| history.dispute.is_some())
+        self.dispute().is_some()
     }
 
     /// Handles a replica's input. Returns false if the input was ignored, in which case nothing has

@@ -12,30 +12,37 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 
 /// Why the controller trusts no replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Dispute {
+#[non_exhaustive]
+pub struct Dispute {
     /// The leader that a replica has objected to, or `None` after a loss of metadata.
-    accused: Option<Accused>,
-    accusation: Option<Accusation>,
+    pub accused: Option<Accused>,
+    /// What that leader is said to lack, if the objection names a record.
+    pub accusation: Option<Accusation>,
 }
 
+/// A leader that a replica has objected to, with the epochs in which it led.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Accused {
-    broker: BrokerId,
-    broker_epoch: BrokerEpoch,
-    leader_epoch: Epoch,
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Accused {
+    pub broker: BrokerId,
+    pub broker_epoch: BrokerEpoch,
+    pub leader_epoch: Epoch,
 }
 
 /// The committed record that the leader is said to lack: the one of `epoch` just below `hw`. It is
 /// kept here, because the objector's high watermark may fall in a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Accusation {
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Accusation {
     pub objector: BrokerId,
     pub epoch: Epoch,
     pub hw: Offset,
 }
 
 impl Dispute {
-    pub fn against(
+    pub(super) fn against(
         controller: &Controller,
         broker: BrokerId,
         accusation: Option<Accusation>,
@@ -75,11 +82,16 @@ impl Dispute {
 }
 
 impl Controller {
+    /// The dispute that the next election must settle, if there is one (rule W5).
+    pub fn dispute(&self) -> Option<Dispute> {
+        self.history()?.dispute
+    }
+
     /// If the accused leader's report shows that it has the record in question, returns that leader
     /// and the objector (rule W8). A fetch can miss this, because a leader does not know the epochs
     /// of the records that compaction removed before it copied its log.
     pub(super) fn refutation(&self) -> Option<(BrokerId, BrokerId)> {
-        let dispute = self.history()?.dispute?;
+        let dispute = self.dispute()?;
         let objector = dispute.accusation?.objector;
         let testimony = self.reported().find(|log| dispute.is_testimony(log))?;
         dispute.is_answered_by(testimony).then_some((testimony.broker, objector))
@@ -88,7 +100,7 @@ impl Controller {
     /// Returns the replica to elect in a dispute (rules W6, W7). The flag is false if that replica
     /// might lack a committed record that another reported log has.
     pub(super) fn best_disputed_log(&self) -> Option<(BrokerId, bool)> {
-        let dispute = self.history()?.dispute?;
+        let dispute = self.dispute()?;
         let testimony = self.reported().find(|log| dispute.is_testimony(log));
         let logs: Vec<_> = self.reported().map(|log| dispute.trim(log, testimony)).collect();
         let is_complete = |log: &&LogReport| {
@@ -119,7 +131,7 @@ impl Controller {
         if log.continues(other) {
             return true;
         }
-        if self.history().is_some_and(|history| last_epoch < history.unclean_epoch) {
+        if last_epoch < self.unclean_epoch() {
             return Some(last_epoch) < log.last_epoch();
         }
         let is_superseded = Some(last_epoch) < log.committed().last_epoch();

@@ -235,7 +235,8 @@ impl Controller {
         self.partition.replicas.iter().filter_map(|id| self.report_of(*id))
     }
 
-    pub(super) fn has_forked(&self) -> bool {
+    /// Whether the ISR has not been full since the last unclean election (rule Y6).
+    pub fn has_forked(&self) -> bool {
         self.recovery.as_ref().is_some_and(|recovery| recovery.has_forked)
     }
 

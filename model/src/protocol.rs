@@ -125,6 +125,7 @@ pub const FORMER_RULES: &[Fault] = &[
     Fault::StaleLogStart,
     Fault::StaleCheckpoint,
     Fault::ElectPastEmptiedLog,
+    Fault::ObeyAnyLeader,
 ];
 
 impl Protocol {

@@ -174,6 +174,9 @@ impl System {
 
     /// Whether a search for all properties includes this one.
     pub fn checks(&self, property: Property) -> bool {
+        if let Some(applies) = self.space.system().applies(property) {
+            return applies;
+        }
         if property == Property::OneCopySuffices && !self.protocol.promises_one_copy() {
             return false;
         }
@@ -297,7 +300,7 @@ impl<'a> Walk<'a> {
     pub fn new(system: &'a System) -> Self {
         let space = system.space();
         let here = space.start();
-        let budgets = Budgets::of(&system.bounds);
+        let budgets = Budgets::of(&system.bounds).with_wrong_disks(system.scope().wrong_disks);
         Self { space, worker: space.worker(), next: here.clone(), here, budgets }
     }
 

@@ -33,12 +33,12 @@ use klog::node::{
     ClientId, ControllerNode, ControllerOutput, Node, NodeConfig, NodeError, Outgoing, Peer,
 };
 use klog::replica::Config;
-use klog::replica::io::Notice;
 use klog::storage::disk::{Disk, DiskError};
 use klog::storage::log::{Log, LogConfig, LogError};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
 use klog_trace::open::action::{CONTROLLER, Node as Id};
 use klog_trace::open::bounds::{self, Bounds, Interleaving};
 use klog_trace::open::message::Kind;
@@ -70,6 +70,8 @@ pub struct Cluster<D: Storage> {
     budget: Budget,
     interleaving: Interleaving,
     metadata_version: u32,
+    /// How many more disks may go wrong, or `None` if the model's bounds have no wrong disks.
+    wrong_disks: Option<u8>,
     network: Network,
     /// Messages that the model discarded as stale, and that could still arrive.
     stale: Vec<(Connection, SharedMessage)>,
@@ -127,16 +129,21 @@ impl<D: Storage> Cluster<D> {
             (false, true) => 2,
             (false, false) => 3,
         };
-        Self::at_version(&trace.header.bounds, version)
+        Self::within(&trace.into(), version)
     }
 
     /// Creates the cluster whose code has the rules of the version that this model is based on.
     pub(crate) fn for_system(system: &System) -> Result<Self, AdapterError> {
-        Self::at_version(&system.bounds, if system.protocol.has_former_rules() { 2 } else { 3 })
+        Self::within(&system.scope(), if system.protocol.has_former_rules() { 2 } else { 3 })
     }
 
     /// Like [`Self::new`], with the rules of this metadata version.
     pub(crate) fn at_version(bounds: &Bounds, metadata_version: u32) -> Result<Self, AdapterError> {
+        Self::within(&bounds.clone().into(), metadata_version)
+    }
+
+    fn within(scope: &Scope, metadata_version: u32) -> Result<Self, AdapterError> {
+        let &Scope { ref bounds, wrong_disks, .. } = scope;
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
         let storage_root = D::home()?;
         let ids = (1..=bounds.replicas()).map(|id| BrokerId(id.into())).collect();
@@ -156,6 +163,9 @@ impl<D: Storage> Cluster<D> {
         if metadata_version >= 3 {
             controller = controller.with_safeguards();
         }
+        if wrong_disks.is_some() {
+            controller = controller.with_nothing_deleted();
+        }
         for spare in (1..=brokers).skip(bounds.replicas().into()) {
             let (broker, epoch) = (BrokerId(spare.into()), BrokerEpoch(spare.into()));
             let register = ControllerInput::Register { broker, clean_shutdown: None };
@@ -170,6 +180,7 @@ impl<D: Storage> Cluster<D> {
             budget: Budget::of(bounds),
             interleaving,
             metadata_version,
+            wrong_disks,
             network: Network::default(),
             stale: Vec::new(),
             clients: Shared::new(Clients::new()),
@@ -184,9 +195,10 @@ impl<D: Storage> Cluster<D> {
             let disk = D::fresh(&cluster.storage_root, id)?;
             let replica = cluster.time.config(BrokerEpoch(id.into()));
             let node = open_node(disk, config(id, replica), metadata_version)?;
+            let notice = cluster.controller.controller().notice(BrokerId(id.into()));
             cluster.brokers.push(Shared::new(Broker {
                 process: Some(Process::Up(Box::new(node))),
-                unread: VecDeque::from([(Arc::clone(&image), Notice::NONE)]),
+                unread: VecDeque::from([(Arc::clone(&image), notice)]),
                 applied: None,
                 flush: None,
                 flushed: 0,
@@ -293,6 +305,8 @@ impl<D: Storage> Cluster<D> {
             Action::Move { to } => self.move_leader(to),
             Action::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
             Action::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
+            Action::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
+            Action::Object { broker } | Action::ReportRecords { broker } => self.check(broker),
             _ => Err(AdapterError::Internal(format!("{action}: the adapter has no such step"))),
         }
     }

@@ -287,7 +287,7 @@ fn up_to_divergence(entry: &Entry, trace: Trace) -> Trace {
     if step == trace.steps.len() {
         return trace;
     }
-    let system = System::new(entry.protocol.clone(), trace.header.bounds.clone());
+    let system = System::new(entry.protocol.clone(), &trace);
     let path: Vec<Action> = trace.steps[..step].iter().map(|step| step.action).collect();
     let purpose = Purpose { scenario: entry.scenario, property: entry.row, verdict: "holds" };
     record(&system, &path, &purpose)
@@ -319,7 +319,7 @@ fn observably_equal(one: &Outcome<'_>, other: &Outcome<'_>, brokers: Node) -> bo
 
 /// The class of each step of a trace of the correct protocol.
 pub fn classes_of(trace: &Trace) -> Vec<Class> {
-    let system = System::new(Protocol::klog_for(trace), trace.header.bounds.clone());
+    let system = System::new(Protocol::klog_for(trace), trace);
     classes_along(&system, trace.steps.iter().map(|step| step.action))
 }
 

@@ -222,7 +222,7 @@ pub fn detect(text: &str, original: &Trace) -> Option<Detection> {
 
 /// Classifies a trace that the implementation accepts by running the correct model on it.
 fn check_against_model(trace: &Trace) -> Detection {
-    let system = System::new(Protocol::klog_for(trace), trace.header.bounds.clone());
+    let system = System::new(Protocol::klog_for(trace), trace);
     let (mut row, mut enabled, mut verdict) = (system.initial(), Vec::new(), Detection::True);
     for step in &trace.steps {
         enabled.clear();

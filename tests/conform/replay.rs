@@ -227,7 +227,7 @@ impl<'t, D: Storage> Run<'t, D> {
     /// trace's images, so that the code's is compared in every replay.
     fn expect_controller(&mut self, view: &ControllerView) {
         let before = std::mem::replace(&mut self.expected_controller, view.clone());
-        if !self.shows_last_known_elr && self.cluster.elects_by_logs() {
+        if !self.shows_last_known_elr && view.dispute.is_none() && self.cluster.elects_by_logs() {
             self.expected_controller.last_known_elr = before.last_known_elr;
             update_last_known_elr(&mut self.expected_controller, &before.image);
         }
@@ -304,6 +304,7 @@ impl<'t, D: Storage> Run<'t, D> {
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
         let is_claimed = || {
             self.observed.policy.elr == Elr::On
+                && !self.observed.ghost.disks.is_altered
                 && !self.trace.has_former_rules()
                 && self.trace.header.property != Property::NoStaleTruncation.id()
         };

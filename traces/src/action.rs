@@ -169,6 +169,13 @@ pub enum Action {
     /// The replicas that remain after a reassignment report that they flush, and the controller
     /// drops the others (rule J12).
     CompleteReassignment,
+    /// The log of a crashed broker keeps only the records from `start` to `end`, flushed or not.
+    /// The broker does not notice, and registers as intact.
+    AlterDisk { broker: Node, start: u8, end: u8 },
+    /// The broker's objection reaches the controller, which deposes the leader (rule W5).
+    Object { broker: Node },
+    /// The leader tells the controller that the partition has committed records (rule W3).
+    ReportRecords { broker: Node },
 }
 
 impl Action {
@@ -209,6 +216,9 @@ impl Action {
         "send",
         "elect-by-logs",
         "complete-reassignment",
+        "alter-disk",
+        "object",
+        "report-records",
     ];
 
     /// Index of this action's kind in [`Action::KINDS`].
@@ -250,6 +260,9 @@ impl Action {
             Self::Send { .. } => 32,
             Self::ElectByLogs => 33,
             Self::CompleteReassignment => 34,
+            Self::AlterDisk { .. } => 35,
+            Self::Object { .. } => 36,
+            Self::ReportRecords { .. } => 37,
         }
     }
 
@@ -312,6 +325,9 @@ impl Action {
             | Self::Truncate { broker: one }
             | Self::Tick { broker: one }
             | Self::DeleteRecords { broker: one, .. }
+            | Self::AlterDisk { broker: one, .. }
+            | Self::Object { broker: one }
+            | Self::ReportRecords { broker: one }
             | Self::Flush { broker: one } => [Some(one), None],
         }
     }
@@ -400,6 +416,11 @@ impl fmt::Display for Action {
             Self::Send { broker, value } => {
                 write!(f, "idempotent producer sends value {value} to b{broker}")
             }
+            Self::AlterDisk { broker, start, end } => {
+                write!(f, "b{broker}'s disk goes wrong: its log starts at {start}, ends at {end}")
+            }
+            Self::Object { broker } => write!(f, "b{broker}'s objection reaches the controller"),
+            Self::ReportRecords { broker } => write!(f, "b{broker} reports committed records"),
         }
     }
 }

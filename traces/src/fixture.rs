@@ -47,6 +47,7 @@ pub fn healthy() -> ClusterView {
         brokers,
         assignment: None,
         had_unclean_election: false,
+        history: None,
     };
     let controller = ControllerView::new(image, 2);
     let policy = Policy { elr: Elr::On, unclean: Unclean::Forbidden };

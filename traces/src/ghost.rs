@@ -4,6 +4,7 @@
 //! do. The model and a replay use the same code to update it from the observable effects of each
 //! step.
 
+mod disks;
 mod guarantee;
 
 use schemars::JsonSchema;
@@ -14,6 +15,7 @@ use crate::open::bounds::{Elr, Unclean};
 use crate::open::message::{ClientResponse, Image};
 use crate::open::trace::CommittedRecord;
 use crate::open::view::{BrokerView, Policy, ProcessState, Record, World};
+pub use disks::Disks;
 use guarantee::Commit;
 pub use guarantee::Exemption;
 
@@ -77,6 +79,9 @@ pub struct Ghost {
     /// The history of the idempotent producer's batches.
     #[serde(default, skip_serializing_if = "crate::open::is_default")]
     pub sequences: Sequences,
+    /// The history of wrong disks. It is kept only in runs with a budget of them.
+    #[serde(default, skip_serializing_if = "crate::open::is_default")]
+    pub disks: Disks,
 }
 
 /// The history of an idempotent producer's batches, which reveals duplicates and gaps.
@@ -185,6 +190,7 @@ impl Ghost {
         }
         ghost.epoch_shared |= shares;
         let is_unclean = match new.leader.filter(|_| elects) {
+            Some(_) if before.controller().dispute.is_some() => false,
             Some(leader) if action == Action::ElectByLogs => {
                 // A former leader that a reassignment has removed may still commit records, but the
                 // controller does not see that broker's log. Unless the remaining replicas have
@@ -211,6 +217,9 @@ impl Ghost {
             ghost.observe(after, n, before.broker(n));
         }
         ghost.track_holders(after);
+        if new.history.is_some() {
+            ghost.follow_disks(before, after, action);
+        }
         (ghost != *self).then_some(ghost)
     }
 

@@ -15,6 +15,7 @@ pub mod open {
     pub mod action;
     pub mod assignment;
     pub mod bounds;
+    pub mod checks;
     pub mod diff;
     #[cfg(test)]
     mod fixture;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::open::action::Node;
 use crate::open::assignment::Assignment;
+use crate::open::checks::History;
 use crate::open::is_default;
 use crate::open::view::{BrokerState, EpochStart, Record, Session};
 
@@ -165,6 +166,9 @@ pub struct Image {
     /// Whether the partition has ever had an unclean election (rule T11).
     #[serde(default, skip_serializing_if = "is_default")]
     pub had_unclean_election: bool,
+    /// What explains that a leader lacks records (only in runs with a budget of wrong disks).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
 }
 
 impl Image {
@@ -183,6 +187,7 @@ impl Image {
             assignment: assignment.unless_all(brokers.len() as Node),
             brokers,
             had_unclean_election: false,
+            history: None,
         }
     }
 

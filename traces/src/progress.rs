@@ -53,7 +53,7 @@ pub enum Requirement {
 }
 
 /// Message deliveries and the brokers' background tasks.
-const DELIVERIES: [&str; 9] = [
+const DELIVERIES: [&str; 10] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -63,10 +63,11 @@ const DELIVERIES: [&str; 9] = [
     "truncate",
     "tick",
     "elect-by-logs",
+    "object",
 ];
 
 /// [`DELIVERIES`] and the steps that recover from a disruption.
-const RECOVERY: [&str; 16] = [
+const RECOVERY: [&str; 17] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -83,6 +84,7 @@ const RECOVERY: [&str; 16] = [
     "elect-by-logs",
     "step-down",
     "complete-reassignment",
+    "object",
 ];
 
 impl Progress {
@@ -133,9 +135,12 @@ impl Progress {
 ///
 /// A protocol that does not always recover is exempt once the state is outside the guarantee, for
 /// example after an unclean election. It is also exempt if every member of the ISR and ELR has
-/// stopped uncleanly.
+/// stopped uncleanly. After a wrong disk, only a partition whose logs must decide is exempt.
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
+    if world.ghost().disks.is_altered {
+        return !image.has_no_candidate();
+    }
     let mut members = image.isr.iter().chain(&image.elr);
     world.always_recovers()
         || !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))

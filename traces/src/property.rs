@@ -8,6 +8,7 @@ use std::fmt;
 use crate::open::acks::{given_up, weak_acks};
 use crate::open::action::{Acks, Node};
 use crate::open::bounds::{Bounds, Elr, Unclean};
+use crate::open::checks::Grounds;
 use crate::open::ghost::Exemption;
 use crate::open::view::{BrokerView, Record, Role, World};
 
@@ -569,6 +570,54 @@ properties! {
             LastCopyTruncated => "a follower has truncated the last copy of a committed record",
         },
     }
+
+    KnownCommittedKept {
+        id: "known-committed-kept",
+        sentence: "a follower never gives up a record below its high watermark, unless a leader \
+            has deleted it or an unclean election came after it",
+        checked: Checked::OnRequest,
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().disks.has_given_up.then_some(Reason::KnownGivenUp)
+        },
+        reasons: {
+            KnownGivenUp => "a follower has given up a record that it knew to be committed",
+        },
+    }
+
+    NoFalseAlarm {
+        id: "no-false-alarm",
+        sentence: "unless a disk is wrong, no replica objects, except to a deletion that the \
+            controller has allowed and the replica has not learned of",
+        checked: Checked::OnRequest,
+        within_claim_only: false,
+        check: |world| {
+            let deletable = world.controller().image.history?.deletable;
+            let alarms = |n: &Node| match world.broker(*n).objection {
+                Some(Grounds::LogStart(start)) => deletable < Some(start),
+                objection => objection.is_some(),
+            };
+            let broker = world.nodes().find(alarms)?;
+            (!world.ghost().disks.is_altered).then_some(Reason::FalseAlarm { broker })
+        },
+        reasons: {
+            FalseAlarm { broker: Node } => "b{broker} objects, although no disk is wrong",
+        },
+    }
+
+    DisputeLosesNothing {
+        id: "dispute-loses-nothing",
+        sentence: "the leader that is elected after an objection has every committed record of \
+            which a replica has a copy",
+        checked: Checked::OnRequest,
+        within_claim_only: false,
+        check: |world| {
+            world.ghost().disks.has_misjudged.then_some(Reason::Misjudged)
+        },
+        reasons: {
+            Misjudged => "the leader that was elected after an objection lacks a committed record",
+        },
+    }
 }
 
 fn missing_from<W: World>(world: &W, leader: Node) -> Option<Reason> {
@@ -632,15 +681,38 @@ impl Property {
         matches!(self.checked(), Checked::Everywhere)
     }
 
+    /// Whether a run with this budget of wrong disks must have the property, or `None` if the budget
+    /// does not decide that. A wrong disk can make a leader lack any record for a while, so only the
+    /// invariants that do not speak of committed records remain.
+    pub fn applies_with(self, wrong_disks: u8) -> Option<bool> {
+        match self {
+            Self::KnownCommittedKept => Some(true),
+            Self::NoFalseAlarm => Some(wrong_disks == 0),
+            Self::DisputeLosesNothing => Some(wrong_disks > 0),
+            _ if wrong_disks == 0 => None,
+            _ => Some(self.is_invariant() && !self.within_claim_only()),
+        }
+    }
+
     /// The properties that are checked [everywhere](Checked::Everywhere).
     pub fn invariants() -> impl Iterator<Item = Self> + Clone {
         Self::ALL.iter().copied().filter(|property| property.is_invariant())
     }
 }
 
-/// Returns the id of each invariant that a state violates, with the reason.
+/// Returns the id of each invariant that a state violates, with the reason. In a run with a budget
+/// of wrong disks, the invariants are those that [apply](Property::applies_with) so far.
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
-    Property::invariants().filter_map(|property| Some((property.id(), property.check(world)?)))
+    let wrong_disks = world.controller().image.history.map(|_| world.ghost().disks.is_altered);
+    let applies = move |property: &Property| {
+        let decided = wrong_disks.and_then(|is_altered| property.applies_with(is_altered.into()));
+        decided.unwrap_or(property.is_invariant())
+    };
+    Property::ALL
+        .iter()
+        .copied()
+        .filter(applies)
+        .filter_map(|property| Some((property.id(), property.check(world)?)))
 }
 
 /// The three kinds of goal that a report lists.

@@ -26,8 +26,8 @@ pub const VERSION: u32 = 1;
 pub const RECOVERY_VERSION: u32 = 2;
 /// The format version of a trace in which the controller has a last known ELR.
 pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
-/// The format version of a trace that depends on rules D8, J11, J12, T11 or Y9, and the newest
-/// version that this crate reads.
+/// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7 or Y9, and the
+/// newest version that this crate reads.
 pub const LATEST_VERSION: u32 = 4;
 
 /// How formats 1 and 2 write [`Action::ElectByLogs`].
@@ -80,6 +80,10 @@ pub struct Header {
     pub scenario: String,
     /// The cluster's size and configuration, and the budgets that the steps stay within.
     pub bounds: Bounds,
+    /// The budget of wrong disks. If there is one, even of 0, the trace shows the state by which
+    /// replicas check each other.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wrong_disks: Option<u8>,
     /// The id of the property or witness that the trace is about.
     pub property: String,
     /// The result for `property` in this trace: `violated`, `witnessed` or `holds`.
@@ -108,6 +112,7 @@ impl Header {
             faults: Vec::new(),
             scenario: scenario.into(),
             bounds,
+            wrong_disks: None,
             property: Property::CommittedSurvives.id().into(),
             verdict: "holds".into(),
             expect: Expect::Conform,
@@ -327,7 +332,8 @@ impl Trace {
     fn meets_latest_rules(&self) -> bool {
         let has = |is_it: fn(&Action) -> bool| self.steps.iter().any(|step| is_it(&step.action));
         let deletes = has(|action| matches!(action, Action::DeleteRecords { .. }));
-        self.reassigns_or_elects_uncleanly()
+        self.header.wrong_disks.is_some()
+            || self.reassigns_or_elects_uncleanly()
             || self.ends_a_log_below_its_checkpoint()
             || deletes && has(|action| *action == Action::ElectByLogs)
     }

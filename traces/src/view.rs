@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::open::action::{Acks, Action, Node};
 use crate::open::bounds::{Bounds, Elr, Unclean};
+use crate::open::checks::{Checks, Dispute, Grounds};
 use crate::open::ghost::Ghost;
 use crate::open::is_default;
 use crate::open::message::{ClientResponse, Image, Member};
@@ -67,6 +68,12 @@ pub struct BrokerView {
     /// Whether the follower's log start may date from before an unclean election (rule T11).
     #[serde(default, skip_serializing_if = "is_default")]
     pub doubts_log_start: bool,
+    /// What the broker checks its leader against (only in runs with a budget of wrong disks).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checks: Option<Checks>,
+    /// Why the broker has ignored its leader's last response, or refuses to lead (rules W1 to W3).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objection: Option<Grounds>,
 }
 
 impl BrokerView {
@@ -90,6 +97,8 @@ impl BrokerView {
             flushes_appends: false,
             flushed: 0,
             doubts_log_start: false,
+            checks: None,
+            objection: None,
         }
     }
 
@@ -178,7 +187,8 @@ pub enum Role {
     Follower {
         /// Leader epoch.
         epoch: u8,
-        /// The broker to fetch from; none if there is no leader, or this broker has no replica.
+        /// The broker to fetch from; none if there is no leader, or this broker has no replica
+        /// or refuses to lead.
         leader: Option<Node>,
         /// Whether the follower awaits an OffsetForLeaderEpoch response before it fetches (only in
         /// protocols that send that request).
@@ -363,12 +373,15 @@ pub struct ControllerView {
     /// before format 3 lack it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_known_elr: Vec<Node>,
+    /// The objection that the next election must settle (rule W5).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dispute: Option<Dispute>,
 }
 
 impl ControllerView {
     /// A controller that has no stale predecessor, and whose last known ELR is empty.
     pub fn new(image: Image, last_broker_epoch: u8) -> Self {
-        Self { image, last_broker_epoch, old: None, last_known_elr: Vec::new() }
+        Self { image, last_broker_epoch, old: None, last_known_elr: Vec::new(), dispute: None }
     }
 }
 

@@ -77,6 +77,13 @@ rows! {
     "stale-log-start" "controller.rs"
         "safeguards.had_unclean_election = true;" => "safeguards.had_unclean_election = !$on;";
 
+    "obey-any-leader" "replica/objection.rs"
+        "let checks = self.checks?;" => "let checks = self.checks.filter(|_| !$on)?;";
+    "obey-any-leader" "replica/metadata.rs"
+        "self.has_lost_its_log()" => "$was && !$on";
+    "obey-any-leader" "controller/recovery.rs"
+        "is_empty && self.had_records()" => "$was && !$on";
+
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>
         "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {

@@ -140,7 +140,7 @@ pub fn violation_after(system: &System, script: &[Action], property: Property) -
 /// Reduces the system's faults and custom rules to a minimal set for which `harms` still returns
 /// true. Returns the `klog` protocol with that set added.
 pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
-    let harms = |protocol: &Protocol| harms(&System::new(protocol.clone(), system.bounds.clone()));
+    let harms = |protocol: &Protocol| harms(&System::new(protocol.clone(), system.scope()));
     if harms(&Protocol::klog()) {
         return Protocol::klog();
     }

@@ -124,7 +124,8 @@ pub fn scenario(typed: &str) -> Result<Scenario, String> {
     let name = match only("scenario", typed, reported(typed).iter().map(catching).collect())? {
         Some(name) => name,
         None => {
-            pick("scenario", typed, scenario::scenarios().iter().map(|it| it.name), "scenarios")?
+            let all = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
+            pick("scenario", typed, all.iter().map(|it| it.name), "scenarios")?
         }
     };
     Ok(scenario::by_name(name).expect("a known name"))

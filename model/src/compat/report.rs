@@ -28,6 +28,7 @@ klog_trace::closed! {
         expected: Option<Expectation> as open,
     } else {
         failures: None,
+        wrong_disks: None,
     }
 }
 
@@ -128,6 +129,7 @@ klog_trace::closed! {
     } else {
         added: Vec::new(),
         failures: None,
+        wrong_disks: None,
     }
 }
 
@@ -166,6 +168,7 @@ klog_trace::closed! {
         exempt: Counts::new(),
         added: Vec::new(),
         failures: None,
+        wrong_disks: None,
     }
 }
 

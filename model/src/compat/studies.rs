@@ -120,6 +120,9 @@ pub mod catalogue {
     pub fn catalogue() -> Vec<Entry> {
         let mut entries = open::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
+        entries.retain(|entry| {
+            crate::open::search::scenario::wrong_disks_of(entry.scenario).is_none()
+        });
         // Under the former rules, two more scenarios show this error.
         let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
         let shown = shown.expect("the catalogue has it");

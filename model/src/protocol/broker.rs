@@ -1,13 +1,16 @@
 //! A broker's log and epoch cache, and the dispatch of events to its leader or follower role.
 
 use klog_trace::open::action::Node;
+use klog_trace::open::checks::Grounds;
 use klog_trace::open::view::{PendingFlush, ProcessState, Role};
 use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
+use crate::open::protocol::controller::checks::checks_of;
 use crate::open::protocol::controller::{self, reassignment};
 use crate::open::protocol::node::{Event, LastImage, LogReport, NodeActor, Outbox, id};
 use crate::open::protocol::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
+pub(crate) mod checks;
 pub mod follower;
 pub mod isr;
 pub mod leader;
@@ -74,6 +77,7 @@ pub fn on_event(
         Event::Disconnected { from } => disconnected(actor, broker, from, out),
         Event::Truncate => follower::reconcile(actor, broker, out),
         Event::DeleteRecords { to } => leader::delete_records(actor, broker, to),
+        Event::AlterDisk { start, end } => checks::alter_disk(actor, broker, start, end),
         _ => unreachable!("the system sends a broker no {event:?}"),
     }
 }
@@ -190,6 +194,10 @@ fn apply_metadata(
     if newer && !(image.leader == Some(me) && leader::continues(actor, broker)) {
         leader::resign(actor, broker, out);
     }
+    broker.checks = checks_of(image, me);
+    if newer {
+        broker.objection = None;
+    }
     let at = BrokerFacts::of(broker);
     let overwrites = actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, at)
         && changed != Some(false);
@@ -197,6 +205,11 @@ fn apply_metadata(
     let is_idle = matches!(broker.role, Role::Follower { leader: None, .. });
     if !image.is_replica(me) {
         stop_replica(actor, broker, image, out);
+    } else if image.leader == Some(me) && checks::refuses_to_lead(actor, broker) && newer {
+        broker.role = Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false };
+        broker.objection = Some(Grounds::EmptyLog);
+    } else if broker.objection == Some(Grounds::EmptyLog) {
+        // The broker has no role until the next leader epoch.
     } else if image.leader == Some(me) {
         if newer {
             leader::become_leader(actor, me, broker, image);
@@ -249,7 +262,7 @@ pub fn log_report(me: Node, broker: &BrokerView) -> Option<LogReport> {
     let leader_epoch = leaderless_epoch(broker)?;
     let mut epochs = vec![None; broker.log_start.into()];
     epochs.extend(broker.records().map(|(_, record)| Some(i32::from(record.epoch))));
-    Some(LogReport { replica: me, leader_epoch, epochs })
+    Some(LogReport { replica: me, leader_epoch, epochs, hw: broker.hw })
 }
 
 /// The log end offset.
@@ -370,6 +383,8 @@ fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8)
     let keep = keep.max(broker.log_start);
     broker.flushes_appends = false;
     broker.doubts_log_start = false;
+    broker.checks = None;
+    broker.objection = None;
     let left = std::mem::take(&mut broker.cut_off);
     let is_whole = keep == leo(broker);
     shorten_log(actor, broker, keep);

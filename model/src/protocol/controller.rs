@@ -1,5 +1,6 @@
 //! The controller of one partition: broker registrations, elections and ISR changes.
 
+pub mod checks;
 pub mod reassignment;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use crate::open::protocol::rules::recovery::may_diverge_unseen;
 use klog_trace::open::action::Node;
 use klog_trace::open::assignment::{Assignment, BrokerSet};
 use klog_trace::open::bounds::{Elr, Unclean};
+use klog_trace::open::checks::History;
 use klog_trace::open::message::Member;
 use klog_trace::open::view::{BrokerState, Session};
 use klog_trace::open::{ControllerView, Image, Message};
@@ -24,7 +26,9 @@ pub fn initial(actor: &NodeActor) -> ControllerView {
     let replicas: Vec<Node> = (1..=actor.replicas).collect();
     let active = |epoch| BrokerState { epoch, state: Session::Active };
     let brokers = (1..=actor.brokers).map(active).collect();
-    let image = Image::new(Assignment::of(replicas), actor.min_isr, brokers);
+    let mut image = Image::new(Assignment::of(replicas), actor.min_isr, brokers);
+    image.history = actor.keeps_history.then(History::default);
+    checks::allow_deletion(&mut image, 0);
     ControllerView::new(image, actor.brokers)
 }
 
@@ -38,7 +42,10 @@ pub fn on_event(
 ) {
     let before = controller.image.clone();
     dispatch(actor, controller, src, event, out);
-    if actor.elects_by_logs() {
+    if controller.dispute.is_some() {
+        // Rule W5: having been in the ISR proves nothing.
+        controller.last_known_elr.clear();
+    } else if actor.elects_by_logs() {
         update_last_known_elr(controller, &before);
     }
 }
@@ -97,6 +104,18 @@ fn dispatch(
             reassignment::complete(actor, controller);
             publish(controller, out);
         }
+        Event::Object(grounds) => {
+            checks::open_dispute(controller, grounds);
+            publish(controller, out);
+        }
+        Event::AllowDeletion { below } => {
+            checks::allow_deletion(&mut controller.image, below);
+            publish(controller, out);
+        }
+        Event::HasRecords => {
+            controller.image.history.iter_mut().for_each(|history| history.had_records = true);
+            publish(controller, out);
+        }
         _ => unreachable!("the system sends the controller no {event:?}"),
     }
 }
@@ -108,7 +127,7 @@ fn elect(actor: &NodeActor, controller: &mut ControllerView, leader: Node, out: 
     publish(controller, out);
 }
 
-/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7, Y9).
+/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7, Y9, W3, W6, W7).
 fn elect_by_logs(
     actor: &NodeActor,
     controller: &mut ControllerView,
@@ -116,12 +135,23 @@ fn elect_by_logs(
     out: &mut Outbox,
 ) {
     let Some(logs) = awaited_logs(actor, controller, reports) else { return };
-    let at = ControllerFacts::of(&controller.image);
-    let Some(leader) = actor.rules.leader_by_logs(&logs, at) else { return };
-    if actor.rules.doubts_emptied_logs() && may_diverge_unseen(&logs, leader) {
+    let image = &controller.image;
+    let leader = match controller.dispute {
+        Some(dispute) => checks::winner((image, dispute), &logs, reports),
+        None => leader_by_logs(actor, image, &logs),
+    };
+    let Some(leader) = leader else { return };
+    if checks::has_lost_all(actor, image, reports, leader) {
         return;
     }
+    checks::settle(controller, reports, leader);
     elect(actor, controller, leader, out);
+}
+
+fn leader_by_logs(actor: &NodeActor, image: &Image, logs: &[Holding]) -> Option<Node> {
+    let leader = actor.rules.leader_by_logs(logs, ControllerFacts::of(image))?;
+    let is_in_doubt = actor.rules.doubts_emptied_logs() && may_diverge_unseen(logs, leader);
+    (!is_in_doubt).then_some(leader)
 }
 
 /// Returns the logs to compare, if the controller must elect by logs and has every report that it
@@ -132,7 +162,8 @@ pub fn awaited_logs(
     reports: &[LogReport],
 ) -> Option<Vec<Holding>> {
     let image = &controller.image;
-    if !image.has_no_candidate() || !actor.elects_by_logs() {
+    let compares_logs = actor.elects_by_logs() || controller.dispute.is_some();
+    if !image.has_no_candidate() || !compares_logs {
         return None;
     }
     let mut logs = Vec::new();
@@ -228,6 +259,7 @@ fn change_to(
     }
     let leader = match elect {
         Election::This(broker) => Some(broker),
+        Election::IfNeeded if controller.dispute.is_some() => None,
         Election::IfNeeded => choose_leader(actor, &controller.image),
     };
     if let Some(leader) = leader.filter(|leader| !controller.image.isr.contains(leader)) {
@@ -237,9 +269,13 @@ fn change_to(
         let is_unclean = !clean && elect == Election::IfNeeded;
         controller.image.had_unclean_election |=
             is_unclean && actor.rules.announces_unclean_election();
+        if is_unclean {
+            checks::note_unclean_election(&mut controller.image);
+        }
         controller.image.isr = vec![leader];
         controller.image.elr.retain(|member| clean && *member != leader && min_isr > 1);
     }
+    checks::note_full_isr(&mut controller.image);
     if leader != before.leader {
         let last = before.leader.or(before.last_leader);
         if actor.rules.bumps_leader_epoch(before.leader, last, leader, at) {
@@ -325,6 +361,9 @@ fn register(
         let unclean: &[Node] = if clean { &[] } else { &[broker] };
         let target = without(&controller.image.isr, broker);
         change(actor, controller, target, unclean, Election::IfNeeded);
+    }
+    if let Some(dispute) = &mut controller.dispute {
+        dispute.has_restarted |= dispute.accused == broker;
     }
     bump(&mut controller.last_broker_epoch);
     let epoch = controller.last_broker_epoch;

@@ -20,8 +20,8 @@ use klog_trace::open::action::Node;
 use klog_trace::open::progress::Progress::{CanSettle, Served};
 use klog_trace::open::property::Property::{
     AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
-    EpochsOrdered, HwInLog, IsrSound, LeaderHwMonotone, LogsMatch, NoDuplicates, NoGaps,
-    OffsetCommitsKept, OneCopySuffices, RefusedWritesNothing,
+    EpochsOrdered, HwInLog, IsrSound, KnownCommittedKept, LeaderHwMonotone, LogsMatch,
+    NoDuplicates, NoGaps, OffsetCommitsKept, OneCopySuffices, RefusedWritesNothing,
 };
 use klog_trace::open::view::{FollowerState, Proposal, Session};
 
@@ -619,6 +619,12 @@ faults! {
             "a violation takes three brokers and four failures, as in \
              traces/diverge/elect-past-emptied-log.jsonl");
         doubts_emptied_logs "false" = || false;
+
+    // Wrong disks.
+    ObeyAnyLeader "obey-any-leader" "Kafka 4.4, klog 0.2" "W1 to W3"
+        "a follower gives up committed records because its leader's disk is wrong"
+        By("wrong-disk", Violate(KnownCommittedKept), 15);
+        replicas_object "false" = || false;
 }
 
 impl Fault {

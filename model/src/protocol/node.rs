@@ -11,6 +11,7 @@ use crate::open::protocol::producers::TwoProducers;
 use klog_trace::open::action::{Acks, Node};
 use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds::{Bounds, Clock, Elr, Unclean};
+use klog_trace::open::checks::Grounds;
 use klog_trace::open::view::Policy;
 use klog_trace::open::{BrokerView, ClientResponse, ControllerView, Image, Message};
 use serde::{Deserialize, Serialize};
@@ -95,6 +96,14 @@ pub enum Event {
     ElectByLogs(Vec<LogReport>),
     /// Controller: every replica that the reassignment relies on has reported that it flushes.
     CompleteReassignment,
+    /// Broker: while it is down, its log loses the records outside of `start..end`.
+    AlterDisk { start: u8, end: u8 },
+    /// Controller: a replica has objected on these grounds, and the objection is sustained.
+    Object(Grounds),
+    /// Controller: the leader is about to delete the records below this offset.
+    AllowDeletion { below: u8 },
+    /// Controller: the leader has committed records.
+    HasRecords,
 }
 
 /// What a broker that knows of no leader tells the controller about its log (rule Y4).
@@ -107,6 +116,14 @@ pub struct LogReport {
     pub leader_epoch: u8,
     /// The leader epoch of the record at each offset, or `None` below the log start.
     pub epochs: Vec<Option<i32>>,
+    /// The high watermark, which only a dispute needs.
+    pub hw: u8,
+}
+
+impl LogReport {
+    pub(crate) fn log_start(&self) -> u8 {
+        self.epochs.iter().take_while(|epoch| epoch.is_none()).count() as u8
+    }
 }
 
 /// The fields of a broker's last applied metadata image that its state does not retain.
@@ -143,6 +160,8 @@ pub struct NodeActor {
     pub replicas: Node,
     /// If a second producer writes beside the idempotent one, the number of the latter's batches.
     pub batches: Option<u8>,
+    /// Whether the metadata has the history by which replicas check each other.
+    pub keeps_history: bool,
     /// The order in which elections prefer the replicas. Only a symmetry reduction changes it.
     pub(crate) preference: Order,
 }
@@ -159,6 +178,7 @@ impl NodeActor {
             brokers,
             replicas: bounds.replicas(),
             batches: bounds.has_two_producers().then_some(bounds.records),
+            keeps_history: false,
             preference: Order::default(),
         }
     }

@@ -6,6 +6,7 @@
 //! function. A rule without arguments is a switch between two branches of its caller.
 
 pub mod controller;
+pub mod dispute;
 mod facts;
 pub mod follower;
 pub mod isr;
@@ -461,6 +462,9 @@ rules! {
     leader_by_logs: fn(logs: &[Holding]; at: ControllerFacts) -> Option<Node> = recovery::elects,
     /// Rule Y9: whether the election waits if a longer log has deleted the records to compare.
     doubts_emptied_logs: fn() -> bool = recovery::doubts_emptied_logs,
+    /// Rules W1 to W3: whether a replica objects to a leader that lacks committed records, and an
+    /// empty log is kept from leading a partition that has had records.
+    replicas_object: fn() -> bool = dispute::replicas_object,
 }
 
 #[cfg(test)]

@@ -31,7 +31,8 @@ impl Identity {
         let parts = parts.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let bounds = bounds.map(|(name, value)| (name.clone(), value.to_string().replace('"', "")));
         let failures = subject.failures.map(|total| ("failures".to_owned(), total.to_string()));
-        Self(parts.into_iter().chain(failures).chain(bounds).collect())
+        let disks = subject.wrong_disks.map(|most| ("wrong_disks".to_owned(), most.to_string()));
+        Self(parts.into_iter().chain(failures).chain(disks).chain(bounds).collect())
     }
 
     /// Narrows an identity mismatch to the first parameter that differs. Other errors pass through.
@@ -82,6 +83,7 @@ mod tests {
             added: Vec::new(),
             bounds: RunBounds::Scenario(bounds),
             failures: None,
+            wrong_disks: None,
         };
         Identity::of(&subject, None, false)
     }

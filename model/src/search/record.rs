@@ -79,6 +79,7 @@ fn assemble(
 ) -> Trace {
     let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
+    header.wrong_disks = system.scope().wrong_disks;
     header.protocol.clone_from(&system.protocol.name);
     header.faults = system.protocol.without_former_rules().fault_names();
     if !system.protocol.has_former_rules() {

@@ -32,6 +32,8 @@ pub struct Job {
     pub bounds: Bounds,
     /// See [`Scope::failures`].
     pub failures: Option<u8>,
+    /// See [`Scope::wrong_disks`].
+    pub wrong_disks: Option<u8>,
     /// Search only for the goal with this id, and stop at it; `None` checks all goals everywhere.
     pub only: Option<&'static str>,
     /// Whether to check progress too; ignored if `only` is set.
@@ -45,12 +47,13 @@ pub struct Job {
 impl Job {
     /// A search for every safety property and witness, without reductions or expectations.
     pub fn new(scenario: impl Into<String>, protocol: Protocol, scope: impl Into<Scope>) -> Self {
-        let Scope { bounds, failures } = scope.into();
+        let Scope { bounds, failures, wrong_disks } = scope.into();
         Self {
             scenario: scenario.into(),
             protocol,
             bounds,
             failures,
+            wrong_disks,
             only: None,
             asked: Checks::Safety,
             symmetry: false,
@@ -84,7 +87,7 @@ impl Job {
 
     /// What the search covers.
     pub fn scope(&self) -> Scope {
-        Scope::new(self.bounds.clone(), self.failures)
+        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
     }
 
     fn subject(&self) -> Subject {
@@ -95,6 +98,7 @@ impl Job {
             added: self.protocol.added(),
             bounds: RunBounds::Scenario(self.bounds.clone()),
             failures: self.failures,
+            wrong_disks: self.wrong_disks,
         }
     }
 
@@ -106,7 +110,12 @@ impl Job {
     /// [`Engine::Levelwise`] without a checkpoint. If so, the reduction is sound even with a
     /// [`Protocol::asymmetric_rule`].
     pub fn can_rename_brokers(&self) -> bool {
-        Reductions::of(&self.protocol, &self.bounds, self.target()).is_some()
+        self.reductions(self.target()).is_some()
+    }
+
+    /// The reductions are not known to be sound if the replicas check each other.
+    fn reductions(&self, target: Target) -> Option<Reductions> {
+        Reductions::of(&self.protocol, &self.bounds, target).filter(|_| self.wrong_disks.is_none())
     }
 
     /// Identifies the search, so that checkpoints and peers of a different one are rejected.
@@ -249,6 +258,7 @@ pub struct Subject {
     pub added: Vec<String>,
     pub bounds: RunBounds,
     pub failures: Option<u8>,
+    pub wrong_disks: Option<u8>,
 }
 
 /// The report of one run. Repeating the run gives the same report, except for `seconds`,
@@ -271,6 +281,9 @@ pub struct Report {
     /// A limit on all failures together (`--failures`). The first send of a batch is no failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failures: Option<u8>,
+    /// The budget of disks that go wrong unnoticed (`--wrong-disks`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wrong_disks: Option<u8>,
     /// Whether symmetry reduction was applied (`--symmetry`).
     pub symmetry: bool,
     /// `exhausted` or `bounded`.
@@ -336,7 +349,7 @@ impl Report {
         properties: Vec<Row>,
         started: Instant,
     ) -> Self {
-        let Subject { scenario, protocol, faults, added, bounds, failures } = subject;
+        let Subject { scenario, protocol, faults, added, bounds, failures, wrong_disks } = subject;
         let counts = |names: &[&'static str], counts: &[u64]| -> Counts {
             names.iter().copied().zip(counts.iter().copied()).collect()
         };
@@ -347,6 +360,7 @@ impl Report {
             added,
             bounds,
             failures,
+            wrong_disks,
             symmetry: false,
             verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },
             bounded_by: figures.bound.map(Bound::name),
@@ -376,7 +390,7 @@ impl Report {
     /// What the search covered; `None` for a TLA+ module.
     pub fn scope(&self) -> Option<Scope> {
         let RunBounds::Scenario(bounds) = &self.bounds else { return None };
-        Some(Scope::new(bounds.clone(), self.failures))
+        Some(Scope::new(bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks))
     }
 
     /// Whether every row that has an expected result shows that result.
@@ -486,7 +500,7 @@ fn run_once(
     let mut goals = target.goals(&system);
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
     let search = |target, files: &Files| {
-        let reductions = Reductions::of(&job.protocol, &job.bounds, target).filter(|_| reduces);
+        let reductions = job.reductions(target).filter(|_| reduces);
         search_for(&system, (target, reductions), limits, files)
     };
     let mut found = search(target, files)?;

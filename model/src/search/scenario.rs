@@ -11,6 +11,8 @@ use klog_trace::open::witness::Witness::{
     UncleanLeavesElr, UnknownEpoch, WaitedFor,
 };
 
+use crate::open::system::scope::Scope;
+
 /// Named bounds that target one kind of failure.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -55,6 +57,11 @@ impl Scenario {
     pub fn new(name: &'static str, sentence: &'static str, bounds: Bounds) -> Self {
         Self { name, sentence, bounds, witnesses: Vec::new(), suite: Suite::None }
     }
+
+    /// What a search of the scenario covers: its bounds, and its wrong disks.
+    pub fn scope(&self) -> Scope {
+        Scope::from(self.bounds.clone()).with_wrong_disks(wrong_disks_of(self.name))
+    }
 }
 
 /// The witnesses that a search is expected to find in nearly every scenario.
@@ -83,7 +90,7 @@ fn shows(not: &[Witness], more: &[Witness]) -> Vec<Witness> {
     all
 }
 
-/// Every scenario.
+/// Every scenario that its bounds describe in full. [`with_wrong_disks`] has the others.
 pub fn scenarios() -> Vec<Scenario> {
     [
         broker_failures(),
@@ -106,7 +113,33 @@ pub fn standard() -> Vec<Scenario> {
 
 /// The scenario with this name.
 pub fn by_name(name: &str) -> Option<Scenario> {
-    scenarios().into_iter().find(|s| s.name == name)
+    scenarios().into_iter().chain(with_wrong_disks()).find(|s| s.name == name)
+}
+
+/// The scenarios in which one disk goes wrong unnoticed. [`Bounds`] has no budget for that, so they
+/// must be searched within their [`Scenario::scope`].
+pub fn with_wrong_disks() -> Vec<Scenario> {
+    let scenario = |name, sentence, bounds| Scenario {
+        witnesses: vec![Acknowledged, ReadToTheEnd],
+        ..Scenario::new(name, sentence, Bounds { acks: vec![Acks::All], crashes: 1, ..bounds })
+    };
+    vec![
+        scenario(
+            "wrong-disk",
+            "a broker crashes, its disk goes wrong unnoticed, and a session expires",
+            Bounds { min_isr: 2, fences: 1, ..PLAIN },
+        ),
+        scenario(
+            "wrong-disk-deletion",
+            "a broker crashes, its disk goes wrong unnoticed, the leader moves and deletes records",
+            Bounds { moves: 1, deletions: 1, ..PLAIN },
+        ),
+    ]
+}
+
+/// The budget of wrong disks in the scenario with this name.
+pub fn wrong_disks_of(name: &str) -> Option<u8> {
+    with_wrong_disks().iter().any(|scenario| scenario.name == name).then_some(1)
 }
 
 /// Two brokers: crashes, power losses, expired sessions, leader changes.

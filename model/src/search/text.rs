@@ -236,7 +236,7 @@ pub fn notes(report: &Report) -> String {
 /// The bounds of a run in words.
 pub fn bounds_text(report: &Report) -> String {
     match &report.bounds {
-        RunBounds::Scenario(bounds) => scope(&Scope::new(bounds.clone(), report.failures)),
+        RunBounds::Scenario(_) => report.scope().as_ref().map(scope).unwrap_or_default(),
         RunBounds::Twin(constants) => {
             let each = constants.iter().map(|(name, value)| format!("{name} {value}"));
             each.collect::<Vec<_>>().join(", ")
@@ -247,6 +247,13 @@ pub fn bounds_text(report: &Report) -> String {
 /// Describes a search's bounds in words. If it has a total, single kinds are named only if they
 /// are required or have a lower limit.
 pub fn scope(scope: &Scope) -> String {
+    match scope.wrong_disks {
+        Some(most) => format!("{}, {}", budgets(scope), counted(most.into(), "wrong disks")),
+        None => budgets(scope),
+    }
+}
+
+fn budgets(scope: &Scope) -> String {
     let Some(total) = scope.failures else { return within(&scope.bounds) };
     let mut words = vec![within(&scope.bounds.with_budgets(|_| 0)), any_failures(total)];
     words.extend(required(scope).map(|required| format!("among them {required}")));

@@ -18,6 +18,7 @@ use crate::open::search::scenario::{self, Scenario, Suite};
 use crate::open::search::{Goal, Limits, search};
 use crate::open::studies::scripts;
 use crate::open::system::System;
+use crate::open::system::scope::Scope;
 
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
@@ -122,6 +123,10 @@ pub fn catalogue() -> Vec<Entry> {
         let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
         entries.push(Entry { name, scenario: "script", path, protocol, row });
     }
+    for (name, protocol, row, bounds, script) in scripts::wrong_disks() {
+        let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
+        entries.push(Entry { name, scenario: "wrong-disk", path, protocol, row });
+    }
     let mut recorded: BTreeMap<Witness, usize> = BTreeMap::new();
     let is_small = |scenario: &Scenario| scenario.suite == Suite::Ci;
     let (small, large): (Vec<_>, Vec<_>) = scenario::scenarios().into_iter().partition(is_small);
@@ -187,15 +192,18 @@ impl Entry {
     /// Finds the path and records its traces. Returns `None` if there is no such path.
     #[inline]
     pub fn record(&self) -> Option<Vec<TraceFile>> {
-        let (bounds, path) = match &self.path {
-            PathSource::Script(bounds, script) => (bounds.clone(), script.clone()),
+        let (scope, path) = match &self.path {
+            PathSource::Script(bounds, script) => {
+                let wrong_disks = scenario::wrong_disks_of(self.scenario);
+                (Scope::from(bounds.clone()).with_wrong_disks(wrong_disks), script.clone())
+            }
             PathSource::Search => {
-                let bounds = scenario::by_name(self.scenario)?.bounds;
-                let system = Arc::new(System::new(self.protocol.clone(), bounds.clone()));
-                (bounds, shortest_path(&system, self.row)?)
+                let scope = scenario::by_name(self.scenario)?.scope();
+                let system = Arc::new(System::new(self.protocol.clone(), scope.clone()));
+                (scope, shortest_path(&system, self.row)?)
             }
         };
-        let system = System::new(self.protocol.clone(), bounds);
+        let system = System::new(self.protocol.clone(), scope);
         let purpose = |verdict| Purpose { scenario: self.scenario, property: self.row, verdict };
         let in_folder = |folder, suffix, trace| TraceFile {
             file: format!("{folder}/{}{suffix}.jsonl", self.name),

@@ -81,6 +81,130 @@ pub(crate) fn corners() -> Vec<Script> {
     ]
 }
 
+/// Scripts in which a disk goes wrong, and `klog` keeps the committed record.
+pub(crate) fn wrong_disks() -> Vec<Script> {
+    let bounds = Bounds {
+        records: 2,
+        acks: vec![Acks::All],
+        crashes: 1,
+        moves: 1,
+        interleaving: Interleaving::Full,
+        ..Bounds::NOTHING
+    };
+    let script = |name, bounds: &Bounds, steps| {
+        (name, Protocol::klog(), Witness::ReadToTheEnd.id(), bounds.clone(), steps)
+    };
+    let deleting = Bounds { deletions: 1, ..bounds.clone() };
+    let alone = Bounds { brokers: 1, ..bounds.clone() };
+    let acks = vec![Acks::Leader, Acks::All];
+    let fencing = Bounds { acks, fences: 1, ..bounds.clone() };
+    vec![
+        script("wrong-disk-lost-suffix", &Bounds { min_isr: 2, ..fencing.clone() }, lost_suffix()),
+        script("wrong-disk-two-histories", &fencing, two_histories()),
+        script("wrong-disk-raised-start", &bounds, raised_start()),
+        script("wrong-disk-only-copy", &alone, empty_only_copy()),
+        script("wrong-disk-allowed-deletion", &deleting, allowed_deletion()),
+    ]
+}
+
+/// Broker 1 commits a record, and broker 2 learns of that.
+fn committed_everywhere() -> Vec<Action> {
+    vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), fetch(2, 1), response(1, 2)]
+}
+
+/// Broker 1 commits a record and crashes. It returns with a log from `start` to `end`.
+fn returns_with(start: u8, end: u8) -> Vec<Action> {
+    let mut steps = committed_everywhere();
+    steps.extend([
+        Action::Crash { broker: 1 },
+        Action::AlterDisk { broker: 1, start, end },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+    ]);
+    steps
+}
+
+/// Broker 2 objects to its leader's response, and the controller compares the logs.
+fn broker_2_objects() -> [Action; 6] {
+    let object = Action::Object { broker: 2 };
+    [fetch(2, 1), response(1, 2), object, apply(1, 1), apply(2, 1), Action::ElectByLogs]
+}
+
+fn broker_1_follows() -> [Action; 4] {
+    [apply(1, 1), apply(2, 1), fetch(1, 2), response(2, 1)]
+}
+
+/// Rule W6: with min ISR 2, the wrong leader of [`two_histories`] has not committed its record. So
+/// broker 2 is elected without an operator.
+fn lost_suffix() -> Vec<Action> {
+    [&two_histories()[..], &broker_1_follows()].concat()
+}
+
+/// Rules W1 and W7: broker 1 stays eligible, is elected without the committed record, and appends
+/// another. With min ISR 1 that is committed too, so the partition waits for an operator.
+fn two_histories() -> Vec<Action> {
+    let mut steps = committed_everywhere();
+    steps.extend([
+        Action::FenceRunning { broker: 2 },
+        Action::Crash { broker: 1 },
+        Action::AlterDisk { broker: 1, start: 0, end: 0 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+        Action::Unfence { broker: 2 },
+        apply(1, 2),
+        apply(2, 5),
+        produce(1, Acks::Leader),
+    ]);
+    steps.extend(broker_2_objects());
+    steps
+}
+
+/// Rules W2 and W7: broker 1 rejoins the ISR with a log start that is too high, and then leads.
+fn raised_start() -> Vec<Action> {
+    let mut steps = returns_with(1, 1);
+    steps.extend([
+        apply(2, 3),
+        fetch(1, 2),
+        Action::DeliverAlterPartition { from: 2, connection: Connection::Open },
+        Action::Move { to: 1 },
+        apply(1, 3),
+        apply(2, 2),
+    ]);
+    steps.extend(broker_2_objects());
+    steps.extend(broker_1_follows());
+    steps
+}
+
+/// Rule W3: the only replica has lost its log, so the partition waits for an operator.
+fn empty_only_copy() -> Vec<Action> {
+    vec![
+        produce(1, Acks::All),
+        Action::ReportRecords { broker: 1 },
+        Action::Crash { broker: 1 },
+        Action::AlterDisk { broker: 1, start: 0, end: 0 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+        apply(1, 1),
+        Action::Object { broker: 1 },
+        apply(1, 1),
+        Action::ElectByLogs,
+    ]
+}
+
+/// Rule W2: broker 2 waits until it has learned that the deletion is allowed.
+fn allowed_deletion() -> Vec<Action> {
+    let mut steps = committed_everywhere();
+    steps.extend([Action::Verdict { broker: 1 }, Action::DeleteRecords { broker: 1, to: 1 }]);
+    steps.extend([fetch(2, 1), response(1, 2), apply(2, 1), fetch(2, 1), response(1, 2)]);
+    steps
+}
+
 /// Rule Y7: brokers 1 and 2 each write a record and leave the ISR. Broker 3 fetches the record of
 /// broker `copied`, commits it alone, and loses it. The controller cannot tell which record that
 /// was.

@@ -40,6 +40,7 @@ impl SuiteRun {
         Job {
             scenario: self.scenario.into(),
             protocol: self.protocol.clone(),
+            wrong_disks: scenario.scope().wrong_disks,
             bounds: scenario.bounds,
             failures: None,
             only: self.only.map(|goal| goal.row().0),

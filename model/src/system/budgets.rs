@@ -9,7 +9,8 @@ use super::scope::Scope;
 
 /// How many disruptions of each kind may still happen.
 ///
-/// It has one byte for each [`Budget`], and then three that are 0 unless the [`Scope`] has a total.
+/// It has one byte for each [`Budget`], then three that are 0 unless the [`Scope`] has a total, and
+/// one for its wrong disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets([u8; Budgets::BYTES]);
 
@@ -19,6 +20,8 @@ const TOTAL: usize = Budget::ALL.len();
 const UNSENT: usize = TOTAL + 1;
 /// The byte with a bit for each of the [reserved](Scope::reserved) kinds that has not occurred.
 const RESERVED: usize = TOTAL + 2;
+/// The byte with the number of disks that may still go wrong.
+const WRONG_DISKS: usize = TOTAL + 3;
 
 fn reserved_bit(kind: Budget) -> u8 {
     u8::from(kind == Budget::Sends) | u8::from(kind == Budget::Deletions) << 1
@@ -26,7 +29,7 @@ fn reserved_bit(kind: Budget) -> u8 {
 
 impl Budgets {
     /// The number of words that the budgets occupy in a state.
-    pub const WORDS: usize = (RESERVED + 1).div_ceil(4);
+    pub const WORDS: usize = (WRONG_DISKS + 1).div_ceil(4);
     const BYTES: usize = Self::WORDS * 4;
 
     /// The initial budgets.
@@ -38,12 +41,23 @@ impl Budgets {
 
     /// The initial budgets of a search.
     pub fn within(scope: &Scope) -> Self {
-        let Some(total) = scope.failures else { return Self::of(&scope.bounds) };
-        let mut budgets = Self::of(&scope.bounds).capped(|kind| scope.most(kind));
+        let whole = Self::of(&scope.bounds).with_wrong_disks(scope.wrong_disks);
+        let Some(total) = scope.failures else { return whole };
+        let mut budgets = whole.capped(|kind| scope.most(kind));
         budgets.0[TOTAL] = total;
         budgets.0[UNSENT] = (scope.bounds.sends > 0).into();
         budgets.0[RESERVED] = scope.reserved().into_iter().map(reserved_bit).sum();
         budgets.within_total()
+    }
+
+    pub(crate) fn with_wrong_disks(mut self, wrong_disks: Option<u8>) -> Self {
+        self.0[WRONG_DISKS] = wrong_disks.unwrap_or(0);
+        self
+    }
+
+    /// Whether another disk may go wrong.
+    pub(crate) fn has_wrong_disk(self) -> bool {
+        self.0[WRONG_DISKS] > 0
     }
 
     /// Lowers each budget to what the total leaves for it.
@@ -80,6 +94,9 @@ impl Budgets {
 
     /// Charges a disruption to its budget; other actions are free.
     pub fn charge(&mut self, action: Action) {
+        if matches!(action, Action::AlterDisk { .. }) {
+            self.0[WRONG_DISKS] -= 1;
+        }
         let Some(kind) = Budget::spent_by(action) else { return };
         if let Action::Send { value, .. } = action
             && self.is_first_send(value)
@@ -129,7 +146,7 @@ impl Budgets {
         }
     }
 
-    /// Reads the budgets from the words of a state. A missing last word counts as zero.
+    /// Reads the budgets from the words of a state. Missing words count as zero.
     #[inline]
     pub(crate) fn in_state(words: &[u32]) -> Self {
         Self::of_words(|n| words.get(n).copied().unwrap_or(0))

@@ -6,13 +6,15 @@ use klog_trace::open::action::{Connection, Node};
 use klog_trace::open::bounds::{Budget, Clock, Flush, Metadata};
 use klog_trace::open::message::Kind;
 use klog_trace::open::view::{ProcessState, Session};
-use klog_trace::open::{Action, BrokerView, Envelope};
+use klog_trace::open::{Action, BrokerView, Envelope, Image};
 
 use super::Partition;
 use super::budgets::Budgets;
 use super::network::{self, InFlight};
 use super::state::{State, StateExt as _};
+use crate::open::protocol::broker::checks::alterations;
 use crate::open::protocol::broker::{isr, leader, leo, log_report};
+use crate::open::protocol::controller::checks::sustains;
 use crate::open::protocol::controller::reassignment;
 use crate::open::protocol::node::LogReport;
 use crate::open::protocol::rules::BrokerFacts;
@@ -46,6 +48,32 @@ impl Partition {
             }
         }
         self.enabled_controller(state, each);
+        if self.wrong_disks.is_some() {
+            (1..=self.bounds.brokers).for_each(|n| self.enabled_checks(state, n, each));
+        }
+    }
+
+    /// A wrong disk, and what a broker tells the controller so that replicas can check each other.
+    ///
+    /// An objection is made and sustained in one step. A broker withdraws it only in a new leader
+    /// epoch, or when a deletion explains it, and then the controller would not sustain it either.
+    fn enabled_checks(&self, state: &State<'_>, n: Node, each: &mut impl FnMut(Action)) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        // The model has no producer snapshot for the records that a wrong disk deletes.
+        let may_go_wrong = state.budgets().has_wrong_disk() && self.bounds.sends == 0;
+        if may_go_wrong && broker.life == ProcessState::Crashed {
+            for (start, end) in alterations(broker) {
+                each(Action::AlterDisk { broker: n, start, end });
+            }
+        }
+        if broker.objection.is_some_and(|grounds| sustains(image, n, broker.role.epoch(), grounds))
+        {
+            each(Action::Object { broker: n });
+        }
+        let is_news = broker.hw > 0 && image.history.is_some_and(|history| !history.had_records);
+        if is_news && broker.leads() == Some(image.leader_epoch) {
+            each(Action::ReportRecords { broker: n });
+        }
     }
 
     fn enabled_up(
@@ -66,7 +94,11 @@ impl Partition {
         if broker.leads().is_some() && has_more {
             self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
         }
-        self.enabled_locally(budgets, n, broker, each);
+        let image = &state.controller().image;
+        self.enabled_locally(budgets, n, broker, &mut |action| match action {
+            Action::DeleteRecords { to, .. } if !may_delete(broker, image, to) => {}
+            _ => each(action),
+        });
         if budgets.has(Budget::Resets) {
             let others = (0..n).filter(|other| state.is_reachable(*other));
             let busy = others.filter(|other| network::is_busy(state, *other, n));
@@ -245,6 +277,13 @@ impl Partition {
             }
         }
     }
+}
+
+/// Rule W2: whether a leader knows that it may delete the records below `to`, or the controller
+/// would allow it.
+fn may_delete(leader: &BrokerView, image: &Image, to: u8) -> bool {
+    let is_allowed = leader.checks.is_none_or(|checks| Some(to) <= checks.deletable);
+    is_allowed || leader.leads() == Some(image.leader_epoch)
 }
 
 /// Returns how many records of a dead broker are durable, or `None` if a power loss cannot destroy

@@ -33,6 +33,8 @@ pub struct Partition {
     pub(crate) bounds: Bounds,
     /// See [`Scope::failures`].
     pub(super) failures: Option<u8>,
+    /// See [`Scope::wrong_disks`].
+    pub(super) wrong_disks: Option<u8>,
     pub(crate) actor: NodeActor,
     /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
@@ -133,9 +135,17 @@ const GUARDS: [(Request, i16, &str); 16] = [
 impl Partition {
     /// Creates a protocol's actors for these bounds.
     pub fn new(protocol: &Protocol, bounds: &Bounds) -> Self {
+        Self::within(protocol, &bounds.clone().into())
+    }
+
+    /// Like [`Self::new`], with the scope's total and its wrong disks.
+    pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
+        let &Scope { ref bounds, failures, wrong_disks } = scope;
         let &Bounds { brokers, min_isr, .. } = bounds;
-        let actor = NodeActor::new(protocol.rules(), bounds);
-        let elects_by_logs = actor.elects_by_logs();
+        let keeps_history = wrong_disks.is_some();
+        let actor = NodeActor { keeps_history, ..NodeActor::new(protocol.rules(), bounds) };
+        // With a history, logs that are all empty wait for an operator (rule W3).
+        let elects_by_logs = actor.elects_by_logs() && !keeps_history;
         // An election that compares logs can fail (rule Y7) only if at least two replicas are
         // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
@@ -143,7 +153,8 @@ impl Partition {
         let may_be_undecided = outside > u8::from(bounds.deletions == 0);
         let partition = Self {
             bounds: bounds.clone(),
-            failures: None,
+            failures,
+            wrong_disks,
             drops_after_flush: actor.rules.drops_after_flush(),
             names_stale_truncation: false,
             actor,
@@ -151,26 +162,31 @@ impl Partition {
             elects_only_intact_logs: false,
             is_correct: protocol.is_correct(),
             up_to_symmetry: false,
-            memoizes_steps: brokers <= footprint::MAX_BROKERS,
+            // The footprints do not cover the history.
+            memoizes_steps: brokers <= footprint::MAX_BROKERS && !keeps_history,
             keeps_produces: false,
             goals: Vec::new(),
             step_goals: 0,
             progress_goals: 0,
         };
-        let is_on_request = |goal: &Goal| match goal {
-            Goal::Violate(property) => matches!(property.checked(), Checked::OnRequest),
-            Goal::Witness(_) | Goal::Lose(_) => false,
+        let is_usual = |goal: &Goal| match goal {
+            Goal::Violate(property) => {
+                let is_on_request = matches!(property.checked(), Checked::OnRequest);
+                partition.applies(*property).unwrap_or(!is_on_request)
+            }
+            Goal::Witness(_) | Goal::Lose(_) => true,
         };
-        Goal::all().filter(|goal| !is_on_request(goal)).fold(partition, Self::with_goal)
+        let goals: Vec<Goal> = Goal::all().filter(is_usual).collect();
+        goals.into_iter().fold(partition, Self::with_goal)
     }
 
-    /// Like [`Self::new`], with the scope's total.
-    pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
-        Self { failures: scope.failures, ..Self::new(protocol, &scope.bounds) }
+    /// Whether the property applies, if the budget of wrong disks decides that.
+    pub(super) fn applies(&self, property: Property) -> Option<bool> {
+        property.applies_with(self.wrong_disks?)
     }
 
     pub(super) fn scope(&self) -> Scope {
-        Scope::new(self.bounds.clone(), self.failures)
+        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
     }
 
     /// Adds a goal that a search can look for.
@@ -229,12 +245,12 @@ impl Partition {
     }
 
     /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's
-    /// rules are in force. Under those, any other leader that lacks a surviving record violates
+    /// rules are in force and no disk is wrong. Under those, any other leader that lacks a surviving record violates
     /// `one-copy-suffices` before it can respond to a fetch.
     #[must_use]
     pub(super) fn naming_stale_truncation(self) -> Self {
         let is_klog = self.is_correct && self.drops_after_flush && self.actor.elects_by_logs();
-        Self { names_stale_truncation: is_klog, ..self }
+        Self { names_stale_truncation: is_klog && self.wrong_disks.unwrap_or(0) == 0, ..self }
     }
 
     /// Returns the view of a state on which properties are evaluated.
@@ -367,8 +383,12 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        // The last word holds only the budget of sends, and the total.
-        Budgets::WORDS - usize::from(self.bounds.sends == 0 && self.failures.is_none())
+        if self.wrong_disks.is_some() {
+            return Budgets::WORDS;
+        }
+        // The last word holds only the wrong disks. The one before it holds only the budget of
+        // sends, and the total.
+        Budgets::WORDS - 1 - usize::from(self.bounds.sends == 0 && self.failures.is_none())
     }
 
     fn start(&self) -> Start<Self> {

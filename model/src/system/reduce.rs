@@ -8,6 +8,7 @@ use klog_trace::open::bounds::Interleaving;
 use klog_trace::open::message::Kind;
 use klog_trace::open::{Action, Envelope, EpochStart, Image, Message, ProcessState};
 
+use crate::open::protocol::controller::checks::checks_of;
 use crate::open::protocol::controller::reassignment::relied_on;
 use crate::open::protocol::rules::Rules;
 use crate::open::system::network::{self, InFlight};
@@ -69,14 +70,15 @@ impl Partition {
 
     /// Whether a metadata record must be queued for a broker. A record is queued if it is the
     /// broker's first, starts a leader epoch, adds or removes the broker, or names the broker as
-    /// leader. So is one before or after which a reassignment relies on the broker. A follower does
-    /// not act on other records.
+    /// leader. So is one that changes the broker's checks, and one before or after which a
+    /// reassignment relies on the broker. A follower does not act on other records.
     pub(crate) fn concerns(&self, step: &PartitionStep<'_, '_>, n: Node, image: &Image) -> bool {
         let before = &step.before.controller().image;
         self.bounds.interleaving == Interleaving::Full
             || image.leader == Some(n)
             || step.state.last_published(n) != Some(image.leader_epoch)
             || before.is_replica(n) != image.is_replica(n)
+            || checks_of(before, n) != checks_of(image, n)
             || [before, image].iter().any(|image| relied_on(&self.actor, image).contains(&n))
     }
 

@@ -7,7 +7,7 @@
 
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Budget, Clock};
-use klog_trace::open::{Acks, Action};
+use klog_trace::open::{Acks, Action, Trace};
 
 /// The bounds of one search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +17,15 @@ pub struct Scope {
     pub bounds: Bounds,
     /// A limit on all failures together, if there is one.
     pub failures: Option<u8>,
+    /// The budget of disks that go wrong unnoticed, which does not count towards `failures`. With a
+    /// budget, even of 0, the nodes keep the state by which replicas check each other.
+    pub wrong_disks: Option<u8>,
+}
+
+impl From<&Trace> for Scope {
+    fn from(trace: &Trace) -> Self {
+        Self::from(trace.header.bounds.clone()).with_wrong_disks(trace.header.wrong_disks)
+    }
 }
 
 impl From<Bounds> for Scope {
@@ -31,7 +40,13 @@ impl Scope {
 
     /// Limits the failures in `bounds` to a total.
     pub fn new(bounds: Bounds, failures: Option<u8>) -> Self {
-        Self { bounds, failures }
+        Self { bounds, failures, wrong_disks: None }
+    }
+
+    /// Sets the budget of wrong disks.
+    #[must_use]
+    pub fn with_wrong_disks(self, wrong_disks: Option<u8>) -> Self {
+        Self { wrong_disks, ..self }
     }
 
     /// Returns the bounds of a cluster in which each kind of failure may happen this often.

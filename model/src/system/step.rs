@@ -64,9 +64,7 @@ impl Partition {
             Action::Tick { broker } => self.react(step, broker, broker, Event::Tick),
             Action::ClockJump => self.react_brokers(step, &Event::ClockJump),
             Action::ClockSetback => self.react_brokers(step, &Event::ClockSetback),
-            Action::DeleteRecords { broker, to } => {
-                self.react(step, broker, broker, Event::DeleteRecords { to });
-            }
+            Action::DeleteRecords { broker, to } => self.delete_records(step, broker, to),
             Action::ControllerFailover => self.react_controller(step, Event::TakeOver),
             Action::AskOldController { from } => self.ask_old_controller(step, from),
             Action::StepDown => self.react_controller(step, Event::StepDown),
@@ -75,6 +73,14 @@ impl Partition {
             Action::CompleteReassignment => {
                 self.react_controller(step, Event::CompleteReassignment);
             }
+            Action::AlterDisk { broker, start, end } => {
+                self.react(step, broker, broker, Event::AlterDisk { start, end });
+            }
+            Action::Object { broker } => {
+                let grounds = step.before.broker(broker).objection.expect("the broker objects");
+                self.react_controller(step, Event::Object(grounds));
+            }
+            Action::ReportRecords { .. } => self.react_controller(step, Event::HasRecords),
             _ => unreachable!("the system has no step for `{action}`"),
         }
         Self::spend(step, action);
@@ -82,7 +88,7 @@ impl Partition {
 
     /// Charges a disruption to its budget.
     fn spend(step: &mut PartitionStep<'_, '_>, action: Action) {
-        if Budget::spent_by(action).is_none() {
+        if Budget::spent_by(action).is_none() && !matches!(action, Action::AlterDisk { .. }) {
             return;
         }
         let mut budgets: Budgets = step.state.budgets();
@@ -102,6 +108,16 @@ impl Partition {
         let at_start = LastImage { partition_epoch: 0, min_isr: self.bounds.min_isr };
         let before = network::replace_applied(step, broker, at_start, LastImage::in_image(image));
         self.react(step, broker, CONTROLLER, Event::Delta(before, image.clone()));
+    }
+
+    /// The controller's permission and the deletion are one step (rule W2). A permission that its
+    /// leader does not use only excuses more.
+    fn delete_records(&self, step: &mut PartitionStep<'_, '_>, broker: Node, to: u8) {
+        let history = self.wrong_disks.and_then(|_| step.before.controller().image.history);
+        if history.is_some_and(|history| history.deletable < Some(to)) {
+            self.react_controller(step, Event::AllowDeletion { below: to });
+        }
+        self.react(step, broker, broker, Event::DeleteRecords { to });
     }
 
     fn die(&self, step: &mut PartitionStep<'_, '_>, broker: Node, event: Event) {

@@ -88,6 +88,7 @@ const REPLACEABLE: &[&str] = &[
     "announces_unclean_election",
     "lowers_checkpoint",
     "doubts_emptied_logs",
+    "replicas_object",
 ];
 
 impl Protocol {

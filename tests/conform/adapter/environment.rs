@@ -3,10 +3,13 @@
 
 use std::sync::Arc;
 
-use klog::controller::{ControllerInput, FlushReport, LogReport, MoveOutcome, RecoveryInput};
+use klog::controller::{
+    CheckInput, ControllerInput, FlushReport, LogReport, MoveOutcome, RecoveryInput,
+};
 use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
+use klog::storage::log::{Log, LogConfig, checkpoint};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog_trace::open::action::{CONTROLLER, Node as Id};
 use klog_trace::open::assignment::BrokerSet;
@@ -16,7 +19,9 @@ use klog_trace::open::{Acks, Action, BrokerView, Connection, ProcessState};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
-use super::{AdapterError, Cluster, StepOutput, Storage, config, observe, open_node};
+use super::{
+    AdapterError, Cluster, PARTITION, StepOutput, Storage, TOPIC, config, observe, open_node,
+};
 
 /// Whether a broker's process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +65,56 @@ impl<D: Storage> Cluster<D> {
             epoch,
             if keep.is_some() { ProcessState::PowerLost } else { ProcessState::Crashed },
         )
+    }
+
+    /// Leaves a crashed broker only the records from `start` to `end`, in files that look sound.
+    pub(super) fn alter_disk(&mut self, id: Id, start: u8, end: u8) -> Result<(), AdapterError> {
+        let spent = || AdapterError::not_enabled("the wrong disks of the header are spent");
+        let left = self.wrong_disks.and_then(|left| left.checked_sub(1)).ok_or_else(spent)?;
+        let (disk, view) = match self.broker(id).process.take() {
+            Some(Process::Down(disk, view)) if view.life == ProcessState::Crashed => (disk, view),
+            _ => return Err(AdapterError::not_enabled(format!("b{id} has not crashed"))),
+        };
+        if start > end || usize::from(end) > view.log.len() {
+            return Err(AdapterError::not_enabled(format!("b{id} has no such records")));
+        }
+        let mut log = Log::open(disk.reopened()?, LogConfig::default())?.0;
+        if end < view.log_start {
+            log.truncate_fully(Offset(end.into()))?;
+        } else {
+            log.truncate_to(Offset(end.into()))?;
+        }
+        if start > view.log_start {
+            log.advance_start(Offset(start.into()))?;
+        }
+        let hw = Offset(view.hw_checkpoint.min(end).into());
+        let offsets = checkpoint::Offsets::from([((TOPIC.to_owned(), PARTITION), hw)]);
+        checkpoint::write_offsets(log.disk_mut(), checkpoint::HW_FILE, &offsets)?;
+        self.wrong_disks = Some(left);
+        self.broker(id).flushed = view.flushed.min(end);
+        self.mark_down(id, log.into_disk(), BrokerEpoch(view.broker_epoch.into()), view.life)
+    }
+
+    /// Sends the controller what a replica has to tell it: an objection, or its first records.
+    pub(super) fn check(&mut self, id: Id) -> Result<(), AdapterError> {
+        let input = CheckInput::of(self.running(id)?.replica());
+        if !input.is_some_and(|input| self.accepts(input)) {
+            return Err(AdapterError::not_enabled(format!(
+                "the controller has no news from b{id}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Passes an input to the controller, and publishes the image even if only the notices change.
+    fn accepts(&mut self, input: CheckInput) -> bool {
+        let before = self.controller.controller().clone();
+        self.controller.check(input, &mut self.controller_out);
+        let after = self.controller.controller();
+        if *after != before && self.controller_out.is_empty() {
+            self.controller_out.push(ControllerOutput::Metadata(after.image()));
+        }
+        *after != before
     }
 
     /// Starts a background flush. The flush completes at once, but the node learns of the
@@ -328,6 +383,16 @@ impl<D: Storage> Cluster<D> {
             return Err(AdapterError::not_enabled(format!(
                 "b{id} is not a leader and cannot delete records"
             )));
+        }
+        let (replica, below) = (self.running(id)?.replica(), Offset(to.into()));
+        if let Some(partition) = replica.registration().filter(|_| self.wrong_disks.is_some()) {
+            let leader_epoch = partition.leader_epoch;
+            self.accepts(CheckInput::AllowDeletion { leader_epoch, below });
+            if self.controller.controller().deletable() < Some(below) {
+                return Err(AdapterError::not_enabled(
+                    "the controller does not allow the deletion",
+                ));
+            }
         }
         self.dispatch(id, BrokerInput::DeleteRecords(to), output)
     }

@@ -234,8 +234,8 @@ impl<D: Storage> Cluster<D> {
 
     /// Whether this image must be queued for the broker. With full interleaving, every image is.
     /// Otherwise the image must be the incarnation's first, start a leader epoch, add or remove the
-    /// broker, name the broker as leader, or come while a reassignment relies on the broker.
-    /// Skipping the rest saves states (docs/decisions.md).
+    /// broker, name the broker as leader, change its checks, or come while a reassignment relies
+    /// on it. Skipping the rest saves states (docs/decisions.md).
     fn can_apply_alone(&self, id: Id, image: &MetadataImage, notice: Notice) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
         let before = broker.unread.back().map(|(image, _)| image).or(broker.applied.as_ref());
@@ -243,12 +243,17 @@ impl<D: Storage> Cluster<D> {
             Some((_, notice)) => notice.is_relied_on,
             None => self.running(id).is_ok_and(|node| node.replica().is_relied_on()),
         };
+        let checks = match broker.unread.back() {
+            Some((_, notice)) => notice.checks,
+            None => self.running(id).ok().and_then(|node| node.replica().checks()),
+        };
         let key = |it: &MetadataImage| {
             (it.partition.leader_epoch, it.partition.replicas.contains(&BrokerId(id.into())))
         };
         self.interleaving == Interleaving::Full
             || image.partition.leader == Some(BrokerId(id.into()))
             || before.is_none_or(|before| key(before) != key(image))
+            || self.wrong_disks.is_some() && checks != notice.checks
             || was_relied_on
             || notice.is_relied_on
     }

@@ -23,6 +23,7 @@ use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, DecodeError};
 use klog_trace::open::action::Node as Id;
 use klog_trace::open::assignment::Assignment;
+use klog_trace::open::checks::{Checks, Dispute, Grounds, History};
 use klog_trace::open::message::{Image, Member};
 use klog_trace::open::view::{self, BrokerState as State, PendingFlush, Session};
 use klog_trace::open::{BrokerView, ControllerView, EpochStart, Message, Record, Role};
@@ -106,7 +107,29 @@ pub(super) fn broker_view<D: Disk>(
     view.log = log;
     view.flushes_appends = node.replica().is_relied_on();
     view.doubts_log_start = node.replica().doubts_log_start();
+    // A trace shows the checks only with a budget of wrong disks, and only then is it known what
+    // may be deleted.
+    let shown = node.replica().checks().filter(|checks| checks.deletable.is_some());
+    view.checks = shown.map(checks).transpose()?;
+    view.objection = node.replica().objection().map(|(_, why)| grounds(why)).transpose()?;
     Ok(view)
+}
+
+fn checks(real: replica::io::Checks) -> Result<Checks, AdapterError> {
+    let mut checks = Checks::default();
+    checks.defends_from = real.defends_from.map(epoch).transpose()?;
+    checks.deletable = real.deletable.map(offset).transpose()?;
+    checks.had_records = real.had_records;
+    Ok(checks)
+}
+
+fn grounds(real: replica::Grounds) -> Result<Grounds, AdapterError> {
+    match real {
+        replica::Grounds::Committed { epoch, hw } => epoch_start(epoch, hw).map(Grounds::Committed),
+        replica::Grounds::LogStart(start) => offset(start).map(Grounds::LogStart),
+        replica::Grounds::EmptyLog => Ok(Grounds::EmptyLog),
+        other => Err(AdapterError::hidden(format!("it objects with {other:?}"))),
+    }
 }
 
 /// Returns the flush in progress, if any. `began` is the LEO at which it began.
@@ -188,7 +211,9 @@ fn proposed_at(proposal: &AlterPartitionRequest) -> Result<(u8, u8), AdapterErro
 
 fn role(parts: &Parts<'_>, now_ms: Option<i64>) -> Result<Role, AdapterError> {
     match (parts.role, parts.registration) {
-        (replica::Role::Idle, Some(known)) if !known.replicas.contains(&parts.id) => {
+        (replica::Role::Idle, Some(known))
+            if !known.replicas.contains(&parts.id) || known.leader == Some(parts.id) =>
+        {
             Ok(Role::Follower {
                 epoch: epoch(known.leader_epoch)?,
                 leader: None,
@@ -350,7 +375,27 @@ fn controller_view(
     view.old = old.map(|old| controller_image(old.controller())).transpose()?;
     let last_known_elr = controller.last_known_elr().into_iter().flatten();
     view.last_known_elr = last_known_elr.map(broker).collect::<Result<_, _>>()?;
+    view.dispute = dispute(controller)?;
     Ok(view)
+}
+
+fn dispute(controller: &Controller) -> Result<Option<Dispute>, AdapterError> {
+    let Some(real) = controller.dispute() else { return Ok(None) };
+    let accused = real.accused.ok_or_else(|| AdapterError::hidden("it distrusts its metadata"))?;
+    let lacks = real.accusation.map(|record| epoch_start(record.epoch, record.hw)).transpose()?;
+    let mut dispute = Dispute::new(broker(accused.broker)?, epoch(accused.leader_epoch)?, lacks);
+    dispute.has_restarted = controller.brokers()[&accused.broker].epoch != accused.broker_epoch;
+    Ok(Some(dispute))
+}
+
+fn history(controller: &Controller) -> Result<Option<History>, AdapterError> {
+    let Some(deletable) = controller.deletable() else { return Ok(None) };
+    let mut history = History::default();
+    history.unclean_epoch = epoch(controller.unclean_epoch())?;
+    history.has_forked = controller.has_forked();
+    history.deletable = Some(offset(deletable)?);
+    history.had_records = controller.had_records();
+    Ok(Some(history))
 }
 
 fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
@@ -380,6 +425,7 @@ fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
     image.elr = brokers(elr)?;
     image.last_leader = last_leader.map(broker).transpose()?;
     image.had_unclean_election = controller.notice(BrokerId(1)).had_unclean_election;
+    image.history = history(controller)?;
     Ok(image)
 }
 

@@ -349,7 +349,7 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
 /// The model that recorded this trace. An error names a rule that this program does not know.
 pub fn system_of(trace: &Trace) -> Result<System, String> {
     let protocol = klog_check::names::protocol(&trace_protocol_spec(trace)?)?;
-    Ok(System::new(protocol, trace.header.bounds.clone()))
+    Ok(System::new(protocol, trace))
 }
 
 /// The implementation's client history, which must equal the model's.

@@ -88,7 +88,7 @@ impl Corpus {
 
 fn graph(name: &'static str) -> Result<Graph, String> {
     let scenario = scenario::by_name(name).ok_or(format!("there is no scenario {name}"))?;
-    Ok((name, Arc::new(System::new(Protocol::klog(), scenario.bounds))))
+    Ok((name, Arc::new(System::new(Protocol::klog(), scenario.scope()))))
 }
 
 /// The total length of these traces.

@@ -106,7 +106,7 @@ fn difference(program: &Shared, trace: &Trace, replayed: &Replayed) -> Result<Fa
 }
 
 fn script(protocol: &Protocol, trace: &Trace) -> (System, Vec<Action>) {
-    let system = System::new(protocol.clone(), trace.header.bounds.clone());
+    let system = System::new(protocol.clone(), trace);
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let path = split_enabled(&system, &actions).0;
     (system, path)

@@ -154,7 +154,7 @@ fn the_core_set_is_small_and_what_the_model_records() {
         assert!(committed.iter().filter(is_source).count() >= 2, "it and the catalogue's");
     }
     for trace in covering {
-        let system = System::new(Protocol::klog(), trace.header.bounds.clone());
+        let system = System::new(Protocol::klog(), &trace);
         let actions = trace.steps.iter().map(|step| step.action);
         assert_eq!(
             with_fingerprint(TraceBuilder::new(&system, NAME).build(actions, |_, _, _| {})),

@@ -61,6 +61,7 @@ impl Released for Ghost {
             refused_written: self.refused_written,
             epoch_shared: self.epoch_shared,
             sequences: self.sequences,
+            disks: open::ghost::Disks::default(),
         };
         // In the release, a partition's first loss excused every record.
         if open.outside_claim() {

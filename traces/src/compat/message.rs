@@ -37,6 +37,7 @@ crate::closed! {
         assignment: Option<Assignment>,
     } else {
         had_unclean_election: false,
+        history: None,
     }
 }
 

@@ -38,6 +38,8 @@ crate::closed! {
         skipped: Vec<Action> as open,
         steps: usize,
         fingerprint: String,
+    } else {
+        wrong_disks: None,
     }
 }
 

@@ -52,6 +52,8 @@ crate::closed! {
         flushes_appends: false,
         flushed: 0,
         doubts_log_start: false,
+        checks: None,
+        objection: None,
     }
 }
 
@@ -83,6 +85,7 @@ crate::closed! {
         old: Option<Image> as open,
     } else {
         last_known_elr: Vec::new(),
+        dispute: None,
     }
 }
 

@@ -68,10 +68,10 @@ impl Exemption {
 
 impl Ghost {
     /// Whether this run has had more failures than the guarantee covers, so that a record was
-    /// excused at some point.
+    /// excused at some point, or a disk was wrong.
     #[inline]
     pub fn outside_claim(&self) -> bool {
-        self.unclean || self.lost_too_much()
+        self.unclean || self.lost_too_much() || self.disks.is_altered
     }
 
     /// Whether at least min ISR brokers have lost the same committed record.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
 use klog_model::open::search::text::{self, counted};
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
 use klog_trace::open::acks::{Loss, weak_acks};
 use klog_trace::open::bounds::Elr;
 use klog_trace::open::ghost::Exemption;
@@ -305,5 +306,6 @@ fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
 /// Rebuilds the run's model. Returns `None` for a TLA+ module and for rules written in Rust.
 fn system(run: &Report) -> Option<System> {
     let RunBounds::Scenario(bounds) = &run.bounds else { return None };
-    Some(System::new(names::protocol(&text::protocol(run)).ok()?, bounds.clone()))
+    let scope = Scope::from(bounds.clone()).with_wrong_disks(run.wrong_disks);
+    Some(System::new(names::protocol(&text::protocol(run)).ok()?, scope))
 }

@@ -31,6 +31,13 @@ pub struct Run {
     #[arg(long, conflicts_with_all = ["hosts", "spill", "checkpoint", "resume", "property"])]
     #[arg(help_heading = WHAT, display_order = 5)]
     pub progress: bool,
+    /// Budget of disks that go wrong while their broker is crashed, without it noticing.
+    ///
+    /// The log loses a suffix, or its start rises. With any budget, even 0, the search covers the
+    /// replicas' objections. Above 0, it checks only the properties that a wrong disk must not break.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=20))]
+    #[arg(help_heading = WHAT, display_order = 6)]
+    pub wrong_disks: Option<u8>,
     /// Save each counterexample and witness as a trace in this folder.
     #[arg(long, value_name = "FOLDER", help_heading = OUTPUT)]
     pub record: Option<PathBuf>,

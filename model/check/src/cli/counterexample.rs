@@ -5,6 +5,7 @@ use std::path::Path;
 
 use klog_model::open::search::report::{Outcome, Report, Row};
 use klog_model::open::search::{scenario, text};
+use klog_model::open::system::scope::Scope;
 use klog_show::gist::gist;
 use klog_trace::open::acks::losses;
 use klog_trace::open::property::{Reason, violations};
@@ -53,7 +54,8 @@ fn navigator_and_path(
     path: &[Action],
 ) -> Option<(CachingNavigator<ModelSide>, Vec<StepCode>)> {
     let bounds = run.scope()?.bounds_for(path);
-    let side = ModelSide::new(&text::protocol(run), &run.scenario, bounds).ok()?;
+    let scope = Scope::from(bounds).with_wrong_disks(run.wrong_disks);
+    let side = ModelSide::new(&text::protocol(run), &run.scenario, scope).ok()?;
     Some((CachingNavigator::new(side), path.iter().copied().map(StepCode::of).collect()))
 }
 
@@ -63,7 +65,8 @@ pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> Str
     let (Some(scope), Some(path)) = (run.scope(), &row.path) else { return String::new() };
     let bounds = &scope.bounds_for(path);
     let rules = text::protocol(run);
-    let flags = model_flags(scenario_of(run), &rules, bounds);
+    let mut flags = model_flags(scenario_of(run), &rules, bounds);
+    flags.extend(run.wrong_disks.map(|most| format!(" --wrong-disks {most}")));
     let codes: String = path.iter().map(|action| StepCode::of(*action).to_string()).collect();
     let (of, at) = (scenario_of(run), path.len());
     let link = crate::explorer::query::percent_encode(&rules);
@@ -80,11 +83,13 @@ pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> Str
     };
     let install =
         install_conform.as_ref().map(|it| format!("  install  {it}\n")).unwrap_or_default();
-    format!(
+    let open = format!(
         "  open     {check} explore{flags}\n           \
-         http://127.0.0.1:3000/?of={of}&rules={link}&way={codes}&at={at}\n\
-         {record}{install}  replay   {conform} replay {file}\n"
-    )
+         http://127.0.0.1:3000/?of={of}&rules={link}&way={codes}&at={at}\n"
+    );
+    // The Explorer has no wrong disks.
+    let open = if run.wrong_disks.is_none() { open.as_str() } else { "" };
+    format!("{open}{record}{install}  replay   {conform} replay {file}\n")
 }
 
 /// How to print *quiet* steps, which change no log, high watermark, leader or ISR.

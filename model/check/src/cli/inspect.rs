@@ -148,6 +148,9 @@ pub fn explore(command: &Explore) -> CommandResult {
     if command.trace.is_some() && !(is_default && bounds == scenario.bounds) {
         return Err("a trace sets its own scenario and protocol; remove the other options".into());
     }
+    if scenario.scope().wrong_disks.is_some() {
+        return Err("the Explorer has no wrong disks; use `check run` or `check show`".into());
+    }
     let scope = scope_to_explore(&command.model, bounds);
     let server = Server::bind(command.address)?;
     if command.stock {

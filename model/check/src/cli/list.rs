@@ -29,7 +29,11 @@ pub fn list(command: &List) -> CommandResult {
         Topic::Rules => Rules::TABLE.iter().map(rule).collect(),
         Topic::Properties => properties(),
         Topic::Actions => actions(),
-        Topic::Scenarios => scenario::scenarios().iter().map(scenario).collect(),
+        Topic::Scenarios => [scenario::scenarios(), scenario::with_wrong_disks()]
+            .concat()
+            .iter()
+            .map(scenario)
+            .collect(),
         Topic::Traces => {
             let files = traces::committed()?;
             files.iter().map(|file| Entry::new(&file.to_string_lossy(), "")).collect()
@@ -202,7 +206,7 @@ fn scenario(scenario: &Scenario) -> Entry {
         Suite::None => "no suite".to_owned(),
     };
     Entry::new(scenario.name, scenario.sentence)
-        .with("bounds", &text::within(&scenario.bounds))
+        .with("bounds", &text::scope(&scenario.scope()))
         .with("klog checked in", &suite)
 }
 

@@ -39,7 +39,9 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let expected = suite::expectation(scenario.name, &protocol, &bounds);
     let mut jobs = Vec::new();
     for scope in command.model.scopes(bounds) {
-        let expected = expected.clone().filter(|_| scope.failures.is_none());
+        let scope = scope.with_wrong_disks(command.wrong_disks.or(scenario.scope().wrong_disks));
+        let is_plain = scope.failures.is_none() && command.wrong_disks.is_none();
+        let expected = expected.clone().filter(|_| is_plain);
         let job = Job::new(scenario.name, protocol.clone(), scope);
         let job = job.only(only).asked(asked).expected(expected);
         let symmetry = uses_symmetry(command, &job)?;
@@ -119,8 +121,8 @@ fn run_each(
 /// for a single search by giving a scenario, bounds, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
     let is_changed = !job.protocol.added().is_empty() || !job.protocol.own.is_empty();
-    let is_swept =
-        is_changed && command.model.leaves_scenario_open() && !needs_single_search(command);
+    let is_open = command.model.leaves_scenario_open() && job.wrong_disks.is_none();
+    let is_swept = is_changed && is_open && !needs_single_search(command);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
     is_swept.then(|| Sweep {
         protocol: job.protocol.clone(),

@@ -57,6 +57,8 @@ impl StepCode {
             ", flushes_appends: false, flushed: 0, doubts_log_start: false",
             ", had_unclean_election: false",
             ", had_unclean_election: true",
+            ", checks: None, objection: None",
+            ", history: None",
         ] {
             text = text.replace(newer, "");
         }

@@ -136,6 +136,7 @@ static SWITCHES: &[Form] = switches! {
     crash_is_clean: true,
     elects_by_logs: true,
     doubts_emptied_logs: true,
+    replicas_object: true,
 };
 
 macro_rules! forms {

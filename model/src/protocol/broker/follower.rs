@@ -4,6 +4,7 @@ use klog_trace::open::action::Node;
 use klog_trace::open::view::Role;
 use klog_trace::open::{BrokerView, EpochStart, Image, Message, Record};
 
+use super::checks::grounds_against;
 use super::{append, assign, delete, leo, truncate, truncate_fully};
 use crate::open::protocol::node::{Event, NodeActor, Outbox, id};
 use crate::open::protocol::rules::follower::doubts;
@@ -108,6 +109,10 @@ pub fn on_fetch_response(
         if diverging.is_some() { Rules::diverging_is_current } else { Rules::response_is_current };
     if leader != Some(src) || broker.diverged.is_some() || !is_current(rules, response.of, mine) {
         return;
+    }
+    broker.objection = grounds_against(actor, broker, response);
+    if broker.objection.is_some() {
+        return send_request(actor, broker, LastResponse::None, out);
     }
     let mut taken = LastResponse::None;
     if let Some(end) = diverging {

@@ -69,6 +69,21 @@ impl Holding {
         Self { replica, standing, epochs }
     }
 
+    /// The replica that has the log.
+    pub fn replica(&self) -> Node {
+        self.replica
+    }
+
+    /// The same replica with another log.
+    pub(super) fn with_epochs(&self, epochs: Vec<Option<i32>>) -> Self {
+        Self { epochs, ..*self }
+    }
+
+    /// The part of the log below this offset.
+    pub(super) fn below(&self, end: usize) -> Self {
+        self.with_epochs(self.epochs.iter().copied().take(end).collect())
+    }
+
     /// The replica's standing in the election.
     pub fn standing(&self) -> Standing {
         self.standing
@@ -85,7 +100,7 @@ impl Holding {
     }
 
     /// Whether `other` can be a prefix of this log, or equal to it.
-    fn continues(&self, other: &Self) -> bool {
+    pub(super) fn continues(&self, other: &Self) -> bool {
         let Some(appended) = self.epochs.get(other.epochs.len()..) else { return false };
         let mut both = self.epochs.iter().zip(&other.epochs).filter_map(|(a, b)| a.zip(*b));
         both.all(|(one, other)| one == other)
@@ -132,7 +147,7 @@ pub fn doubts_emptied_logs() -> bool {
 
 /// Whether the leader's log cannot be compared with a log that is longer than the base, because
 /// that log has deleted all its records (rule Y9).
-pub(crate) fn may_diverge_unseen(logs: &[Holding], leader: Node) -> bool {
+pub fn may_diverge_unseen(logs: &[Holding], leader: Node) -> bool {
     let elected = logs.iter().find(|log| log.replica == leader);
     let Some((base, elected)) = base(logs).zip(elected) else { return false };
     extending(logs, base).any(|log| log.end() > base.end() && elected.may_diverge_from(log))

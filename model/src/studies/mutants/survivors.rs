@@ -319,6 +319,11 @@ pub const SURVIVORS: &[Row] = &[
         Weak,
         "the faults stale-checkpoint and elect-past-emptied-log need four failures",
     ),
+    (
+        &["replicas_object/result/not", "replicas_object/result/false"],
+        Weak,
+        "the fault obey-any-leader needs a wrong disk",
+    ),
 ];
 
 impl Assessment {

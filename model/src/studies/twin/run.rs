@@ -88,6 +88,7 @@ impl Spec {
         let faults = Vec::from_iter(self.without().map(|guard| format!("without-{guard}")));
         Subject {
             failures: None,
+            wrong_disks: None,
             scenario: "twin".to_owned(),
             protocol: self.name().to_owned(),
             added: faults.clone(),

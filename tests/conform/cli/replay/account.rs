@@ -113,7 +113,7 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
 fn cause(trace: &Trace, step: usize) -> Option<Fault> {
     let path: Vec<Action> = trace.steps[..step].iter().map(|it| it.action).collect();
     trace.header.faults.iter().filter_map(|name| Fault::by_name(name)).find(|&fault| {
-        let system = System::new(Protocol::klog_with(&[fault]), trace.header.bounds.clone());
+        let system = System::new(Protocol::klog_with(&[fault]), trace);
         let (_, disabled) = split_enabled(&system, &path);
         disabled.is_empty() && diverges_at(&system, &path).is_some_and(|it| it.step == step)
     })

@@ -140,6 +140,9 @@ const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
         "a target in sync, whose replicas all know that they must flush",
         None,
     ),
+    ("wrong disk", "a crashed broker, and a budget of wrong disks", None),
+    ("objection", "a replica that objects, and a budget of wrong disks", None),
+    ("report of records", "a leader's first committed record, and a budget of wrong disks", None),
 ];
 
 #[cfg(test)]

@@ -12,8 +12,8 @@
 //! | `merge.rs` | finds a causal order of all events |
 //! | `partition.rs`, `network.rs`, `images.rs` | check that each input was sent or published |
 //! | `replica.rs`, `steps.rs`, `state.rs` | check a replica's step against the model |
-//! | `controller.rs`, `election.rs` | check a controller's step against the model |
-//! | `recovery.rs` | checks the log that a replica recovers from disk |
+//! | `controller.rs`, `election.rs`, `history.rs` | check a controller's step against the model |
+//! | `recovery.rs`, `past.rs` | check the log that a replica recovers from disk |
 //! | `records.rs` | checks that fetched records were produced, and acknowledged ones survive |
 //!
 //! # Where the judge allows more than the model
@@ -44,6 +44,12 @@
 //!   broker may lack its marker. The marker of a process without replicas is trusted.
 //! - A broker may restart with an empty disk if its last process log says so. That counts as a loss
 //!   of its records.
+//! - After a process log says that the disk was altered, each replica of that broker may once recover
+//!   an empty log at any offset, or any part of a log that it has ever had, deleted records included.
+//!   Its high watermark may be any up to the highest that it has had. That may happen in any later
+//!   process, and counts as a loss of records even if the broker has registered as intact.
+//! - Such a replica may lead without acknowledged records, if a later leader follows and no other
+//!   replica's log continues what it has appended.
 //!
 //! The controller:
 //!
@@ -57,6 +63,17 @@
 //! - A broker may skip controller steps that another broker has logged.
 //! - A reassignment's target is ordered, so the judge numbers the model's brokers in that order. A
 //!   reassignment that changes nothing publishes nothing, and a rejected one is not logged.
+//!
+//! Objections:
+//!
+//! - The controller may allow a deletion long before it happens, or although it never does. It may
+//!   allow any offset up to the highest high watermark of any replica, also while it does not know
+//!   what may be deleted. An objection may arrive after its sender has withdrawn it or died.
+//! - A partition that is older than metadata version 3 treats the leader epoch of the upgrade as that
+//!   of an unclean election.
+//! - A deposed leader is elected again at once if its own process reports the record that it is said
+//!   to lack, and the objector then obeys it for one leader epoch (rule W8).
+//! - The judge refuses a run whose metadata was rolled back (rules W4 and W9).
 //!
 //! Deletion and compaction:
 //!
@@ -78,11 +95,13 @@
 mod controller;
 mod election;
 mod files;
+mod history;
 mod images;
 mod memory;
 mod merge;
 mod network;
 mod partition;
+mod past;
 mod records;
 mod recovery;
 mod replica;

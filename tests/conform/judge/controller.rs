@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klog::controller::{
-    ControllerEffect, ControllerInput, Elr, FlushReport, MoveOutcome, Reassignment, RecoveryInput,
-    UncleanElection,
+    CheckInput, ControllerEffect, ControllerInput, Elr, FlushReport, MoveOutcome, Objection,
+    Reassignment, RecoveryInput, UncleanElection,
 };
+use klog::replica::Grounds;
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
+use klog_model::open::protocol::controller::checks::sustains;
 use klog_model::open::protocol::controller::on_event;
 use klog_model::open::protocol::controller::reassignment::relied_on;
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
@@ -18,9 +20,10 @@ use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::assignment::BrokerSet;
 use klog_trace::open::bounds;
 use klog_trace::open::view::{Policy, Session};
-use klog_trace::open::{ControllerView, Message};
+use klog_trace::open::{ControllerView, Message, checks};
 
 use super::election::Election;
+use super::history::Dispute;
 use super::images::Extras;
 use super::window::{Window, error_code, sent};
 
@@ -154,15 +157,77 @@ pub fn recover(
 ) -> Result<Vec<ControllerEffect>, String> {
     let election = state.election.as_mut().ok_or("this partition has no election by logs")?;
     let leader = match input {
-        RecoveryInput::Report(report) => election.report(report, &state.shows.image)?,
-        _ => Some(shown.filter(|it| election.may_be_forced(*it)).ok_or("leader sent no report")?),
+        RecoveryInput::Report(report) => {
+            election.report(report, &state.shows.image, state.extras.history)?
+        }
+        _ => Some(shown.ok_or("a forced election has no leader")?),
     };
     let Some(leader) = leader else { return Ok(Vec::new()) };
+    let winner = election.report_of(leader).ok_or("leader sent no report")?;
+    if let Some(history) = &mut state.extras.history {
+        let is_refuted = history.dispute.is_some_and(|dispute| election.refutes(dispute));
+        let epoch = Epoch(state.shows.image.partition.leader_epoch.0 + 1);
+        history.settle(winner, is_refuted, epoch);
+    }
     let (mut window, (mut view, to)) =
         Window::around(|window| (view_of(state, window), window.node(leader)));
     let (actor, event) = (actor_of(state, false, &window), Event::Move { to });
     on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
     adopt(state, &view, *input != RecoveryInput::ElectAnyway, &mut window);
+    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
+}
+
+/// Applies a permission to delete, a report of first records, or an objection (rules W2, W3, W5).
+pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffect>, String> {
+    let partition = &state.shows.image.partition;
+    let is_led_in = |epoch| partition.leader.is_some() && partition.leader_epoch == epoch;
+    let history = state.extras.history.as_mut().ok_or("its replicas do not check each other")?;
+    match input {
+        CheckInput::AllowDeletion { leader_epoch, below }
+            if is_led_in(leader_epoch) && history.deletable < Some(below) =>
+        {
+            history.deletable = Some(below);
+        }
+        CheckInput::HasRecords { leader_epoch } if is_led_in(leader_epoch) => {
+            history.had_records = true;
+        }
+        CheckInput::Object(objection) => return object(state, objection),
+        _ => return Err(format!("this input is not valid in {}", super::json(&state.shows.image))),
+    }
+    Ok(Vec::new())
+}
+
+fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffect>, String> {
+    let Objection { broker, broker_epoch, leader_epoch, grounds, .. } = objection;
+    let (image, mut history) = (&state.shows.image, state.extras.history.unwrap_or_default());
+    let (mut window, (mut view, from, epoch, small)) = Window::around(|window| {
+        let mut view = view_of(state, window);
+        let deletable = history.deletable.map(|offset| window.offsets.small(offset));
+        view.image.history.get_or_insert_default().deletable = deletable;
+        (view, window.node(broker), window.epochs.small(leader_epoch), window.grounds(grounds))
+    });
+    let is_current = image.brokers.get(&broker).is_some_and(|known| known.epoch == broker_epoch);
+    let small =
+        small.filter(|small| is_current && sustains(&view.image, from, Some(epoch), *small));
+    let Some((small, accused)) = small.zip(image.partition.leader) else {
+        return Err(format!("this objection is not valid in {}", super::json(image)));
+    };
+    history.dispute = Some(Dispute {
+        objector: broker,
+        accused,
+        broker_epoch: image.brokers[&accused].epoch,
+        epoch: leader_epoch,
+        lacks: if let Grounds::Committed { epoch, hw } = grounds {
+            Some((epoch, hw))
+        } else {
+            None
+        },
+    });
+    let actor = actor_of(state, false, &window);
+    on_event(&actor, &mut view, CONTROLLER, Event::Object(small), &mut Outbox::new());
+    adopt(state, &view, false, &mut window);
+    state.extras.history = Some(history);
+    state.election.iter_mut().for_each(Election::distrust);
     Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
 }
 
@@ -182,6 +247,10 @@ fn adopt(state: &mut State, view: &ControllerView, is_by_logs: bool, window: &mu
         let is_outside = |it: Node| !before.isr.contains(&it) && !before.elr.contains(&it);
         let is_unclean = !is_by_logs && view.image.leader.is_some_and(is_outside);
         state.extras.had_unclean_election |= is_unclean && state.extras.is_safeguarded;
+        if let Some(history) = state.extras.history.as_mut().filter(|_| is_unclean) {
+            history.unclean_epoch = window.epochs.real(view.image.leader_epoch);
+            history.had_records = false;
+        }
         election.update([&before, &view.image], is_unclean, window);
     }
     state.shows.image = window.real_image(&view.image);
@@ -197,7 +266,12 @@ fn view_of(State { shows: state, extras, .. }: &State, window: &mut Window) -> C
     window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));
     window.broker_epochs.small(BrokerEpoch(state.last_broker_epoch.0.saturating_add(1)));
     let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
-    ControllerView::new(window.image(&state.image, &extras.in_progress), last_broker_epoch)
+    let image = window.image(&state.image, &extras.in_progress);
+    let mut view = ControllerView::new(image, last_broker_epoch);
+    // `election.rs` settles a dispute, so the model's controller only needs to know that there is one.
+    let dispute = extras.history.and_then(|history| history.dispute);
+    view.dispute = dispute.map(|_| checks::Dispute::new(CONTROLLER, 0, None));
+    view
 }
 
 fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event)> {

@@ -3,9 +3,11 @@
 use std::hash::{Hash, Hasher as _};
 
 use klog::controller::Reassignment;
-use klog::replica::io::MetadataImage;
+use klog::replica::io::{Checks, MetadataImage};
 use klog::types::{BrokerId, Epoch};
 use xxhash_rust::xxh3::Xxh3Default;
+
+use super::history::History;
 
 /// The published images, oldest first.
 #[derive(Default)]
@@ -18,6 +20,8 @@ pub struct Extras {
     /// Whether rules J11, J12 and T11 apply, as they do from metadata version 3 on.
     pub is_safeguarded: bool,
     pub had_unclean_election: bool,
+    /// It is `None` unless the replicas check each other.
+    pub history: Option<History>,
 }
 
 struct Published {
@@ -49,10 +53,19 @@ impl Images {
         });
     }
 
-    /// Returns the first position of this image at or after `from`.
-    pub fn find(&self, from: usize, image: &MetadataImage) -> Option<usize> {
+    /// Returns the first position of this image at or after `from`, in which a broker has these
+    /// checks.
+    pub fn find(
+        &self,
+        from: usize,
+        image: &MetadataImage,
+        (broker, checks): (BrokerId, Option<Checks>),
+    ) -> Option<usize> {
         let wanted = digest(image);
-        self.first(from, |it| it.digest == wanted)
+        let checks_of = |history: History| history.checks_of(broker, &image.partition);
+        self.first(from, |published| {
+            published.digest == wanted && published.extras.history.map(checks_of) == checks
+        })
     }
 
     pub fn extras(&self, at: usize) -> &Extras {

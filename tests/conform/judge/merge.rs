@@ -128,6 +128,8 @@ impl<'a> Merge<'a> {
             partition.judge(broker, event, place, &self.lives)?;
         } else if matches!(event, Event::DiskReplaced) {
             self.partitions.values_mut().for_each(|it| it.replace_disk(broker));
+        } else if matches!(event, Event::DiskAltered) {
+            self.partitions.values_mut().for_each(|partition| partition.alter_disk(broker));
         } else {
             self.partitions.values().try_for_each(|it| it.may_end(broker, ending))?;
             self.partitions.values_mut().for_each(|it| it.end(broker, ending));
@@ -200,6 +202,9 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
             return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
         }
         (Event::Line(Line::Step(Step { took, .. })), Event::FlushConfirmed(later)) => {
+            return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
+        }
+        (Event::Line(Line::Step(Step { took, .. })), Event::Checked(later)) => {
             return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
         }
         (Event::Compacted(_), later) => return matches!(later, Event::Compactable(_)),

@@ -2,18 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog::controller::{ControllerEffect, ControllerInput, RecoveryInput};
+use klog::controller::{CheckInput, ControllerEffect, ControllerInput, RecoveryInput};
 use klog::replica::io::{
     AlterPartitionResponse, BrokerState, Effect, FetchRequest, Input, RequestId,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::Event;
-use klog::witness::event::{FlushConfirmed, Recovering};
+use klog::witness::event::{Checked, FlushConfirmed, Recovering};
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
 
+use super::history::History;
 use super::images::{Extras, Images, digest};
 use super::network::Network;
 use super::records::Records;
+use super::recovery::Found;
 use super::replica::Replica;
 use super::{Allowed, Objection, Place, controller, same};
 
@@ -47,6 +49,8 @@ pub struct Partition {
     unclean_epochs: BTreeSet<Epoch>,
     have_lost_records: BTreeSet<BrokerId>,
     lowest_min_isr: Option<usize>,
+    /// The brokers that have recovered a log which only an altered disk explains.
+    have_altered_logs: BTreeSet<BrokerId>,
 }
 
 impl Partition {
@@ -81,6 +85,14 @@ impl Partition {
             (Event::Safeguarded(_), index) => {
                 Ok(same("has the rules of metadata version 3 from", &index, &self.safeguarded)?)
             }
+            (Event::Notified((_, checks)), _) => {
+                let replica = self.replicas.get_mut(&broker).filter(|replica| replica.runs());
+                replica.ok_or_else(|| NOT_RESTORED.to_owned())?.notified = *checks;
+                Ok(())
+            }
+            (Event::Distrusted(_), _) => {
+                Err("the judge cannot follow metadata that was rolled back".to_owned().into())
+            }
             (_, Some(index)) => self.apply(index, event, lives),
             (_, None) => Err("the judge cannot follow this event".to_owned().into()),
         }
@@ -99,14 +111,17 @@ impl Partition {
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
         replica.newest_image = at;
         let (is_vouched_for, before) = (replica.is_vouched_for, replica.state.log.clone());
-        if replica.restore(restored)? {
-            if is_vouched_for && self.records.is_acknowledged_from(&before, restored.log.leo) {
-                return Err("it has registered as intact, but lost an acknowledged record"
-                    .to_owned()
-                    .into());
+        match replica.restore(restored)? {
+            Found::Whole => return Ok(()),
+            Found::Shorter => {
+                if is_vouched_for && self.records.is_acknowledged_from(&before, restored.log.leo) {
+                    let what = "it has registered as intact, but lost an acknowledged record";
+                    return Err(what.to_owned().into());
+                }
             }
-            self.have_lost_records.insert(broker);
+            Found::Altered => _ = self.have_altered_logs.insert(broker),
         }
+        self.have_lost_records.insert(broker);
         Ok(())
     }
 
@@ -146,6 +161,10 @@ impl Partition {
         }
     }
 
+    pub fn alter_disk(&mut self, broker: BrokerId) {
+        self.replicas.get_mut(&broker).into_iter().for_each(Replica::alter_disk);
+    }
+
     fn step(&mut self, broker: BrokerId, step: &Step, place: Place) -> Result<(), Objection> {
         let replica = self.replicas.get_mut(&broker).filter(|it| it.runs());
         let replica = replica.ok_or_else(|| NOT_RESTORED.to_owned())?;
@@ -153,7 +172,7 @@ impl Partition {
         match &step.took {
             Input::Metadata { image, .. } => {
                 let unknown = "the controller has not published this image since the one before";
-                let at = self.images.find(replica.images_read, image);
+                let at = self.images.find(replica.images_read, image, (broker, replica.notified));
                 let at = at.ok_or(Objection::NotYet(unknown))?;
                 (replica.images_read, replica.newest_image) =
                     (at + 1, replica.newest_image.max(at));
@@ -171,7 +190,8 @@ impl Partition {
         if let Role::Leader(leader) = &replica.state.standing.role
             && Some(leader.epoch) != epoch
         {
-            self.records.begin(leader.epoch, &replica.state.log, place)?;
+            let is_suspect = self.have_altered_logs.contains(&broker);
+            self.records.begin(leader.epoch, (&replica.state.log, is_suspect), place)?;
         }
         self.to_read.remove(&broker);
         self.network.send(broker, step);
@@ -281,9 +301,6 @@ impl Partition {
         {
             state.election.get_or_insert_default();
         }
-        if let Some(state) = &mut self.controller {
-            state.extras.is_safeguarded = self.safeguarded.is_some_and(|from| from <= index);
-        }
         match (event, self.controller.clone()) {
             (Event::Line(Line::Created { shows, .. }), None) => {
                 same("begins as", shows, &controller::created(shows)?)?;
@@ -308,6 +325,9 @@ impl Partition {
             (Event::FlushConfirmed(confirmed), Some(state)) if !self.is_deleted => {
                 self.confirm_flush(confirmed, state)?;
             }
+            (Event::Checked(checked), Some(state)) if !self.is_deleted => {
+                self.check(checked, state)?;
+            }
             (Event::Line(Line::Deleted { .. }), Some(_)) if !self.is_deleted => {
                 self.is_deleted = true;
             }
@@ -318,7 +338,60 @@ impl Partition {
             self.lowest_min_isr = Some(self.lowest_min_isr.unwrap_or(min_isr).min(min_isr));
         }
         self.judged.push(digest(event));
+        self.safeguard();
         Ok(())
+    }
+
+    /// Enables the rules of metadata version 3, once every earlier step of the controller is judged.
+    /// The replicas then get the same image with their first checks.
+    fn safeguard(&mut self) {
+        let next = self.indexes.get(self.judged.len());
+        let Some(from) = self.safeguarded.filter(|from| next.is_none_or(|next| from <= next))
+        else {
+            return;
+        };
+        let Some(state) = self.controller.as_mut().filter(|state| !state.extras.is_safeguarded)
+        else {
+            return;
+        };
+        state.extras.is_safeguarded = true;
+        if self.by_logs.is_some() {
+            let is_new = self.indexes.first() == Some(&from);
+            state.extras.history = Some(History {
+                unclean_epoch: state.shows.image.partition.leader_epoch,
+                deletable: is_new.then_some(Offset(0)),
+                ..History::default()
+            });
+        }
+        self.images.publish(&state.shows.image, &state.extras);
+    }
+
+    /// Checks that a replica had the cause to tell the controller this (rules W1 to W3).
+    fn check(
+        &mut self,
+        Checked { took, did, shows, .. }: &Checked,
+        mut state: controller::State,
+    ) -> Result<(), Objection> {
+        let committed = self.replicas.values().map(Replica::highest_hw).max().unwrap_or_default();
+        let has_cause = match *took {
+            CheckInput::AllowDeletion { below, .. } => below <= committed,
+            CheckInput::HasRecords { .. } => committed > Offset(0),
+            CheckInput::Object(objection) => {
+                let made = (objection.broker_epoch, objection.leader_epoch, objection.grounds);
+                let sender = self.replicas.get(&objection.broker);
+                sender.is_some_and(|sender| sender.objections.contains(&made))
+            }
+            _ => false,
+        };
+        if !has_cause {
+            return Err(Objection::NotYet("no replica has had the cause to say this"));
+        }
+        state.shows.unclean = shows.unclean;
+        let effects = controller::check(&mut state, *took)?;
+        if effects.is_empty() {
+            self.images.publish(&state.shows.image, &state.extras);
+        }
+        Ok(self.settle((shows, did), (state, &effects))?)
     }
 
     /// Checks that a report's sender has flushed in the partition epoch that it names (rule J12).
@@ -357,6 +430,9 @@ impl Partition {
                 epochs[0].1 = base;
             }
             same("reports", &(report.leo, &report.epochs), &(leo, &epochs))?;
+            if let Some(committed) = report.committed {
+                same("reports as committed", &committed, &(log.offsets.start, log.offsets.hw))?;
+            }
         }
         state.shows.unclean = it.shows.unclean;
         let effects = controller::recover(&mut state, &it.took, it.shows.image.partition.leader)?;

@@ -28,6 +28,8 @@ struct LeaderEpoch {
     leo: Offset,
     follows: Option<Epoch>,
     batches: Vec<Produced>,
+    /// Whether the leader's disk had been altered.
+    is_suspect: bool,
 }
 
 struct Produced {
@@ -52,10 +54,16 @@ pub struct Acknowledged {
 
 impl Records {
     /// Records the start of a leader epoch. The epoch cache of `log` must already contain it.
-    pub fn begin(&mut self, epoch: Epoch, log: &Log, place: Place) -> Result<(), String> {
+    pub fn begin(
+        &mut self,
+        epoch: Epoch,
+        (log, is_suspect): (&Log, bool),
+        place: Place,
+    ) -> Result<(), String> {
         let follows = log.epochs.iter().rev().nth(1).map(|entry| entry.0);
         let (start, leo) = (log.offsets.start, log.offsets.leo);
-        let begun = LeaderEpoch { epoch, place, start, leo, follows, batches: Vec::new() };
+        let begun =
+            LeaderEpoch { epoch, place, start, leo, follows, batches: Vec::new(), is_suspect };
         let earlier = self.epochs.insert(epoch, begun);
         earlier.map_or(Ok(()), |_| Err(format!("leader epoch {epoch} has had a leader before")))
     }
@@ -172,6 +180,20 @@ impl Records {
         false
     }
 
+    /// Returns the leader epochs in order, without those of altered disks that left no trace: a later
+    /// leader has taken over, and its log does not continue theirs.
+    fn lasting(&self) -> Vec<&LeaderEpoch> {
+        let (mut lasting, mut continued) = (Vec::new(), BTreeSet::new());
+        for leader in self.epochs.values().rev() {
+            if !leader.is_suspect || lasting.is_empty() || continued.contains(&leader.epoch) {
+                continued.extend(leader.follows);
+                lasting.push(leader);
+            }
+        }
+        lasting.reverse();
+        lasting
+    }
+
     /// Counts the acknowledged and the lost records. `unclean` has the leader epochs that began
     /// with an unclean election, which explains only the loss of records from earlier epochs.
     ///
@@ -181,8 +203,9 @@ impl Records {
     pub fn acknowledged(&self, unclean: &BTreeSet<Epoch>) -> Acknowledged {
         let mut count = Acknowledged::default();
         let mut lacking = BTreeMap::<Epoch, Vec<(&LeaderEpoch, Offset)>>::new();
-        for (epoch, later) in &self.epochs {
-            for (earlier, _) in self.epochs.range(later.follows.unwrap_or(Epoch(0))..*epoch) {
+        let lasting = self.lasting();
+        for &later in &lasting {
+            for (earlier, _) in self.epochs.range(later.follows.unwrap_or(Epoch(0))..later.epoch) {
                 let from = if Some(*earlier) == later.follows { later.leo } else { later.start };
                 lacking.entry(*earlier).or_default().push((later, from));
             }
@@ -196,7 +219,8 @@ impl Records {
                 } else {
                     // The batch was acknowledged in a later epoch than it was written in. Only the
                     // leaders from that later epoch on are required to have it.
-                    let mut later = self.epochs.range(acknowledged_in..).map(|(_, leader)| leader);
+                    let mut later =
+                        lasting.iter().copied().filter(|leader| leader.epoch >= acknowledged_in);
                     later.find(|later| self.lacks(later, *epoch, batch.next))
                 };
                 count.all += batch.next.0 - batch.base.0;
@@ -238,7 +262,8 @@ mod tests {
             let (start, leo) = (Offset(0), Offset(follows.is_some().into()));
             let (follows, place) = (follows.map(Epoch), Place::default());
             let (epoch, batches) = (Epoch(epoch), Vec::new());
-            let begun = LeaderEpoch { epoch, place, start, leo, follows, batches };
+            let begun =
+                LeaderEpoch { epoch, place, start, leo, follows, batches, is_suspect: false };
             records.epochs.insert(epoch, begun);
         }
         let (base, next, acknowledged_in) = (Offset(0), Offset(1), Some(Epoch(3)));

@@ -5,6 +5,7 @@ use klog::witness::line::{Ending, EpochsDigest, Offsets, Restored, Standing};
 use klog_model::open::protocol::node::Event;
 use klog_trace::open::action::CONTROLLER;
 
+use super::past::Past;
 use super::same;
 use super::state::{Log, State};
 
@@ -16,6 +17,20 @@ pub struct Disk {
     /// The highest high watermark so far, which no checkpoint can exceed.
     pub highest_hw: Offset,
     pub removal: Option<Removal>,
+    /// Whether the disk was altered, and no recovery has shown that yet.
+    pub is_altered: bool,
+    pub past: Past,
+}
+
+/// What a recovery found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Found {
+    /// Every record that the replica had not meant to delete.
+    Whole,
+    /// A log without its last writes.
+    Shorter,
+    /// A log that only an altered disk explains.
+    Altered,
 }
 
 /// The progress of a log's deletion.
@@ -30,8 +45,38 @@ pub enum Removal {
 
 impl Disk {
     /// Checks the log that a replica recovered. `last` is its log before the broker exited. Returns
-    /// the model's state, and whether the replica lost records that it had not meant to delete.
+    /// the model's state, and what the replica found.
     pub fn recover(
+        &self,
+        (id, last): (BrokerId, &Log),
+        ending: Ending,
+        restored: &Restored,
+    ) -> Result<(State, Found), String> {
+        match self.recover_unaltered((id, last), ending, restored) {
+            Ok((state, false)) => Ok((state, Found::Whole)),
+            Ok((state, true)) if !self.is_altered => Ok((state, Found::Shorter)),
+            Ok((state, true)) => Ok((state, Found::Altered)),
+            Err(why) => {
+                let state = self.recover_altered((id, last), restored).ok_or(why)?;
+                Ok((state, Found::Altered))
+            }
+        }
+    }
+
+    fn recover_altered(&self, (id, last): (BrokerId, &Log), restored: &Restored) -> Option<State> {
+        let Offsets { start, leo, hw, .. } = restored.log;
+        if !self.is_altered || start > leo {
+            return None;
+        }
+        let logs = self.past.cut_to(last, start, leo).into_iter();
+        logs.map(|log| recovered(id, log, Ending::Crash, leo, hw.min(self.highest_hw))).find(
+            |state| (state.log.offsets, state.standing.epochs) == (restored.log, restored.epochs),
+        )
+    }
+
+    /// Returns the model's state, and whether the replica lost records that it had not meant to
+    /// delete.
+    fn recover_unaltered(
         &self,
         (id, last): (BrokerId, &Log),
         ending: Ending,

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use klog::replica::Grounds;
 use klog::replica::io::{
-    AlterPartitionRequest, BrokerState, Effect, FetchRequest, FetchResponse, Input,
+    AlterPartitionRequest, BrokerState, Checks, Effect, FetchRequest, FetchResponse, Input,
 };
-use klog::types::{BrokerId, Offset, PartitionEpoch};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
 
 use super::images::Extras;
-use super::recovery::{Disk, Removal};
+use super::recovery::{Disk, Found, Removal};
 use super::same;
 use super::state::{Log, State};
 use super::steps::Stepper;
@@ -35,6 +36,10 @@ pub struct Replica {
     pub newest_image: usize,
     /// The partition epochs in which any of the broker's processes has flushed for a reassignment.
     pub has_flushed_in: BTreeSet<PartitionEpoch>,
+    /// The checks that the process log says the next metadata image comes with.
+    pub notified: Option<Checks>,
+    /// What any of the broker's processes has objected, with its broker epoch and leader epoch.
+    pub objections: Vec<(BrokerEpoch, Epoch, Grounds)>,
     /// The current process's outstanding requests. `proposals` is a list because a removed
     /// replica's proposal can still be outstanding when the new replica sends its own.
     fetches: Vec<(BrokerId, FetchRequest)>,
@@ -67,6 +72,12 @@ impl Replica {
             same("does", &step.did.get(at), &effects.get(at))?;
         }
         let state = &self.state;
+        if let (Input::AdvanceLogStart { to }, Some(checks)) = (&step.took, state.checks)
+            && !effects.is_empty()
+            && checks.deletable < Some(*to)
+        {
+            return Err(format!("it deletes the records below {to} without permission"));
+        }
         same("has the log start, LEO, HW and flushed offset", &step.log, &state.log.offsets)?;
         same("has the followers", &step.followers, &state.followers)?;
         same("has the delayed produce count", &step.waiting, &state.waiting.len())?;
@@ -78,6 +89,12 @@ impl Replica {
         } else {
             same("is", shown, standing)?;
         }
+        if let Some((epoch, grounds)) = state.standing.role.epoch().zip(state.objection)
+            && self.objections.last() != Some(&(state.broker_epoch, epoch, grounds))
+        {
+            self.objections.push((state.broker_epoch, epoch, grounds));
+        }
+        self.disk.past.follow(&log, &state.log);
         if state.standing.role != Role::Failed {
             self.note_writes(step, log);
         }
@@ -190,6 +207,7 @@ impl Replica {
     /// Records that the broker has begun to delete the log and its checkpoint.
     pub fn remove(&mut self) {
         if self.disk.removal.replace(Removal::Begun) == Some(Removal::Done) {
+            self.disk.past.follow(&self.state.log, &Log::default());
             (self.state.log, self.disk.before_writes) = (Log::default(), Vec::new());
         }
         self.ending = self.ending.max(Some(Ending::Crash));
@@ -199,6 +217,16 @@ impl Replica {
     pub fn replace_disk(&mut self) -> bool {
         let was_there = self.disk.removal.replace(Removal::Done).is_none();
         was_there && self.state.log.offsets.leo > Offset(0)
+    }
+
+    /// Records that something other than the broker has changed the disk.
+    pub fn alter_disk(&mut self) {
+        self.disk.is_altered = true;
+    }
+
+    /// The highest high watermark that any of the broker's processes has had.
+    pub fn highest_hw(&self) -> Offset {
+        self.disk.highest_hw
     }
 
     /// Records a broker exit, even if that process never opened this replica.
@@ -213,9 +241,8 @@ impl Replica {
         }
     }
 
-    /// Checks the replica's recovery from disk. Returns whether it lost records that it had
-    /// written.
-    pub fn restore(&mut self, restored: &Restored) -> Result<bool, String> {
+    /// Checks the replica's recovery from disk.
+    pub fn restore(&mut self, restored: &Restored) -> Result<Found, String> {
         let Restored { broker_epoch, lag_max_ms, fetch_max_bytes, .. } = *restored;
         let is_hosted_again =
             broker_epoch == self.state.broker_epoch && self.disk.removal == Some(Removal::Begun);
@@ -223,18 +250,23 @@ impl Replica {
             return Err("it has been restored in this broker epoch before".to_owned());
         }
         let ending = self.ending.ok_or("it is restored while it runs")?;
-        let (state, has_lost) =
+        let (state, found) =
             self.disk.recover((self.state.id, &self.state.log), ending, restored)?;
         let (before, state) = (std::mem::take(self), State { broker_epoch, lag_max_ms, ..state });
-        let disk = Disk { highest_hw: before.disk.highest_hw, ..Disk::default() };
+        let Disk { highest_hw, is_altered, mut past, .. } = before.disk;
+        past.follow(&before.state.log, &state.log);
+        let highest_hw = highest_hw.max(state.log.offsets.hw);
+        let is_altered = is_altered && found != Found::Altered;
+        let disk = Disk { highest_hw, is_altered, past, ..Disk::default() };
         let (newest_image, logged) = (before.newest_image, state.standing.clone());
         *self = Self { state, logged, fetch_max_bytes, disk, newest_image, ..Self::default() };
         self.has_flushed_in = before.has_flushed_in;
+        self.objections = before.objections;
         if is_hosted_again {
             (self.state.now_ms, self.images_read) = (before.state.now_ms, before.images_read);
             (self.fetches, self.proposals) = (before.fetches, before.proposals);
         }
-        Ok(has_lost)
+        Ok(found)
     }
 }
 

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use klog::replica::io::RequestId;
+use klog::replica::Grounds;
+use klog::replica::io::{Checks, RequestId};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox};
 use klog_trace::open::action::Node;
 use klog_trace::open::view::{self, DelayedProduce, FetchRecency, FollowerState};
-use klog_trace::open::{BrokerView, Record};
+use klog_trace::open::{BrokerView, Record, checks};
 
 use super::window::{Window, sent};
 
@@ -49,6 +50,9 @@ pub struct State {
     /// These two are the fields of the same name in the model's broker.
     pub flushes_appends: bool,
     pub doubts_log_start: bool,
+    /// The checks of the last metadata image. The model sees them only in the steps that read them.
+    pub checks: Option<Checks>,
+    pub objection: Option<Grounds>,
 }
 
 /// The model's broker and the event that it is about to handle. `window` maps their small offsets
@@ -162,6 +166,9 @@ impl State {
         view.proposed_at = proposed_at;
         view.flushes_appends = self.flushes_appends;
         view.doubts_log_start = self.doubts_log_start;
+        // No step of the model reads the other objections.
+        let refuses_to_lead = self.objection == Some(Grounds::EmptyLog);
+        view.objection = refuses_to_lead.then_some(checks::Grounds::EmptyLog);
         view
     }
 
@@ -221,6 +228,7 @@ impl State {
         let Reaction { window, view, .. } = reaction;
         self.flushes_appends = view.flushes_appends;
         self.doubts_log_start = view.doubts_log_start;
+        self.objection = view.objection.map(|grounds| window.real_grounds(grounds));
         self.adopt_log(reaction);
         self.standing.partition_epoch = window.partition_epochs.real(view.partition_epoch);
         self.standing.proposed_at = view.proposed_at.map(|(epoch, partition_epoch)| {

@@ -199,10 +199,17 @@ impl Stepper<'_> {
         if image.brokers.get(&self.state.id).is_none_or(|it| it.epoch != self.state.broker_epoch) {
             return Vec::new();
         }
-        let Extras { ref in_progress, is_safeguarded, had_unclean_election } = *self.extras;
+        let Extras { ref in_progress, is_safeguarded, had_unclean_election, history } =
+            *self.extras;
+        self.state.checks =
+            history.map(|history| history.checks_of(self.state.id, &image.partition));
         let mut reaction = self.state.before(|window| {
             let mut small = window.image(image, in_progress);
             small.had_unclean_election = had_unclean_election;
+            // Of the history, this step reads only whether the partition has had records.
+            if let Some(history) = history {
+                small.history.get_or_insert_default().had_records = history.had_records;
+            }
             (CONTROLLER, Event::Metadata(Arc::new(small)))
         });
         reaction.actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
@@ -414,6 +421,9 @@ impl Stepper<'_> {
         fetch: &FetchRequest,
         answer: &FetchResponse,
     ) -> Vec<Effect> {
+        if let Some(effects) = self.object(from, fetch, answer) {
+            return effects;
+        }
         let mut restart = self.restart_for(fetch, answer);
         let mut before = self.state.log.offsets;
         let mut at = (fetch.current_epoch.unwrap_or_default(), restart.unwrap_or(fetch.offset));
@@ -446,6 +456,30 @@ impl Stepper<'_> {
                 return restart.into_iter().chain(writes).chain(messages).collect();
             }
         }
+    }
+
+    /// Returns the effects of a response that the follower objects to, or `None` if it does not. That
+    /// does not depend on the records (rules W1, W2).
+    fn object(
+        &mut self,
+        from: BrokerId,
+        fetch: &FetchRequest,
+        answer: &FetchResponse,
+    ) -> Option<Vec<Effect>> {
+        let checks = self.state.checks?;
+        let at = (fetch.current_epoch.unwrap_or_default(), fetch.offset);
+        let mut reaction = self.state.before(|window| {
+            window.checks(checks);
+            (window.node(from), Event::Peer(Arc::new(fetched(at, answer, &[], window))))
+        });
+        reaction.view.checks = Some(reaction.window.checks(checks));
+        let sent: Vec<_> = reaction.run().collect();
+        self.state.objection = Some(reaction.window.real_grounds(reaction.view.objection?));
+        let request = |(to, event): &(Node, Event)| match event {
+            Event::Peer(message) => self.request(*to, message, &reaction.window),
+            other => unreachable!("an objection causes no {other:?}"),
+        };
+        Some(sent.iter().map(request).collect())
     }
 
     /// Returns each epoch in a fetch response with its end offset. `at` is the fetch's epoch and

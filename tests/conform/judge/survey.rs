@@ -160,6 +160,7 @@ impl<'a> Survey<'a> {
             Event::Line(Line::Decided(_) | Line::Deleted { .. })
             | Event::Reassigned(_)
             | Event::FlushConfirmed(_)
+            | Event::Checked(_)
             | Event::Recovering(_) => Vec::new(),
             Event::Line(Line::Unmodelled { of: (topic, index), how }) => {
                 let how = super::json(how).replace('"', "");

@@ -9,8 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog::controller::Reassignment;
+use klog::replica::Grounds;
 use klog::replica::io::{
-    AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
+    AlterPartitionRequest, BrokerImage, BrokerState, Checks, MetadataImage, PartitionImage,
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use klog_model::open::protocol::node::{Event, NodeActor, Outbox, node};
@@ -20,7 +21,7 @@ use klog_trace::open::assignment::Assignment;
 use klog_trace::open::bounds::{Bounds, Clock};
 use klog_trace::open::message::Member;
 use klog_trace::open::view::{self, Session};
-use klog_trace::open::{EpochStart, Image, Message};
+use klog_trace::open::{EpochStart, Image, Message, checks};
 use stateright::actor::Command;
 
 /// The largest cluster that can be validated. With more brokers, one event could involve more than
@@ -196,7 +197,37 @@ impl Window {
         }
     }
 
+    pub fn checks(&mut self, real: Checks) -> checks::Checks {
+        let mut small = checks::Checks::default();
+        small.defends_from = real.defends_from.map(|epoch| self.epochs.small(epoch));
+        small.deletable = real.deletable.map(|offset| self.offsets.small(offset));
+        small.had_records = real.had_records;
+        small
+    }
+
+    /// Returns `None` for grounds that the model does not have.
+    pub fn grounds(&mut self, real: Grounds) -> Option<checks::Grounds> {
+        Some(match real {
+            Grounds::Committed { epoch, hw } => checks::Grounds::Committed(self.entry((epoch, hw))),
+            Grounds::LogStart(start) => checks::Grounds::LogStart(self.offsets.small(start)),
+            Grounds::EmptyLog => checks::Grounds::EmptyLog,
+            _ => return None,
+        })
+    }
+
     // ---- From the model ----
+
+    pub fn real_grounds(&self, small: checks::Grounds) -> Grounds {
+        match small {
+            checks::Grounds::Committed(record) => {
+                let (epoch, hw) = self.real_entry(record);
+                Grounds::Committed { epoch, hw }
+            }
+            checks::Grounds::LogStart(start) => Grounds::LogStart(self.offsets.real(start)),
+            checks::Grounds::EmptyLog => Grounds::EmptyLog,
+            other => unreachable!("the model does not object with {other:?}"),
+        }
+    }
 
     pub fn broker(&self, node: Node) -> BrokerId {
         self.brokers.real(node - 1).1

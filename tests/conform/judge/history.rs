@@ -1,0 +1,52 @@
+//! The controller's state by which replicas check each other, with real offsets and epochs (rules
+//! W1 to W8).
+
+use klog::controller::LogReport;
+use klog::replica::io::{Checks, PartitionImage};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
+
+/// What the metadata says of the partition's past.
+#[derive(Clone, Copy, Default)]
+pub struct History {
+    pub unclean_epoch: Epoch,
+    pub deletable: Option<Offset>,
+    pub had_records: bool,
+    pub dispute: Option<Dispute>,
+    /// The replica whose objection was refuted, and the leader epoch in which it must obey.
+    pub overruled: Option<(BrokerId, Epoch)>,
+}
+
+/// A sustained objection.
+#[derive(Clone, Copy)]
+pub struct Dispute {
+    pub objector: BrokerId,
+    pub accused: BrokerId,
+    /// The broker epoch and the leader epoch in which the accused broker led.
+    pub broker_epoch: BrokerEpoch,
+    pub epoch: Epoch,
+    /// The epoch and the end offset of the committed record that it is said to lack.
+    pub lacks: Option<(Epoch, Offset)>,
+}
+
+impl History {
+    /// What a broker must be told with this image.
+    pub fn checks_of(&self, broker: BrokerId, partition: &PartitionImage) -> Checks {
+        let is_candidate = partition.isr.contains(&broker) || partition.elr.contains(&broker);
+        let mut checks = Checks::default();
+        if self.overruled != Some((broker, partition.leader_epoch)) {
+            checks.defends_from = Some(if is_candidate { Epoch(0) } else { self.unclean_epoch });
+        }
+        checks.deletable = self.deletable;
+        checks.had_records = self.had_records;
+        checks
+    }
+
+    /// Ends the dispute, if there is one, with the election of this log in `epoch`.
+    pub fn settle(&mut self, winner: &LogReport, is_refuted: bool, epoch: Epoch) {
+        let Some(dispute) = self.dispute.take() else { return };
+        self.overruled = is_refuted.then_some((dispute.objector, epoch));
+        if let Some((start, _)) = winner.committed.filter(|_| !is_refuted) {
+            self.deletable = self.deletable.map(|deletable| deletable.max(start));
+        }
+    }
+}

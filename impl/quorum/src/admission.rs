@@ -8,23 +8,14 @@
 use std::io;
 use std::sync::Mutex;
 
-use openraft::LogIdOptionExt as _;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
-use crate::lock;
+use crate::lock::lock;
 use crate::log::{LogStore, Position};
-use crate::memory::{Mark, Memory};
-use crate::wire::{Failed, Request};
+use crate::memory::Memory;
+use crate::messages::{Doubt, Failed, Mark, Request};
 use crate::writer::Write;
-
-/// The reason why a folder may lack votes or acknowledged entries.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Doubt {
-    Empty,
-    Restored,
-}
 
 impl Doubt {
     pub fn recover(folder: &Folder) -> io::Result<Option<Self>> {
@@ -90,8 +81,8 @@ impl Admission {
 
     /// Returns this member's folder id, term and entry count, or `None` until it has caught up.
     pub fn mark(&self) -> Option<Mark> {
-        let (Position { term, last }, folder) = (self.log.position(), self.memory.folder());
-        self.is_complete().then_some(Mark { folder, term, entries: last.next_index() })
+        let (own, folder) = (self.log.position(), self.memory.folder());
+        self.is_complete().then_some(Mark { folder, term: own.term, entries: own.entries() })
     }
 
     /// Marks the folder as restored, because another member has seen a later state of it.
@@ -147,14 +138,14 @@ impl Admission {
         let most = self.most();
         let is_safe = match request {
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
-                most.is_some_and(|most| vote.leader_id.term >= most.term)
+                most.is_some_and(|most| vote.choice.term >= most.term)
             }
             // The sender only wants this member's term and last entry; see `ask` in `joining.rs`.
-            Request::PreVote(it) if it.last_log_id.is_none() => true,
-            Request::PreVote(it) | Request::Vote(it) => most.is_some_and(|most| {
-                it.vote.leader_id.term > most.term && it.last_log_id >= most.last
+            Request::PreVote(candidacy) if candidacy.last.is_none() => true,
+            Request::PreVote(candidacy) | Request::Vote(candidacy) => most.is_some_and(|most| {
+                candidacy.vote.choice.term > most.term && candidacy.last >= most.last
             }),
-            Request::Transfer(_) => false,
+            Request::Transfer { .. } => false,
             Request::Propose
             | Request::Heartbeat
             | Request::Ping

@@ -4,49 +4,33 @@
 //! This module decides only when a voter becomes a candidate. Raft decides who wins, and openraft's
 //! election timer remains as the fallback.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 
-use crate::lock;
+use crate::messages::{Candidacy, Failed};
+use crate::precedence::TURN;
 use crate::runtime::{Instant, sleep, timeout};
 use crate::types::{Types, Vote};
 use crate::voter::{Voter, unknown};
-use crate::wire::Failed;
 
-/// The delay between candidates. Voters become candidates in the order of their ids.
-const TURN: Duration = Duration::from_millis(15);
 /// How long a voter that shuts down waits for its successor.
 const HAND_OVER: Duration = Duration::from_millis(500);
 /// A leader resigns after this many election timeouts without requests from a majority.
 const UNREACHED: u32 = 3;
 
-/// Prevents a split vote when two voters request pre-votes at the same time. The voter with the
-/// higher id briefly lets the other one go first. It does so only once per term, because the other
-/// voter may be unable to win.
-#[derive(Default)]
-pub struct Precedence(Mutex<Option<(u64, Instant)>>);
-
-impl Precedence {
-    fn give(&self, term: u64) {
-        let mut given = lock(&self.0);
-        if given.is_none_or(|(last, _)| last < term) {
-            *given = Some((term, Instant::now()));
-        }
-    }
-
-    pub fn is_given(&self) -> bool {
-        lock(&self.0).is_some_and(|(_, since)| since.elapsed() < 4 * TURN)
-    }
-}
-
 /// Tries to get elected at startup, and whenever the leader refuses connections. It also tries if
 /// the candidate that this voter voted for refuses connections.
 pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
+    // openraft renews the lease at startup for the sake of lease reads, which klog does not make.
+    let (vote, _) = contact(&voter).await?;
+    if vote.committed && vote.leader_id.voted_for != voter.id {
+        end_lease(&voter, vote).await?;
+    }
     campaign(&voter, || true).await?;
     loop {
         voter.network.peers.refusal.notified().await;
@@ -116,6 +100,17 @@ async fn stand(
 async fn end_lease(voter: &Voter, leader: Vote) -> Result<(), Fatal<Types>> {
     let transfer = TransferLeaderRequest::new(leader, leader.leader_id.voted_for, None);
     voter.raft.handle_transfer_leader(transfer).await.map(drop)
+}
+
+/// Responds to a request for a vote. The successor of this voter's leader overrides its lease.
+pub async fn vote(voter: &Voter, candidacy: Candidacy) -> Result<VoteResponse<Types>, Failed> {
+    let mut request = VoteRequest::from(candidacy);
+    if candidacy.is_transfer {
+        let (own, _) = contact(voter).await.map_err(unknown)?;
+        let is_next = own.leader_id.term + 1 == candidacy.vote.choice.term;
+        request.leadership_transfer_from = is_next.then_some(own);
+    }
+    voter.raft.vote(request).await.map_err(unknown)
 }
 
 /// Responds to a pre-vote.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crc_fast::crc32_iscsi as crc32c;
 use klog_host::{Files, Held, Open};
 
-use crate::types::invalid;
+use crate::encoding::invalid;
 
 pub const LOG: &str = "log";
 pub const SNAPSHOT: &str = "snapshot";

@@ -16,20 +16,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use openraft::LogIdOptionExt as _;
 use openraft::raft::VoteRequest;
 
-use crate::admission::Doubt;
 use crate::folder::{CATCHING_UP, IDS};
-use crate::lock;
+use crate::lock::lock;
 use crate::log::Position;
-use crate::members::Change;
-use crate::memory::Mark;
+use crate::messages::{Change, Doubt, Mark, Node, Request, Response, Status};
 use crate::peer::{Peer, RETRY};
 use crate::runtime::{Instant, sleep, timeout};
-use crate::types::{Node, Vote};
+use crate::types::Vote;
 use crate::voter::Voter;
-use crate::wire::{Request, Response, Status};
 use crate::writer::Write;
 
 /// The candidate id in a vote whose only purpose is to raise the term.
@@ -52,7 +48,7 @@ pub async fn join(voter: Arc<Voter>) {
             match timeout(period * 10, peer.call(&request, &[])).await {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
                     *lock(&voter.rejection) = None;
-                    let most = Position { term: entry.leader_id.term, last: Some(entry) };
+                    let most = Position { term: entry.term, last: Some(entry) };
                     return voter.network.admission.bound(most);
                 }
                 Ok(Ok((Response::Changed(Err(why)), _))) => *lock(&voter.rejection) = Some(why),
@@ -81,7 +77,10 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
             if log.position().last >= most.last {
                 // Only the term is behind. Raise it without waiting for a leader, because this
                 // voter may be the only one that can be elected.
-                let vote = VoteRequest::new(Vote::new(most.term, NOBODY), log.position().last);
+                let vote = VoteRequest::new(
+                    Vote::new(most.term, NOBODY),
+                    log.position().last.map(Into::into),
+                );
                 drop(voter.raft.vote(vote).await);
             }
             sleep(RETRY).await;
@@ -118,9 +117,9 @@ async fn ask_all(voter: &Voter) -> Position {
 /// Queries a peer's term and last entry by requesting a pre-vote as a candidate with an empty log.
 /// Every release of klog rejects such a request, and includes both values in its response.
 async fn ask(id: u64, peer: &Peer) -> Option<(Position, Status)> {
-    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None));
+    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None).into());
     let (Response::Vote(it), status) = peer.call_briefly(&request).await? else { return None };
-    Some((Position { term: it.vote.leader_id.term, last: it.last_log_id }, Status::read(&status)?))
+    Some((Position { term: it.vote.choice.term, last: it.last }, Status::read(&status)?))
 }
 
 /// Returns the highest term and log entry that the voters reported. An error says what this member
@@ -149,7 +148,7 @@ fn most_promised(
     let most = voters.keys().map(|id| reports[id].0).fold(Position::default(), |most, it| {
         Position { term: most.term.max(it.term), last: most.last.max(it.last) }
     });
-    let is_new = most.term == 0 && most.last.next_index() <= 1;
+    let is_new = most.term == 0 && most.entries() <= 1;
     let empty: Vec<_> =
         voters.keys().filter(|id| reports[id].1.doubt == Some(Doubt::Empty)).collect();
     if !is_new && empty.len() * 2 > voters.len() {

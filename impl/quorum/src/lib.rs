@@ -1,21 +1,70 @@
 //! A replicated log of commands, built on openraft. Commands are opaque bytes.
 //!
-//! A voter accesses time, tasks, randomness, sockets and files only through its [`Host`]. Its work
-//! runs in tasks of that host, so any executor may poll the futures of a [`Quorum`].
+//! A voter accesses time, tasks, randomness, sockets and files only through its
+//! [`Host`](klog_host::Host). Its work runs in tasks of that host, so any executor may poll the
+//! futures of a [`Quorum`].
+//!
+//! Each file uses only those below it:
+//!
+//! | file | job |
+//! |---|---|
+//! | `quorum.rs` | the handle through which a broker uses its member |
+//! | `run.rs` | startup, background tasks and fatal errors |
+//! | `joining.rs` | joins as an observer, and catches up after a folder was lost |
+//! | `asking.rs` | sends a request to the leader |
+//! | `port.rs` | the listener |
+//! | `answer.rs` | responds to a request |
+//! | `members.rs` | describes and changes the membership |
+//! | `election.rs` | starts elections early |
+//! | `voter.rs` | the state that a member's tasks share |
+//! | `sessions.rs` | heartbeats, as the leader tracks them |
+//! | `network.rs` | openraft's calls to the other members |
+//! | `precedence.rs` | lets the lower of two candidates go first |
+//! | `peers.rs` | the other members and their addresses |
+//! | `peer.rs` | the connections to one member |
+//! | `admission.rs` | keeps a member out of Raft until it has caught up |
+//! | `memory.rs` | folder ids, and what the members have reported |
+//! | `log.rs` | the vote and the entries |
+//! | `truce.rs` | the backoff between elections |
+//! | `machine.rs` | the state machine and its snapshot |
+//! | `writer.rs` | the task that writes to the folder |
+//! | `folder.rs` | files of checksummed records |
+//! | `cluster.rs` | the cluster id |
+//! | `config.rs` | a member's settings |
+//! | `stream.rs` | a connection, with or without TLS |
+//! | `wire.rs` | frames |
+//! | `encoding.rs` | the binary form of numbers and entries |
+//! | `convert.rs` | between messages and openraft's types |
+//! | `types.rs` | the type parameters for openraft |
+//! | `messages.rs` | what members say to each other |
+//! | `runtime.rs` | time, tasks and randomness for openraft |
+//! | `scope.rs` | the tasks of one member |
+//! | `os.rs` | the host in production |
+//! | `lock.rs` | locks that survive a panic |
 
 mod admission;
+mod answer;
+mod asking;
+mod cluster;
+mod config;
+mod convert;
 mod election;
+mod encoding;
 mod folder;
 mod joining;
+mod lock;
 mod log;
 mod machine;
 mod members;
 mod memory;
+mod messages;
 mod network;
 mod os;
 mod peer;
 mod peers;
 mod port;
+mod precedence;
+mod quorum;
 mod run;
 mod runtime;
 mod scope;
@@ -27,312 +76,10 @@ mod voter;
 mod wire;
 mod writer;
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
-use std::{fmt, io};
-
-use futures_util::future::join_all;
-use klog_host::{Host, Task, race};
-use tokio::sync::oneshot;
-
-pub use crate::members::{Change, Description, Member};
+pub use crate::config::Config;
+pub use crate::machine::StateMachine;
+pub use crate::messages::{Change, Description, Member};
 pub use crate::os::os_host;
-use crate::scope::Owner;
+pub use crate::quorum::{Committed, Quorum, Unconfirmed};
+pub use crate::sessions::Heard;
 pub use crate::stream::Tls;
-use crate::voter::Voter;
-use crate::wire::{Request, Response};
-use crate::writer::{Failure, Write};
-
-/// The maximum size of a command.
-const COMMAND_BYTES: usize = 32 << 20;
-/// The bounds of the election timeout. The upper bound also caps the timeout of every call.
-const SHORTEST: Duration = Duration::from_millis(20);
-const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
-const MISMATCH: &str = "the quorum's leader answered another request";
-const STOPPED: &str = "this voter of the quorum has stopped";
-
-/// One voter's settings.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// This member's id.
-    pub id: u64,
-    /// The initial voters, each with its `host:port`. Later the log determines the voters. A member
-    /// that is not listed joins as an observer.
-    pub voters: BTreeMap<u64, String>,
-    /// The cluster id, if the caller knows it. Voters reject connections from other clusters.
-    pub cluster: Option<String>,
-    /// The highest version of the command format that the state machine supports. Versions start at
-    /// 1.
-    pub version: u32,
-    /// The `host:port` to listen on.
-    pub listen: String,
-    /// The `host:port` that this member advertises when it joins as an observer.
-    pub address: String,
-    /// The folder for the vote, the log and the snapshot. It is created if missing, and locked.
-    pub folder: PathBuf,
-    /// A follower starts an election if the leader is silent for one to two of these timeouts.
-    pub election_timeout: Duration,
-    /// The TLS settings. Without TLS, anyone who can reach the port can act as a voter.
-    pub tls: Option<Tls>,
-}
-
-/// The state that every member applies the committed commands to, in the same order.
-pub trait StateMachine: Send + 'static {
-    /// Applies the command at `index`, and returns the reply for its proposer.
-    fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>>;
-    /// Fails if `apply` would fail now. The leader does not append such a command.
-    fn check(&self, command: &[u8]) -> io::Result<()>;
-    /// Returns the version of the command format that is in effect. Membership changes need version
-    /// 2 or later.
-    fn version(&self) -> u32;
-    /// Serializes the whole state.
-    fn snapshot(&self) -> Vec<u8>;
-    /// Replaces the state with a snapshot.
-    fn restore(&mut self, snapshot: &[u8]) -> io::Result<()>;
-}
-
-/// A command that was committed and applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
-    /// The command's index in the log.
-    pub index: u64,
-    /// The reply from the leader's state machine.
-    pub reply: Vec<u8>,
-}
-
-/// A member's liveness, as the leader sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heard {
-    /// The time since the last accepted heartbeat, or since this leader was elected.
-    pub silence: Duration,
-    /// Whether the member refused the leader's last connection and has sent no heartbeat since.
-    pub is_refused: bool,
-}
-
-/// No leader confirmed the request in time. If the request proposed a command, that command may
-/// already be committed, or may still be committed later.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Unconfirmed(pub String);
-
-/// The leader's response with its payload, or the reason why none arrived.
-type LeaderResponse = Result<(Response, Vec<u8>), String>;
-
-/// A running voter. Dropping it stops the voter without transferring leadership, and without
-/// waiting for its tasks to finish.
-pub struct Quorum {
-    id: u64,
-    /// A weak reference, so that the voter and its connections are dropped when its tasks finish.
-    voter: Weak<Voter>,
-    scope: Owner,
-    failure: Failure,
-    is_stopping: AtomicBool,
-}
-
-impl Quorum {
-    /// Recovers the folder and starts listening. Does not wait for a leader.
-    pub async fn start(
-        config: Config,
-        machine: Box<dyn StateMachine>,
-        host: Arc<dyn Host>,
-    ) -> io::Result<Self> {
-        check(&config).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
-        let (id, scope, failure) = (config.id, Owner::new(host), Failure::default());
-        let started = scope.0.spawn(run::run(config, machine, failure.clone())).await;
-        match started.unwrap_or_else(|_| Err(io::Error::other("the quorum panicked at startup"))) {
-            Ok(voter) => {
-                let voter = Arc::downgrade(&voter);
-                Ok(Self { id, voter, scope, failure, is_stopping: AtomicBool::new(false) })
-            }
-            Err(error) => {
-                scope.0.close();
-                scope.0.ended().await;
-                Err(error)
-            }
-        }
-    }
-
-    /// Waits for a leader and asks it to append a command. The command is appended at most once.
-    pub async fn propose(
-        &self,
-        command: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<Committed, Unconfirmed> {
-        if command.len() > COMMAND_BYTES {
-            return Err(Unconfirmed(format!(
-                "a command of {} bytes is above the quorum's limit of {COMMAND_BYTES}",
-                command.len()
-            )));
-        }
-        match self.ask_leader(Request::Propose, command, timeout).await? {
-            (Response::Committed(index), reply) => Ok(Committed { index, reply }),
-            _ => Err(Unconfirmed(MISMATCH.into())),
-        }
-    }
-
-    /// Sends the leader a heartbeat, which is not written to the log. The leader rejects the
-    /// heartbeat if this member does not respond to replication, or does not keep up with the log.
-    pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
-        self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
-    }
-
-    /// Asks the leader who the members are.
-    pub async fn describe(&self, timeout: Duration) -> Result<Description, Unconfirmed> {
-        match self.ask_leader(Request::Describe, Vec::new(), timeout).await?.0 {
-            Response::Described(description) => Ok(description),
-            _ => Err(Unconfirmed(MISMATCH.into())),
-        }
-    }
-
-    /// Asks the leader for a membership change. The inner error is the leader's reason for
-    /// rejecting it, with a remedy.
-    pub async fn change(
-        &self,
-        id: u64,
-        change: Change,
-        timeout: Duration,
-    ) -> Result<Result<(), String>, Unconfirmed> {
-        match self.ask_leader(Request::Change(id, change), Vec::new(), timeout).await?.0 {
-            Response::Changed(outcome) => Ok(outcome.map(drop)),
-            _ => Err(Unconfirmed(MISMATCH.into())),
-        }
-    }
-
-    /// Returns the voters in this member's log, each with its `host:port`. The map is empty once
-    /// the member has stopped.
-    pub fn voters(&self) -> BTreeMap<u64, String> {
-        let nodes = self.running().map(|voter| voter.voting_nodes()).unwrap_or_default();
-        nodes.into_iter().map(|(id, node)| (id, node.address)).collect()
-    }
-
-    /// Stores the cluster id, which the caller learns from the committed commands. A disk error is
-    /// reported through [`failure`](Self::failure).
-    pub async fn name_cluster(&self, id: &str) {
-        let Some(voter) = self.running() else { return };
-        let (id, writer) =
-            (voter.cluster.0.get_or_init(|| id.into()).clone(), voter.writer.clone());
-        drop(voter);
-        drop(writer.write(Write::Replace(folder::CLUSTER, id.into())).await);
-    }
-
-    /// Asks every other member for its [`Config::version`]. A member that does not respond yields
-    /// `None`.
-    pub async fn versions(&self) -> Option<Vec<Option<u32>>> {
-        let peers = self.running()?.network.peers.all();
-        let ask = async move { join_all(peers.values().map(|peer| peer.status())).await };
-        Some(self.scope.0.spawn(ask).await.ok()?.into_iter().map(|it| Some(it?.version)).collect())
-    }
-
-    /// If a majority of the voters belongs to another cluster, returns this member's cluster id and
-    /// theirs.
-    pub fn foreign_majority(&self) -> Option<(String, String)> {
-        let voter = self.running()?;
-        Some((voter.cluster.0.get()?.clone(), voter.foreign_majority()?))
-    }
-
-    /// Describes what this member is waiting for, if it started with an empty or restored folder
-    /// and has not caught up.
-    pub fn awaited(&self) -> Option<String> {
-        let voter = self.running()?;
-        let awaited = voter.network.admission.awaited()?;
-        Some(lock(&voter.rejection).iter().fold(awaited, |line, why| format!("{line}; {why}")))
-    }
-
-    /// Returns the leader, as far as this voter knows.
-    pub fn leader(&self) -> Option<u64> {
-        self.running()?.leader()
-    }
-
-    /// Returns the liveness of every member, including this one. Returns `None` unless a majority
-    /// has confirmed this voter as leader within the election timeout.
-    pub fn heard(&self) -> Option<BTreeMap<u64, Heard>> {
-        self.scope.0.enter(|| self.running()?.heard())
-    }
-
-    /// Whether half or more of the voters refuse connections, so that no majority can be reached.
-    pub fn is_outnumbered(&self) -> bool {
-        self.voter.upgrade().is_some_and(|voter| {
-            let ids = voter.voters();
-            ids.iter().filter(|id| !voter.is_refused(**id)).count() * 2 <= ids.len()
-        })
-    }
-
-    /// Returns the fatal error that stopped this voter, such as a disk error.
-    pub fn failure(&self) -> Option<String> {
-        self.failure.get().cloned()
-    }
-
-    /// Transfers leadership if possible, and stops. The port and the folder are free on return.
-    pub async fn shut_down(&self) {
-        let scope = &self.scope.0;
-        if !self.is_stopping.swap(true, SeqCst) {
-            let (voter, owner) = (self.voter.clone(), Owner(scope.clone()));
-            scope.spawn(async move {
-                if let Some(voter) = voter.upgrade() {
-                    election::hand_over(&voter).await;
-                }
-                drop(owner);
-            });
-        }
-        scope.ended().await;
-    }
-
-    fn running(&self) -> Option<Arc<Voter>> {
-        let runs = self.failure.get().is_none() && !self.is_stopping.load(SeqCst);
-        self.voter.upgrade().filter(|_| runs)
-    }
-
-    async fn ask_leader(
-        &self,
-        request: Request,
-        bytes: Vec<u8>,
-        timeout: Duration,
-    ) -> Result<(Response, Vec<u8>), Unconfirmed> {
-        // Dropping the caller's future cancels the task.
-        let (_waiting, given_up) = oneshot::channel::<()>();
-        let task = self.scope.0.spawn(self.asking(request, bytes, timeout, given_up));
-        let answer = task.await.ok().flatten().unwrap_or_else(|| Err(STOPPED.into()));
-        answer.map_err(|why| Unconfirmed(self.failure().unwrap_or(why)))
-    }
-
-    /// Returns the task that sends a request. Boxing it saves compile time in other crates.
-    fn asking(
-        &self,
-        request: Request,
-        bytes: Vec<u8>,
-        timeout: Duration,
-        given_up: oneshot::Receiver<()>,
-    ) -> Task<Option<LeaderResponse>> {
-        let (voter, timeout) = (self.voter.clone(), timeout.min(LONGEST));
-        Box::pin(async move {
-            let voter = voter.upgrade()?;
-            let asking = async { Some(voter.ask_leader(&request, &bytes, timeout).await) };
-            race(async { given_up.await.ok().and(None) }, asking).await
-        })
-    }
-}
-
-impl fmt::Debug for Quorum {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Quorum").field("id", &self.id).finish_non_exhaustive()
-    }
-}
-
-fn check(config: &Config) -> Result<(), String> {
-    let Config { voters, election_timeout, .. } = config;
-    if voters.is_empty() {
-        Err("there are no voters; name one".into())
-    } else if !(SHORTEST..=LONGEST).contains(election_timeout) {
-        Err(format!("the election timeout is {election_timeout:?}; it must be 20 ms to one day"))
-    } else {
-        Ok(())
-    }
-}
-
-/// Locks a mutex and ignores poisoning, so that pending calls can still return after a panic.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -10,12 +10,14 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::Notify;
 
+use crate::encoding::{Reader, invalid, put, put_entry, put_ids, put_log_id};
 use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
-use crate::lock;
+use crate::lock::lock;
 use crate::machine::Image;
+use crate::messages::EntryId;
 use crate::runtime::Instant;
 use crate::truce::Truce;
-use crate::types::{self, Entry, LogId, Reader, Types, Vote, invalid, put, put_entry};
+use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::writer::{Write, Writer};
 
 // The tags for changes to the log. Each record in the file holds one or more changes.
@@ -104,13 +106,13 @@ impl Log {
     fn whole(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put(&mut out, &[IDENTITY, self.id]);
-        types::put_ids(&mut out, &self.voters.iter().copied().collect::<Vec<_>>());
+        put_ids(&mut out, &self.voters.iter().copied().collect::<Vec<_>>());
         if let Some(vote) = &self.vote {
             put_vote(&mut out, vote);
         }
         if let Some(purged) = self.purged {
             put(&mut out, &[PURGE]);
-            types::put_log_id(&mut out, purged);
+            put_log_id(&mut out, purged);
         }
         for entry in &self.entries {
             put(&mut out, &[ENTRY]);
@@ -155,7 +157,14 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
 #[derive(Clone, Copy, Default)]
 pub struct Position {
     pub term: u64,
-    pub last: Option<LogId>,
+    pub last: Option<EntryId>,
+}
+
+impl Position {
+    /// Counts the entries, including those that a snapshot has replaced.
+    pub fn entries(self) -> u64 {
+        self.last.map_or(0, |last| last.index + 1)
+    }
 }
 
 /// The log storage for openraft.
@@ -182,7 +191,8 @@ impl LogStore {
     /// has completed.
     pub fn position(&self) -> Position {
         let log = lock(&self.log);
-        Position { term: log.vote.map_or(0, |vote| vote.leader_id.term), last: log.last() }
+        let term = log.vote.map_or(0, |vote| vote.leader_id.term);
+        Position { term, last: log.last().map(Into::into) }
     }
 
     /// Returns the approximate size of the retained entries in bytes.

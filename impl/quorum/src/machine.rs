@@ -7,13 +7,31 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::type_config::alias::SnapshotMetaOf;
 use openraft::{EntryPayload, LogIdOptionExt as _, RaftSnapshotBuilder};
 
+use crate::encoding::{self, Reader, invalid};
 use crate::folder::{Folder, SNAPSHOT};
-use crate::types::{self, LogId, Members, Reader, Snapshot, Types};
+use crate::lock::lock;
+use crate::messages::LoggedRoster;
+use crate::types::{self, LogId, Members, Snapshot, SnapshotMeta, Types};
 use crate::writer::{Failure, Write, Writer};
-use crate::{StateMachine, lock};
+
+pub type Raft = openraft::Raft<Types, Machine>;
+
+/// The state that every member applies the committed commands to, in the same order.
+pub trait StateMachine: Send + 'static {
+    /// Applies the command at `index`, and returns the reply for its proposer.
+    fn apply(&mut self, index: u64, command: &[u8]) -> io::Result<Vec<u8>>;
+    /// Fails if `apply` would fail now. The leader does not append such a command.
+    fn check(&self, command: &[u8]) -> io::Result<()>;
+    /// Returns the version of the command format that is in effect. Membership changes need version
+    /// 2 or later.
+    fn version(&self) -> u32;
+    /// Serializes the whole state.
+    fn snapshot(&self) -> Vec<u8>;
+    /// Replaces the state with a snapshot.
+    fn restore(&mut self, snapshot: &[u8]) -> io::Result<()>;
+}
 
 /// A snapshot of the state machine, taken after the entry `last`.
 #[derive(Clone)]
@@ -30,8 +48,9 @@ impl Image {
         folder.recover(SNAPSHOT, |body| {
             let mut body = Reader(body);
             let (last, state) = (body.log_id()?, body.bytes()?.into());
-            let members =
+            let members: Option<LoggedRoster> =
                 if body.0.is_empty() { None } else { serde_json::from_slice(body.bytes()?)? };
+            let members = members.map(Members::try_from).transpose()?;
             image = Some(Self { last, state, members });
             Ok(())
         })?;
@@ -120,7 +139,7 @@ impl Machine {
 
     fn snapshot(&self, image: Image) -> Snapshot {
         let (last_log_id, last_membership) = (Some(image.last), self.or_first(image.members));
-        let meta = SnapshotMetaOf::<Types> { last_log_id, last_membership };
+        let meta = SnapshotMeta { last_log_id, last_membership };
         Snapshot { meta, snapshot: image.state }
     }
 
@@ -128,9 +147,9 @@ impl Machine {
     /// snapshots are written in order.
     async fn store(&self, image: Image) -> io::Result<()> {
         let mut body = Vec::new();
-        types::put_log_id(&mut body, image.last);
-        types::put_bytes(&mut body, &image.state);
-        types::put_json(&mut body, &image.members);
+        encoding::put_log_id(&mut body, image.last);
+        encoding::put_bytes(&mut body, &image.state);
+        encoding::put_json(&mut body, &image.members.as_ref().map(LoggedRoster::from));
         lock(&self.state).image = Some(image);
         self.writer.write(Write::Replace(SNAPSHOT, body)).await
     }
@@ -144,7 +163,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = Arc<[u8]>;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let last = lock(&self.state).applied.ok_or_else(|| types::invalid("nothing is applied"))?;
+        let last = lock(&self.state).applied.ok_or_else(|| invalid("nothing is applied"))?;
         let state = self.call(|| "take a snapshot".into(), |machine| Ok(machine.snapshot()))?;
         let image = Image { last, state: state.into(), members: lock(&self.state).members.clone() };
         self.store(image.clone()).await?;
@@ -191,12 +210,8 @@ impl RaftStateMachine<Types> for Machine {
         self.clone()
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMetaOf<Types>,
-        state: Arc<[u8]>,
-    ) -> io::Result<()> {
-        let last = meta.last_log_id.ok_or_else(|| types::invalid("a snapshot of no entry"))?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, state: Arc<[u8]>) -> io::Result<()> {
+        let last = meta.last_log_id.ok_or_else(|| invalid("a snapshot of no entry"))?;
         self.call(|| "restore the leader's snapshot".into(), |machine| machine.restore(&state))?;
         lock(&self.state).applied = Some(last);
         let members = changed(meta.last_membership.clone());

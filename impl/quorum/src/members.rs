@@ -4,7 +4,7 @@
 //! automatically. The operator requests all other changes, and the leader rejects any that would
 //! leave the quorum without a majority.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -13,59 +13,17 @@ use futures_util::future::join_all;
 use klog_host::race;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, LogIdOptionExt as _, Precondition};
-use serde::{Deserialize, Serialize};
 
 use crate::election;
+use crate::messages::{Change, Description, EntryId, Failed, Member, Node, Response};
 use crate::peer::Peer;
 use crate::runtime::{Instant, sleep};
-use crate::types::{LogId, Members, Node};
+use crate::types::Members;
 use crate::voter::{Voter, unknown};
-use crate::wire::{Failed, Response};
 
 /// The first version of the state machine's command format that allows membership changes. Older
 /// releases of klog cannot read a membership change.
 const FIRST_VERSION: u32 = 2;
-
-/// A change of one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
-    /// Adds an observer at this address, or changes an observer's address.
-    Observe(String),
-    /// An observer becomes a voter.
-    Promote,
-    /// A voter becomes an observer.
-    Demote,
-    /// Removes an observer.
-    Forget,
-}
-
-/// The quorum as its leader sees it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Description {
-    /// The id of the leader.
-    pub leader: u64,
-    /// The leader's term.
-    pub term: u64,
-    /// How many entries are committed.
-    pub committed: u64,
-    /// The voters and observers, by id.
-    pub members: BTreeMap<u64, Member>,
-}
-
-/// A voter or an observer.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Member {
-    /// Whether the member votes.
-    pub is_voter: bool,
-    /// The member's `host:port`.
-    pub address: String,
-    /// The id of the member's folder, or 0 if it is unknown.
-    pub folder: u128,
-    /// The number of entries that the member is known to have.
-    pub entries: u64,
-    /// The time since the member last responded to this leader.
-    pub silence: Option<Duration>,
-}
 
 type Step = ChangeMembers<u64, Node>;
 
@@ -109,9 +67,15 @@ pub async fn change(voter: &Voter, id: u64, change: &Change) -> Result<Response,
     Ok(Response::Changed(Ok(commit(voter, &before, Step::Batch(vec![nodes, step])).await?)))
 }
 
-async fn commit(voter: &Voter, before: &Members, step: Step) -> Result<LogId, Failed> {
+async fn commit(voter: &Voter, before: &Members, step: Step) -> Result<EntryId, Failed> {
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *before.log_id() };
-    Ok(voter.raft.change_membership_if(step, true, [unchanged]).await.map_err(unknown)?.log_id)
+    Ok(voter
+        .raft
+        .change_membership_if(step, true, [unchanged])
+        .await
+        .map_err(unknown)?
+        .log_id
+        .into())
 }
 
 fn is_joint(members: &Members) -> bool {
@@ -215,7 +179,8 @@ pub async fn follow(voter: Arc<Voter>) {
         }
         if !is_news && voter.confirmed_term().is_some() {
             if is_joint(&members) {
-                drop(commit(&voter, &members, Step::AddVoterIds([].into())).await);
+                let target = members.get_joint_config().last().cloned().unwrap_or_default();
+                drop(commit(&voter, &members, Step::ReplaceAllVoters(target)).await);
             } else if !voter.voters().contains(&voter.id) {
                 election::hand_over(&voter).await;
             }

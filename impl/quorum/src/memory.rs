@@ -12,32 +12,12 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
-use crate::{lock, scope};
+use crate::lock::lock;
+use crate::messages::Mark;
+use crate::scope;
 
 /// The maximum number of folder ids that are remembered for each member.
 const FOLDERS: usize = 8;
-
-/// A folder's id, with the Raft term and the entry count that the folder has reached. The count
-/// includes the entries that a snapshot has replaced. Unless data is lost, neither `term` nor
-/// `entries` falls below a value that was reported as durable.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
-    pub folder: u128,
-    pub term: u64,
-    pub entries: u64,
-}
-
-impl Mark {
-    /// Whether this mark shows that a member has gone back to an older folder, or to an older state
-    /// of its latest folder. `known` has the last mark of each of its folders, oldest first.
-    pub fn is_outdated(self, known: &[Self]) -> bool {
-        known.split_last().is_some_and(|(last, replaced)| {
-            let is_behind = self.term < last.term || self.entries < last.entries;
-            (last.folder == self.folder && is_behind)
-                || replaced.iter().any(|it| it.folder == self.folder)
-        })
-    }
-}
 
 pub struct Memory(Mutex<State>);
 

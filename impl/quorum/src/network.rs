@@ -8,18 +8,20 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::admission::Admission;
-use crate::election::Precedence;
+use crate::encoding::put_entry;
+use crate::machine::Raft;
+use crate::messages::{Appended, Failed, Node, Request, Response, STOPPED};
 use crate::peer::{Peer, RETRY};
 use crate::peers::Peers;
-use crate::runtime::{Instant, timeout, unhurried};
+use crate::precedence::Precedence;
+use crate::runtime::{Instant, timeout};
 use crate::truce::{self, Truce};
-use crate::types::{Node, Raft, Snapshot, Types, Vote, put_entry};
-use crate::wire::{Failed, Request, Response};
+use crate::types::{Snapshot, Types, Vote};
 
 /// The longest wait for a voter with a slow disk, in election timeouts.
 const SLOWEST: u32 = 16;
@@ -63,12 +65,8 @@ impl Link {
     /// `admission.rs`. It knows because each AppendEntries request names the last entry that it
     /// acknowledged.
     async fn allow_reversion(&self) -> Result<(), Unreachable<Types>> {
-        let raft = self
-            .network
-            .raft
-            .get()
-            .and_then(Weak::upgrade)
-            .ok_or_else(|| failed(crate::STOPPED))?;
+        let raft =
+            self.network.raft.get().and_then(Weak::upgrade).ok_or_else(|| failed(STOPPED))?;
         let trigger = raft.trigger();
         match timeout(self.patience, trigger.allow_next_revert(&self.target, true)).await {
             Ok(Ok(Ok(()))) => Ok(()),
@@ -110,7 +108,7 @@ impl Link {
             return Err(failed("this voter has not caught up").into());
         }
         match self.call(request, &[]).await? {
-            Response::Vote(response) => Ok(response),
+            Response::Vote(verdict) => Ok(verdict.into()),
             _ => Err(failed(MISMATCH).into()),
         }
     }
@@ -129,24 +127,35 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         append: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let mut entries = Vec::new();
         for entry in &append.entries {
             put_entry(&mut entries, entry);
         }
-        let (vote, previous, committed) = (append.vote, append.prev_log_id, append.leader_commit);
-        let (peer, term) = (self.peer()?, vote.leader_id.term);
-        let acknowledged = peer.acknowledged(term);
-        let request = Request::Append { vote, previous, committed, acknowledged };
-        let Response::Append(response) = self.call(request, &entries).await? else {
-            return Err(failed(MISMATCH).into());
+        let (peer, term) = (self.peer()?, append.vote.leader_id.term);
+        let previous = append.prev_log_id.map(Into::into);
+        let request = Request::Append {
+            vote: append.vote.into(),
+            previous,
+            committed: append.leader_commit.map(Into::into),
+            acknowledged: peer.acknowledged(term),
         };
-        if response.is_success() {
-            peer.acknowledge(term, append.entries.last().map(|it| it.log_id).or(previous));
-        } else if response.is_conflict() && previous <= peer.acknowledged(term) {
-            self.allow_reversion().await?;
+        match (self.call(request, &entries).await?, append.prev_log_id) {
+            (Response::Append(Appended::Success), _) => {
+                peer.acknowledge(term, append.last_log_id().map(Into::into));
+                Ok(Ok(append.last_log_id()))
+            }
+            (Response::Append(Appended::Conflict), Some(log_id)) => {
+                if previous <= peer.acknowledged(term) {
+                    self.allow_reversion().await?;
+                }
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (Response::Append(Appended::HigherVote(vote)), _) => {
+                Ok(Err(AppendError::HigherVote(vote.into())))
+            }
+            _ => Err(failed(MISMATCH).into()),
         }
-        Ok(response)
     }
 
     async fn pre_vote(
@@ -154,7 +163,7 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let mut response = self.ask_for_vote(Request::PreVote(request)).await?;
+        let mut response = self.ask_for_vote(Request::PreVote(request.into())).await?;
         response.vote_granted &=
             !self.network.precedence.is_given() && self.network.truce.may_stand();
         Ok(response)
@@ -165,11 +174,10 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // Extend the timeout. openraft would wait only for its minimum election timeout, and the
-        // voter's flush can take longer. A late vote is still useful, because it stays valid for
-        // its whole term.
+        // Extend the timeout, because the voter's flush can take longer. A late vote is still
+        // useful, because it stays valid for its whole term.
         self.patience = self.patience.max(truce::LONGEST);
-        unhurried(self.ask_for_vote(Request::Vote(request))).await
+        self.ask_for_vote(Request::Vote(request.into())).await
     }
 
     async fn full_snapshot(
@@ -179,11 +187,13 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let (peer, last) = (self.peer()?, snapshot.meta.last_log_id);
-        let call = self.call(Request::Snapshot(vote, snapshot.meta), &snapshot.snapshot);
+        let (peer, last) = (self.peer()?, snapshot.meta.last_log_id.map(Into::into));
+        let request = Request::Snapshot(vote.into(), (&snapshot.meta).into());
+        let call = self.call(request, &snapshot.snapshot);
         let sent = async {
             match call.await? {
-                Response::Snapshot(response) => {
+                Response::Snapshot { vote: theirs } => {
+                    let response = SnapshotResponse::new(theirs.into());
                     peer.acknowledge(vote.leader_id.term, last.filter(|_| response.vote == vote));
                     Ok(response)
                 }
@@ -198,8 +208,13 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        match self.call(Request::Transfer(request), &[]).await? {
-            Response::Transfer(response) => Ok(response),
+        let request = Request::Transfer {
+            from_leader: (*request.from_leader()).into(),
+            to_node_id: *request.to_node_id(),
+            last_log_id: request.last_log_id().map(|&last| last.into()),
+        };
+        match self.call(request, &[]).await? {
+            Response::Transfer(response) => Ok(response.map_err(Into::into)),
             _ => Err(failed(MISMATCH).into()),
         }
     }

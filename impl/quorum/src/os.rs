@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use crate::lock;
+use crate::lock::lock;
 
 /// Returns the host that a voter runs on in production. Its thread exits when the host is dropped.
 pub fn os_host() -> io::Result<Arc<dyn Host>> {

@@ -10,11 +10,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::admission::Admission;
+use crate::cluster::ClusterId;
+use crate::config::Config;
+use crate::lock::lock;
+use crate::messages::{Answer, EntryId, Failed, Hello, Request, Response, Status, VERSION};
 use crate::runtime::{Instant, sleep_until, timeout};
 use crate::stream::{self, Stream};
-use crate::types::LogId;
-use crate::wire::{self, Answer, ClusterId, Failed, Hello, Request, Response, Status};
-use crate::{Config, lock};
+use crate::wire;
 
 /// The pause between attempts to reach a voter.
 pub const RETRY: Duration = Duration::from_millis(20);
@@ -40,7 +42,7 @@ pub struct Peer {
     folder: Mutex<Option<u128>>,
     /// A term in which this member was leader, and the last entry that the peer acknowledged during
     /// that term.
-    acknowledged: Mutex<(u64, Option<LogId>)>,
+    acknowledged: Mutex<(u64, Option<EntryId>)>,
     /// The cluster id that the peer last reported.
     cluster: Mutex<Option<String>>,
     /// The connection timeout.
@@ -87,12 +89,12 @@ impl Peer {
         lock(&self.folder).or_else(remembered).unwrap_or(0)
     }
 
-    pub fn acknowledged(&self, term: u64) -> Option<LogId> {
+    pub fn acknowledged(&self, term: u64) -> Option<EntryId> {
         let (then, last) = *lock(&self.acknowledged);
         last.filter(|_| then == term)
     }
 
-    pub fn acknowledge(&self, term: u64, last: Option<LogId>) {
+    pub fn acknowledge(&self, term: u64, last: Option<EntryId>) {
         let mut known = lock(&self.acknowledged);
         *known = (*known).max((term, last));
     }
@@ -172,7 +174,7 @@ impl Peer {
             if let Some(mark) = durable {
                 self.caller.admission.memory.remember(self.id, mark);
             }
-            if timeout(pause, wire::closed(&stream)).await.is_ok() {
+            if timeout(pause, stream::closed(&stream)).await.is_ok() {
                 return;
             }
         }
@@ -206,7 +208,7 @@ impl Peer {
         let address = lock(&self.address).clone();
         let mut stream = stream::connect(&address, config.tls.as_ref()).await?;
         let hello = Hello {
-            version: wire::VERSION,
+            version: VERSION,
             from: config.id,
             to: self.id,
             voters: first_voters.clone(),

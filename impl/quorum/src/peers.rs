@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
-use crate::lock;
+use crate::lock::lock;
+use crate::messages::Node;
 use crate::peer::{Caller, Peer};
 use crate::runtime::spawn;
 use crate::scope::Handle;
-use crate::types::Node;
 
 /// A peer and the task that watches it.
 type Watched = (Arc<Peer>, Handle<()>);

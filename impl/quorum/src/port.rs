@@ -1,4 +1,4 @@
-//! The voter's listener: checks incoming connections and responds to their requests.
+//! The voter's listener: checks incoming connections and reads their requests.
 
 use std::collections::VecDeque;
 use std::io;
@@ -7,17 +7,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use klog_host::{Listener, Socket, race};
-use openraft::LogIdOptionExt;
-use openraft::raft::AppendEntriesRequest;
 
+use crate::answer::answer;
+use crate::messages::{Hello, Response, VERSION};
 use crate::peer::RETRY;
 use crate::runtime::{sleep, spawn, timeout, yield_now};
 use crate::scope::Handle;
 use crate::stream::{self, Stream, Tls};
-use crate::types::{Entry, LogId, Reader, Snapshot, invalid};
-use crate::voter::{Voter, unknown};
-use crate::wire::{self, Answer, Hello, Request, Response};
-use crate::{election, members};
+use crate::voter::Voter;
+use crate::wire;
 
 /// The limit on connections that have not sent a `Hello`. At the limit the oldest is closed, so
 /// idle connections cannot lock a voter out.
@@ -81,8 +79,8 @@ fn check(voter: &Voter, hello: &Hello, cluster: &[u8]) -> Result<(), String> {
     let caller = &voter.network.peers.caller;
     let (id, ids) = (voter.id, &caller.first_voters);
     let is_fixed = !is_dynamic && !caller.is_dynamic.load(Relaxed);
-    if *version != wire::VERSION {
-        Err(format!("it speaks version {}, not {version}; run one release", wire::VERSION))
+    if *version != VERSION {
+        Err(format!("it speaks version {VERSION}, not {version}; run one release"))
     } else if voter.cluster.excludes(cluster) {
         let own = String::from_utf8_lossy(voter.cluster.bytes());
         Err(format!("it belongs to another cluster, {own:?}; check the folders and the voters"))
@@ -111,76 +109,15 @@ fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
 }
 
 /// Serves one request.
-async fn serve(stream: &mut Stream, voter: &Voter, from: u64) -> io::Result<()> {
+async fn serve(stream: &mut Stream, voter: &Arc<Voter>, from: u64) -> io::Result<()> {
     let (request, bytes) = timeout(wire::IDLE, wire::receive(stream, wire::FRAME_BYTES)).await??;
     voter.network.peers.get(from).inspect(|peer| peer.has_called.store(true, Relaxed));
     // Skip a request that the sender abandoned while this process was paused.
     let given_up = async {
-        wire::closed(stream).await;
+        stream::closed(stream).await;
         Err(io::ErrorKind::UnexpectedEof.into())
     };
     let answer = race(given_up, timeout(wire::IDLE, answer(voter, from, &request, &bytes))).await?;
     let (response, bytes) = answer.unwrap_or_else(|failed| (Response::Failed(failed), Vec::new()));
     timeout(wire::IDLE, wire::send(stream, &response, &bytes)).await?
-}
-
-/// Responds to a request from a member, which may be this one.
-pub async fn answer(voter: &Voter, from: u64, request: &Request, bytes: &[u8]) -> Answer {
-    let (raft, admission) = (&voter.raft, &voter.network.admission);
-    if let &Request::Append { vote, acknowledged, .. } = request {
-        let own = admission.log.position();
-        // Detect whether this member has lost entries that it acknowledged. Applied entries count
-        // as present, because a newly installed snapshot can be ahead of the log.
-        if vote.leader_id.term >= own.term && own.last.max(voter.machine.applied()) < acknowledged {
-            admission.doubt_folder().map_err(unknown)?;
-        }
-    }
-    admission.check(request)?;
-    let response = match request {
-        &Request::Append { vote, previous, committed, .. } => {
-            voter.has_followed.store(true, Relaxed);
-            let entries = entries(previous, Reader(bytes)).map_err(unknown)?;
-            let (prev_log_id, leader_commit) = (previous, committed);
-            let append = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
-            Response::Append(raft.append_entries(append).await.map_err(unknown)?)
-        }
-        Request::PreVote(request) => {
-            // Read the status before `pre_vote` reads the log position. In the other order, the
-            // response could combine the status "caught up" with an outdated position.
-            let report = voter.report().to_bytes();
-            let response = election::pre_vote(voter, from, request.clone()).await?;
-            return Ok((Response::Vote(response), report));
-        }
-        Request::Vote(request) => {
-            Response::Vote(raft.vote(request.clone()).await.map_err(unknown)?)
-        }
-        Request::Snapshot(vote, meta) => {
-            let mut meta = meta.clone();
-            meta.last_membership = voter.machine.or_first(Some(meta.last_membership));
-            let snapshot = Snapshot { meta, snapshot: bytes.into() };
-            Response::Snapshot(raft.install_full_snapshot(*vote, snapshot).await.map_err(unknown)?)
-        }
-        Request::Transfer(request) => {
-            Response::Transfer(raft.handle_transfer_leader(request.clone()).await.map_err(unknown)?)
-        }
-        Request::Propose => return voter.append(bytes).await,
-        Request::Heartbeat => voter.hear(from).map(|()| Response::Done)?,
-        Request::Ping => return Ok((Response::Done, voter.status().to_bytes())),
-        Request::Describe => Response::Described(members::describe(voter)?),
-        Request::Change(id, change) => Box::pin(members::change(voter, *id, change)).await?,
-    };
-    Ok((response, Vec::new()))
-}
-
-fn entries(mut previous: Option<LogId>, mut bytes: Reader) -> io::Result<Vec<Entry>> {
-    let mut entries = Vec::new();
-    while !bytes.0.is_empty() {
-        let entry = bytes.entry()?;
-        if entry.log_id.index != previous.next_index() || Some(entry.log_id) < previous {
-            return Err(invalid("the entries are out of order"));
-        }
-        previous = Some(entry.log_id);
-        entries.push(entry);
-    }
-    Ok(entries)
 }

@@ -11,22 +11,25 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::sync::oneshot;
 
-use crate::admission::{Admission, Doubt};
+use crate::admission::Admission;
+use crate::cluster::ClusterId;
+use crate::config::Config;
+use crate::encoding::invalid;
 use crate::folder::{CLUSTER, Folder, SNAPSHOT};
 use crate::log::{Log, LogStore};
-use crate::machine::{Image, Machine};
+use crate::machine::{Image, Machine, Raft, StateMachine};
 use crate::memory::Memory;
+use crate::messages::Doubt;
 use crate::network::Network;
 use crate::peer::Caller;
 use crate::peers::Peers;
 use crate::runtime::{sleep, spawn};
 use crate::scope::{self, Lost, Owner};
 use crate::truce::Truce;
-use crate::types::{Raft, Types, invalid};
+use crate::types::Types;
 use crate::voter::Voter;
-use crate::wire::ClusterId;
 use crate::writer::{self, Failure, Writer};
-use crate::{Config, StateMachine, election, joining, members, port};
+use crate::{election, joining, members, port};
 
 /// A snapshot is taken after this many entries.
 const SNAPSHOT_ENTRIES: u64 = 2000;

@@ -1,13 +1,12 @@
 //! Gives openraft and this crate time, tasks and randomness. They come from the current
 //! [`klog_host::Host`], which is either the operating system or the simulator.
 
-use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::mem;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -22,12 +21,6 @@ use crate::scope::{Handle, Lost, current};
 /// An offset added to the host's clock. It prevents an underflow when openraft computes an instant
 /// that is earlier than the start of the process.
 const ORIGIN: Duration = Duration::from_secs(1 << 32);
-
-thread_local! {
-    /// Set while an [`unhurried`] future is pending, so that the enclosing [`Timeout`] does not
-    /// expire.
-    static IS_UNHURRIED: Cell<bool> = const { Cell::new(false) };
-}
 
 /// A time on the host's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +39,14 @@ impl Instant {
 impl openraft::Instant for Instant {
     fn now() -> Self {
         Self::now()
+    }
+
+    fn checked_add(&self, time: Duration) -> Option<Self> {
+        self.0.checked_add(time).map(Self)
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<Self> {
+        self.0.checked_sub(time).map(Self)
     }
 }
 
@@ -104,18 +105,6 @@ pub fn timeout<F: Future>(time: Duration, work: F) -> Timeout<F> {
     Timeout { work, deadline: Instant::now() + time, timer: None }
 }
 
-/// Exempts `work` from an enclosing openraft timeout that cannot be configured. `work` must apply
-/// its own timeout.
-pub async fn unhurried<T>(work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    poll_fn(|context| {
-        let poll = work.as_mut().poll(context);
-        IS_UNHURRIED.set(poll.is_pending());
-        poll
-    })
-    .await
-}
-
 /// Lets the other tasks run.
 pub async fn yield_now() {
     let mut has_yielded = false;
@@ -144,11 +133,8 @@ impl<F: Future> Future for Timeout<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        IS_UNHURRIED.set(false);
         if let Poll::Ready(result) = this.work.poll(context) {
             return Poll::Ready(Ok(result));
-        } else if IS_UNHURRIED.take() {
-            return Poll::Pending;
         }
         let timer = this.timer.get_or_insert_with(|| sleep_until(*this.deadline));
         timer.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))

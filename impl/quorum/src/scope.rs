@@ -13,7 +13,7 @@ use klog_host::{Host, Task};
 use tokio::sync::Notify;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::lock;
+use crate::lock::lock;
 
 thread_local! {
     /// The scope of the task that is being polled or dropped. It is a thread-local because

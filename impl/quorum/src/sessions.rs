@@ -9,6 +9,15 @@ use std::time::Duration;
 use crate::runtime::Instant;
 use crate::types::Members;
 
+/// A member's liveness, as the leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heard {
+    /// The time since the last accepted heartbeat, or since this leader was elected.
+    pub silence: Duration,
+    /// Whether the member refused the leader's last connection and has sent no heartbeat since.
+    pub is_refused: bool,
+}
+
 /// The sessions of the last term in which this voter led.
 #[derive(Default)]
 pub struct Sessions {

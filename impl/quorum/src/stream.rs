@@ -1,5 +1,6 @@
 //! A connection between voters, with or without TLS.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,15 +13,15 @@ use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use crate::scope;
-use crate::wire::{self, Hello};
+use crate::messages::Hello;
+use crate::{scope, wire};
 
 /// A voter's TLS configuration, as a server and as a client.
 #[derive(Clone, Debug)]
 pub struct Tls {
     /// The server configuration. It must require a client certificate.
     pub server: Arc<ServerConfig>,
-    /// The client configuration, for the hosts in [`Config::voters`](crate::Config::voters).
+    /// The client configuration, for the hosts in `Config::voters`.
     pub client: Arc<ClientConfig>,
     /// Verifies that a peer's certificate is for a member's host. Set it if the same CA also signs
     /// the certificates of Kafka clients.
@@ -120,4 +121,9 @@ pub async fn connect(address: &str, tls: Option<&Tls>) -> io::Result<Stream> {
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
     let stream = TlsConnector::from(tls.client.clone()).connect(host_of(address)?, socket).await?;
     Ok(Box::new(TlsStream::from(stream)))
+}
+
+/// Completes when the peer closes the connection or sends unexpected data.
+pub async fn closed(stream: &Stream) {
+    poll_fn(|context| stream.socket().poll_readable(context)).await;
 }

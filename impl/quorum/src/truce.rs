@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rand_core::Rng as _;
 
-use crate::lock;
+use crate::lock::lock;
 use crate::runtime::{Chance, Instant};
 
 /// The upper limit on a voter's backoff after voting, before jitter is added. It is also the

@@ -1,31 +1,25 @@
-//! A running voter: sends requests to the leader, and as leader handles proposals and heartbeats.
+//! The state that a member's tasks share. As leader, it handles proposals and heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use klog_host::race;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{LogIdOptionExt, RaftMetrics};
 
-use crate::machine::Machine;
+use crate::cluster::ClusterId;
+use crate::lock::lock;
+use crate::machine::{Machine, Raft};
+use crate::messages::{Answer, Failed, Node, Response, Status};
 use crate::network::Network;
-use crate::runtime::{Instant, sleep, timeout};
-use crate::sessions::{Progress, Session, Sessions};
-use crate::types::{Command, Members, Node, Raft, Types};
-use crate::wire::{Answer, ClusterId, Failed, Request, Response, Status};
+use crate::runtime::Instant;
+use crate::sessions::{Heard, Progress, Session, Sessions};
+use crate::types::{Command, Members, Types};
 use crate::writer::Writer;
-use crate::{Heard, STOPPED, lock, port};
 
-/// The pause before the leader is asked again.
-const PAUSE: Duration = Duration::from_millis(5);
-/// The longest pause between retries. The pause grows, because the leader may keep rejecting a
-/// member's heartbeats for a long time.
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum lag, in election timeouts, at which a member's heartbeats are accepted.
 const LAG: u32 = 2;
 
@@ -103,101 +97,6 @@ impl Voter {
         let all = || voters.iter().filter_map(|&id| self.network.peers.get(id)?.cluster());
         let is_majority = |one: &String| all().filter(|it| it == one).count() * 2 > voters.len();
         all().find(|it| self.cluster.excludes(it.as_bytes()) && is_majority(it))
-    }
-
-    /// Returns the leader's response, or the reason why none arrived within `time`.
-    pub async fn ask_leader(
-        &self,
-        request: &Request,
-        bytes: &[u8],
-        time: Duration,
-    ) -> Result<(Response, Vec<u8>), String> {
-        let mut refusal = None;
-        if let Ok(answer) = timeout(time, Box::pin(self.insist(request, bytes, &mut refusal))).await
-        {
-            return answer.map_err(|failed| failed.to_string());
-        }
-        let silence = self.silence(time);
-        Err(match refusal.map(|why| why.to_string()) {
-            Some(why) if !silence.contains(&why) => format!("{silence}; {why}"),
-            _ => silence,
-        })
-    }
-
-    /// Retries until a leader responds. A proposal is retried only if it certainly had no effect.
-    /// For other requests, `refusal` receives the latest error.
-    async fn insist(
-        &self,
-        request: &Request,
-        bytes: &[u8],
-        refusal: &mut Option<Failed>,
-    ) -> Answer {
-        let began = Instant::now();
-        loop {
-            let leader = self.elected().await?;
-            let replaced = async {
-                self.replaced(leader).await;
-                Err(unknown(format!("voter {leader} lost the lead before it answered")))
-            };
-            match race(self.ask(leader, request, bytes), replaced).await {
-                Err(why @ Failed::Unknown(_)) if matches!(request, Request::Propose) => {
-                    return Err(why);
-                }
-                Err(why) if !matches!(request, Request::Propose) => {
-                    *refusal = Some(why);
-                    sleep((began.elapsed() / 8).clamp(PAUSE, LONGEST_PAUSE)).await;
-                }
-                Err(_) => sleep(PAUSE).await,
-                answer => return answer,
-            }
-        }
-    }
-
-    /// Waits until there is a leader, and returns its id.
-    async fn elected(&self) -> Result<u64, Failed> {
-        let mut metrics = self.raft.server_metrics();
-        loop {
-            if let Some(leader) = metrics.borrow_watched().current_leader {
-                return Ok(leader);
-            }
-            metrics.changed().await.map_err(|_| Failed::Undone(STOPPED.into()))?;
-        }
-    }
-
-    async fn ask(&self, leader: u64, request: &Request, bytes: &[u8]) -> Answer {
-        let Some(peer) = self.network.peers.get(leader) else {
-            return port::answer(self, self.id, request, bytes).await;
-        };
-        let _turn = match request {
-            Request::Propose => Some(peer.forwarding.acquire().await),
-            _ => None,
-        };
-        peer.call(request, bytes).await
-    }
-
-    /// Completes once another voter leads and `leader` has had time to send its last responses.
-    async fn replaced(&self, leader: u64) {
-        let mut metrics = self.raft.server_metrics();
-        while metrics.borrow_watched().current_leader.is_none_or(|id| id == leader) {
-            if metrics.changed().await.is_err() {
-                break;
-            }
-        }
-        sleep(self.network.election_timeout / 5).await;
-    }
-
-    /// Explains why no leader has responded, as far as this voter knows.
-    fn silence(&self, waited: Duration) -> String {
-        let state = match self.leader() {
-            Some(leader) => format!("the quorum's leader, voter {leader}, has confirmed nothing"),
-            None => "the quorum has elected no leader".into(),
-        };
-        let problems =
-            self.voters().into_iter().filter_map(|id| self.network.peers.get(id)?.problem());
-        let problems =
-            problems.chain(self.network.admission.awaited()).chain(lock(&self.rejection).clone());
-        let first = format!("{state} in {} ms", waited.as_millis());
-        problems.fold(first, |line, problem| format!("{line}; {problem}"))
     }
 
     /// As the leader, appends a command and waits until it is applied.

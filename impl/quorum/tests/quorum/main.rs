@@ -5,6 +5,7 @@ mod agreement;
 mod cluster;
 mod members;
 mod port;
+mod released;
 mod sessions;
 mod slow;
 mod storage;

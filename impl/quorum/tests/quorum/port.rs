@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use crate::agreement::TIMEOUT;
 use crate::cluster::{Cluster, LONG, SHORT, until};
 
-fn frame(json: &str) -> Vec<u8> {
+pub fn frame(json: &str) -> Vec<u8> {
     let length = json.len() as u32;
     [&(length + 8).to_be_bytes()[..], &u64::from(length).to_be_bytes(), json.as_bytes()].concat()
 }

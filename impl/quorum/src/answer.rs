@@ -1,0 +1,84 @@
+//! Responds to the requests of members.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use openraft::LogIdOptionExt as _;
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
+
+use crate::encoding::{Reader, invalid};
+use crate::messages::{Answer, Appended, Request, Response};
+use crate::types::{Entry, LogId, Snapshot, SnapshotMeta};
+use crate::voter::{Voter, unknown};
+use crate::{election, members};
+
+/// Responds to a request from a member, which may be this one.
+pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u8]) -> Answer {
+    let (raft, admission) = (&voter.raft, &voter.network.admission);
+    if let &Request::Append { vote, acknowledged, .. } = request {
+        let own = admission.log.position();
+        // Detect whether this member has lost entries that it acknowledged. Applied entries count
+        // as present, because a newly installed snapshot can be ahead of the log.
+        let last = own.last.max(voter.machine.applied().map(Into::into));
+        if vote.choice.term >= own.term && last < acknowledged {
+            admission.doubt_folder().map_err(unknown)?;
+        }
+    }
+    admission.check(request)?;
+    let response = match request {
+        &Request::Append { vote, previous, committed, .. } => {
+            voter.has_followed.store(true, Relaxed);
+            let (prev_log_id, leader_commit) =
+                (previous.map(Into::into), committed.map(Into::into));
+            let entries = entries(prev_log_id, Reader(bytes)).map_err(unknown)?;
+            let append =
+                AppendEntriesRequest { vote: vote.into(), prev_log_id, entries, leader_commit };
+            Response::Append(match raft.append_entries(append).await.map_err(unknown)? {
+                Ok(_) => Appended::Success,
+                Err(AppendError::Conflict { .. }) => Appended::Conflict,
+                Err(AppendError::HigherVote(own)) => Appended::HigherVote(own.into()),
+            })
+        }
+        &Request::PreVote(candidacy) => {
+            // Read the status before `pre_vote` reads the log position. In the other order, the
+            // response could combine the status "caught up" with an outdated position.
+            let report = voter.report().to_bytes();
+            let response = election::pre_vote(voter, from, candidacy.into()).await?;
+            return Ok((Response::Vote(response.into()), report));
+        }
+        &Request::Vote(candidacy) => Response::Vote(election::vote(voter, candidacy).await?.into()),
+        Request::Snapshot(vote, head) => {
+            let mut meta = SnapshotMeta::try_from(head.clone()).map_err(unknown)?;
+            meta.last_membership = voter.machine.or_first(Some(meta.last_membership));
+            let snapshot = Snapshot { meta, snapshot: bytes.into() };
+            let installed = raft.install_full_snapshot((*vote).into(), snapshot).await;
+            Response::Snapshot { vote: installed.map_err(unknown)?.vote.into() }
+        }
+        &Request::Transfer { from_leader, to_node_id, last_log_id } => {
+            let last = last_log_id.map(Into::into);
+            let request = TransferLeaderRequest::new(from_leader.into(), to_node_id, last);
+            let outcome = raft.handle_transfer_leader(request).await.map_err(unknown)?;
+            Response::Transfer(outcome.map_err(Into::into))
+        }
+        Request::Propose => return voter.append(bytes).await,
+        Request::Heartbeat => voter.hear(from).map(|()| Response::Done)?,
+        Request::Ping => return Ok((Response::Done, voter.status().to_bytes())),
+        Request::Describe => Response::Described(members::describe(voter)?),
+        Request::Change(id, change) => Box::pin(members::change(voter, *id, change)).await?,
+    };
+    Ok((response, Vec::new()))
+}
+
+fn entries(mut previous: Option<LogId>, mut bytes: Reader) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    while !bytes.0.is_empty() {
+        let entry = bytes.entry()?;
+        if entry.log_id.index != previous.next_index() || Some(entry.log_id) < previous {
+            return Err(invalid("the entries are out of order"));
+        }
+        previous = Some(entry.log_id);
+        entries.push(entry);
+    }
+    Ok(entries)
+}

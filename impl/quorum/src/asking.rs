@@ -1,0 +1,113 @@
+//! Sends a request to the leader, and retries while that is safe.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog_host::race;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::answer::answer;
+use crate::lock::lock;
+use crate::messages::{Answer, Failed, Request, Response, STOPPED};
+use crate::runtime::{Instant, sleep, timeout};
+use crate::voter::{Voter, unknown};
+
+/// The pause before the leader is asked again.
+const PAUSE: Duration = Duration::from_millis(5);
+/// The longest pause between retries. The pause grows, because the leader may keep rejecting a
+/// member's heartbeats for a long time.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+
+/// Returns the leader's response, or the reason why none arrived within `time`.
+pub async fn ask_leader(
+    voter: &Arc<Voter>,
+    request: &Request,
+    bytes: &[u8],
+    time: Duration,
+) -> Result<(Response, Vec<u8>), String> {
+    let mut refusal = None;
+    if let Ok(answer) = timeout(time, Box::pin(insist(voter, request, bytes, &mut refusal))).await {
+        return answer.map_err(|failed| failed.to_string());
+    }
+    let silence = silence(voter, time);
+    Err(match refusal.map(|why| why.to_string()) {
+        Some(why) if !silence.contains(&why) => format!("{silence}; {why}"),
+        _ => silence,
+    })
+}
+
+/// Retries until a leader responds. A proposal is retried only if it certainly had no effect.
+/// For other requests, `refusal` receives the latest error.
+async fn insist(
+    voter: &Arc<Voter>,
+    request: &Request,
+    bytes: &[u8],
+    refusal: &mut Option<Failed>,
+) -> Answer {
+    let began = Instant::now();
+    loop {
+        let leader = elected(voter).await?;
+        let replaced = async {
+            replaced(voter, leader).await;
+            Err(unknown(format!("voter {leader} lost the lead before it answered")))
+        };
+        match race(ask(voter, leader, request, bytes), replaced).await {
+            Err(why @ Failed::Unknown(_)) if matches!(request, Request::Propose) => {
+                return Err(why);
+            }
+            Err(why) if !matches!(request, Request::Propose) => {
+                *refusal = Some(why);
+                sleep((began.elapsed() / 8).clamp(PAUSE, LONGEST_PAUSE)).await;
+            }
+            Err(_) => sleep(PAUSE).await,
+            answer => return answer,
+        }
+    }
+}
+
+/// Waits until there is a leader, and returns its id.
+async fn elected(voter: &Arc<Voter>) -> Result<u64, Failed> {
+    let mut metrics = voter.raft.server_metrics();
+    loop {
+        if let Some(leader) = metrics.borrow_watched().current_leader {
+            return Ok(leader);
+        }
+        metrics.changed().await.map_err(|_| Failed::Undone(STOPPED.into()))?;
+    }
+}
+
+async fn ask(voter: &Arc<Voter>, leader: u64, request: &Request, bytes: &[u8]) -> Answer {
+    let Some(peer) = voter.network.peers.get(leader) else {
+        return answer(voter, voter.id, request, bytes).await;
+    };
+    let _turn = match request {
+        Request::Propose => Some(peer.forwarding.acquire().await),
+        _ => None,
+    };
+    peer.call(request, bytes).await
+}
+
+/// Completes once another voter leads and `leader` has had time to send its last responses.
+async fn replaced(voter: &Arc<Voter>, leader: u64) {
+    let mut metrics = voter.raft.server_metrics();
+    while metrics.borrow_watched().current_leader.is_none_or(|id| id == leader) {
+        if metrics.changed().await.is_err() {
+            break;
+        }
+    }
+    sleep(voter.network.election_timeout / 5).await;
+}
+
+/// Explains why no leader has responded, as far as this voter knows.
+fn silence(voter: &Arc<Voter>, waited: Duration) -> String {
+    let state = match voter.leader() {
+        Some(leader) => format!("the quorum's leader, voter {leader}, has confirmed nothing"),
+        None => "the quorum has elected no leader".into(),
+    };
+    let problems =
+        voter.voters().into_iter().filter_map(|id| voter.network.peers.get(id)?.problem());
+    let problems =
+        problems.chain(voter.network.admission.awaited()).chain(lock(&voter.rejection).clone());
+    let first = format!("{state} in {} ms", waited.as_millis());
+    problems.fold(first, |line, problem| format!("{line}; {problem}"))
+}

@@ -1,0 +1,29 @@
+//! The order in which voters become candidates.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use crate::lock::lock;
+use crate::runtime::Instant;
+
+/// The delay between candidates. Voters become candidates in the order of their ids.
+pub const TURN: Duration = Duration::from_millis(15);
+
+/// Prevents a split vote when two voters request pre-votes at the same time. The voter with the
+/// higher id briefly lets the other one go first. It does so only once per term, because the other
+/// voter may be unable to win.
+#[derive(Default)]
+pub struct Precedence(Mutex<Option<(u64, Instant)>>);
+
+impl Precedence {
+    pub fn give(&self, term: u64) {
+        let mut given = lock(&self.0);
+        if given.is_none_or(|(last, _)| last < term) {
+            *given = Some((term, Instant::now()));
+        }
+    }
+
+    pub fn is_given(&self) -> bool {
+        lock(&self.0).is_some_and(|(_, since)| since.elapsed() < 4 * TURN)
+    }
+}

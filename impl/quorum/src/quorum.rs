@@ -1,0 +1,244 @@
+//! The handle through which a broker uses its member of the quorum.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use std::{fmt, io};
+
+use futures_util::future::join_all;
+use klog_host::{Host, Task, race};
+use tokio::sync::oneshot;
+
+use crate::config::{Config, LONGEST, check};
+use crate::lock::lock;
+use crate::machine::StateMachine;
+use crate::messages::{Change, Description, Request, Response, STOPPED};
+use crate::scope::Owner;
+use crate::sessions::Heard;
+use crate::voter::Voter;
+use crate::writer::{Failure, Write};
+use crate::{asking, election, folder, run};
+
+/// The maximum size of a command.
+const COMMAND_BYTES: usize = 32 << 20;
+const MISMATCH: &str = "the quorum's leader answered another request";
+
+/// A command that was committed and applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Committed {
+    /// The command's index in the log.
+    pub index: u64,
+    /// The reply from the leader's state machine.
+    pub reply: Vec<u8>,
+}
+
+/// No leader confirmed the request in time. If the request proposed a command, that command may
+/// already be committed, or may still be committed later.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Unconfirmed(pub String);
+
+/// The leader's response with its payload, or the reason why none arrived.
+type LeaderResponse = Result<(Response, Vec<u8>), String>;
+
+/// A running voter. Dropping it stops the voter without transferring leadership, and without
+/// waiting for its tasks to finish.
+pub struct Quorum {
+    id: u64,
+    /// A weak reference, so that the voter and its connections are dropped when its tasks finish.
+    voter: Weak<Voter>,
+    scope: Owner,
+    failure: Failure,
+    is_stopping: AtomicBool,
+}
+
+impl Quorum {
+    /// Recovers the folder and starts listening. Does not wait for a leader.
+    pub async fn start(
+        config: Config,
+        machine: Box<dyn StateMachine>,
+        host: Arc<dyn Host>,
+    ) -> io::Result<Self> {
+        check(&config).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
+        let (id, scope, failure) = (config.id, Owner::new(host), Failure::default());
+        let started = scope.0.spawn(run::run(config, machine, failure.clone())).await;
+        match started.unwrap_or_else(|_| Err(io::Error::other("the quorum panicked at startup"))) {
+            Ok(voter) => {
+                let voter = Arc::downgrade(&voter);
+                Ok(Self { id, voter, scope, failure, is_stopping: AtomicBool::new(false) })
+            }
+            Err(error) => {
+                scope.0.close();
+                scope.0.ended().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Waits for a leader and asks it to append a command. The command is appended at most once.
+    pub async fn propose(
+        &self,
+        command: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Committed, Unconfirmed> {
+        if command.len() > COMMAND_BYTES {
+            return Err(Unconfirmed(format!(
+                "a command of {} bytes is above the quorum's limit of {COMMAND_BYTES}",
+                command.len()
+            )));
+        }
+        match self.ask_leader(Request::Propose, command, timeout).await? {
+            (Response::Committed(index), reply) => Ok(Committed { index, reply }),
+            _ => Err(Unconfirmed(MISMATCH.into())),
+        }
+    }
+
+    /// Sends the leader a heartbeat, which is not written to the log. The leader rejects the
+    /// heartbeat if this member does not respond to replication, or does not keep up with the log.
+    pub async fn heartbeat(&self, timeout: Duration) -> Result<(), Unconfirmed> {
+        self.ask_leader(Request::Heartbeat, Vec::new(), timeout).await.map(drop)
+    }
+
+    /// Asks the leader who the members are.
+    pub async fn describe(&self, timeout: Duration) -> Result<Description, Unconfirmed> {
+        match self.ask_leader(Request::Describe, Vec::new(), timeout).await?.0 {
+            Response::Described(description) => Ok(description),
+            _ => Err(Unconfirmed(MISMATCH.into())),
+        }
+    }
+
+    /// Asks the leader for a membership change. The inner error is the leader's reason for
+    /// rejecting it, with a remedy.
+    pub async fn change(
+        &self,
+        id: u64,
+        change: Change,
+        timeout: Duration,
+    ) -> Result<Result<(), String>, Unconfirmed> {
+        match self.ask_leader(Request::Change(id, change), Vec::new(), timeout).await?.0 {
+            Response::Changed(outcome) => Ok(outcome.map(drop)),
+            _ => Err(Unconfirmed(MISMATCH.into())),
+        }
+    }
+
+    /// Returns the voters in this member's log, each with its `host:port`. The map is empty once
+    /// the member has stopped.
+    pub fn voters(&self) -> BTreeMap<u64, String> {
+        let nodes = self.running().map(|voter| voter.voting_nodes()).unwrap_or_default();
+        nodes.into_iter().map(|(id, node)| (id, node.address)).collect()
+    }
+
+    /// Stores the cluster id, which the caller learns from the committed commands. A disk error is
+    /// reported through [`failure`](Self::failure).
+    pub async fn name_cluster(&self, id: &str) {
+        let Some(voter) = self.running() else { return };
+        let (id, writer) =
+            (voter.cluster.0.get_or_init(|| id.into()).clone(), voter.writer.clone());
+        drop(voter);
+        drop(writer.write(Write::Replace(folder::CLUSTER, id.into())).await);
+    }
+
+    /// Asks every other member for its [`Config::version`]. A member that does not respond yields
+    /// `None`.
+    pub async fn versions(&self) -> Option<Vec<Option<u32>>> {
+        let peers = self.running()?.network.peers.all();
+        let ask = async move { join_all(peers.values().map(|peer| peer.status())).await };
+        Some(self.scope.0.spawn(ask).await.ok()?.into_iter().map(|it| Some(it?.version)).collect())
+    }
+
+    /// If a majority of the voters belongs to another cluster, returns this member's cluster id and
+    /// theirs.
+    pub fn foreign_majority(&self) -> Option<(String, String)> {
+        let voter = self.running()?;
+        Some((voter.cluster.0.get()?.clone(), voter.foreign_majority()?))
+    }
+
+    /// Describes what this member is waiting for, if it started with an empty or restored folder
+    /// and has not caught up.
+    pub fn awaited(&self) -> Option<String> {
+        let voter = self.running()?;
+        let awaited = voter.network.admission.awaited()?;
+        Some(lock(&voter.rejection).iter().fold(awaited, |line, why| format!("{line}; {why}")))
+    }
+
+    /// Returns the leader, as far as this voter knows.
+    pub fn leader(&self) -> Option<u64> {
+        self.running()?.leader()
+    }
+
+    /// Returns the liveness of every member, including this one. Returns `None` unless a majority
+    /// has confirmed this voter as leader within the election timeout.
+    pub fn heard(&self) -> Option<BTreeMap<u64, Heard>> {
+        self.scope.0.enter(|| self.running()?.heard())
+    }
+
+    /// Whether half or more of the voters refuse connections, so that no majority can be reached.
+    pub fn is_outnumbered(&self) -> bool {
+        self.voter.upgrade().is_some_and(|voter| {
+            let ids = voter.voters();
+            ids.iter().filter(|id| !voter.is_refused(**id)).count() * 2 <= ids.len()
+        })
+    }
+
+    /// Returns the fatal error that stopped this voter, such as a disk error.
+    pub fn failure(&self) -> Option<String> {
+        self.failure.get().cloned()
+    }
+
+    /// Transfers leadership if possible, and stops. The port and the folder are free on return.
+    pub async fn shut_down(&self) {
+        let scope = &self.scope.0;
+        if !self.is_stopping.swap(true, SeqCst) {
+            let (voter, owner) = (self.voter.clone(), Owner(scope.clone()));
+            scope.spawn(async move {
+                if let Some(voter) = voter.upgrade() {
+                    election::hand_over(&voter).await;
+                }
+                drop(owner);
+            });
+        }
+        scope.ended().await;
+    }
+
+    fn running(&self) -> Option<Arc<Voter>> {
+        let runs = self.failure.get().is_none() && !self.is_stopping.load(SeqCst);
+        self.voter.upgrade().filter(|_| runs)
+    }
+
+    async fn ask_leader(
+        &self,
+        request: Request,
+        bytes: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<(Response, Vec<u8>), Unconfirmed> {
+        // Dropping the caller's future cancels the task.
+        let (_waiting, given_up) = oneshot::channel::<()>();
+        let task = self.scope.0.spawn(self.asking(request, bytes, timeout, given_up));
+        let answer = task.await.ok().flatten().unwrap_or_else(|| Err(STOPPED.into()));
+        answer.map_err(|why| Unconfirmed(self.failure().unwrap_or(why)))
+    }
+
+    /// Returns the task that sends a request. Boxing it saves compile time in other crates.
+    fn asking(
+        &self,
+        request: Request,
+        bytes: Vec<u8>,
+        timeout: Duration,
+        given_up: oneshot::Receiver<()>,
+    ) -> Task<Option<LeaderResponse>> {
+        let (voter, timeout) = (self.voter.clone(), timeout.min(LONGEST));
+        Box::pin(async move {
+            let voter = voter.upgrade()?;
+            let asking =
+                async { Some(asking::ask_leader(&voter, &request, &bytes, timeout).await) };
+            race(async { given_up.await.ok().and(None) }, asking).await
+        })
+    }
+}
+
+impl fmt::Debug for Quorum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Quorum").field("id", &self.id).finish_non_exhaustive()
+    }
+}

@@ -6,32 +6,36 @@
 //! enough: a candidate outside that majority may still be counting a forgotten vote. The list of
 //! voters to ask comes from the most up-to-date log.
 //!
+//! One round of responses is not enough either. A leader can commit with a forgotten
+//! acknowledgement after its followers have responded, and lose its own disk before it responds.
+//! So the member asks until two rounds in a row show the same folders, and uses the second.
+//! `tests/empty_voter.rs` checks this rule.
+//!
 //! If no voter has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
 //! folders, a committed entry may have no copy left, and the voters wait for the operator.
 //!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::{io, mem};
 
 use openraft::raft::VoteRequest;
 
 use crate::folder::{CATCHING_UP, IDS};
 use crate::lock::lock;
 use crate::log::Position;
-use crate::messages::{Change, Doubt, Mark, Node, Request, Response, Status};
-use crate::peer::{Peer, RETRY};
+use crate::messages::{Change, Mark, Request, Response};
+use crate::peer::RETRY;
 use crate::runtime::{Instant, sleep, timeout};
+use crate::survey::{Survey, ask};
 use crate::types::Vote;
 use crate::voter::Voter;
 use crate::writer::Write;
 
 /// The candidate id in a vote whose only purpose is to raise the term.
 const NOBODY: u64 = u64::MAX;
-
-type Reports = BTreeMap<u64, (Position, Status)>;
 
 /// Asks to join as an observer until a leader makes contact.
 pub async fn join(voter: Arc<Voter>) {
@@ -42,8 +46,8 @@ pub async fn join(voter: Arc<Voter>) {
     }
     while !voter.is_in_touch() {
         for peer in peers.all().into_values() {
-            let reported = ask(voter.id, &peer).await.and_then(|it| it.1.voters);
-            let unknown = reported.iter().flatten().filter(|it| peers.get(*it.0).is_none());
+            let reported = ask(voter.id, &peer).await.and_then(|report| report.status.voters);
+            let unknown = reported.iter().flatten().filter(|(id, _)| peers.get(**id).is_none());
             unknown.for_each(|(&id, node)| peers.learn(id, node));
             match timeout(period * 10, peer.call(&request, &[])).await {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
@@ -92,65 +96,41 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
 /// Asks the other voters for their terms and last entries, and returns the highest of each. No
 /// voter can be relying on a later vote or acknowledgement from this member.
 async fn ask_all(voter: &Voter) -> Position {
-    let (admission, peers) = (&voter.network.admission, &voter.network.peers);
-    let mut reports = Reports::from([(voter.id, (admission.log.position(), voter.report()))]);
+    let admission = &voter.network.admission;
+    let (mut earlier, mut round) = (Survey::default(), Survey::default());
     loop {
-        for (other, peer) in peers.all() {
-            reports.extend(ask(voter.id, &peer).await.map(|report| (other, report)));
-        }
+        round.extend(voter).await;
         if let Some(most) = admission.most() {
             return most;
         }
-        let named = reports.values().filter_map(|(at, it)| Some((at.last, it.voters.clone()?)));
-        let voters = named.max_by_key(|it| it.0).map_or_else(|| voter.voting_nodes(), |it| it.1);
-        for (&id, node) in &voters {
-            peers.learn(id, node);
-        }
-        match most_promised(voter, &voters, &reports) {
-            Ok(most) => return most,
-            Err(what) => admission.wait_for(what),
+        if let Some(silence) = round.silence(voter) {
+            admission.wait_for(format!(
+                "waiting for a majority is not enough, so it waits until all other voters have \
+                 responded; {silence}"
+            ));
+        } else {
+            if round.confirms(&earlier) {
+                match most_promised(voter, &round) {
+                    Ok(most) => return most,
+                    Err(what) => admission.wait_for(what),
+                }
+            }
+            earlier = mem::take(&mut round);
         }
         sleep(RETRY).await;
     }
 }
 
-/// Queries a peer's term and last entry by requesting a pre-vote as a candidate with an empty log.
-/// Every release of klog rejects such a request, and includes both values in its response.
-async fn ask(id: u64, peer: &Peer) -> Option<(Position, Status)> {
-    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None).into());
-    let (Response::Vote(it), status) = peer.call_briefly(&request).await? else { return None };
-    Some((Position { term: it.vote.choice.term, last: it.last }, Status::read(&status)?))
-}
-
 /// Returns the highest term and log entry that the voters reported. An error says what this member
 /// must wait for.
-fn most_promised(
-    voter: &Voter,
-    voters: &BTreeMap<u64, Node>,
-    reports: &Reports,
-) -> Result<Position, String> {
-    let peers = &voter.network.peers;
-    let problem =
-        |&id| peers.get(id).and_then(|it| it.problem()).unwrap_or(format!("voter {id} is silent"));
-    let silent: Vec<_> =
-        voters.keys().filter(|id| !reports.contains_key(id)).map(problem).collect();
-    if !silent.is_empty() {
-        return Err(format!(
-            "waiting for a majority is not enough, so it waits until all other voters have \
-             responded; {}",
-            silent.join("; ")
-        ));
-    }
+fn most_promised(voter: &Voter, round: &Survey) -> Result<Position, String> {
+    let (peers, voters) = (&voter.network.peers, &round.voters);
     let clusters: BTreeSet<_> = voters.keys().filter_map(|&id| peers.get(id)?.cluster()).collect();
     if clusters.len() > 1 {
         return Err(format!("the others belong to the clusters {clusters:?}; check their folders"));
     }
-    let most = voters.keys().map(|id| reports[id].0).fold(Position::default(), |most, it| {
-        Position { term: most.term.max(it.term), last: most.last.max(it.last) }
-    });
+    let (most, empty) = (round.most(), round.empty());
     let is_new = most.term == 0 && most.entries() <= 1;
-    let empty: Vec<_> =
-        voters.keys().filter(|id| reports[id].1.doubt == Some(Doubt::Empty)).collect();
     if !is_new && empty.len() * 2 > voters.len() {
         return Err(format!(
             "voters {empty:?} are empty and a majority, so metadata and records may be lost; \

@@ -14,6 +14,7 @@
 //! | `asking.rs` | sends a request to the leader |
 //! | `port.rs` | the listener |
 //! | `answer.rs` | responds to a request |
+//! | `survey.rs` | asks the other members what their folders hold |
 //! | `members.rs` | describes and changes the membership |
 //! | `election.rs` | starts elections early |
 //! | `voter.rs` | the state that a member's tasks share |
@@ -70,6 +71,7 @@ mod runtime;
 mod scope;
 mod sessions;
 mod stream;
+mod survey;
 mod truce;
 mod types;
 mod voter;

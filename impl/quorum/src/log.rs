@@ -161,6 +161,11 @@ pub struct Position {
 }
 
 impl Position {
+    /// Returns the higher term and the higher last entry.
+    pub fn join(self, other: Self) -> Self {
+        Self { term: self.term.max(other.term), last: self.last.max(other.last) }
+    }
+
     /// Counts the entries, including those that a snapshot has replaced.
     pub fn entries(self) -> u64 {
         self.last.map_or(0, |last| last.index + 1)

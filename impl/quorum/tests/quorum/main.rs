@@ -6,6 +6,7 @@ mod cluster;
 mod members;
 mod port;
 mod released;
+mod rounds;
 mod sessions;
 mod slow;
 mod storage;

@@ -6,9 +6,13 @@ use std::net::{Shutdown, TcpStream};
 use crate::agreement::TIMEOUT;
 use crate::cluster::{Cluster, LONG, SHORT, until};
 
-pub fn frame(json: &str) -> Vec<u8> {
-    let length = json.len() as u32;
-    [&(length + 8).to_be_bytes()[..], &u64::from(length).to_be_bytes(), json.as_bytes()].concat()
+pub fn frame_with(json: &str, payload: &[u8]) -> Vec<u8> {
+    let lengths = ((8 + json.len() + payload.len()) as u32, json.len() as u64);
+    [&lengths.0.to_be_bytes()[..], &lengths.1.to_be_bytes(), json.as_bytes(), payload].concat()
+}
+
+fn frame(json: &str) -> Vec<u8> {
+    frame_with(json, &[])
 }
 
 /// Returns what the voter sends before it closes the connection.

@@ -6,14 +6,11 @@ use std::net::TcpStream;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, LONG, NEVER};
-use crate::port::frame;
+use crate::port::frame_with;
 
 /// Sends a message with a payload, and returns the response without its payload.
 fn exchange(mut stream: &TcpStream, message: &Value, payload: &[u8]) -> Value {
-    let mut bytes = [&frame(&message.to_string()), payload].concat();
-    let length = bytes.len() as u32 - 4;
-    bytes[..4].copy_from_slice(&length.to_be_bytes());
-    stream.write_all(&bytes).unwrap();
+    stream.write_all(&frame_with(&message.to_string(), payload)).unwrap();
     let mut length = [0; 4];
     stream.read_exact(&mut length).unwrap();
     let mut response = vec![0; u32::from_be_bytes(length) as usize];

@@ -1,0 +1,91 @@
+//! Asks the other members what their folders hold.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use openraft::raft::VoteRequest;
+
+use crate::log::Position;
+use crate::messages::{Doubt, Node, Request, Response, Status};
+use crate::peer::Peer;
+use crate::types::Vote;
+use crate::voter::Voter;
+
+/// What a member says about itself.
+pub struct Report {
+    pub position: Position,
+    pub status: Status,
+}
+
+/// Queries a peer's term and last entry by requesting a pre-vote as a candidate with an empty log.
+/// Every release of klog rejects such a request, and includes both values in its response.
+pub async fn ask(id: u64, peer: &Peer) -> Option<Report> {
+    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None).into());
+    let (Response::Vote(verdict), status) = peer.call_briefly(&request).await? else { return None };
+    let position = Position { term: verdict.vote.choice.term, last: verdict.last };
+    Some(Report { position, status: Status::read(&status)? })
+}
+
+/// The latest report of each member that has responded, including this member's own.
+#[derive(Default)]
+pub struct Survey {
+    pub reports: BTreeMap<u64, Report>,
+    /// The voters, according to the most up-to-date log.
+    pub voters: BTreeMap<u64, Node>,
+}
+
+impl Survey {
+    /// Asks each peer once, and makes peers of the voters that the responses name.
+    pub async fn extend(&mut self, voter: &Voter) {
+        let peers = &voter.network.peers;
+        let asked = peers
+            .all()
+            .into_iter()
+            .map(|(id, peer)| async move { Some((id, ask(voter.id, &peer).await?)) });
+        self.reports.extend(join_all(asked).await.into_iter().flatten());
+        let own =
+            Report { position: voter.network.admission.log.position(), status: voter.report() };
+        self.reports.insert(voter.id, own);
+        let informed = self.reports.values().filter(|report| report.status.voters.is_some());
+        let newest = informed.max_by_key(|report| report.position.last);
+        let named = newest.and_then(|report| report.status.voters.clone());
+        self.voters = named.unwrap_or_else(|| voter.voting_nodes());
+        for (&id, node) in &self.voters {
+            peers.learn(id, node);
+        }
+    }
+
+    /// Says why each voter without a report is silent. Returns `None` if all have responded.
+    pub fn silence(&self, voter: &Voter) -> Option<String> {
+        let problem = |&id| {
+            let known = voter.network.peers.get(id).and_then(|peer| peer.problem());
+            known.unwrap_or(format!("voter {id} is silent"))
+        };
+        let silent = self.voters.keys().filter(|id| !self.reports.contains_key(id));
+        Some(silent.map(problem).collect::<Vec<_>>().join("; ")).filter(|all| !all.is_empty())
+    }
+
+    /// Whether each voter had the same folder in an earlier survey.
+    pub fn confirms(&self, earlier: &Self) -> bool {
+        let folder = |survey: &Self, id| survey.reports.get(id).map(|report| report.status.folder);
+        self.voters.keys().all(|id| folder(self, id) == folder(earlier, id))
+    }
+
+    fn of_voters(&self) -> impl Iterator<Item = (u64, &Report)> {
+        self.voters.keys().filter_map(|&id| Some((id, self.reports.get(&id)?)))
+    }
+
+    /// Returns the highest term and the highest last entry among the voters.
+    pub fn most(&self) -> Position {
+        self.of_voters()
+            .map(|(_, report)| report.position)
+            .fold(Position::default(), Position::join)
+    }
+
+    /// Returns the voters that began with an empty folder, and have not caught up.
+    pub fn empty(&self) -> Vec<u64> {
+        let empty =
+            self.of_voters().filter(|(_, report)| report.status.doubt == Some(Doubt::Empty));
+        empty.map(|(id, _)| id).collect()
+    }
+}

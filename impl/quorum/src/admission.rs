@@ -7,30 +7,22 @@
 
 use std::io;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 
-use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
+use crate::folder::{CATCHING_UP, IDS, RESTORED};
 use crate::lock::lock;
 use crate::log::{LogStore, Position};
 use crate::memory::Memory;
 use crate::messages::{Doubt, Failed, Mark, Request};
 use crate::writer::Write;
 
-impl Doubt {
-    pub fn recover(folder: &Folder) -> io::Result<Option<Self>> {
-        let mut doubt = None;
-        folder.recover(CATCHING_UP, |body| {
-            doubt = Some(if body == RESTORED { Self::Restored } else { Self::Empty });
-            Ok(())
-        })?;
-        Ok(doubt)
-    }
-}
-
 pub struct Admission {
     pub log: LogStore,
     pub memory: Memory,
+    /// Whether the operator has accepted the loss of most voters, until this member has caught up.
+    pub accepts_loss: AtomicBool,
     /// Notified when a running member turns out to be on a restored folder.
     pub doubted: Notify,
     /// The reason why this member must catch up, and its progress. `None` if it has caught up.
@@ -50,8 +42,9 @@ fn asking(doubt: Doubt) -> (Doubt, Stage) {
 }
 
 impl Admission {
-    pub fn new(doubt: Option<Doubt>, log: LogStore, memory: Memory) -> Self {
-        Self { log, memory, doubted: Notify::new(), state: Mutex::new(doubt.map(asking)) }
+    pub fn new(log: LogStore, memory: Memory, accepts_loss: bool) -> Self {
+        let state = Mutex::new(memory.doubt().map(asking));
+        Self { log, memory, accepts_loss: accepts_loss.into(), doubted: Notify::new(), state }
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
@@ -93,7 +86,7 @@ impl Admission {
             let write =
                 |name, body| self.log.writer.submit(Write::Replace(name, body), Box::new(drop));
             write(CATCHING_UP, RESTORED.into())?;
-            self.memory.renew()?;
+            self.memory.renew(Some(Doubt::Restored))?;
             write(IDS, self.memory.to_bytes())?;
         }
         Ok(())
@@ -124,6 +117,9 @@ impl Admission {
 
     /// Durably records that the member has caught up.
     pub async fn complete(&self) -> io::Result<()> {
+        self.memory.end_doubt();
+        self.accepts_loss.store(false, Relaxed);
+        self.log.writer.write(Write::Replace(IDS, self.memory.to_bytes())).await?;
         self.log.writer.write(Write::Remove(CATCHING_UP)).await?;
         *lock(&self.state) = None;
         Ok(())

@@ -53,7 +53,11 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
             meta.last_membership = voter.machine.or_first(Some(meta.last_membership));
             let snapshot = Snapshot { meta, snapshot: bytes.into() };
             let installed = raft.install_full_snapshot((*vote).into(), snapshot).await;
-            Response::Snapshot { vote: installed.map_err(unknown)?.vote.into() }
+            let own = installed.map_err(unknown)?.vote;
+            if own == (*vote).into() {
+                admission.log.reach(head.last).await.map_err(unknown)?;
+            }
+            Response::Snapshot { vote: own.into() }
         }
         &Request::Transfer { from_leader, to_node_id, last_log_id } => {
             let last = last_log_id.map(Into::into);

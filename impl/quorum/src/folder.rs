@@ -1,19 +1,16 @@
 //! A voter's files. All except `lock` consist of checksummed records.
 //!
-//! A file is the line [`FORMAT`] followed by records. A record has the length of its body (8
-//! bytes), the body's CRC-32C, a checksum over those two fields and the record's position, and the
-//! body. A file is created atomically with its first record, and each further record is flushed
-//! before the next is written. So only the last record can be torn, and never the first.
+//! A file is the line [`FORMAT`] followed by records. It is created atomically with its first
+//! record, so that one is never torn.
 
-use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crc_fast::crc32_iscsi as crc32c;
 use klog_host::{Files, Held, Open};
 
 use crate::encoding::invalid;
+use crate::record::{self, Flaw, HEADER, header};
 
 pub const LOG: &str = "log";
 pub const SNAPSHOT: &str = "snapshot";
@@ -25,12 +22,20 @@ pub const CATCHING_UP: &str = "catching-up";
 /// The file that holds this folder's id and the terms and entry counts that other members reported.
 pub const IDS: &str = "folder-ids";
 /// A file that is never rewritten, so its ctime is the time when the folder was created.
-const ORIGIN: &str = "origin";
+pub const ORIGIN: &str = "origin";
 /// The content of the file `catching-up` in a folder that was restored from a copy.
 pub const RESTORED: &[u8] = b"restored";
 const MAGIC: &str = "klog-quorum ";
 const FORMAT: &str = "klog-quorum 1\n";
-const HEADER: usize = 16;
+
+/// A file does not hold what was written to it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Damage(String);
+
+pub fn is_damage(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<Damage>())
+}
 
 /// A voter's folder, locked until this value is dropped.
 pub struct Folder {
@@ -62,51 +67,99 @@ impl Folder {
         &self.path
     }
 
-    /// Passes each record's body to `take` and truncates a torn tail. Returns whether the file
-    /// exists.
+    /// Returns the body of a file that has one record, or `None` if the file does not exist.
+    pub fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let mut found = None;
+        self.recover(name, &mut Vec::new(), |body| {
+            found = Some(body.to_vec());
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Passes each record's body to `take`, and truncates a torn tail. A flipped bit in the last
+    /// record is repaired and noted. Returns whether the file exists.
     pub fn recover(
         &self,
         name: &str,
+        notes: &mut Vec<String>,
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<bool> {
+        if !self.has(name)? {
+            return Ok(false);
+        }
         let path = self.path.join(name);
-        let file = match self.files.open(&path, Open::Append) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            opened => opened.map_err(at(&path))?,
-        };
-        let mut bytes = vec![0; file.len().map_err(at(&path))? as usize];
-        file.read_at(&mut bytes, 0).map_err(at(&path))?;
-        let damaged = |position, why: &dyn Display| {
-            self.unusable(name, &format!("damaged at byte {position} ({why})"))
-        };
-        if !bytes.starts_with(MAGIC.as_bytes()) {
-            return Err(damaged(0, &"not a quorum file"));
-        } else if !bytes.starts_with(FORMAT.as_bytes()) {
+        let mut bytes = self.read_from_disk(&path).map_err(at(&path))?;
+        if is_other_format(&bytes) {
             let why = "its format is not version 1; start the release that wrote it";
             return Err(at(&path)(invalid(why)));
         }
+        if !bytes.starts_with(FORMAT.as_bytes()) {
+            return Err(self.damage(name, "damaged at byte 0 (not a quorum file)"));
+        }
         let mut position = FORMAT.len();
-        while let Some(body) = record_at(&bytes, position) {
-            take(body).map_err(|why| damaged(position, &why))?;
-            position += HEADER + body.len();
+        loop {
+            while let Some(body) = record::body_at(&bytes, position) {
+                take(body).map_err(|why| {
+                    let remedy = "start the release that wrote it";
+                    at(&path)(invalid(format!("unreadable at byte {position} ({why}); {remedy}")))
+                })?;
+                position += HEADER + body.len();
+            }
+            match record::flaw(&bytes, position) {
+                Flaw::Torn if position > FORMAT.len() => break,
+                Flaw::Flipped { position: place, byte } if position > FORMAT.len() => {
+                    bytes[place] = byte;
+                    self.overwrite(&path, place, byte).map_err(at(&path))?;
+                    notes.push(format!(
+                        "{}: repaired a flipped bit at byte {place}",
+                        path.display()
+                    ));
+                }
+                _ => {
+                    let why = format!("damaged at byte {position} (wrong checksum)");
+                    return Err(self.damage(name, &why));
+                }
+            }
         }
-        if position == FORMAT.len() || !is_tail(&bytes, position) {
-            return Err(damaged(position, &"wrong checksum"));
+        if position < bytes.len() {
+            let file = self.files.open(&path, Open::Append).map_err(at(&path))?;
+            file.truncate(position as u64).and_then(|()| file.sync()).map_err(at(&path))?;
         }
-        // A killed process may have left unflushed writes. Flush them before relying on them.
-        let cut = file.truncate(position as u64).and_then(|()| {
-            file.sync()?;
-            self.files.sync_directory(&self.path)
-        });
-        cut.map(|()| true).map_err(at(&path))
+        Ok(true)
     }
 
-    /// Returns the error for a file that cannot be recovered.
-    pub fn unusable(&self, name: &str, why: &str) -> io::Error {
-        at(&self.path.join(name))(invalid(format!(
-            "{why}; move this file's folder away and start the voter while all other voters run, \
-             to copy their state"
-        )))
+    /// Returns what the disk holds. A killed process may have left writes that are not flushed, and
+    /// a failed flush may have left pages in the cache that will never be written.
+    fn read_from_disk(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.files.flush(path)?;
+        self.files.sync_directory(&self.path)?;
+        self.files.evict(path)?;
+        let file = self.files.open(path, Open::Read)?;
+        let mut bytes = vec![0; file.len()? as usize];
+        file.read_at(&mut bytes, 0)?;
+        Ok(bytes)
+    }
+
+    fn overwrite(&self, path: &Path, position: usize, byte: u8) -> io::Result<()> {
+        let file = self.files.open(path, Open::InPlace)?;
+        file.write_at(&[byte], position as u64)?;
+        file.sync()
+    }
+
+    /// Returns the error for a file that is damaged or missing.
+    pub fn damage(&self, name: &str, why: &str) -> io::Error {
+        let line = format!("{}: {why}", self.path.join(name).display());
+        io::Error::new(io::ErrorKind::InvalidData, Damage(line))
+    }
+
+    /// Durably renames a file to `NAME.damaged`, if it exists.
+    pub fn set_aside(&self, name: &str) -> io::Result<()> {
+        let (path, aside) = (self.path.join(name), self.path.join(format!("{name}.damaged")));
+        if self.has(name)? {
+            self.files.rename(&path, &aside).map_err(at(&path))?;
+        }
+        self.files.sync_directory(&self.path).map_err(at(&path))
     }
 
     /// Replaces a file's contents with a single record, atomically and durably.
@@ -164,35 +217,9 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Computes the checksum of a record's header and file position. The position is included because a
-/// command may contain bytes that would otherwise look like a valid record.
-fn header_crc(position: usize, fields: &[u8]) -> [u8; 4] {
-    (crc32c(fields) ^ position as u32).to_be_bytes()
-}
-
-fn header(position: usize, body: &[u8]) -> Vec<u8> {
-    let mut header = (body.len() as u64).to_be_bytes().to_vec();
-    header.extend(crc32c(body).to_be_bytes());
-    header.extend(header_crc(position, &header));
-    header
-}
-
-/// Returns the end of the record at `position`, if its header is valid.
-fn record_end(bytes: &[u8], position: usize) -> Option<usize> {
-    let (fields, crc) = bytes.get(position..position + HEADER)?.split_at(HEADER - 4);
-    let length = u64::from_be_bytes(*fields.first_chunk()?) as usize;
-    (crc == header_crc(position, fields)).then(|| length.saturating_add(position + HEADER))
-}
-
-fn record_at(bytes: &[u8], position: usize) -> Option<&[u8]> {
-    let body = bytes.get(position + HEADER..record_end(bytes, position)?)?;
-    (bytes[position..position + HEADER] == header(position, body)).then_some(body)
-}
-
-/// Whether nothing was written after the invalid record at `position`.
-fn is_tail(bytes: &[u8], position: usize) -> bool {
-    match record_end(bytes, position) {
-        Some(end) => end >= bytes.len(),
-        None => (position + 1..bytes.len()).all(|later| record_at(bytes, later).is_none()),
-    }
+/// Whether the file starts with [`FORMAT`] for another version. One flipped bit is damage, so the
+/// line of a later version must differ in more.
+fn is_other_format(file: &[u8]) -> bool {
+    let flips = FORMAT.bytes().zip(file).map(|(ours, theirs)| (ours ^ theirs).count_ones());
+    file.starts_with(MAGIC.as_bytes()) && flips.sum::<u32>() > 1
 }

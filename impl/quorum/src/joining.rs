@@ -19,6 +19,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::{io, mem};
 
 use openraft::raft::VoteRequest;
@@ -131,7 +132,8 @@ fn most_promised(voter: &Voter, round: &Survey) -> Result<Position, String> {
     }
     let (most, empty) = (round.most(), round.empty());
     let is_new = most.term == 0 && most.entries() <= 1;
-    if !is_new && empty.len() * 2 > voters.len() {
+    let accepts_loss = voter.network.admission.accepts_loss.load(Relaxed);
+    if !is_new && !accepts_loss && empty.len() * 2 > voters.len() {
         return Err(format!(
             "voters {empty:?} are empty and a majority, so metadata and records may be lost; \
              start them on their folders. To accept that loss, restart only one of them without \
@@ -146,19 +148,19 @@ fn most_promised(voter: &Voter, round: &Survey) -> Result<Position, String> {
 /// Writes complete in order, so this member's own mark is then durable too, and may be reported.
 pub async fn keep_marks(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, period) = (&voter.network.admission, voter.network.election_timeout * 2);
-    let mut stored = None;
+    let mut stored = Vec::new();
     loop {
         sleep(period).await;
         let committed = voter.progress(voter.id).committed;
         let Some(mark) = admission.mark().filter(|_| voter.is_in_touch()) else { continue };
         // Report only committed entries, because the others may still be truncated.
         let mark = Mark { entries: mark.entries.min(committed), ..mark };
+        admission.memory.set_own(mark);
         let (bytes, began) = (admission.memory.to_bytes(), Instant::now());
-        let now = Some((mark, bytes.clone()));
-        if now != stored && !voter.network.peers.all().is_empty() {
-            admission.log.writer.write(Write::Replace(IDS, bytes)).await?;
+        if bytes != stored && !voter.network.peers.all().is_empty() {
+            admission.log.writer.write(Write::Replace(IDS, bytes.clone())).await?;
             admission.memory.set_durable(mark);
-            stored = now;
+            stored = bytes;
             // Back off on a slow disk, so that log writes are not delayed.
             sleep(began.elapsed() * 50).await;
         }

@@ -24,12 +24,14 @@
 //! | `peers.rs` | the other members and their addresses |
 //! | `peer.rs` | the connections to one member |
 //! | `admission.rs` | keeps a member out of Raft until it has caught up |
+//! | `stored.rs` | reads the folder at startup, and sets damage aside |
 //! | `memory.rs` | folder ids, and what the members have reported |
 //! | `log.rs` | the vote and the entries |
 //! | `truce.rs` | the backoff between elections |
 //! | `machine.rs` | the state machine and its snapshot |
 //! | `writer.rs` | the task that writes to the folder |
-//! | `folder.rs` | files of checksummed records |
+//! | `folder.rs` | a member's files |
+//! | `record.rs` | checksummed records, torn tails and flipped bits |
 //! | `cluster.rs` | the cluster id |
 //! | `config.rs` | a member's settings |
 //! | `stream.rs` | a connection, with or without TLS |
@@ -66,10 +68,12 @@ mod peers;
 mod port;
 mod precedence;
 mod quorum;
+mod record;
 mod run;
 mod runtime;
 mod scope;
 mod sessions;
+mod stored;
 mod stream;
 mod survey;
 mod truce;

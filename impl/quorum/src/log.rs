@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
@@ -15,7 +16,7 @@ use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
 use crate::lock::lock;
 use crate::machine::Image;
 use crate::messages::EntryId;
-use crate::runtime::Instant;
+use crate::runtime::{Instant, sleep};
 use crate::truce::Truce;
 use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::writer::{Write, Writer};
@@ -41,29 +42,36 @@ pub struct Log {
 }
 
 impl Log {
-    /// Reads the log, or creates it.
+    /// Creates the log of a member that must catch up.
+    pub fn create(folder: &Folder, id: u64, voters: BTreeSet<u64>) -> io::Result<Self> {
+        if voters.iter().any(|&other| other != id) {
+            folder.replace(CATCHING_UP, &[])?;
+        }
+        // Every voter starts with the same entry 0, so no voter has to bootstrap the others.
+        let payload = EntryPayload::Membership(types::membership(voters.clone()));
+        let entries = [Entry { log_id: types::log_id(0, 0), payload }].into();
+        let log = Self { id, voters, entries, ..Self::default() };
+        folder.replace(LOG, &log.whole())?;
+        Ok(log)
+    }
+
+    /// Reads the log. Returns `None` if it must be created.
     pub fn recover(
         folder: &Folder,
         id: u64,
         voters: &BTreeSet<u64>,
         image: Option<&Image>,
-    ) -> io::Result<Self> {
+        notes: &mut Vec<String>,
+    ) -> io::Result<Option<Self>> {
         let (mut log, snapshot) = (Self::default(), image.map(|image| image.last));
-        let exists = folder.recover(LOG, |body| log.replay(Reader(body)))?;
+        let exists = folder.recover(LOG, notes, |body| log.replay(Reader(body)))?;
         // The operator may still correct the initial voters if this member has never voted.
         let is_corrected = log.id == id && log.voters != *voters && log.vote.is_none();
-        if !exists || is_corrected {
-            log = Self { id, voters: voters.clone(), ..Self::default() };
-            if snapshot.is_some() {
-                return Err(folder.unusable(LOG, "missing"));
-            }
-            if voters.iter().any(|&it| it != id) {
-                folder.replace(CATCHING_UP, &[])?;
-            }
-            // Every voter starts with the same entry 0, so no voter has to bootstrap the others.
-            let payload = EntryPayload::Membership(types::membership(voters.clone()));
-            log.entries.push_back(Entry { log_id: types::log_id(0, 0), payload });
-            folder.replace(LOG, &log.whole())?;
+        if snapshot.is_none() && (!exists || is_corrected) {
+            return Ok(None);
+        }
+        if log.purged > snapshot {
+            return Err(folder.damage(SNAPSHOT, "missing, or older than the start of the log"));
         }
         let is_change =
             |it: &Entry| it.log_id.index > 0 && matches!(it.payload, EntryPayload::Membership(_));
@@ -78,10 +86,12 @@ impl Log {
                 log.voters,
             )));
         }
-        if log.purged > snapshot {
-            return Err(folder.unusable(SNAPSHOT, "missing, or older than the start of the log"));
-        }
-        Ok(log)
+        Ok(Some(log))
+    }
+
+    pub fn position(&self) -> Position {
+        let term = self.vote.map_or(0, |vote| vote.leader_id.term);
+        Position { term, last: self.last().map(Into::into) }
     }
 
     fn replay(&mut self, mut changes: Reader) -> io::Result<()> {
@@ -195,9 +205,16 @@ impl LogStore {
     /// Returns the current term and last entry. They are sure to be durable only once a later write
     /// has completed.
     pub fn position(&self) -> Position {
-        let log = lock(&self.log);
-        let term = log.vote.map_or(0, |vote| vote.leader_id.term);
-        Position { term, last: log.last().map(Into::into) }
+        lock(&self.log).position()
+    }
+
+    /// Waits until the file shows that the log has reached `last`. After a snapshot is installed,
+    /// that is what reveals a loss of the snapshot's file.
+    pub async fn reach(&self, last: Option<EntryId>) -> io::Result<()> {
+        while self.position().last < last {
+            sleep(Duration::from_millis(1)).await;
+        }
+        self.writer.write(Write::Append(Vec::new())).await
     }
 
     /// Returns the approximate size of the retained entries in bytes.

@@ -45,7 +45,7 @@ pub struct Image {
 impl Image {
     pub fn recover(folder: &Folder) -> io::Result<Option<Self>> {
         let mut image = None;
-        folder.recover(SNAPSHOT, |body| {
+        folder.recover(SNAPSHOT, &mut Vec::new(), |body| {
             let mut body = Reader(body);
             let (last, state) = (body.log_id()?, body.bytes()?.into());
             let members: Option<LoggedRoster> =

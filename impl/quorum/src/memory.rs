@@ -11,9 +11,9 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
 use crate::lock::lock;
-use crate::messages::Mark;
+use crate::log::Position;
+use crate::messages::{Doubt, Mark};
 use crate::scope;
 
 /// The maximum number of folder ids that are remembered for each member.
@@ -26,39 +26,54 @@ struct State {
     folder: u128,
     origin: u128,
     others: BTreeMap<u64, Vec<Mark>>,
+    /// A second copy of the file `catching-up`, so that losing that file admits nobody.
+    doubt: Option<Doubt>,
+    /// This member's own latest mark, which reveals a log that has lost its end.
+    own: Option<Mark>,
     /// The durable progress that is reported to the other members.
     #[serde(skip)]
     durable: Option<Mark>,
 }
 
 impl Memory {
-    pub fn recover(folder: &Folder) -> io::Result<Self> {
-        let mut state = State::default();
-        let exists = folder.recover(IDS, |body| {
-            state = serde_json::from_slice(body)?;
-            Ok(())
-        })?;
-        let origin = folder.origin()?;
-        let is_copy = exists && origin != state.origin;
-        if is_copy && !folder.has(CATCHING_UP)? {
-            folder.replace(CATCHING_UP, RESTORED)?;
-        }
-        let memory = Self(Mutex::new(State { origin, ..state }));
-        if is_copy || !exists {
-            memory.renew()?;
-            folder.replace(IDS, &memory.to_bytes())?;
-        }
-        Ok(memory)
+    /// Decodes the file `folder-ids`, or starts without one.
+    pub fn read(stored: Option<&[u8]>) -> io::Result<Self> {
+        let state = stored.map(serde_json::from_slice).transpose()?;
+        Ok(Self(Mutex::new(state.unwrap_or_default())))
     }
 
-    /// Gives the folder a new random id.
-    pub fn renew(&self) -> io::Result<()> {
+    /// Whether the folder has its recorded creation time, and has not gone back.
+    pub fn fits(&self, origin: u128, position: Position) -> bool {
+        let state = lock(&self.0);
+        let now = Mark { folder: state.folder, term: position.term, entries: position.entries() };
+        state.origin == origin && !now.is_outdated(state.own.as_slice())
+    }
+
+    pub fn set_origin(&self, origin: u128) {
+        lock(&self.0).origin = origin;
+    }
+
+    /// Gives the folder a new random id, and records why the member must catch up.
+    pub fn renew(&self, doubt: Option<Doubt>) -> io::Result<()> {
         let mut id = [0; 16];
         scope::current(|scope| scope.host.random(&mut id))?;
         let mut state = lock(&self.0);
         // With the top bit clear, the id never starts with a dash in Kafka's base64 form.
-        (state.folder, state.durable) = (u128::from_be_bytes(id) >> 1, None);
+        state.folder = u128::from_be_bytes(id) >> 1;
+        (state.doubt, state.own, state.durable) = (doubt, None, None);
         Ok(())
+    }
+
+    pub fn doubt(&self) -> Option<Doubt> {
+        lock(&self.0).doubt
+    }
+
+    pub fn end_doubt(&self) {
+        lock(&self.0).doubt = None;
+    }
+
+    pub fn set_own(&self, mark: Mark) {
+        lock(&self.0).own = Some(mark);
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {

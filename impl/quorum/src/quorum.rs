@@ -162,6 +162,11 @@ impl Quorum {
         Some(lock(&voter.rejection).iter().fold(awaited, |line, why| format!("{line}; {why}")))
     }
 
+    /// Returns one line for each file that was damaged at startup, with what was done about it.
+    pub fn damage(&self) -> Vec<String> {
+        self.running().map(|voter| voter.notes.clone()).unwrap_or_default()
+    }
+
     /// Returns the leader, as far as this voter knows.
     pub fn leader(&self) -> Option<u64> {
         self.running()?.leader()

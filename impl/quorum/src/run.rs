@@ -1,8 +1,7 @@
 //! A voter's lifecycle: recovery, background tasks and fatal errors.
 
-use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog_host::Task;
@@ -12,19 +11,17 @@ use openraft::errors::Fatal;
 use tokio::sync::oneshot;
 
 use crate::admission::Admission;
-use crate::cluster::ClusterId;
 use crate::config::Config;
 use crate::encoding::invalid;
-use crate::folder::{CLUSTER, Folder, SNAPSHOT};
-use crate::log::{Log, LogStore};
-use crate::machine::{Image, Machine, Raft, StateMachine};
-use crate::memory::Memory;
-use crate::messages::Doubt;
+use crate::folder::SNAPSHOT;
+use crate::log::LogStore;
+use crate::machine::{Machine, Raft, StateMachine};
 use crate::network::Network;
 use crate::peer::Caller;
 use crate::peers::Peers;
 use crate::runtime::{sleep, spawn};
 use crate::scope::{self, Lost, Owner};
+use crate::stored::{self, Stored};
 use crate::truce::Truce;
 use crate::types::Types;
 use crate::voter::Voter;
@@ -37,15 +34,6 @@ const SNAPSHOT_ENTRIES: u64 = 2000;
 const KEPT_ENTRIES: u64 = 200;
 /// A log above this size is replaced by a snapshot, even if it has few entries.
 const LOG_BYTES: usize = 32 << 20;
-
-/// The state that is read from a voter's folder.
-struct Recovered {
-    log: Log,
-    image: Option<Image>,
-    cluster: ClusterId,
-    doubt: Option<Doubt>,
-    memory: Memory,
-}
 
 /// Recovers the folder and starts the voter's tasks. They run until the voter is stopped or fails.
 ///
@@ -63,17 +51,18 @@ async fn recover_and_start(
     machine: Box<dyn StateMachine>,
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
-    let (Recovered { log, image, cluster, doubt, memory }, writer) =
+    let (Stored { log, image, cluster, memory, accepts_loss, notes }, writer) =
         open(config.clone(), failure.clone()).await?;
     let (first_voters, path) = (log.voters.clone(), config.folder.join(SNAPSHOT));
     let machine =
         Machine::new(machine, image, first_voters.clone(), writer.clone(), failure.clone())
             .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
     let log = LogStore::new(log, writer, Truce::new(config.election_timeout));
-    let admission = Arc::new(Admission::new(doubt, log, memory));
+    let admission = Arc::new(Admission::new(log, memory, accepts_loss));
     let is_dynamic = (!first_voters.contains(&config.id)).into();
     let voter =
-        start(Caller { config, cluster, admission, first_voters, is_dynamic }, machine).await?;
+        start(Caller { config, cluster, admission, first_voters, is_dynamic }, machine, notes)
+            .await?;
     let (watched, owner) = (voter.clone(), Owner(scope::current(Arc::clone)));
     spawn(async move {
         drop(failure.set(fatal(&watched).await));
@@ -83,10 +72,10 @@ async fn recover_and_start(
 }
 
 /// Starts the task that recovers the folder and then performs all writes to it.
-async fn open(config: Config, failure: Failure) -> io::Result<(Recovered, Writer)> {
+async fn open(config: Config, failure: Failure) -> io::Result<(Stored, Writer)> {
     let (sender, opened) = oneshot::channel();
     scope::current(Arc::clone).spawn_blocking(async move {
-        let recovered = recover(&config);
+        let recovered = stored::open(&config);
         writer::settle().await;
         match recovered {
             Ok((folder, recovered)) => {
@@ -100,35 +89,7 @@ async fn open(config: Config, failure: Failure) -> io::Result<(Recovered, Writer
     opened.await.map_err(|_| io::Error::other(Lost))?
 }
 
-fn recover(config: &Config) -> io::Result<(Folder, Recovered)> {
-    let ids: BTreeSet<u64> = config.voters.keys().copied().collect();
-    let folder = Folder::open(scope::current(|scope| scope.host.files()), &config.folder)?;
-    let cluster = recover_cluster(&folder, config.cluster.clone())?;
-    let image = Image::recover(&folder)?;
-    let log = Log::recover(&folder, config.id, &ids, image.as_ref())?;
-    let (memory, doubt) = (Memory::recover(&folder)?, Doubt::recover(&folder)?);
-    Ok((folder, Recovered { log, image, cluster, doubt, memory }))
-}
-
-fn recover_cluster(folder: &Folder, expected: Option<String>) -> io::Result<ClusterId> {
-    let mut stored = None;
-    folder.recover(CLUSTER, |body| {
-        stored = Some(String::from_utf8_lossy(body).into_owned());
-        Ok(())
-    })?;
-    if let Some((stored, expected)) =
-        stored.as_ref().zip(expected.as_ref()).filter(|it| it.0 != it.1)
-    {
-        return Err(invalid(format!(
-            "{}: it belongs to cluster {stored:?}, and log.dirs belong to cluster {expected:?}; \
-             name the folders of one broker",
-            folder.path().display()
-        )));
-    }
-    Ok(ClusterId(Arc::new(stored.or(expected).map(OnceLock::from).unwrap_or_default())))
-}
-
-async fn start(caller: Caller, machine: Machine) -> io::Result<Arc<Voter>> {
+async fn start(caller: Caller, machine: Machine, notes: Vec<String>) -> io::Result<Arc<Voter>> {
     let (config, admission) = (caller.config.clone(), caller.admission.clone());
     let (cluster, log) = (caller.cluster.clone(), admission.log.clone());
     let Config { id, ref listen, election_timeout, .. } = config;
@@ -161,6 +122,7 @@ async fn start(caller: Caller, machine: Machine) -> io::Result<Arc<Voter>> {
         sessions: Mutex::default(),
         has_followed: false.into(),
         rejection: Mutex::default(),
+        notes,
     });
     spawn(members::follow(voter.clone()));
     spawn(joining::join(voter.clone()));

@@ -36,6 +36,8 @@ pub struct Voter {
     pub has_followed: AtomicBool,
     /// The leader's reason for rejecting this member's request to join.
     pub rejection: Mutex<Option<String>>,
+    /// The damage that was found in the folder at startup.
+    pub notes: Vec<String>,
 }
 
 pub fn unknown(error: impl Display) -> Failed {

@@ -23,6 +23,9 @@ pub async fn join_cluster(
     own: Option<Identity>,
     is_kafkas: bool,
 ) -> Result<Identity, ServerError> {
+    for note in shared.quorum.damage() {
+        shared.warn("quorum-damage", json!({}), &note);
+    }
     await_admission(shared).await?;
     start_leaders_duties(shared)?;
     let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());

@@ -112,13 +112,16 @@ fn await_mark(cluster: &Cluster, [id, of]: [u64; 2], folders: usize, index: u64)
 fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
     let mut cluster = with_a_command(3);
     let [whole, restored, stale] = cluster.roles();
-    let earlier = fs::read(cluster.file(restored, "log")).unwrap();
+    let files = ["log", "folder-ids"].map(|name| cluster.file(restored, name));
+    let earlier = files.map(|path| (fs::read(&path).unwrap(), path));
     let index = cluster.voter(whole).propose("b".into(), LONG).unwrap().index;
     await_mark(&cluster, [stale, restored], 1, index);
     cluster.kill(stale);
     cluster.propose(whole, "c");
     cluster.running.clear();
-    fs::write(cluster.file(restored, "log"), earlier).unwrap();
+    for (bytes, path) in earlier {
+        fs::write(path, bytes).unwrap();
+    }
     cluster.start(restored);
     cluster.start(stale);
     assert_waits(&cluster, restored, "restored folder; waiting for a majority is not enough");

@@ -3,6 +3,7 @@
 mod admission;
 mod agreement;
 mod cluster;
+mod damage;
 mod members;
 mod port;
 mod released;

@@ -45,6 +45,30 @@ fn a_torn_tail_is_cut() {
 }
 
 #[test]
+fn a_flipped_bit_in_the_last_record_is_repaired() {
+    let (mut cluster, log, [_, b]) = stopped();
+    for byte in b..log.len() {
+        let mut damaged = log.clone();
+        damaged[byte] ^= 1 << (byte % 8);
+        fs::write(cluster.file(1, "log"), damaged).unwrap();
+        cluster.start(1);
+        assert!(cluster.voter(1).quorum.damage()[0].ends_with(&format!("bit at byte {byte}")));
+        cluster.propose(1, "c");
+        assert_eq!(cluster.commands(1), ["a", "b", "c"]);
+        cluster.kill(1);
+        assert!(fs::read(cluster.file(1, "log")).unwrap().starts_with(&log));
+    }
+}
+
+#[test]
+fn a_later_format_is_refused_and_kept() {
+    let mut cluster = Cluster::started(3, NEVER);
+    cluster.kill(1);
+    fs::write(cluster.file(1, "log"), "klog-quorum 2\n").unwrap();
+    assert!(refusal(&cluster.configs[&1]).contains("its format is not version 1"));
+}
+
+#[test]
 fn damage_to_any_byte_before_the_last_record_is_refused() {
     let (cluster, log, [a, b]) = stopped();
     let path = cluster.file(1, "log");
@@ -54,9 +78,8 @@ fn damage_to_any_byte_before_the_last_record_is_refused() {
         fs::write(&path, &damaged).unwrap();
         let why = refusal(&cluster.configs[&1]);
         let expected = match byte {
-            12 | 13 => "its format is not version 1".into(),
             _ if byte < a => "damaged at byte ".into(),
-            _ => format!("damaged at byte {a} (wrong checksum); move this file's folder away"),
+            _ => format!("damaged at byte {a} (wrong checksum), and this is the only voter; "),
         };
         assert!(why.starts_with(&format!("{}: {expected}", path.display())), "{byte}: {why}");
         assert_eq!(fs::read(&path).unwrap(), damaged);

@@ -1,0 +1,155 @@
+//! Reads a member's folder at startup, and decides how far it can be believed.
+//!
+//! | file | if it is damaged or missing |
+//! |---|---|
+//! | `log`, `snapshot` | both are set aside, and the member starts as an empty one |
+//! | `folder-ids`, `origin` | the folder counts as restored from a copy |
+//! | `catching-up` | `folder-ids` says the same |
+//! | `cluster` | the committed commands name the cluster again |
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use crate::cluster::ClusterId;
+use crate::config::Config;
+use crate::encoding::invalid;
+use crate::folder::{
+    CATCHING_UP, CLUSTER, Folder, IDS, LOG, ORIGIN, RESTORED, SNAPSHOT, is_damage,
+};
+use crate::log::Log;
+use crate::machine::Image;
+use crate::memory::Memory;
+use crate::messages::Doubt;
+use crate::scope;
+
+/// The state that is read from a member's folder.
+pub struct Stored {
+    pub log: Log,
+    pub image: Option<Image>,
+    pub cluster: ClusterId,
+    pub memory: Memory,
+    /// Whether the operator has removed `catching-up`, to accept the loss of most voters.
+    pub accepts_loss: bool,
+    /// One line for each damaged file, with what was done about it.
+    pub notes: Vec<String>,
+}
+
+pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
+    let folder = Folder::open(scope::current(|scope| scope.host.files()), &config.folder)?;
+    let mut notes = Vec::new();
+    let cluster = read_cluster(&folder, config.cluster.clone(), &mut notes)?;
+    let (log, image) = match read_raft(&folder, config, &mut notes) {
+        Err(damage) if is_damage(&damage) => {
+            notes.push(set_aside(&folder, config, &damage)?);
+            (None, None)
+        }
+        read => read?,
+    };
+    let log = log.map_or_else(|| Log::create(&folder, config.id, voters(config)), Ok)?;
+    let memory = read_memory(&folder, &log, image.as_ref(), &mut notes)?;
+    let accepts_loss = memory.doubt().is_some() && !folder.has(CATCHING_UP)?;
+    Ok((folder, Stored { log, image, cluster, memory, accepts_loss, notes }))
+}
+
+fn voters(config: &Config) -> BTreeSet<u64> {
+    config.voters.keys().copied().collect()
+}
+
+/// Reads a file that holds no vote and no entry. Damage is noted, and yields `None`.
+fn read_small(folder: &Folder, name: &str, notes: &mut Vec<String>) -> io::Result<Option<Vec<u8>>> {
+    match folder.read(name) {
+        Err(damage) if is_damage(&damage) => {
+            notes.push(format!("{damage}; it will be written anew"));
+            Ok(None)
+        }
+        read => read,
+    }
+}
+
+fn read_cluster(
+    folder: &Folder,
+    expected: Option<String>,
+    notes: &mut Vec<String>,
+) -> io::Result<ClusterId> {
+    let stored = read_small(folder, CLUSTER, notes)?;
+    let stored = stored.map(|body| String::from_utf8_lossy(&body).into_owned());
+    if let (Some(stored), Some(expected)) = (&stored, &expected)
+        && stored != expected
+    {
+        return Err(invalid(format!(
+            "{}: it belongs to cluster {stored:?}, and log.dirs belong to cluster {expected:?}; \
+             name the folders of one broker",
+            folder.path().display()
+        )));
+    }
+    Ok(ClusterId(Arc::new(stored.or(expected).map(OnceLock::from).unwrap_or_default())))
+}
+
+/// Reads the log and the snapshot. A new folder has neither.
+fn read_raft(
+    folder: &Folder,
+    config: &Config,
+    notes: &mut Vec<String>,
+) -> io::Result<(Option<Log>, Option<Image>)> {
+    let image = Image::recover(folder)?;
+    // These files are created after the log.
+    let is_used = image.is_some() || folder.has(ORIGIN)? || folder.has(IDS)?;
+    if is_used && !folder.has(LOG)? {
+        return Err(folder.damage(LOG, "missing"));
+    }
+    let log = Log::recover(folder, config.id, &voters(config), image.as_ref(), notes)?;
+    Ok((log, image))
+}
+
+/// Renames the log and the snapshot, and returns the note about that. The only voter refuses
+/// instead, because no other voter has a copy.
+fn set_aside(folder: &Folder, config: &Config, damage: &io::Error) -> io::Result<String> {
+    if config.voters.keys().eq([&config.id]) {
+        return Err(invalid(format!(
+            "{damage}, and this is the only voter; restore this file's folder from a backup. If \
+             observers run, move it away instead, start this broker, and run `klog quorum recover`"
+        )));
+    }
+    folder.replace(CATCHING_UP, &[])?;
+    folder.set_aside(SNAPSHOT)?;
+    folder.set_aside(LOG)?;
+    Ok(format!(
+        "{damage}; the metadata is set aside as *.damaged, and will be copied from the other voters"
+    ))
+}
+
+/// Reads the folder's id, and finds out whether the member must catch up.
+fn read_memory(
+    folder: &Folder,
+    log: &Log,
+    image: Option<&Image>,
+    notes: &mut Vec<String>,
+) -> io::Result<Memory> {
+    let had_origin = folder.has(ORIGIN)?;
+    let origin = folder.origin()?;
+    let stored = read_small(folder, IDS, notes)?;
+    let memory = Memory::read(stored.as_deref())?;
+    let mut position = log.position();
+    position.last = position.last.max(image.map(|image| image.last.into()));
+    let is_copy = match stored {
+        Some(_) => !memory.fits(origin, position),
+        // The first release had neither file.
+        None => had_origin || folder.has(IDS)?,
+    };
+    let marker = read_small(folder, CATCHING_UP, notes)?;
+    let marked = marker.map(|body| if body == RESTORED { Doubt::Restored } else { Doubt::Empty });
+    let is_marked = folder.has(CATCHING_UP)?;
+    let doubt = marked.or(memory.doubt()).or(is_marked.then_some(Doubt::Empty));
+    if doubt.is_none() && is_copy {
+        folder.replace(CATCHING_UP, RESTORED)?;
+    }
+    let doubt = doubt.or(is_copy.then_some(Doubt::Restored));
+    // A new id at each such start ensures that an id never outlives the state that it stood for.
+    if doubt.is_some() || stored.is_none() {
+        memory.set_origin(origin);
+        memory.renew(doubt)?;
+        folder.replace(IDS, &memory.to_bytes())?;
+    }
+    Ok(memory)
+}

@@ -1,0 +1,141 @@
+//! One file of one of three voters is damaged or lost.
+
+use std::fs;
+use std::path::Path;
+
+use klog_host::os::block_on;
+
+use crate::cluster::{Cluster, LONG, NEVER, SHORT, until};
+use crate::sessions::DEFAULT;
+
+#[derive(Clone, Copy, Debug)]
+enum Harm {
+    Remove,
+    /// Flips a bit of the byte at this position.
+    Flip(usize),
+    /// Flips a bit of the last byte.
+    FlipLast,
+}
+
+impl Harm {
+    fn inflict(self, path: &Path) {
+        let mut bytes = fs::read(path).unwrap();
+        match self {
+            Self::Remove => return fs::remove_file(path).unwrap(),
+            Self::Flip(position) => bytes[position] ^= 2,
+            Self::FlipLast => *bytes.last_mut().unwrap() ^= 2,
+        }
+        fs::write(path, bytes).unwrap();
+    }
+}
+
+/// Commits a command on the leader and the victim alone, and stops all voters. The election timeout
+/// is too long for any marks to be stored, so the victim must notice damage by itself.
+fn stopped_after(command: &str) -> (Cluster, [u64; 3]) {
+    let mut cluster = Cluster::started(3, NEVER);
+    let roles @ [whole, victim, stale] = cluster.roles();
+    block_on(cluster.voter(victim).quorum.name_cluster("ours"));
+    cluster.kill(stale);
+    cluster.propose(whole, command);
+    if command.len() > 30 << 20 {
+        let log = cluster.file(victim, "log");
+        let is_purged = || fs::metadata(&log).unwrap().len() < 1000;
+        until("the purge", || is_purged().then_some(()));
+    }
+    cluster.running.clear();
+    (cluster, roles)
+}
+
+/// Lets the victim and the stale voter try to go on alone, and checks that the command "a"
+/// survives. Returns whether the victim has waited for the third voter.
+fn survives(cluster: &mut Cluster, [whole, victim, stale]: [u64; 3]) -> bool {
+    cluster.start(victim);
+    cluster.start(stale);
+    let waits = cluster.voter(victim).quorum.awaited().is_some();
+    if waits {
+        assert!(cluster.voter(stale).heartbeat(SHORT).is_err());
+        cluster.start(whole);
+    }
+    cluster.propose(stale, "b");
+    cluster.assert_all_have(&["a", "b"]);
+    cluster.await_admissions();
+    waits
+}
+
+#[test]
+fn no_single_file_loses_a_committed_command() {
+    let cases = [
+        ("log", Harm::FlipLast, false),
+        ("log", Harm::Flip(12), true),
+        ("log", Harm::Flip(40), true),
+        ("log", Harm::Remove, true),
+        ("folder-ids", Harm::FlipLast, true),
+        ("folder-ids", Harm::Remove, true),
+        ("origin", Harm::Remove, true),
+        ("cluster", Harm::FlipLast, false),
+        ("cluster", Harm::Remove, false),
+        ("lock", Harm::Remove, false),
+    ];
+    for (name, harm, waits) in cases {
+        let (mut cluster, roles) = stopped_after("a");
+        harm.inflict(&cluster.file(roles[1], name));
+        assert_eq!(survives(&mut cluster, roles), waits, "{name}: {harm:?}");
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_a_long_last_record_sets_the_log_aside() {
+    let (mut cluster, roles) = stopped_after(&format!("a\n{}", "x".repeat(5000)));
+    let log = cluster.file(roles[1], "log");
+    Harm::FlipLast.inflict(&log);
+    let damaged = fs::read(&log).unwrap();
+    assert!(survives(&mut cluster, roles));
+    assert_eq!(fs::read(cluster.file(roles[1], "log.damaged")).unwrap(), damaged);
+    assert!(cluster.voter(roles[1]).quorum.damage()[0].contains("is set aside"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_or_missing_snapshot_is_replaced() {
+    for harm in [Harm::Remove, Harm::FlipLast] {
+        let (mut cluster, roles) = stopped_after(&format!("a\n{}", "x".repeat((32 << 20) - 2)));
+        harm.inflict(&cluster.file(roles[1], "snapshot"));
+        assert!(survives(&mut cluster, roles));
+    }
+}
+
+#[test]
+fn an_empty_voter_stays_empty_without_its_marker() {
+    for harm in [Harm::Remove, Harm::FlipLast] {
+        let (mut cluster, roles @ [_, victim, _]) = stopped_after("a");
+        fs::remove_dir_all(&cluster.configs[&victim].folder).unwrap();
+        cluster.start(victim);
+        cluster.kill(victim);
+        harm.inflict(&cluster.file(victim, "catching-up"));
+        assert!(survives(&mut cluster, roles));
+    }
+}
+
+#[test]
+fn a_torn_tail_needs_no_third_voter() {
+    let (mut cluster, roles) = stopped_after("a");
+    let log = cluster.file(roles[1], "log");
+    fs::write(&log, [fs::read(&log).unwrap(), vec![0; 100]].concat()).unwrap();
+    assert!(!survives(&mut cluster, roles));
+}
+
+#[test]
+fn a_log_that_has_lost_its_end_is_noticed_without_another_voter() {
+    let mut cluster = Cluster::started(3, DEFAULT);
+    let earlier = fs::read(cluster.file(1, "log")).unwrap();
+    let index = cluster.voter(1).propose("a".into(), LONG).unwrap().index;
+    until("its own mark", || {
+        let file = fs::read(cluster.file(1, "folder-ids")).unwrap();
+        let stored: serde_json::Value = serde_json::from_slice(&file[30..]).unwrap();
+        (stored["own"]["entries"].as_u64()? > index).then_some(())
+    });
+    cluster.running.clear();
+    fs::write(cluster.file(1, "log"), earlier).unwrap();
+    cluster.start(1);
+    assert!(cluster.voter(1).quorum.awaited().unwrap().contains("restored"));
+}

@@ -1,0 +1,344 @@
+//! A model of Raft in which voters lose their disks, written from the rule in docs/quorum.md.
+//!
+//! Each leader appends one entry, so a log is a set of terms. A request and its response are one
+//! step, but the sender keeps counting a response that the receiver has forgotten. A leader's entry
+//! can arrive at any later time, even after that leader has lost its disk.
+
+use std::array;
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+
+const SAFE: [&str; 2] = ["one leader per term", "a leader has every committed entry"];
+const LIVE: &str = "every disk is replaced, and the last term commits";
+
+/// What a voter does after it has lost its disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rule {
+    /// It asks every other voter, until two rounds in a row show the same folders.
+    TwoRounds,
+    /// It asks every other voter once.
+    OneRound,
+    /// It takes part at once.
+    Nothing,
+}
+
+/// Bit `t` is the entry of term `t`. The greater number is the more up-to-date log.
+type Log = u8;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Position {
+    term: u8,
+    log: Log,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Role {
+    Follower,
+    Candidate,
+    Leader,
+    /// An empty voter in a round. It has the highest values and the number of empty voters so far.
+    Asking {
+        is_first_round: bool,
+        has_seen_change: bool,
+        most: Position,
+        empty: u8,
+    },
+    /// An empty voter that acts as if it had voted in this term and acknowledged this log.
+    Behind(Position),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Voter {
+    role: Role,
+    at: Position,
+}
+
+/// What one voter knows about another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Knowledge {
+    /// The other has granted its vote, acknowledged the entry, or responded in this round.
+    has_responded: bool,
+    /// The folder id in its last response is still its folder's id.
+    has_same_folder: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct State<const N: usize> {
+    voters: [Voter; N],
+    knows: [[Knowledge; N]; N],
+    /// The log of each term's leader, or 0 if the term has none.
+    leaders: [Log; 8],
+    /// The terms whose leaders have committed their entries, and so their whole logs.
+    committed: Log,
+    has_two_leaders: bool,
+    wipes: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Action {
+    Stand(usize),
+    Vote { candidate: usize, voter: usize },
+    Win(usize),
+    Append { term: u8, voter: usize },
+    Wipe(usize),
+    Ask { empty: usize, other: usize },
+    Admit(usize),
+}
+
+struct Quorum<const N: usize> {
+    rule: Rule,
+    terms: u8,
+    wipes: u8,
+}
+
+fn asking(is_first_round: bool) -> Role {
+    Role::Asking { is_first_round, has_seen_change: false, most: Position::default(), empty: 1 }
+}
+
+impl Voter {
+    fn is_empty(self) -> bool {
+        matches!(self.role, Role::Asking { .. } | Role::Behind(_))
+    }
+
+    /// Returns the position that the voter must not contradict, or `None` while it does not know.
+    fn promised(self) -> Option<Position> {
+        match self.role {
+            Role::Asking { .. } => None,
+            Role::Behind(most) => Some(most.join(self.at)),
+            _ => Some(self.at),
+        }
+    }
+}
+
+impl Position {
+    fn join(self, other: Self) -> Self {
+        Self { term: self.term.max(other.term), log: self.log.max(other.log) }
+    }
+}
+
+impl<const N: usize> State<N> {
+    /// Counts a voter itself, and those that have responded to it.
+    fn responses(&self, voter: usize) -> usize {
+        1 + self.knows[voter].iter().filter(|other| other.has_responded).count()
+    }
+
+    fn take_role(&mut self, voter: usize, role: Role) {
+        self.voters[voter].role = role;
+        self.knows[voter] = [Knowledge::default(); N];
+    }
+
+    fn follow(&mut self, voter: usize, term: u8) {
+        self.voters[voter].at.term = term;
+        if !self.voters[voter].is_empty() {
+            self.take_role(voter, Role::Follower);
+        }
+    }
+
+    fn win(&mut self, voter: usize) {
+        self.take_role(voter, Role::Leader);
+        let Position { term, log } = &mut self.voters[voter].at;
+        *log |= 1 << *term;
+        self.has_two_leaders |= self.leaders[*term as usize] != 0;
+        self.leaders[*term as usize] = *log;
+    }
+
+    fn append(&mut self, term: u8, voter: usize) {
+        let at = Position { term, log: self.leaders[term as usize] };
+        self.follow(voter, term);
+        self.voters[voter].at = at;
+        let leader = self.voters.iter().position(|own| *own == Voter { role: Role::Leader, at });
+        let Some(leader) = leader else { return };
+        self.knows[leader][voter].has_responded = true;
+        if self.responses(leader) * 2 > N {
+            self.committed |= 1 << term;
+            // Its one entry is committed, so it has nothing left to count.
+            self.take_role(leader, Role::Follower);
+        }
+    }
+
+    fn wipe(&mut self, voter: usize, rule: Rule) {
+        self.wipes += 1;
+        self.voters[voter].at = Position::default();
+        self.take_role(voter, if rule == Rule::Nothing { Role::Follower } else { asking(true) });
+        self.knows.iter_mut().for_each(|known| known[voter].has_same_folder = false);
+    }
+
+    fn ask(&mut self, voter: usize, other: usize, rule: Rule) {
+        let (theirs, known) = (self.voters[other], &mut self.knows[voter][other]);
+        let Role::Asking { is_first_round, has_seen_change, most, empty } =
+            &mut self.voters[voter].role
+        else {
+            unreachable!("only an empty voter asks");
+        };
+        *has_seen_change |= !*is_first_round && !known.has_same_folder;
+        let counts = rule == Rule::OneRound || !(*is_first_round || *has_seen_change);
+        *known = Knowledge { has_responded: true, has_same_folder: true };
+        (*most, *empty) = if counts {
+            (most.join(theirs.at), *empty + u8::from(theirs.is_empty()))
+        } else {
+            (Position::default(), 1)
+        };
+        let (most, is_minority_empty) = (*most, usize::from(*empty) * 2 <= N);
+        if self.responses(voter) < N {
+            return;
+        }
+        if counts && is_minority_empty {
+            return self.take_role(voter, Role::Behind(most));
+        }
+        self.voters[voter].role = asking(false);
+        self.knows[voter].iter_mut().for_each(|known| known.has_responded = false);
+    }
+
+    /// Sorts the voters. They are interchangeable, so this merges states that differ only in ids.
+    fn sorted(self) -> Self {
+        let mut order: [usize; N] = array::from_fn(|id| id);
+        for _ in 0..2 {
+            let before = order;
+            order.sort_by_key(|&id| (self.voters[id], before.map(|other| self.knows[other][id])));
+        }
+        let voters = order.map(|id| self.voters[id]);
+        let knows = order.map(|id| order.map(|other| self.knows[id][other]));
+        Self { voters, knows, ..self }
+    }
+
+    fn leaders_have_the_committed(&self) -> bool {
+        let mut leaders = self.leaders.iter().enumerate().filter(|(_, log)| **log != 0);
+        leaders.all(|(term, log)| self.committed & ((1 << term) - 1) & !log == 0)
+    }
+}
+
+impl<const N: usize> Model for Quorum<N> {
+    type State = State<N>;
+    type Action = Action;
+
+    /// Term 1 has a leader, whose entry no other voter has yet.
+    fn init_states(&self) -> Vec<State<N>> {
+        let mut state = State {
+            voters: [Voter { role: Role::Follower, at: Position { term: 1, log: 0 } }; N],
+            knows: [[Knowledge::default(); N]; N],
+            leaders: [0; 8],
+            committed: 0,
+            has_two_leaders: false,
+            wipes: 0,
+        };
+        state.win(0);
+        vec![state.sorted()]
+    }
+
+    fn actions(&self, state: &State<N>, actions: &mut Vec<Action>) {
+        for (id, voter) in state.voters.iter().enumerate() {
+            let unasked =
+                (0..N).filter(|&other| other != id && !state.knows[id][other].has_responded);
+            match voter.role {
+                Role::Candidate if state.responses(id) * 2 > N => actions.push(Action::Win(id)),
+                Role::Candidate => {
+                    let grants = |other: &usize| {
+                        let promised = state.voters[*other].promised();
+                        promised
+                            .is_some_and(|own| voter.at.term > own.term && voter.at.log >= own.log)
+                    };
+                    let vote = |other| Action::Vote { candidate: id, voter: other };
+                    actions.extend(unasked.filter(grants).map(vote));
+                }
+                Role::Asking { .. } => {
+                    actions.extend(unasked.map(|other| Action::Ask { empty: id, other }));
+                }
+                Role::Behind(most) if voter.at.log >= most.log => actions.push(Action::Admit(id)),
+                Role::Behind(_) | Role::Follower | Role::Leader => {}
+            }
+            if !voter.is_empty() && voter.at.term < self.terms {
+                actions.push(Action::Stand(id));
+            }
+            if state.wipes < self.wipes {
+                actions.push(Action::Wipe(id));
+            }
+            let Some(promised) = voter.promised() else { continue };
+            let terms = (promised.term..=self.terms).filter(|&term| {
+                let log = state.leaders[term as usize];
+                log != 0 && log != voter.at.log
+            });
+            actions.extend(terms.map(|term| Action::Append { term, voter: id }));
+        }
+    }
+
+    fn next_state(&self, before: &State<N>, action: Action) -> Option<State<N>> {
+        let mut state = before.clone();
+        match action {
+            Action::Stand(id) => {
+                state.voters[id].at.term += 1;
+                state.take_role(id, Role::Candidate);
+            }
+            Action::Vote { candidate, voter } => {
+                state.follow(voter, state.voters[candidate].at.term);
+                state.knows[candidate][voter].has_responded = true;
+            }
+            Action::Win(id) => state.win(id),
+            Action::Append { term, voter } => state.append(term, voter),
+            Action::Wipe(id) => state.wipe(id, self.rule),
+            Action::Ask { empty, other } => state.ask(empty, other, self.rule),
+            Action::Admit(id) => {
+                state.voters[id].at.term = state.voters[id].promised()?.term;
+                state.take_role(id, Role::Follower);
+            }
+        }
+        Some(state.sorted())
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::<Self>::always(SAFE[0], |_, state| !state.has_two_leaders),
+            Property::<Self>::always(SAFE[1], |_, state| state.leaders_have_the_committed()),
+            Property::<Self>::sometimes(LIVE, |model, state| {
+                state.wipes == model.wipes
+                    && state.committed >> model.terms != 0
+                    && !state.voters.iter().any(|voter| voter.is_empty())
+            }),
+        ]
+    }
+}
+
+/// Visits every state within the bounds, and returns their number.
+fn exhaust<const N: usize>(terms: u8, wipes: u8) -> usize {
+    let model = Quorum::<N> { rule: Rule::TwoRounds, terms, wipes };
+    let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    checker.assert_properties();
+    checker.unique_state_count()
+}
+
+/// Fails unless the rule violates the property within two terms.
+fn refute<const N: usize>(rule: Rule, wipes: u8, property: &'static str) {
+    let goal = HasDiscoveries::AnyOf([property].into());
+    let checker = Quorum::<N> { rule, terms: 2, wipes }.checker().finish_when(goal);
+    let steps = checker.spawn_bfs().join().assert_any_discovery(property).into_actions();
+    println!("{N} voters violate \"{property}\" in {} steps: {steps:?}", steps.len());
+}
+
+#[test]
+fn three_voters_survive_an_empty_voter() {
+    assert_eq!(exhaust::<3>(2, 1), 1532);
+}
+
+#[test]
+fn without_a_rule_one_empty_voter_breaks_both_properties() {
+    for property in SAFE {
+        refute::<3>(Rule::Nothing, 1, property);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn three_voters_survive_three_empty_voters_in_three_terms() {
+    assert_eq!(exhaust::<3>(3, 3), 453_715);
+}
+
+#[test]
+#[ignore = "slow"]
+fn five_voters_survive_two_empty_voters() {
+    assert_eq!(exhaust::<5>(2, 2), 3_827_785);
+}
+
+#[test]
+#[ignore = "slow"]
+fn with_one_round_five_voters_lose_a_committed_entry() {
+    refute::<5>(Rule::OneRound, 2, SAFE[1]);
+}

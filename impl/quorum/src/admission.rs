@@ -23,6 +23,8 @@ pub struct Admission {
     pub memory: Memory,
     /// Whether the operator has accepted the loss of most voters, until this member has caught up.
     pub accepts_loss: AtomicBool,
+    /// Whether this member has seen a sign that the quorum is not new.
+    pub has_history: AtomicBool,
     /// Notified when a running member turns out to be on a restored folder.
     pub doubted: Notify,
     /// The reason why this member must catch up, and its progress. `None` if it has caught up.
@@ -44,7 +46,14 @@ fn asking(doubt: Doubt) -> (Doubt, Stage) {
 impl Admission {
     pub fn new(log: LogStore, memory: Memory, accepts_loss: bool) -> Self {
         let state = Mutex::new(memory.doubt().map(asking));
-        Self { log, memory, accepts_loss: accepts_loss.into(), doubted: Notify::new(), state }
+        Self {
+            log,
+            memory,
+            accepts_loss: accepts_loss.into(),
+            has_history: false.into(),
+            doubted: Notify::new(),
+            state,
+        }
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
@@ -92,6 +101,14 @@ impl Admission {
         Ok(())
     }
 
+    /// Forgets what the other voters have reported, as a restart would. Fails if this member has
+    /// caught up.
+    pub fn halt(&self) -> Result<(), Failed> {
+        let doubt = self.memory.doubt().ok_or_else(|| Failed::Undone("it has caught up".into()))?;
+        *lock(&self.state) = Some(asking(doubt));
+        self.memory.renew(Some(doubt)).map_err(|error| Failed::Unknown(error.to_string()))
+    }
+
     pub fn wait_for(&self, what: String) {
         self.advance(Stage::Asking(what));
     }
@@ -136,7 +153,7 @@ impl Admission {
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
                 most.is_some_and(|most| vote.choice.term >= most.term)
             }
-            // The sender only wants this member's term and last entry; see `ask` in `joining.rs`.
+            // The sender only wants this member's term and last entry; see `ask` in `survey.rs`.
             Request::PreVote(candidacy) if candidacy.last.is_none() => true,
             Request::PreVote(candidacy) | Request::Vote(candidacy) => most.is_some_and(|most| {
                 candidacy.vote.choice.term > most.term && candidacy.last >= most.last
@@ -146,7 +163,11 @@ impl Admission {
             | Request::Heartbeat
             | Request::Ping
             | Request::Describe
-            | Request::Change(..) => true,
+            | Request::Change(..)
+            | Request::Recover { .. }
+            | Request::Halt
+            | Request::Fork(_)
+            | Request::Begin(..) => true,
         };
         is_safe.then_some(()).ok_or_else(|| Failed::Undone("it has not caught up".into()))
     }

@@ -11,7 +11,7 @@ use crate::encoding::{Reader, invalid};
 use crate::messages::{Answer, Appended, Request, Response};
 use crate::types::{Entry, LogId, Snapshot, SnapshotMeta};
 use crate::voter::{Voter, unknown};
-use crate::{election, members};
+use crate::{election, members, recovery};
 
 /// Responds to a request from a member, which may be this one.
 pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u8]) -> Answer {
@@ -68,6 +68,12 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
         Request::Propose => return voter.append(bytes).await,
         Request::Heartbeat => voter.hear(from).map(|()| Response::Done)?,
         Request::Ping => return Ok((Response::Done, voter.status().to_bytes())),
+        &Request::Recover { accepts_loss, is_forwarded } => {
+            Response::Recovered(recovery::recover(voter, accepts_loss, is_forwarded).await)
+        }
+        Request::Halt | Request::Fork(_) | Request::Begin(..) => {
+            return Box::pin(recovery::take_step(voter, request, bytes)).await;
+        }
         Request::Describe => Response::Described(members::describe(voter)?),
         Request::Change(id, change) => Box::pin(members::change(voter, *id, change)).await?,
     };

@@ -87,6 +87,11 @@ async fn stand(
     // a response can arrive in time.
     let mut pause = TURN * voter.voters().len() as u32;
     while is_due() && contact(voter).await? == last {
+        // The only voter needs no pre-vote, so nothing else would keep it from being elected.
+        if !voter.network.admission.is_complete() {
+            sleep(TURN).await;
+            continue;
+        }
         voter.raft.trigger().elect(true).await?;
         sleep(pause).await;
         pause = (pause * 2).min(voter.network.election_timeout);

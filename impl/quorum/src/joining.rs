@@ -11,35 +11,56 @@
 //! So the member asks until two rounds in a row show the same folders, and uses the second.
 //! `tests/empty_voter.rs` checks this rule.
 //!
-//! If no voter has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
-//! folders, a committed entry may have no copy left, and the voters wait for the operator.
+//! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
+//! folders, a committed entry may have no copy left, and the voters wait for `recovery.rs`.
 //!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 use std::{io, mem};
 
 use openraft::raft::VoteRequest;
 
-use crate::folder::{CATCHING_UP, IDS};
+use crate::folder::IDS;
 use crate::lock::lock;
 use crate::log::Position;
-use crate::messages::{Change, Mark, Request, Response};
+use crate::messages::{Change, Mark, NOBODY, Request, Response};
 use crate::peer::RETRY;
+use crate::recovery::{self, LOST_TERMS};
 use crate::runtime::{Instant, sleep, timeout};
 use crate::survey::{Survey, ask};
 use crate::types::Vote;
 use crate::voter::Voter;
 use crate::writer::Write;
 
-/// The candidate id in a vote whose only purpose is to raise the term.
-const NOBODY: u64 = u64::MAX;
+/// How long voters that are mostly empty or restored wait for calls before they go on. A running
+/// observer calls once in [`RETRY`], and may be the only one to know that the quorum is not new.
+const LISTENING: Duration = Duration::from_millis(250);
+
+/// Joins as an observer, and does so again if a new history has begun without this member.
+pub async fn stay_joined(voter: Arc<Voter>) {
+    let admission = &voter.network.admission;
+    let is_far_ahead = |id| {
+        let own = admission.log.position().term;
+        admission.memory.of(id).last().is_some_and(|mark| mark.term > own + LOST_TERMS / 2)
+    };
+    loop {
+        join(&voter).await;
+        loop {
+            sleep(voter.network.election_timeout * 4).await;
+            if voter.voters().into_iter().any(is_far_ahead) {
+                break;
+            }
+        }
+        voter.has_followed.store(false, Relaxed);
+    }
+}
 
 /// Asks to join as an observer until a leader makes contact.
-pub async fn join(voter: Arc<Voter>) {
+async fn join(voter: &Voter) {
     let (peers, period) = (&voter.network.peers, voter.network.election_timeout);
     let request = Request::Change(voter.id, Change::Observe(peers.caller.config.address.clone()));
     if voter.members().membership().get_node(&voter.id).is_some() {
@@ -70,39 +91,45 @@ pub async fn join(voter: Arc<Voter>) {
 pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, log) = (&voter.network.admission, &voter.network.admission.log);
     loop {
-        while admission.is_complete() {
+        voter.raft.runtime_config().elect(admission.is_complete());
+        if admission.is_complete() {
             admission.doubted.notified().await;
+            continue;
         }
-        let most = ask_all(&voter).await;
-        // In a new quorum no voter is behind, so the voters skip this loop. They then grant no
-        // pre-vote until `complete` returns. A majority has therefore durably recorded that it has
-        // caught up before the first vote is cast.
-        while log.position().term < most.term || log.position().last < most.last {
-            admission.bound(most);
-            if log.position().last >= most.last {
-                // Only the term is behind. Raise it without waiting for a leader, because this
-                // voter may be the only one that can be elected.
-                let vote = VoteRequest::new(
-                    Vote::new(most.term, NOBODY),
-                    log.position().last.map(Into::into),
-                );
-                drop(voter.raft.vote(vote).await);
-            }
-            sleep(RETRY).await;
+        let most = match admission.most() {
+            None => ask_all(&voter).await,
+            known => known,
+        };
+        let (Some(most), own) = (most, log.position()) else { continue };
+        // In a new quorum no voter is behind, so no voter gets a bound. They then grant no pre-vote
+        // until `complete` returns. A majority has therefore durably recorded that it has caught up
+        // before the first vote is cast.
+        if own.term >= most.term && own.last >= most.last {
+            admission.complete().await?;
+            continue;
         }
-        admission.complete().await?;
+        admission.bound(most);
+        if own.last >= most.last {
+            // Only the term is behind. Raise it without waiting for a leader, because this voter
+            // may be the only one that can be elected.
+            let vote = VoteRequest::new(Vote::new(most.term, NOBODY), own.last.map(Into::into));
+            drop(voter.raft.vote(vote).await);
+        }
+        sleep(RETRY).await;
     }
 }
 
 /// Asks the other voters for their terms and last entries, and returns the highest of each. No
-/// voter can be relying on a later vote or acknowledgement from this member.
-async fn ask_all(voter: &Voter) -> Position {
-    let admission = &voter.network.admission;
+/// voter can be relying on a later vote or acknowledgement from this member. Returns `None` if the
+/// member has joined as an observer meanwhile, or was given a new history.
+async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
+    let (admission, began) = (&voter.network.admission, Instant::now());
     let (mut earlier, mut round) = (Survey::default(), Survey::default());
     loop {
+        let has_listened = began.elapsed() >= LISTENING;
         round.extend(voter).await;
-        if let Some(most) = admission.most() {
-            return most;
+        if admission.is_complete() || admission.most().is_some() {
+            return None;
         }
         if let Some(silence) = round.silence(voter) {
             admission.wait_for(format!(
@@ -110,9 +137,10 @@ async fn ask_all(voter: &Voter) -> Position {
                  responded; {silence}"
             ));
         } else {
-            if round.confirms(&earlier) {
-                match most_promised(voter, &round) {
-                    Ok(most) => return most,
+            if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.doubted())) {
+                match round.check_cluster(voter) {
+                    Ok(()) if !round.is_lost() => return Some(round.most()),
+                    Ok(()) => admission.wait_for(await_operator(voter, &round).await),
                     Err(what) => admission.wait_for(what),
                 }
             }
@@ -122,26 +150,22 @@ async fn ask_all(voter: &Voter) -> Position {
     }
 }
 
-/// Returns the highest term and log entry that the voters reported. An error says what this member
-/// must wait for.
-fn most_promised(voter: &Voter, round: &Survey) -> Result<Position, String> {
-    let (peers, voters) = (&voter.network.peers, &round.voters);
-    let clusters: BTreeSet<_> = voters.keys().filter_map(|&id| peers.get(id)?.cluster()).collect();
-    if clusters.len() > 1 {
-        return Err(format!("the others belong to the clusters {clusters:?}; check their folders"));
+/// Says what the operator must do about the lost voters. Recovers if the operator has already
+/// accepted the loss.
+async fn await_operator(voter: &Arc<Voter>, round: &Survey) -> String {
+    if voter.network.admission.accepts_loss.load(Relaxed)
+        && round.voters.contains_key(&voter.id)
+        && let Err(why) = recovery::recover(voter, true, false).await
+    {
+        return format!("it cannot recover from the loss of most voters: {why}");
     }
-    let (most, empty) = (round.most(), round.empty());
-    let is_new = most.term == 0 && most.entries() <= 1;
-    let accepts_loss = voter.network.admission.accepts_loss.load(Relaxed);
-    if !is_new && !accepts_loss && empty.len() * 2 > voters.len() {
-        return Err(format!(
-            "voters {empty:?} are empty and a majority, so metadata and records may be lost; \
-             start them on their folders. To accept that loss, restart only one of them without \
-             its file {}",
-            peers.caller.config.folder.join(CATCHING_UP).display()
-        ));
-    }
-    Ok(most)
+    let (empty, doubted) = (round.empty(), round.doubted());
+    let loss = if round.is_majority(&empty) {
+        format!("voters {empty:?} are empty and a majority, so metadata and records may be lost")
+    } else {
+        format!("voters {doubted:?} are a majority, and have older metadata than an observer")
+    };
+    format!("{loss}; start them on their folders. If those are gone, run `klog quorum recover`")
 }
 
 /// Periodically stores the term and entry count ([`Mark`]) that each other member has reported.

@@ -8,12 +8,14 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `operator.rs` | asks for a recovery, from a process that is no member |
 //! | `quorum.rs` | the handle through which a broker uses its member |
 //! | `run.rs` | startup, background tasks and fatal errors |
 //! | `joining.rs` | joins as an observer, and catches up after a folder was lost |
 //! | `asking.rs` | sends a request to the leader |
 //! | `port.rs` | the listener |
 //! | `answer.rs` | responds to a request |
+//! | `recovery.rs` | begins a new history after most voters were lost |
 //! | `survey.rs` | asks the other members what their folders hold |
 //! | `members.rs` | describes and changes the membership |
 //! | `election.rs` | starts elections early |
@@ -62,6 +64,7 @@ mod members;
 mod memory;
 mod messages;
 mod network;
+mod operator;
 mod os;
 mod peer;
 mod peers;
@@ -69,6 +72,7 @@ mod port;
 mod precedence;
 mod quorum;
 mod record;
+mod recovery;
 mod run;
 mod runtime;
 mod scope;
@@ -84,7 +88,8 @@ mod writer;
 
 pub use crate::config::Config;
 pub use crate::machine::StateMachine;
-pub use crate::messages::{Change, Description, Member};
+pub use crate::messages::{Change, Description, EntryId, Holding, Member, Recovery, State};
+pub use crate::operator::recover;
 pub use crate::os::os_host;
 pub use crate::quorum::{Committed, Quorum, Unconfirmed};
 pub use crate::sessions::Heard;

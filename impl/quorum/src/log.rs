@@ -44,9 +44,7 @@ pub struct Log {
 impl Log {
     /// Creates the log of a member that must catch up.
     pub fn create(folder: &Folder, id: u64, voters: BTreeSet<u64>) -> io::Result<Self> {
-        if voters.iter().any(|&other| other != id) {
-            folder.replace(CATCHING_UP, &[])?;
-        }
+        folder.replace(CATCHING_UP, &[])?;
         // Every voter starts with the same entry 0, so no voter has to bootstrap the others.
         let payload = EntryPayload::Membership(types::membership(voters.clone()));
         let entries = [Entry { log_id: types::log_id(0, 0), payload }].into();
@@ -215,6 +213,11 @@ impl LogStore {
             sleep(Duration::from_millis(1)).await;
         }
         self.writer.write(Write::Append(Vec::new())).await
+    }
+
+    pub fn entries_after(&self, last: Option<LogId>) -> Vec<Entry> {
+        let log = lock(&self.log);
+        log.entries.range(log.before(last.next_index())..).cloned().collect()
     }
 
     /// Returns the approximate size of the retained entries in bytes.

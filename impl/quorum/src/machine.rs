@@ -27,6 +27,9 @@ pub trait StateMachine: Send + 'static {
     /// Returns the version of the command format that is in effect. Membership changes need version
     /// 2 or later.
     fn version(&self) -> u32;
+    /// Returns the snapshot with which a new history begins at `index`, after most voters were
+    /// lost. `commands` follow the applied ones, each with its index. This state does not change.
+    fn fork(&self, commands: &[(u64, &[u8])], index: u64) -> io::Result<Vec<u8>>;
     /// Serializes the whole state.
     fn snapshot(&self) -> Vec<u8>;
     /// Replaces the state with a snapshot.
@@ -118,6 +121,10 @@ impl Machine {
         result.unwrap_or_else(|_| {
             Err(io::Error::other("applying it panics, which is a bug to report"))
         })
+    }
+
+    pub fn fork(&self, commands: &[(u64, &[u8])], index: u64) -> io::Result<Vec<u8>> {
+        lock(&self.state).machine.fork(commands, index)
     }
 
     /// Calls the state machine. After an error or a panic, the voter stops and never calls it

@@ -60,10 +60,7 @@ pub async fn change(voter: &Voter, id: u64, change: &Change) -> Result<Response,
         return Err(voter.follows());
     }
     // Include all addresses, for members whose settings do not list the initial voters.
-    let addressed = |(&id, node): (&u64, &Node)| {
-        (id, Node { address: voter.network.peers.address(id, node), ..*node })
-    };
-    let nodes = Step::SetNodes(before.nodes().map(addressed).collect());
+    let nodes = Step::SetNodes(voter.network.peers.addressed(&before));
     Ok(Response::Changed(Ok(commit(voter, &before, Step::Batch(vec![nodes, step])).await?)))
 }
 

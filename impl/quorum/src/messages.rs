@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 /// The version of the protocol.
 pub const VERSION: u32 = 1;
+/// An id that no member has. It is the operator's, and the candidate of a vote that only raises the
+/// term.
+pub const NOBODY: u64 = u64::MAX;
 
 /// The first message on a connection. The response is `Result<(), String>`. The payload of both is
 /// the sender's cluster id, if known.
@@ -30,6 +33,8 @@ pub struct Hello {
     /// folders. They let the receiver detect that its folder was restored from an older copy.
     #[serde(default)]
     pub remembered: Vec<Mark>,
+    /// The sender's address, if it has any entry. A receiver that has lost its folder asks there.
+    pub address: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,6 +62,16 @@ pub enum Request {
     Ping,
     Describe,
     Change(u64, Change),
+    Recover {
+        accepts_loss: bool,
+        is_forwarded: bool,
+    },
+    /// Makes a voter that is catching up start over, so that it votes in no old history.
+    Halt,
+    /// Asks for the state with which a new history would begin at this entry.
+    Fork(EntryId),
+    /// Begins a new history. The payload is the serialized state.
+    Begin(EntryId, Roster),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,6 +87,9 @@ pub enum Response {
     Described(Description),
     /// The id of the membership change, or the reason for rejecting it.
     Changed(Result<EntryId, String>),
+    Recovered(Result<Recovery, String>),
+    /// The payload is the serialized state.
+    Forked(Roster),
     Done,
     Failed(Failed),
 }
@@ -97,8 +115,10 @@ pub type Answer = Result<(Response, Vec<u8>), Failed>;
 /// The term and the index of an entry. The greater id belongs to the more up-to-date log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryId {
+    /// The term of the leader that appended the entry.
     #[serde(rename = "leader_id")]
     pub term: u64,
+    /// The position in the log, from 0.
     pub index: u64,
 }
 
@@ -243,6 +263,12 @@ pub struct Status {
     pub doubt: Option<Doubt>,
     /// The voters in the member's log. Sent only in response to a pre-vote.
     pub voters: Option<BTreeMap<u64, Node>>,
+    /// The observers in the member's log. Sent only in response to a pre-vote.
+    #[serde(default)]
+    pub observers: BTreeMap<u64, Node>,
+    /// Whether the member knows that the quorum is not new, even if its own log is empty.
+    #[serde(default)]
+    pub has_history: bool,
 }
 
 impl Status {
@@ -286,4 +312,41 @@ impl Mark {
                 || replaced.iter().any(|earlier| earlier.folder == self.folder)
         })
     }
+}
+
+// ---- Recovery ----
+
+/// What survives of the quorum, and what was done with it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Recovery {
+    /// The voters and observers, by id.
+    pub members: BTreeMap<u64, Holding>,
+    /// The member with the most up-to-date log, or `None` if no majority of the voters is lost.
+    pub source: Option<u64>,
+    /// Whether a new history has begun from that log.
+    pub is_done: bool,
+}
+
+/// What a member holds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Holding {
+    /// Whether the member votes.
+    pub is_voter: bool,
+    /// The state of its folder.
+    pub state: State,
+    /// Its last entry, unless it has only the initial one or does not respond.
+    pub last: Option<EntryId>,
+}
+
+/// The state of a member's folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum State {
+    /// It has everything that the member has acknowledged.
+    Whole,
+    /// It began empty, and has not caught up.
+    Empty,
+    /// It is a copy, and has not caught up.
+    Restored,
+    /// The member does not respond.
+    Silent,
 }

@@ -215,6 +215,7 @@ impl Peer {
             is_dynamic: is_dynamic.load(Relaxed),
             mark: admission.mark(),
             remembered: admission.memory.of(self.id),
+            address: (admission.log.position().entries() > 1).then(|| config.address.clone()),
         };
         wire::send(&mut stream, &hello, cluster.bytes()).await?;
         let (welcome, cluster): (Result<(), String>, _) =

@@ -10,6 +10,7 @@ use crate::messages::Node;
 use crate::peer::{Caller, Peer};
 use crate::runtime::spawn;
 use crate::scope::Handle;
+use crate::types::Members;
 
 /// A peer and the task that watches it.
 type Watched = (Arc<Peer>, Handle<()>);
@@ -48,6 +49,14 @@ impl Peers {
     pub fn address(&self, id: u64, node: &Node) -> String {
         let configured = self.caller.config.voters.get(&id).filter(|_| !node.has_joined);
         configured.unwrap_or(&node.address).clone()
+    }
+
+    /// Returns the members, each with its [address](Self::address).
+    pub fn addressed(&self, members: &Members) -> BTreeMap<u64, Node> {
+        let addressed = |(&id, node): (&u64, &Node)| {
+            (id, Node { address: self.address(id, node), ..node.clone() })
+        };
+        members.nodes().map(addressed).collect()
     }
 
     /// Adds a peer, or updates its address.

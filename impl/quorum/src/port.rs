@@ -9,7 +9,7 @@ use std::time::Duration;
 use klog_host::{Listener, Socket, race};
 
 use crate::answer::answer;
-use crate::messages::{Hello, Response, VERSION};
+use crate::messages::{Hello, Node, Response, VERSION};
 use crate::peer::RETRY;
 use crate::runtime::{sleep, spawn, timeout, yield_now};
 use crate::scope::Handle;
@@ -63,6 +63,7 @@ async fn greet(
     let welcome = welcome.and_then(|()| compare_folders(&voter, &hello));
     wire::send(&mut stream, &welcome, voter.cluster.bytes()).await?;
     if welcome.is_ok() {
+        meet(&voter, &hello);
         voter.network.peers.get(hello.from).inspect(|peer| peer.lives());
         spawn(async move {
             // Send a heartbeat, so that a voter that has just started learns the leader at once.
@@ -106,6 +107,17 @@ fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
         return Err("it knows a later state of this folder; let it reach this broker's port".into());
     }
     Ok(())
+}
+
+/// Makes a peer of an unknown caller, while this member may have lost the entries that name it.
+fn meet(voter: &Voter, hello: &Hello) {
+    let (peers, admission) = (&voter.network.peers, &voter.network.admission);
+    if let Some(address) = hello.address.clone()
+        && !admission.is_complete()
+        && peers.get(hello.from).is_none()
+    {
+        peers.learn(hello.from, &Node { address, ..Node::default() });
+    }
 }
 
 /// Serves one request.

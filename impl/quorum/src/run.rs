@@ -1,6 +1,7 @@
 //! A voter's lifecycle: recovery, background tasks and fatal errors.
 
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -51,7 +52,7 @@ async fn recover_and_start(
     machine: Box<dyn StateMachine>,
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
-    let (Stored { log, image, cluster, memory, accepts_loss, notes }, writer) =
+    let (Stored { log, image, cluster, memory, accepts_loss, has_history, notes }, writer) =
         open(config.clone(), failure.clone()).await?;
     let (first_voters, path) = (log.voters.clone(), config.folder.join(SNAPSHOT));
     let machine =
@@ -59,6 +60,7 @@ async fn recover_and_start(
             .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
     let log = LogStore::new(log, writer, Truce::new(config.election_timeout));
     let admission = Arc::new(Admission::new(log, memory, accepts_loss));
+    admission.has_history.store(has_history, Relaxed);
     let is_dynamic = (!first_voters.contains(&config.id)).into();
     let voter =
         start(Caller { config, cluster, admission, first_voters, is_dynamic }, machine, notes)
@@ -123,9 +125,10 @@ async fn start(caller: Caller, machine: Machine, notes: Vec<String>) -> io::Resu
         has_followed: false.into(),
         rejection: Mutex::default(),
         notes,
+        recovering: tokio::sync::Mutex::default(),
     });
     spawn(members::follow(voter.clone()));
-    spawn(joining::join(voter.clone()));
+    spawn(joining::stay_joined(voter.clone()));
     spawn(joining::catch_up(voter.clone()));
     spawn(joining::keep_marks(voter.clone()));
     spawn(port::listen(listener, voter.clone(), config.tls.clone()));
@@ -143,6 +146,8 @@ fn settings(election_timeout: Duration) -> openraft::Config {
         // a random time between min and max. The total is 1 to 1.4 times `election_timeout`.
         election_timeout_min: tenths(3),
         election_timeout_max: tenths(7),
+        // `joining::catch_up` enables elections once this member has caught up.
+        enable_elect: false,
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because it has forgotten its commit index.
         enable_leader_restore: Some(false),

@@ -31,6 +31,8 @@ pub struct Stored {
     pub memory: Memory,
     /// Whether the operator has removed `catching-up`, to accept the loss of most voters.
     pub accepts_loss: bool,
+    /// Whether the folder has belonged to a cluster.
+    pub has_history: bool,
     /// One line for each damaged file, with what was done about it.
     pub notes: Vec<String>,
 }
@@ -49,7 +51,8 @@ pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
     let log = log.map_or_else(|| Log::create(&folder, config.id, voters(config)), Ok)?;
     let memory = read_memory(&folder, &log, image.as_ref(), &mut notes)?;
     let accepts_loss = memory.doubt().is_some() && !folder.has(CATCHING_UP)?;
-    Ok((folder, Stored { log, image, cluster, memory, accepts_loss, notes }))
+    let has_history = folder.has(CLUSTER)?;
+    Ok((folder, Stored { log, image, cluster, memory, accepts_loss, has_history, notes }))
 }
 
 fn voters(config: &Config) -> BTreeSet<u64> {

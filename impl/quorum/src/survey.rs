@@ -1,6 +1,8 @@
 //! Asks the other members what their folders hold.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
@@ -34,7 +36,30 @@ pub struct Survey {
     pub voters: BTreeMap<u64, Node>,
 }
 
+impl Report {
+    fn shows_history(&self) -> bool {
+        self.position.term > 0 || self.position.entries() > 1 || self.status.has_history
+    }
+}
+
 impl Survey {
+    /// Asks the peers, and then the voters and observers that their logs name.
+    pub async fn of_everyone(voter: &Voter) -> Self {
+        let (peers, mut survey) = (&voter.network.peers, Self::default());
+        loop {
+            let asked = peers.all().len();
+            survey.extend(voter).await;
+            let named =
+                survey.newest().into_iter().flat_map(|id| &survey.reports[&id].status.observers);
+            for (&id, node) in named {
+                peers.learn(id, node);
+            }
+            if peers.all().len() <= asked {
+                return survey;
+            }
+        }
+    }
+
     /// Asks each peer once, and makes peers of the voters that the responses name.
     pub async fn extend(&mut self, voter: &Voter) {
         let peers = &voter.network.peers;
@@ -43,6 +68,10 @@ impl Survey {
             .into_iter()
             .map(|(id, peer)| async move { Some((id, ask(voter.id, &peer).await?)) });
         self.reports.extend(join_all(asked).await.into_iter().flatten());
+        self.reports.retain(|&id, _| !is_stranger(voter, id));
+        if self.reports.values().any(Report::shows_history) {
+            voter.network.admission.has_history.store(true, Relaxed);
+        }
         let own =
             Report { position: voter.network.admission.log.position(), status: voter.report() };
         self.reports.insert(voter.id, own);
@@ -71,6 +100,44 @@ impl Survey {
         self.voters.keys().all(|id| folder(self, id) == folder(earlier, id))
     }
 
+    /// Fails if the members belong to different clusters.
+    pub fn check_cluster(&self, voter: &Voter) -> Result<(), String> {
+        let cluster = |&id| voter.network.peers.get(id)?.cluster();
+        let clusters: BTreeSet<_> = self.reports.keys().filter_map(cluster).collect();
+        if clusters.len() > 1 {
+            return Err(format!(
+                "the others belong to the clusters {clusters:?}; check their folders"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the voter or observer with the most up-to-date log, if any has an entry of a leader.
+    pub fn newest(&self) -> Option<u64> {
+        let holders = self.reports.iter().filter(|(_, report)| report.position.entries() > 1);
+        holders.max_by_key(|&(&id, report)| (report.position.last, Reverse(id))).map(|(&id, _)| id)
+    }
+
+    /// Whether a committed entry may be missing from every voter. That is so if most voters are
+    /// empty in a quorum that is not new, or if most are in doubt and an observer is ahead of all.
+    pub fn is_lost(&self) -> bool {
+        if self.is_majority(&self.empty()) {
+            return self.reports.values().any(Report::shows_history);
+        }
+        let is_ahead = |report: &Report| report.position.last > self.most().last;
+        self.is_majority(&self.doubted()) && self.reports.values().any(is_ahead)
+    }
+
+    pub fn is_majority(&self, ids: &[u64]) -> bool {
+        ids.len() * 2 > self.voters.len()
+    }
+
+    /// Returns the voters that have not caught up.
+    pub fn doubted(&self) -> Vec<u64> {
+        let doubted = self.of_voters().filter(|(_, report)| report.status.doubt.is_some());
+        doubted.map(|(id, _)| id).collect()
+    }
+
     fn of_voters(&self) -> impl Iterator<Item = (u64, &Report)> {
         self.voters.keys().filter_map(|&id| Some((id, self.reports.get(&id)?)))
     }
@@ -88,4 +155,13 @@ impl Survey {
             self.of_voters().filter(|(_, report)| report.status.doubt == Some(Doubt::Empty));
         empty.map(|(id, _)| id).collect()
     }
+}
+
+/// Whether a peer is no configured voter, and belongs to another cluster than one of those. A
+/// member that does not know its cluster cannot reject such a peer's connection.
+fn is_stranger(voter: &Voter, id: u64) -> bool {
+    let (peers, configured) = (&voter.network.peers, &voter.network.peers.caller.config.voters);
+    let cluster = |id: u64| peers.get(id)?.cluster();
+    let Some(theirs) = cluster(id).filter(|_| !configured.contains_key(&id)) else { return false };
+    configured.keys().filter_map(|&id| cluster(id)).any(|ours| ours != theirs)
 }

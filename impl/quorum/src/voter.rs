@@ -13,7 +13,7 @@ use openraft::{LogIdOptionExt, RaftMetrics};
 use crate::cluster::ClusterId;
 use crate::lock::lock;
 use crate::machine::{Machine, Raft};
-use crate::messages::{Answer, Failed, Node, Response, Status};
+use crate::messages::{Answer, Failed, NOBODY, Node, Response, Status};
 use crate::network::Network;
 use crate::runtime::Instant;
 use crate::sessions::{Heard, Progress, Session, Sessions};
@@ -38,6 +38,8 @@ pub struct Voter {
     pub rejection: Mutex<Option<String>>,
     /// The damage that was found in the folder at startup.
     pub notes: Vec<String>,
+    /// Held while this voter coordinates a recovery.
+    pub recovering: tokio::sync::Mutex<()>,
 }
 
 pub fn unknown(error: impl Display) -> Failed {
@@ -46,7 +48,7 @@ pub fn unknown(error: impl Display) -> Failed {
 
 impl Voter {
     pub fn leader(&self) -> Option<u64> {
-        self.metrics.borrow_watched().current_leader
+        self.metrics.borrow_watched().current_leader.filter(|&id| id != NOBODY)
     }
 
     /// Returns the latest membership in the local log.
@@ -59,12 +61,14 @@ impl Voter {
         self.members().voter_ids().collect()
     }
 
+    /// Returns the voters and the observers, each with the address that this member uses.
+    pub fn nodes(&self) -> BTreeMap<u64, Node> {
+        self.network.peers.addressed(&self.members())
+    }
+
     pub fn voting_nodes(&self) -> BTreeMap<u64, Node> {
-        let (members, voters) = (self.members(), self.voters());
-        let addressed = |(&id, node): (&u64, &Node)| {
-            (id, Node { address: self.network.peers.address(id, node), ..*node })
-        };
-        members.nodes().filter(|it| voters.contains(it.0)).map(addressed).collect()
+        let voters = self.voters();
+        self.nodes().into_iter().filter(|(id, _)| voters.contains(id)).collect()
     }
 
     pub fn is_in_touch(&self) -> bool {
@@ -78,15 +82,18 @@ impl Voter {
             folder: admission.memory.folder(),
             durable: admission.memory.durable(),
             doubt: admission.doubt(),
-            voters: None,
+            has_history: admission.has_history.load(Relaxed),
+            ..Status::default()
         }
     }
 
-    /// Returns this member's status, including the list of voters. An observer omits the list until
+    /// Returns this member's status, including the other members. An observer omits the voters until
     /// its log contains a membership change.
     pub fn report(&self) -> Status {
         let knows = self.members().log_id().index() > Some(0) || self.voters().contains(&self.id);
-        Status { voters: knows.then(|| self.voting_nodes()), ..self.status() }
+        let (voters, observers) =
+            self.nodes().into_iter().partition(|(id, _)| self.voters().contains(id));
+        Status { voters: knows.then_some(voters), observers, ..self.status() }
     }
 
     pub fn is_refused(&self, id: u64) -> bool {

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use klog_host::Host;
-use klog_quorum::{Quorum, StateMachine};
+use klog_quorum::{Config, Quorum, StateMachine};
 use tokio::sync::watch;
 
 use super::error::ServerError;
-use super::metadata::{LATEST_VERSION, Metadata, Reply};
+use super::metadata::{CommandV2, CommandV3, LATEST_VERSION, Metadata, Reply, Versioned as _};
 use super::settings::Settings;
 use crate::security::ClientAuth;
 use crate::witness::Witness;
+
+/// The first command of the history that begins after most voters were lost.
+const OPENING: CommandV3 = CommandV3::Begin;
 
 /// Starts the member on `host`. `cluster` is the cluster id in the data folders, if they have one.
 pub async fn start(
@@ -22,8 +25,15 @@ pub async fn start(
     published: &Arc<Published>,
     witness: Option<Arc<Witness>>,
 ) -> Result<Quorum, ServerError> {
+    let config = config(settings, cluster).map_err(ServerError::Refused)?;
+    let machine = Box::new(Applier(published.clone(), witness));
+    let started = Quorum::start(config, machine, host).await;
+    started.map_err(|error| ServerError::Refused(error.to_string()))
+}
+
+pub fn config(settings: &Settings, cluster: Option<String>) -> Result<Config, String> {
     let tls = settings.controller_listener.protocol.has_tls.then(|| quorum_tls(settings));
-    let config = klog_quorum::Config {
+    Ok(Config {
         id: settings.node_id.0 as u64,
         voters: settings.voters.iter().map(|(id, at)| (id.0 as u64, at.to_string())).collect(),
         cluster,
@@ -32,11 +42,8 @@ pub async fn start(
         address: settings.quorum_address().to_string(),
         folder: settings.quorum_dir.clone(),
         election_timeout: settings.election_timeout,
-        tls: tls.transpose().map_err(ServerError::Refused)?,
-    };
-    let machine = Box::new(Applier(published.clone(), witness));
-    let started = Quorum::start(config, machine, host).await;
-    started.map_err(|error| ServerError::Refused(error.to_string()))
+        tls: tls.transpose()?,
+    })
 }
 
 fn quorum_tls(settings: &Settings) -> Result<klog_quorum::Tls, String> {
@@ -97,6 +104,20 @@ impl StateMachine for Applier {
 
     fn version(&self) -> u32 {
         self.0.metadata.borrow().version()
+    }
+
+    fn fork(&self, commands: &[(u64, &[u8])], index: u64) -> io::Result<Vec<u8>> {
+        let (mut draft, witness) = (Metadata::clone(&self.0.metadata.borrow()), self.1.as_deref());
+        for &(index, command) in commands {
+            draft.apply_entry(index, command, witness)?.ok();
+        }
+        // The first two have no effect at the latest version. The third needs that version.
+        let opening =
+            [CommandV2::Begin.to_entry(), CommandV3::Begin.to_entry(), OPENING.to_entry()];
+        for (index, command) in (index - 2..).zip(opening) {
+            draft.apply_entry(index, &command, witness)?.map_err(io::Error::other)?;
+        }
+        Ok(draft.to_snapshot())
     }
 
     fn snapshot(&self) -> Vec<u8> {

@@ -99,6 +99,10 @@ impl StateMachine for Later {
         3
     }
 
+    fn fork(&self, _: &[(u64, &[u8])], _: u64) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
     fn snapshot(&self) -> Vec<u8> {
         Vec::new()
     }

@@ -10,13 +10,13 @@ use crate::sessions::DEFAULT;
 
 /// Checks that this voter reports what it waits for, and that no leader is elected within four
 /// election timeouts.
-fn assert_waits(cluster: &Cluster, id: u64, words: &str) {
+pub fn assert_waits(cluster: &Cluster, id: u64, words: &str) {
     until(words, || cluster.voter(id).quorum.awaited().filter(|it| it.contains(words)));
     assert!(cluster.voter(id).heartbeat(4 * DEFAULT).is_err());
     assert!(cluster.running.values().all(|it| it.0.heard().is_none()));
 }
 
-fn with_a_command(count: u64) -> Cluster {
+pub fn with_a_command(count: u64) -> Cluster {
     let cluster = Cluster::started(count, DEFAULT);
     cluster.propose(1, "a");
     cluster.assert_all_have(&["a"]);
@@ -58,20 +58,6 @@ fn one_of_two_voters_can_lose_its_folder() {
     let leader = cluster.leader();
     cluster.wipe(leader);
     cluster.start(leader);
-    cluster.assert_all_have(&["a"]);
-}
-
-#[test]
-fn an_empty_majority_waits_for_the_operator_and_then_copies_what_is_left() {
-    let mut cluster = with_a_command(3);
-    cluster.wipe(1);
-    cluster.wipe(2);
-    cluster.start(1);
-    cluster.start(2);
-    assert_waits(&cluster, 1, "voters [1, 2] are empty and a majority");
-    cluster.kill(1);
-    fs::remove_file(cluster.file(1, "catching-up")).unwrap();
-    cluster.start(1);
     cluster.assert_all_have(&["a"]);
 }
 

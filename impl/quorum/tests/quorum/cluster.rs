@@ -48,6 +48,16 @@ impl StateMachine for List {
         if self.commands.lock().unwrap().last().is_some_and(|it| it == "version 1") { 1 } else { 2 }
     }
 
+    fn fork(&self, commands: &[(u64, &[u8])], _: u64) -> io::Result<Vec<u8>> {
+        let mut draft = Self::default();
+        draft.restore(&self.snapshot())?;
+        for (index, command) in commands {
+            draft.apply(*index, command)?;
+        }
+        draft.apply(0, b"fork")?;
+        Ok(draft.snapshot())
+    }
+
     fn snapshot(&self) -> Vec<u8> {
         self.commands.lock().unwrap().join("\n").into()
     }

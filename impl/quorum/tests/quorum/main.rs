@@ -6,6 +6,7 @@ mod cluster;
 mod damage;
 mod members;
 mod port;
+mod recovery;
 mod released;
 mod rounds;
 mod sessions;

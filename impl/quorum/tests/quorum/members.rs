@@ -17,7 +17,7 @@ fn assert_voters(cluster: &Cluster, ids: &[u64]) {
     until("the voters", || agree().then_some(()));
 }
 
-fn join(cluster: &mut Cluster, id: u64) {
+pub fn join(cluster: &mut Cluster, id: u64) {
     cluster.add_observer(id);
     cluster.start(id);
     cluster.await_admissions();

@@ -1,5 +1,7 @@
 //! The command `klog quorum`, which shows and changes the voters of the controller quorum.
 
+mod recover;
+
 use serde::Serialize;
 use serde_json::json;
 
@@ -19,8 +21,18 @@ pub struct Arguments {
     access: Access,
 }
 
-#[derive(Clone, Copy, Debug, clap::Subcommand)]
+#[derive(Clone, Debug, clap::Subcommand)]
 enum Action {
+    #[command(flatten)]
+    Running(Running),
+    /// Continue from the newest surviving metadata, after most voters have lost their disks
+    #[command(after_help = "Example: klog quorum recover --config server.properties")]
+    Recover(recover::Arguments),
+}
+
+/// The actions that need a broker that serves.
+#[derive(Clone, Copy, Debug, clap::Subcommand)]
+enum Running {
     /// Show the leader, the voters and the observers, with their folder ids and lags
     #[command(after_help = "Example: klog quorum describe")]
     Describe,
@@ -65,13 +77,25 @@ struct Member {
 impl Arguments {
     /// Runs the command and returns its output.
     pub fn run(&self) -> Result<String, OperatorError> {
+        self.outcome().map(|(_, output)| output)
+    }
+
+    /// Runs the command. Returns false if the quorum still waits for a recovery, and the output.
+    pub fn outcome(&self) -> Result<(bool, String), OperatorError> {
+        match &self.action {
+            Action::Running(action) => Ok((true, self.ask_broker(*action)?)),
+            Action::Recover(arguments) => arguments.run(&self.access),
+        }
+    }
+
+    fn ask_broker(&self, action: Running) -> Result<String, OperatorError> {
         let (mut admin, cluster_id, folder) = (self.access.connect()?, None, TopicId::default());
-        let (id, role) = match self.action {
-            Action::Describe => {
+        let (id, role) = match action {
+            Running::Describe => {
                 let quorum = admin.quorum()?;
                 return Ok(self.access.printed(quorum.text(), &json!(quorum)));
             }
-            Action::AddVoter(Target { broker }) => {
+            Running::AddVoter(Target { broker }) => {
                 let (voter, timeout_ms, listeners) = (BrokerId(broker), TIMEOUT_MS, Vec::new());
                 let request =
                     wire::AddRaftVoterRequest { cluster_id, timeout_ms, voter, folder, listeners };
@@ -79,14 +103,14 @@ impl Arguments {
                 check(response.error, response.error_message)?;
                 (broker, "a voter")
             }
-            Action::RemoveVoter(Target { broker }) => {
+            Running::RemoveVoter(Target { broker }) => {
                 let request =
                     wire::RemoveRaftVoterRequest { cluster_id, voter: BrokerId(broker), folder };
                 let response: wire::RemoveRaftVoterResponse<'_> = admin.ask(&request)?;
                 check(response.error, response.error_message)?;
                 (broker, "an observer")
             }
-            Action::Unregister(Target { broker }) => {
+            Running::Unregister(Target { broker }) => {
                 let request = wire::UnregisterBrokerRequest { broker: BrokerId(broker) };
                 let response: wire::UnregisterBrokerResponse<'_> = admin.ask(&request)?;
                 check(response.error, response.error_message)?;
@@ -94,8 +118,8 @@ impl Arguments {
             }
         };
         let quorum = admin.quorum()?;
-        let advice = match self.action {
-            Action::Unregister(_) => String::new(),
+        let advice = match action {
+            Running::Unregister(_) => String::new(),
             _ => quorum.advice(id),
         };
         Ok(self.access.printed(format!("Broker {id} is {role} now.\n{advice}"), &json!(quorum)))

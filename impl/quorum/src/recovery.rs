@@ -1,0 +1,173 @@
+//! Begins a new history after most voters have lost their folders.
+//!
+//! The member with the most up-to-date log applies that whole log to a copy of its state machine.
+//! The result is a snapshot whose term and index lie far beyond any of the lost history. So every
+//! member replaces its own state with that snapshot, even one that is absent and knows more.
+//!
+//! The voter with the lowest id coordinates, one recovery at a time. It installs the snapshot
+//! first, so a second attempt continues from the first. Any step can be interrupted: the voters
+//! then keep waiting, or they catch up with the new history by the rule for an empty voter.
+
+use std::sync::Arc;
+
+use openraft::EntryPayload;
+
+use crate::log::Position;
+use crate::messages::{
+    Answer, Doubt, EntryId, Failed, Holding, LoggedRoster, NOBODY, Recovery, Request, Response,
+    Roster, SnapshotHead, State,
+};
+use crate::runtime::{spawn, timeout};
+use crate::survey::Survey;
+use crate::types::{Snapshot, Vote};
+use crate::voter::{Voter, unknown};
+use crate::wire::IDLE;
+
+/// The most terms and entries by which the lost history is assumed to exceed the surviving logs.
+pub const LOST_TERMS: u64 = 1_000_000;
+const LOST_ENTRIES: u64 = 1_000_000_000;
+
+/// Finds out what survives, and recovers from it if most voters are lost and `accepts_loss` is set.
+/// An error has the reason and a remedy.
+pub async fn recover(
+    voter: &Arc<Voter>,
+    accepts_loss: bool,
+    is_forwarded: bool,
+) -> Result<Recovery, String> {
+    let voter = voter.clone();
+    // The task goes on if the caller gives up, so that two recoveries never overlap.
+    let task = spawn(async move {
+        let turn = voter.recovering.lock().await;
+        let survey = Survey::of_everyone(&voter).await;
+        if let Some(silence) = survey.silence(&voter) {
+            return Err(format!(
+                "all voters must run; start each, on an empty folder if its disk is gone: {silence}"
+            ));
+        }
+        survey.check_cluster(&voter)?;
+        let mut recovery = describe(&voter, &survey)?;
+        let Some(source) = recovery.source.filter(|_| accepts_loss) else { return Ok(recovery) };
+        let lowest = *survey.voters.keys().next().ok_or("no log names a voter")?;
+        if lowest == voter.id {
+            coordinate(&voter, &survey, source).await?;
+            recovery.is_done = true;
+            return Ok(recovery);
+        }
+        if is_forwarded {
+            return Err("the brokers disagree on who votes; try again".into());
+        }
+        drop(turn);
+        let request = Request::Recover { accepts_loss, is_forwarded: true };
+        match call(&voter, lowest, &request, &[]).await? {
+            (Response::Recovered(outcome), _) => outcome,
+            _ => Err(mismatch(lowest)),
+        }
+    });
+    task.await.map_err(|lost| lost.to_string())?
+}
+
+fn describe(voter: &Voter, survey: &Survey) -> Result<Recovery, String> {
+    let holding = |id: u64| {
+        let report = survey.reports.get(&id);
+        let state = report.map_or(State::Silent, |report| match report.status.doubt {
+            None => State::Whole,
+            Some(Doubt::Empty) => State::Empty,
+            Some(Doubt::Restored) => State::Restored,
+        });
+        let position = report.map(|report| report.position).unwrap_or_default();
+        let last = position.last.filter(|last| last.index > 0);
+        (id, Holding { is_voter: survey.voters.contains_key(&id), state, last })
+    };
+    let members = voter.network.peers.all().into_keys().chain([voter.id]).map(holding).collect();
+    let source = survey.is_lost().then(|| survey.newest()).map(|newest| {
+        newest.ok_or(
+            "no running broker has any metadata; start the observers, or restore a voter's folder \
+             from a backup",
+        )
+    });
+    Ok(Recovery { members, source: source.transpose()?, is_done: false })
+}
+
+async fn coordinate(voter: &Voter, survey: &Survey, source: u64) -> Result<(), String> {
+    let doubted = survey.doubted();
+    for &id in &doubted {
+        call(voter, id, &Request::Halt, &[]).await?;
+    }
+    let positions = || survey.reports.values().map(|report| report.position);
+    let last = EntryId {
+        term: positions().fold(Position::default(), Position::join).term + LOST_TERMS,
+        index: positions().map(Position::entries).max().unwrap_or(0) + LOST_ENTRIES,
+    };
+    let (Response::Forked(roster), state) = call(voter, source, &Request::Fork(last), &[]).await?
+    else {
+        return Err(mismatch(source));
+    };
+    let begin = Request::Begin(last, roster);
+    let others = doubted.into_iter().filter(|&id| id != voter.id);
+    for id in [voter.id].into_iter().chain(others) {
+        call(voter, id, &begin, &state).await?;
+    }
+    Ok(())
+}
+
+async fn call(
+    voter: &Voter,
+    id: u64,
+    request: &Request,
+    bytes: &[u8],
+) -> Result<(Response, Vec<u8>), String> {
+    let answer = match voter.network.peers.get(id) {
+        Some(peer) => timeout(IDLE / 2, peer.call(request, bytes)).await.map_err(unknown).flatten(),
+        None => take_step(voter, request, bytes).await,
+    };
+    answer.map_err(|why| {
+        format!("broker {id} has not done its part ({why}); check that it runs this release, and try again")
+    })
+}
+
+fn mismatch(id: u64) -> String {
+    format!("broker {id} has responded to another request; report this bug")
+}
+
+/// Takes a step that the coordinator asks for.
+pub async fn take_step(voter: &Voter, request: &Request, bytes: &[u8]) -> Answer {
+    match request {
+        Request::Halt => voter.network.admission.halt()?,
+        Request::Fork(last) => return fork(voter, last.index),
+        Request::Begin(last, roster) => begin(voter, *last, roster.clone(), bytes).await?,
+        _ => return Err(Failed::Undone("that is no step of a recovery".into())),
+    }
+    Ok((Response::Done, Vec::new()))
+}
+
+/// Returns the members, and the state in which the new history begins at `index`. Entries that are
+/// not known to be committed count too, because they may have been.
+fn fork(voter: &Voter, index: u64) -> Answer {
+    let entries = voter.network.admission.log.entries_after(voter.machine.applied());
+    let commands = entries.iter().filter_map(|entry| match &entry.payload {
+        EntryPayload::Normal(command) => Some((entry.log_id.index, &*command.0)),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    });
+    let state = voter.machine.fork(&commands.collect::<Vec<_>>(), index).map_err(unknown)?;
+    let roster =
+        Roster { configs: voter.members().get_joint_config().clone(), nodes: voter.nodes() };
+    Ok((Response::Forked(roster), state))
+}
+
+/// Installs the new history. No earlier vote or acknowledgement matters in its term, so the voter
+/// has then caught up.
+async fn begin(voter: &Voter, last: EntryId, roster: Roster, state: &[u8]) -> Result<(), Failed> {
+    let admission = &voter.network.admission;
+    // The membership gets the snapshot's id, so that it overrides any of the lost history.
+    let head =
+        SnapshotHead { last: Some(last), members: LoggedRoster { entry: Some(last), roster } };
+    let snapshot = Snapshot { meta: head.try_into().map_err(unknown)?, snapshot: state.into() };
+    let vote = Vote::new_committed(last.term, NOBODY);
+    let own = voter.raft.install_full_snapshot(vote, snapshot).await.map_err(unknown)?.vote;
+    if own != vote {
+        // A leader has been elected in the new history, and replicates it to this voter.
+        return Ok(());
+    }
+    admission.log.reach(Some(last)).await.map_err(unknown)?;
+    admission.complete().await.map_err(unknown)
+}

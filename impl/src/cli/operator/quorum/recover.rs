@@ -1,0 +1,85 @@
+//! The command `klog quorum recover`. It uses the quorum's ports, because no broker may be serving.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use klog_host::os::block_on;
+use serde_json::json;
+
+use crate::cli::operator::{Access, OperatorError, cell, shown, table};
+use crate::server::settings::{Settings, Sources};
+use crate::server::{MetadataCopy, QuorumRecovery, RecoveryError, recover_quorum};
+
+#[derive(Clone, Debug, clap::Args)]
+pub struct Arguments {
+    /// The settings of any broker, for the voters' addresses and the certificates. As in `klog
+    /// serve`, environment variables such as KAFKA_NODE_ID take precedence
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Recover, and give up the changes that only the lost disks held
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+impl Arguments {
+    /// Runs the command. Returns whether most voters have their folders afterwards, and the output.
+    pub(super) fn run(&self, access: &Access) -> Result<(bool, String), OperatorError> {
+        let settings = self.settings().map_err(OperatorError::Refused)?;
+        let host = klog_quorum::os_host()
+            .map_err(|error| OperatorError::Refused(format!("cannot start a thread: {error}")))?;
+        let outcome = block_on(recover_quorum(&settings, host, self.accept_loss));
+        let recovery = outcome.map_err(|error| match error {
+            RecoveryError::Refused(why) => OperatorError::Refused(shown(&why)),
+            RecoveryError::Unavailable(why) => OperatorError::Unavailable(shown(&why)),
+        })?;
+        let is_well = recovery.is_done || recovery.source.is_none();
+        Ok((is_well, access.printed(text(&recovery), &json!(recovery))))
+    }
+
+    fn settings(&self) -> Result<Settings, String> {
+        let mut sources = Sources::default();
+        if let Some(file) = &self.config {
+            sources =
+                Sources::of_file(&file.display().to_string(), &crate::properties::read(file)?);
+        }
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        sources.add_environment(environment.collect());
+        sources.settings().map_err(|error| match self.config {
+            Some(_) => error.to_string(),
+            None => "the environment has no broker's settings; add --config FILE".into(),
+        })
+    }
+}
+
+fn text(recovery: &QuorumRecovery) -> String {
+    let row = |copy: &MetadataCopy| {
+        [
+            copy.id.to_string(),
+            if copy.is_voter { "voter" } else { "observer" }.to_owned(),
+            copy.folder.unwrap_or("no response").to_owned(),
+            cell(copy.epoch.as_slice()),
+            cell(copy.log_end.as_slice()),
+        ]
+    };
+    let head = ["broker", "role", "folder", "epoch", "log end"];
+    let mut text = table(head, recovery.members.iter().map(row));
+    let Some(source) = recovery.source else {
+        return text + "No majority of the voters is lost, so there is nothing to recover.\n";
+    };
+    if recovery.is_done {
+        return format!(
+            "{text}The cluster continues from the metadata of broker {source}. Once the brokers \
+             serve, `klog elect` shows the partitions that still wait.\n"
+        );
+    }
+    for silent in recovery.members.iter().filter(|copy| copy.folder.is_none()) {
+        let _ =
+            writeln!(text, "Broker {} may have newer metadata; start it if you can.", silent.id);
+    }
+    format!(
+        "{text}Most voters have lost metadata. With --accept-loss, the cluster continues from the \
+         metadata of broker {source}.\nLater changes of topics and settings are then lost, and the \
+         logs decide every partition's leader.\nNothing has been changed.\n"
+    )
+}

@@ -1,0 +1,89 @@
+//! Recovers the quorum after most voters have lost their disks.
+
+use std::sync::Arc;
+
+use klog_host::Host;
+use klog_quorum::{Holding, State};
+use serde::Serialize;
+
+use super::settings::Settings;
+use super::voter;
+use crate::types::BrokerId;
+
+/// What survives of the quorum, and what was done with it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct QuorumRecovery {
+    /// The voters and the observers, by id.
+    pub members: Vec<MetadataCopy>,
+    /// The broker with the newest metadata, or `None` if no majority of the voters is lost.
+    pub source: Option<BrokerId>,
+    /// Whether the voters have continued from that metadata.
+    #[serde(rename = "recovered")]
+    pub is_done: bool,
+}
+
+/// The metadata that one broker holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct MetadataCopy {
+    /// The broker's id.
+    pub id: BrokerId,
+    /// Whether the broker votes.
+    #[serde(rename = "voter")]
+    pub is_voter: bool,
+    /// `whole`, `empty` or `restored`, or `None` if the broker does not respond.
+    pub folder: Option<&'static str>,
+    /// The epoch of its last entry, or `None` if no entry is known.
+    pub epoch: Option<u64>,
+    /// The end of its metadata log, or `None` if no entry is known.
+    pub log_end: Option<u64>,
+}
+
+/// Why the quorum was not recovered, in one line with a remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoveryError {
+    /// The settings are wrong, or the voters cannot recover as things stand.
+    #[error("{0}")]
+    Refused(String),
+    /// No voter has responded. The recovery may have happened, and can safely be requested again.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// Finds the newest metadata among the running brokers. If most voters have lost their folders and
+/// `accepts_loss` is set, the cluster continues from it, and the logs decide every partition.
+///
+/// `settings` are those of any broker, and every voter must run. Only `host` is used, for its
+/// tasks, timers and connections.
+pub async fn recover_quorum(
+    settings: &Settings,
+    host: Arc<dyn Host>,
+    accepts_loss: bool,
+) -> Result<QuorumRecovery, RecoveryError> {
+    let config = voter::config(settings, None).map_err(RecoveryError::Refused)?;
+    let outcome = klog_quorum::recover(config, host, accepts_loss).await;
+    let outcome = outcome.map_err(|silence| RecoveryError::Unavailable(silence.0))?;
+    let recovery = outcome.map_err(RecoveryError::Refused)?;
+    Ok(QuorumRecovery {
+        members: recovery.members.into_iter().map(copy).collect(),
+        source: recovery.source.map(|id| BrokerId(id as i32)),
+        is_done: recovery.is_done,
+    })
+}
+
+fn copy((id, holding): (u64, Holding)) -> MetadataCopy {
+    MetadataCopy {
+        id: BrokerId(id as i32),
+        is_voter: holding.is_voter,
+        folder: match holding.state {
+            State::Whole => Some("whole"),
+            State::Empty => Some("empty"),
+            State::Restored => Some("restored"),
+            State::Silent => None,
+        },
+        epoch: holding.last.map(|last| last.term),
+        log_end: holding.last.map(|last| last.index + 1),
+    }
+}

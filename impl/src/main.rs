@@ -79,7 +79,7 @@ enum Command {
     /// Check that acks=all keeps working if a broker stops now; exits with 1 if not
     #[command(after_help = "Example: klog may-stop 2 --wait 600")]
     MayStop(may_stop::Arguments),
-    /// Show the metadata quorum, add or remove a voter, or unregister a broker
+    /// Show the metadata quorum, change its voters, or recover it after most were lost
     #[command(after_help = "Example: klog quorum add-voter 4")]
     Quorum(quorum::Arguments),
     /// Print a user's line for klog.sasl.users.file; the password is read from standard input
@@ -192,7 +192,7 @@ fn main() -> ExitCode {
             it.run(out).and_then(|done| operated(done.map(|()| (true, String::new())), out))
         }
         Command::Elect(arguments) => operated(arguments.run(), out),
-        Command::Quorum(arguments) => operated(arguments.run().map(|text| (true, text)), out),
+        Command::Quorum(arguments) => operated(arguments.outcome(), out),
         Command::MayStop(arguments) => operated(arguments.run(), out),
         Command::ScramUser { name } => match scram::user_line(&name, &password()) {
             Ok(line) => writeln!(out, "{line}").map(|()| 0),

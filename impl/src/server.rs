@@ -44,6 +44,7 @@
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | log lines |
 //! | `shared.rs` | the state that all tasks share |
+//! | `rescue.rs` | recovers the quorum after most voters were lost |
 //! | `voter.rs` | this broker's member of the quorum, which applies the committed commands |
 //! | `responses.rs` | sends responses, in request order |
 //! | `frames.rs` | reads frames from a socket |
@@ -76,6 +77,7 @@ mod profile;
 mod recovery;
 mod repair;
 mod requester;
+mod rescue;
 mod responses;
 mod room;
 mod salvage;
@@ -90,6 +92,7 @@ mod worker;
 pub use broker::Broker;
 pub use error::ServerError;
 pub use process::Process;
+pub use rescue::{MetadataCopy, QuorumRecovery, RecoveryError, recover_quorum};
 
 /// Flushes a segment.
 pub fn sync_file(path: &std::path::Path) -> std::io::Result<()> {

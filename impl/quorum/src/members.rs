@@ -24,6 +24,8 @@ use crate::voter::{Voter, unknown};
 /// The first version of the state machine's command format that allows membership changes. Older
 /// releases of klog cannot read a membership change.
 const FIRST_VERSION: u32 = 2;
+/// The first version at which every member records [`Node::former`].
+const FORMER_ADDRESSES_VERSION: u32 = 3;
 
 type Step = ChangeMembers<u64, Node>;
 
@@ -97,7 +99,7 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
                  remove-voter {id}`"
             ));
         }
-        (Change::Observe(new), old) => return observe(voter, id, old, new).await,
+        (Change::Observe(new), _) => return observe(voter, id, node, new).await,
         (Change::Forget, _) => return Ok(Step::RemoveNodes([id].into())),
         (_, None) => return Err(format!("broker {id} has not joined; start it first")),
         (Change::Promote, _) => voters.insert(id),
@@ -119,8 +121,10 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
     }
 }
 
-async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Result<Step, String> {
-    let at = |address: &str| Peer::new(id, address.into(), voter.network.peers.caller.clone());
+async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Result<Step, String> {
+    let peers = &voter.network.peers;
+    let old = known.map(|node| peers.address(id, node));
+    let at = |address: &str| Peer::new(id, address.into(), peers.caller.clone());
     if let Some(old) = old.filter(|old| old != new)
         && at(&old).status().await.is_some()
     {
@@ -131,7 +135,8 @@ async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Resu
         let problem = peer.problem().unwrap_or_else(|| new.into());
         return Err(format!("the leader cannot reach {problem}; check advertised.listeners"));
     }
-    Ok(Step::SetNodes([(id, Node { address: new.into(), has_joined: true })].into()))
+    let node = peers.moved(id, &known.cloned().unwrap_or_default(), new.into());
+    Ok(Step::SetNodes([(id, Node { has_joined: true, ..node })].into()))
 }
 
 /// Waits up to four election timeouts for member `id` to reach the commit index, and returns
@@ -149,6 +154,12 @@ async fn is_ready(voter: &Voter, id: u64) -> bool {
         "a member to catch up",
     );
     caught_up.await.is_ok()
+}
+
+/// Whether an earlier release has added a member, and has left the cluster since.
+fn lacks_former_addresses(voter: &Voter, members: &Members) -> bool {
+    voter.machine.version() >= FORMER_ADDRESSES_VERSION
+        && members.nodes().any(|(_, node)| node.has_joined && node.former.is_none())
 }
 
 /// Keeps the peers in sync with the membership. On the leader, it also completes an interrupted
@@ -180,6 +191,8 @@ pub async fn follow(voter: Arc<Voter>) {
                 drop(commit(&voter, &members, Step::ReplaceAllVoters(target)).await);
             } else if !voter.voters().contains(&voter.id) {
                 election::hand_over(&voter).await;
+            } else if lacks_former_addresses(&voter, &members) {
+                drop(commit(&voter, &members, Step::SetNodes(voter.nodes())).await);
             }
         }
         let later = async {

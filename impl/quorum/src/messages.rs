@@ -205,9 +205,11 @@ pub struct LoggedRoster {
 pub struct Node {
     /// The member's `host:port`. It is empty in log entry 0, which lists only the voters' ids.
     pub address: String,
-    /// Whether the member advertised this address itself. If not, a configured address overrides
-    /// it.
+    /// Whether the member advertised this address itself.
     pub has_joined: bool,
+    /// The addresses that the member has left, oldest first. `None` if a release that does not
+    /// record them has written the entry.
+    pub former: Option<Vec<String>>,
 }
 
 /// A change of one member.

@@ -12,6 +12,9 @@ use crate::runtime::spawn;
 use crate::scope::Handle;
 use crate::types::Members;
 
+/// The number of former addresses that are recorded for each member.
+const FORMER: usize = 8;
+
 /// A peer and the task that watches it.
 type Watched = (Arc<Peer>, Handle<()>);
 
@@ -45,18 +48,34 @@ impl Peers {
     }
 
     /// Returns a member's address, which is empty if neither the membership nor the settings have
-    /// one.
+    /// one. The settings take precedence, so that all voters can move at once, unless they may name
+    /// an address that the member has left.
     pub fn address(&self, id: u64, node: &Node) -> String {
-        let configured = self.caller.config.voters.get(&id).filter(|_| !node.has_joined);
-        configured.unwrap_or(&node.address).clone()
+        let is_current = |configured: &&String| {
+            !node.has_joined || node.former.as_ref().is_some_and(|left| !left.contains(configured))
+        };
+        self.caller.config.voters.get(&id).filter(is_current).unwrap_or(&node.address).clone()
     }
 
     /// Returns the members, each with its [address](Self::address).
     pub fn addressed(&self, members: &Members) -> BTreeMap<u64, Node> {
-        let addressed = |(&id, node): (&u64, &Node)| {
-            (id, Node { address: self.address(id, node), ..node.clone() })
-        };
-        members.nodes().map(addressed).collect()
+        members
+            .nodes()
+            .map(|(&id, node)| (id, self.moved(id, node, self.address(id, node))))
+            .collect()
+    }
+
+    /// Returns a member at `address`. Its logged and its configured address count as left, if they
+    /// differ from that.
+    pub fn moved(&self, id: u64, node: &Node, address: String) -> Node {
+        let mut former = node.former.clone().unwrap_or_default();
+        let left = [&node.address].into_iter().chain(self.caller.config.voters.get(&id));
+        for left in left.filter(|left| **left != address && !left.is_empty()) {
+            former.retain(|earlier| earlier != left);
+            former.push(left.clone());
+        }
+        former.drain(..former.len().saturating_sub(FORMER));
+        Node { address, former: Some(former), ..*node }
     }
 
     /// Adds a peer, or updates its address.

@@ -1,15 +1,15 @@
 //! Tests compatibility with earlier and later releases of klog.
 
-use std::io;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use klog::server::sync_file;
 use klog_host::os::block_on;
 use klog_quorum::{Config, Quorum, StateMachine, os_host};
 
 use crate::fleet::{CURRENT, Fleet, Load};
-use crate::support::{PATIENCE, broker, eventually, klog};
+use crate::support::{PATIENCE, broker, eventually, klog, reserved_address};
 
 #[test]
 fn a_new_cluster_is_at_version_3_when_it_serves() {
@@ -81,6 +81,28 @@ fn a_cluster_at_version_1_is_upgraded_one_broker_at_a_time() {
     fleet.start(&[3, 4]);
     fleet.succeed("quorum add-voter 4");
     load.verify(&fleet);
+}
+
+#[test]
+#[ignore = "it builds a release from git's history"]
+fn a_grown_cluster_is_upgraded_and_then_moves() {
+    let mut fleet = Fleet::new(&release("0f2bed2"));
+    (fleet.voters, fleet.base) = (vec![1], "");
+    fleet.start(&[1, 2]);
+    fleet.succeed("quorum add-voter 2");
+    fleet.succeed("topic create kept --replication-factor 2");
+    fleet.running.clear();
+    (fleet.voters, fleet.program) = (vec![1, 2], CURRENT.into());
+    fleet.start(&[1, 2]);
+    eventually("both have recorded that no address was left", || {
+        let log = |id| fs::read(fleet.dir.path().join(format!("data-{id}/__klog_quorum/log")));
+        let has_it = |id| String::from_utf8_lossy(&log(id).unwrap()).contains(r#""former":[]"#);
+        (has_it(1) && has_it(2)).then_some(())
+    });
+    fleet.running.clear();
+    fleet.addresses.values_mut().for_each(|addresses| addresses[1] = reserved_address());
+    fleet.start(&[1, 2]);
+    fleet.succeed("topic describe kept");
 }
 
 /// The state machine of a later release, which accepts every command.

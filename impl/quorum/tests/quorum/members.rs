@@ -134,3 +134,34 @@ fn nobody_joins_at_version_1_or_in_the_place_of_one_that_runs() {
     drop(first);
     cluster.assert_all_have(&["version 1", "version 2"]);
 }
+
+#[test]
+fn added_voters_move_with_the_settings_unless_those_name_an_address_that_was_left() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    for id in 2..=3 {
+        join(&mut cluster, id);
+        change(&cluster, id, Promote).unwrap();
+    }
+    cluster.running.clear();
+    let addresses = [1, 2, 3].map(|id| (id, cluster.reserve_address()));
+    for config in cluster.configs.values_mut() {
+        config.voters = addresses.clone().into();
+        config.listen.clone_from(&config.voters[&config.id]);
+        config.address.clone_from(&config.listen);
+    }
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.propose(1, "a");
+    cluster.assert_all_have(&["a"]);
+
+    // Voter 3 moves on, and the settings of the others keep its former address.
+    change(&cluster, 3, Demote).unwrap();
+    cluster.kill(3);
+    cluster.add_observer(3);
+    cluster.configs.get_mut(&3).unwrap().voters.remove(&3);
+    cluster.start(3);
+    until("its return", || change(&cluster, 3, Promote).ok());
+    cluster.running.clear();
+    (2..=3).for_each(|id| cluster.start(id));
+    cluster.propose(2, "b");
+    assert_eq!(cluster.voter(2).quorum.voters()[&3], cluster.configs[&3].address);
+}

@@ -88,6 +88,7 @@ mod writer;
 
 pub use crate::config::Config;
 pub use crate::machine::StateMachine;
+pub use crate::members::NOT_CAUGHT_UP;
 pub use crate::messages::{Change, Description, EntryId, Holding, Member, Recovery, State};
 pub use crate::operator::recover;
 pub use crate::os::os_host;

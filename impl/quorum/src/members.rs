@@ -27,6 +27,10 @@ const FIRST_VERSION: u32 = 2;
 /// The first version at which every member records [`Node::former`].
 const FORMER_ADDRESSES_VERSION: u32 = 3;
 
+/// The end of the one reason for rejecting a change that passes by itself. Every release sends
+/// these words.
+pub const NOT_CAUGHT_UP: &str = "is down or has not caught up; try again when it serves";
+
 type Step = ChangeMembers<u64, Node>;
 
 pub fn describe(voter: &Voter) -> Result<Description, Failed> {
@@ -110,7 +114,7 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
     if voters.is_empty() {
         Err(format!("broker {id} is the last voter; add another first"))
     } else if absent.contains(&id) {
-        Err(format!("broker {id} is down or has not caught up; try again when it serves"))
+        Err(format!("broker {id} {NOT_CAUGHT_UP}"))
     } else if absent.len() * 2 >= voters.len() {
         Err(format!(
             "the voters {voters:?} would have no majority, since {absent:?} are down or behind; \

@@ -2,11 +2,14 @@
 
 use std::fs;
 
+use klog::client::Connection;
+use klog::types::{BrokerId, ErrorCode};
+use klog::wire;
 use serde_json::json;
 
 use crate::fleet::{CURRENT, Fleet, Load};
 use crate::groups::connect;
-use crate::support::{TOPIC, eventually, reserved_address};
+use crate::support::{PATIENCE, TOPIC, eventually, reserved_address};
 
 #[test]
 fn three_brokers_grow_to_five_and_shrink_to_three() {
@@ -103,4 +106,25 @@ fn a_dead_voter_is_replaced_at_another_address() {
     fleet.stop(1);
     assert_eq!(fleet.members(), [vec![1, 2, 3], vec![]]);
     load.verify(&fleet);
+}
+
+#[test]
+fn adding_a_voter_that_is_behind_may_be_retried() {
+    let mut fleet = Fleet::new(CURRENT);
+    (fleet.voters, fleet.base) = (vec![1], "");
+    fleet.start(&[1, 2]);
+    fleet.running.remove(&2);
+    fleet.refuse("quorum add-voter 2", "has not caught up");
+    let mut connection = Connection::open(&fleet.addresses[&1][0], PATIENCE).unwrap();
+    for (id, expected) in [(2, ErrorCode::RequestTimedOut), (3, ErrorCode::InvalidRequest)] {
+        let request = wire::AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms: 5000,
+            voter: BrokerId(id),
+            folder: wire::TopicId::default(),
+            listeners: Vec::new(),
+        };
+        let response: wire::AddRaftVoterResponse<'_> = connection.call(0, &request).unwrap();
+        assert_eq!(response.error, expected);
+    }
 }

@@ -2,6 +2,7 @@
 
 mod recover;
 
+use klog_quorum::NOT_CAUGHT_UP;
 use serde::Serialize;
 use serde_json::json;
 
@@ -130,6 +131,8 @@ fn check(error: ErrorCode, message: Option<&str>) -> Result<(), OperatorError> {
     let why = message.map_or_else(|| format!("{error:?}"), shown);
     match error {
         ErrorCode::None => Ok(()),
+        // The quorum has responded and has changed nothing, so this is a refusal.
+        _ if why.ends_with(NOT_CAUGHT_UP) => Err(OperatorError::Refused(why)),
         ErrorCode::RequestTimedOut => Err(OperatorError::Unavailable(format!("{why}; {REMEDY}"))),
         _ => Err(OperatorError::Refused(why)),
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use klog_quorum::{Change, Description, Member, Unconfirmed};
+use klog_quorum::{Change, Description, Member, NOT_CAUGHT_UP, Unconfirmed};
 use serde_json::json;
 
 use super::{NO_ID, Outcome, status};
@@ -104,7 +104,14 @@ async fn member(
 
 async fn change(shared: &Shared, id: BrokerId, change: Change, done: &str) -> Outcome<()> {
     let outcome = shared.quorum.change(id.0 as u64, change, PATIENCE).await.map_err(timed_out)?;
-    outcome.or_else(|why| refuse(ErrorCode::InvalidRequest, why))?;
+    if let Err(why) = outcome {
+        // As in Kafka, a client may retry for a broker that is behind.
+        let is_passing = why.ends_with(NOT_CAUGHT_UP);
+        return refuse(
+            if is_passing { ErrorCode::RequestTimedOut } else { ErrorCode::InvalidRequest },
+            why,
+        );
+    }
     shared.info("quorum-changed", json!({"member": id}), &format!("broker {id} {done}"));
     Ok(())
 }

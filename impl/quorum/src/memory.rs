@@ -30,6 +30,9 @@ struct State {
     doubt: Option<Doubt>,
     /// This member's own latest mark, which reveals a log that has lost its end.
     own: Option<Mark>,
+    /// Whether the folder has turned out to be restored, and the caller has not acted on that.
+    #[serde(default)]
+    was_restored: bool,
     /// The durable progress that is reported to the other members.
     #[serde(skip)]
     durable: Option<Mark>,
@@ -60,6 +63,7 @@ impl Memory {
         let mut state = lock(&self.0);
         // With the top bit clear, the id never starts with a dash in Kafka's base64 form.
         state.folder = u128::from_be_bytes(id) >> 1;
+        state.was_restored |= doubt == Some(Doubt::Restored);
         (state.doubt, state.own, state.durable) = (doubt, None, None);
         Ok(())
     }
@@ -70,6 +74,14 @@ impl Memory {
 
     pub fn end_doubt(&self) {
         lock(&self.0).doubt = None;
+    }
+
+    pub fn was_restored(&self) -> bool {
+        lock(&self.0).was_restored
+    }
+
+    pub fn forget_restore(&self) {
+        lock(&self.0).was_restored = false;
     }
 
     pub fn set_own(&self, mark: Mark) {

@@ -167,6 +167,26 @@ impl Quorum {
         self.running().map(|voter| voter.notes.clone()).unwrap_or_default()
     }
 
+    /// Whether this member's folder has turned out to be a copy, or to have been rolled back. Other
+    /// members can reveal that until this one has followed a leader. The answer survives restarts
+    /// until [`forget_restore`](Self::forget_restore) is called.
+    pub fn was_restored(&self) -> bool {
+        self.voter.upgrade().is_none_or(|voter| voter.network.admission.memory.was_restored())
+    }
+
+    /// Durably records that the caller has acted on [`was_restored`](Self::was_restored). A disk
+    /// error is reported through [`failure`](Self::failure).
+    pub async fn forget_restore(&self) {
+        let Some(voter) = self.running().filter(|_| self.was_restored()) else { return };
+        // Only the member's own tasks write this file, so that the writes stay in order.
+        let task = self.scope.0.spawn(async move {
+            let memory = &voter.network.admission.memory;
+            memory.forget_restore();
+            voter.writer.write(Write::Replace(folder::IDS, memory.to_bytes())).await
+        });
+        drop(task.await);
+    }
+
     /// Returns the leader, as far as this voter knows.
     pub fn leader(&self) -> Option<u64> {
         self.running()?.leader()

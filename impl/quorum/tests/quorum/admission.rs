@@ -201,3 +201,20 @@ fn a_majority_that_is_restored_in_place_waits_for_the_voter_that_knows_more() {
     cluster.start(whole);
     cluster.assert_all_have(&["a", "b"]);
 }
+
+#[test]
+fn a_restore_is_reported_until_the_caller_has_acted_on_it() {
+    let mut cluster = with_a_command(1);
+    let restart = |cluster: &mut Cluster| {
+        cluster.kill(1);
+        cluster.start(1);
+        cluster.await_admissions();
+        cluster.voter(1).quorum.was_restored()
+    };
+    assert!(!restart(&mut cluster));
+    let origin = cluster.file(1, "origin");
+    fs::write(&origin, fs::read(&origin).unwrap()).unwrap();
+    assert!(restart(&mut cluster) && restart(&mut cluster));
+    block_on(cluster.voter(1).quorum.forget_restore());
+    assert!(!restart(&mut cluster));
+}

@@ -75,7 +75,10 @@ pub async fn answer(voter: &Arc<Voter>, from: u64, request: &Request, bytes: &[u
             return Box::pin(recovery::take_step(voter, request, bytes)).await;
         }
         Request::Describe => Response::Described(members::describe(voter)?),
-        Request::Change(id, change) => Box::pin(members::change(voter, *id, change)).await?,
+        Request::Change(id, change) => {
+            let since = Reader(bytes).number().ok();
+            Box::pin(members::change(voter, *id, change, since)).await?
+        }
     };
     Ok((response, Vec::new()))
 }

@@ -63,7 +63,8 @@ pub async fn stay_joined(voter: Arc<Voter>) {
 async fn join(voter: &Voter) {
     let (peers, period) = (&voter.network.peers, voter.network.election_timeout);
     let request = Request::Change(voter.id, Change::Observe(peers.caller.config.address.clone()));
-    if voter.members().membership().get_node(&voter.id).is_some() {
+    let since = voter.members().get_node(&voter.id).map(|node| node.since.to_be_bytes());
+    if since.is_some() {
         sleep(period * 2).await;
     }
     while !voter.is_in_touch() {
@@ -71,7 +72,7 @@ async fn join(voter: &Voter) {
             let reported = ask(voter.id, &peer).await.and_then(|report| report.status.voters);
             let unknown = reported.iter().flatten().filter(|(id, _)| peers.get(**id).is_none());
             unknown.for_each(|(&id, node)| peers.learn(id, node));
-            match timeout(period * 10, peer.call(&request, &[])).await {
+            match timeout(period * 10, peer.call(&request, since.as_slice().as_flattened())).await {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
                     *lock(&voter.rejection) = None;
                     let most = Position { term: entry.term, last: Some(entry) };

@@ -50,12 +50,28 @@ pub fn describe(voter: &Voter) -> Result<Description, Failed> {
     Ok(Description { leader: voter.id, term, committed, members })
 }
 
-/// Performs a membership change on the leader. A repeated request is committed again.
-pub async fn change(voter: &Voter, id: u64, change: &Change) -> Result<Response, Failed> {
+/// Performs a membership change on the leader. A repeated request is committed again. `since` is
+/// the [`Node::since`] that a joining member has in its own log.
+pub async fn change(
+    voter: &Voter,
+    id: u64,
+    change: &Change,
+    since: Option<u64>,
+) -> Result<Response, Failed> {
     voter.confirmed_term().ok_or_else(|| voter.follows())?;
     let before = voter.members();
     if is_joint(&before) {
         return Err(Failed::Undone("another change of the voters is under way".into()));
+    }
+    if let (Change::Observe(new), Some(node)) = (change, before.get_node(&id))
+        && since.is_some_and(|since| since < node.since)
+        && *new != node.address
+    {
+        return Ok(Response::Changed(Err(format!(
+            "this broker was unregistered, and node.id {id} belongs to the broker at {}; stop this \
+             one, or start it on empty folders with another node.id",
+            node.address
+        ))));
     }
     let step = match plan(voter, &before, id, change).await {
         Ok(step) => step,
@@ -139,7 +155,8 @@ async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Res
         let problem = peer.problem().unwrap_or_else(|| new.into());
         return Err(format!("the leader cannot reach {problem}; check advertised.listeners"));
     }
-    let node = peers.moved(id, &known.cloned().unwrap_or_default(), new.into());
+    let added = || Node { since: voter.progress(voter.id).committed, ..Node::default() };
+    let node = peers.moved(id, &known.cloned().unwrap_or_else(added), new.into());
     Ok(Step::SetNodes([(id, Node { has_joined: true, ..node })].into()))
 }
 

@@ -61,6 +61,7 @@ pub enum Request {
     Heartbeat,
     Ping,
     Describe,
+    /// For [`Change::Observe`], the payload is the sender's [`Node::since`], if its log has one.
     Change(u64, Change),
     Recover {
         accepts_loss: bool,
@@ -210,6 +211,8 @@ pub struct Node {
     /// The addresses that the member has left, oldest first. `None` if a release that does not
     /// record them has written the entry.
     pub former: Option<Vec<String>>,
+    /// How many entries were committed when the id was added. It grows when an id is reused.
+    pub since: u64,
 }
 
 /// A change of one member.

@@ -162,6 +162,11 @@ impl Quorum {
         Some(lock(&voter.rejection).iter().fold(awaited, |line, why| format!("{line}; {why}")))
     }
 
+    /// Returns the leader's reason for not letting this member join, while no leader is in touch.
+    pub fn rejection(&self) -> Option<String> {
+        lock(&self.running()?.rejection).clone()
+    }
+
     /// Returns one line for each file that was damaged at startup, with what was done about it.
     pub fn damage(&self) -> Vec<String> {
         self.running().map(|voter| voter.notes.clone()).unwrap_or_default()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klog_host::race;
 use serde_json::json;
 
 use super::error::ServerError;
@@ -30,7 +31,8 @@ pub async fn join_cluster(
     start_leaders_duties(shared)?;
     let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
     let cluster_id = own.clone().unwrap_or(TopicId(random(shared)?).to_string());
-    insist(shared, &Command::Found { cluster_id, nonce: random(shared)? }).await?.ok();
+    let found = Command::Found { cluster_id, nonce: random(shared)? };
+    race(insist(shared, &found), warn_of_rejections(shared)).await?.ok();
     let cluster_id = shared.metadata().cluster_id.clone();
     if let Some(own) = own.clone().filter(|own| *own != cluster_id && !is_kafkas) {
         return Err(foreign((own, cluster_id)));
@@ -50,6 +52,19 @@ pub async fn join_cluster(
         shared.spawn("upgrade", upgrade(shared.clone()))?;
     }
     Ok(Identity { cluster_id: own.unwrap_or(cluster_id), node_id: shared.settings.node_id.0 })
+}
+
+/// Logs why the quorum's leader does not let this broker join. It never returns.
+async fn warn_of_rejections<T>(shared: &Shared) -> T {
+    let mut said = None;
+    loop {
+        shared.host.sleep(QUIET).await;
+        let rejection = shared.quorum.rejection();
+        if let Some(why) = rejection.as_ref().filter(|_| rejection != said) {
+            shared.warn("not-joined", json!({}), why);
+        }
+        said = rejection;
+    }
 }
 
 /// Warns if `controller.quorum.voters` is out of date. A broker that loses its folder has only that

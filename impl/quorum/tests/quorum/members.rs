@@ -165,3 +165,28 @@ fn added_voters_move_with_the_settings_unless_those_name_an_address_that_was_lef
     cluster.propose(2, "b");
     assert_eq!(cluster.voter(2).quorum.voters()[&3], cluster.configs[&3].address);
 }
+
+#[test]
+fn a_retired_member_rejoins_unless_its_id_was_reused() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    join(&mut cluster, 2);
+    let retired = cluster.configs[&2].clone();
+    let retire = |cluster: &mut Cluster| {
+        cluster.kill(2);
+        change(cluster, 2, Forget).unwrap();
+    };
+    retire(&mut cluster);
+    cluster.start(2);
+    cluster.voter(2).heartbeat(LONG).unwrap();
+    retire(&mut cluster);
+
+    cluster.add_observer(2);
+    cluster.configs.get_mut(&2).unwrap().folder.set_file_name("successor");
+    cluster.start(2);
+    cluster.await_admissions();
+    cluster.kill(2);
+    cluster.configs.insert(2, retired);
+    cluster.start(2);
+    let why = until("the rejection", || cluster.voter(2).quorum.rejection());
+    assert!(why.contains("this broker was unregistered"), "{why}");
+}

@@ -1,15 +1,16 @@
-//! `klog quorum`: a cluster grows, shrinks and replaces a voter under load.
+//! `klog quorum`: a cluster grows, shrinks and replaces a voter under load, and recovers from
+//! the loss of most voters.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Stdio;
 
-use klog::client::Connection;
-use klog::types::{BrokerId, ErrorCode};
-use klog::wire;
 use serde_json::json;
 
 use crate::fleet::{CURRENT, Fleet, Load};
 use crate::groups::connect;
-use crate::support::{PATIENCE, TOPIC, eventually, reserved_address};
+use crate::support::{Process, TOPIC, eventually, klog, reserved_address};
 
 #[test]
 fn three_brokers_grow_to_five_and_shrink_to_three() {
@@ -115,16 +116,56 @@ fn adding_a_voter_that_is_behind_may_be_retried() {
     fleet.start(&[1, 2]);
     fleet.running.remove(&2);
     fleet.refuse("quorum add-voter 2", "has not caught up");
-    let mut connection = Connection::open(&fleet.addresses[&1][0], PATIENCE).unwrap();
-    for (id, expected) in [(2, ErrorCode::RequestTimedOut), (3, ErrorCode::InvalidRequest)] {
-        let request = wire::AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms: 5000,
-            voter: BrokerId(id),
-            folder: wire::TopicId::default(),
-            listeners: Vec::new(),
-        };
-        let response: wire::AddRaftVoterResponse<'_> = connection.call(0, &request).unwrap();
-        assert_eq!(response.error, expected);
+    assert_eq!(add_raft_voter(&fleet, 2), 7, "REQUEST_TIMED_OUT");
+    assert_eq!(add_raft_voter(&fleet, 3), 42, "INVALID_REQUEST");
+}
+
+/// Sends AddRaftVoter to broker 1, and returns the error code.
+fn add_raft_voter(fleet: &Fleet, id: u8) -> u8 {
+    let header = [0, 80, 0, 0, 0, 0, 0, 1, 0, 0, 0];
+    // No cluster id, a timeout, the voter, no folder id and no listeners.
+    let request = [&header[..], &[0], &[0, 0, 20, 0], &[0, 0, 0, id], &[0; 16], &[1, 0]].concat();
+    let mut stream = TcpStream::connect(&fleet.addresses[&1][0]).unwrap();
+    stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], &request].concat()).unwrap();
+    let mut response = [0; 15];
+    stream.read_exact(&mut response).unwrap();
+    response[14]
+}
+
+#[test]
+fn most_voters_are_lost_and_one_command_recovers_from_an_observer() {
+    let mut fleet = Fleet::started(CURRENT);
+    fleet.start(&[4]);
+    let recover = "quorum recover --config 4.properties";
+    assert!(fleet.succeed(recover).contains("nothing to recover"));
+    fleet.running.remove(&3);
+    fleet.succeed("topic create later --replication-factor 1");
+    let has_later = |fleet: &Fleet, id: u64| {
+        let command = ["topic", "list", "--bootstrap-server", &fleet.addresses[&id][0]];
+        klog(fleet.dir.path(), &command).1.contains("later").then_some(())
+    };
+    eventually("the observer has the topic", || has_later(&fleet, 4));
+    fleet.running.clear();
+    let (code, _, error) = klog(fleet.dir.path(), &recover.split(' ').collect::<Vec<_>>());
+    assert!(code == 69 && error.contains("no voter responds"), "{code}: {error}");
+
+    for id in 1..=4 {
+        if id <= 2 {
+            fs::remove_dir_all(fleet.dir.path().join(format!("data-{id}"))).unwrap();
+        }
+        let arguments = ["serve", "--config", &fleet.configure(id)];
+        let process = Process::of(&fleet.program, fleet.dir.path(), &arguments, Stdio::inherit());
+        fleet.running.insert(id, process);
+    }
+    let plan = eventually("all respond", || {
+        let (code, out, _) = fleet.run(recover);
+        (code == 1 && !out.contains("no response")).then_some(out)
+    });
+    assert!(plan.contains("metadata of broker 4.") && plan.contains("Nothing has been"), "{plan}");
+    let done = fleet.json(&format!("{recover} --accept-loss"));
+    assert_eq!((&done["source"], &done["recovered"]), (&json!(4), &json!(true)));
+    for id in 1..=4 {
+        fleet.running.get_mut(&id).unwrap().line("serves");
+        assert!(has_later(&fleet, id).is_some());
     }
 }

@@ -128,8 +128,18 @@ impl Process {
         }
         shared.host.settle().await;
         profile::announce(shared, &profile).await?;
+        // The logs may have gone back together with the quorum's folder.
+        let was_restored = shared.quorum.was_restored();
+        let intact = if was_restored {
+            &intact.withdrawn("the quorum's folder was restored")
+        } else {
+            intact
+        };
         let not_intact = inventory::not_intact(shared, intact, &logs);
         let epoch = session::register(shared, intact.epoch, not_intact).await?;
+        if was_restored {
+            shared.quorum.forget_restore().await;
+        }
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
 

@@ -15,7 +15,7 @@ use crate::security::ClientAuth;
 use crate::witness::Witness;
 
 /// The first command of the history that begins after most voters were lost.
-const OPENING: CommandV3 = CommandV3::Begin;
+const OPENING: CommandV3 = CommandV3::DistrustHistory;
 
 /// Starts the member on `host`. `cluster` is the cluster id in the data folders, if they have one.
 pub async fn start(

@@ -50,6 +50,15 @@ impl Evidence {
 }
 
 impl Intact {
+    /// Returns the same findings, but with every log doubted.
+    pub fn withdrawn(&self, why: &'static str) -> Self {
+        let mut doubted = self.doubted.clone();
+        if !self.logs.is_empty() {
+            doubted.insert(why, self.logs.iter().cloned().collect());
+        }
+        Self { epoch: None, doubted, logs: BTreeSet::new() }
+    }
+
     pub fn has(&self, name: &TopicPartition) -> bool {
         self.logs.contains(name)
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use klog::server::recover_quorum;
 use klog::storage::data::layout::{ACKNOWLEDGED_FILE, parse_directory};
 
 use super::cluster::{Cluster, TICK};
@@ -235,8 +236,8 @@ pub async fn change_voters(cluster: &Cluster, clients: &Clients, broker: Place, 
     cluster.state().observer = None;
 }
 
-/// Kills all brokers, takes the metadata log from a majority of the voters, and recovers as the
-/// manual says. `survivor` keeps its metadata log, however stale that is.
+/// Kills all brokers, takes the metadata log from a majority of the voters, and recovers the
+/// quorum. `survivor` keeps its metadata log, however stale that is.
 pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Duration) {
     let all: Vec<_> = cluster.brokers().collect();
     let is_whole = all.iter().all(|broker| !cluster.state().seat(*broker).is_empty_voter());
@@ -256,22 +257,18 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Durati
         cluster.state().forget_metadata();
         lock(&cluster.world.copies).forget_metadata();
         cluster.pass(time).await;
-        for broker in &all {
-            let first = cluster.folders(*broker).swap_remove(0);
-            cluster.change(*broker, |disk| disk.remove(&first.join(ACKNOWLEDGED_FILE)));
-        }
     };
     cluster.while_down(&all, Stop::Kill, wipe).await;
     let heals_at = cluster.state().heals_at;
-    cluster.host.sleep_until(heals_at + TICK * 100).await;
-    for broker in lost {
-        if all.iter().any(|broker| cluster.state().incarnation(*broker).process().is_some()) {
-            break;
+    cluster.host.sleep_until(heals_at + TICK * 20).await;
+    let settings = cluster.stage.settings_of(survivor, &cluster.folders(survivor), "");
+    let settings = settings.expect("the plan is checked");
+    loop {
+        cluster.note("the operator runs `klog quorum recover --accept-loss`".to_owned());
+        // The command fails while a voter is down.
+        if recover_quorum(&settings, cluster.host.clone(), true).await.is_ok() {
+            return;
         }
-        cluster.note(format!("the operator recovers the quorum through b{broker}"));
-        let marker = cluster.quorum_folder(broker).join("catching-up");
-        let force = async { cluster.change(broker, |disk| disk.remove(&marker)) };
-        cluster.while_down(&[broker], Stop::Kill, force).await;
-        cluster.host.sleep(TICK * 200).await;
+        cluster.host.sleep(TICK * 20).await;
     }
 }

@@ -14,6 +14,8 @@ use super::error::ServerError;
 use super::metadata::Command;
 use super::settings::Settings;
 use super::shared::Shared;
+use crate::controller::Controller;
+use crate::replica::isr::effective_min_isr;
 use crate::storage::reserve::Reserves;
 use crate::types::BrokerEpoch;
 
@@ -47,11 +49,12 @@ pub async fn watch(
         if !told.is_empty() {
             reserves.refill();
         }
-        // A fenced broker leaves every ISR and hands over its partitions. It is unfenced at once,
-        // and joins each ISR again when it has caught up.
-        if shared.host.now() >= may_step_back_at
-            && shared.is_in_the_way.swap(false, Ordering::SeqCst)
-        {
+        let steps_back = shared.host.now() >= may_step_back_at && shared.is_in_the_way.swap(false, Ordering::SeqCst);
+        let has_stepped_back = steps_back || shared.stays_fenced.load(Ordering::SeqCst);
+        let stays_fenced = has_stepped_back && !told.is_empty() && !is_needed(&shared);
+        shared.stays_fenced.store(stays_fenced, Ordering::SeqCst);
+        if steps_back {
+            // A fenced broker leaves every ISR and hands over its partitions, but keeps fetching.
             let broker = shared.settings.node_id;
             shared.propose(&Command::Fence { broker, epoch }).await.ok();
             shared.is_in_the_way.store(false, Ordering::SeqCst);
@@ -59,6 +62,16 @@ pub async fn watch(
         }
     }
     Ok(())
+}
+
+/// Whether some partition of this broker would have fewer than min ISR replicas in sync without it.
+fn is_needed(shared: &Shared) -> bool {
+    let (metadata, me) = (shared.metadata(), shared.settings.node_id);
+    let partitions = metadata.topics().flat_map(|topic| &topic.partitions).map(Controller::partition);
+    partitions.filter(|partition| partition.replicas.contains(&me)).any(|partition| {
+        let others = partition.isr.iter().filter(|broker| **broker != me).count();
+        others < effective_min_isr(partition.min_isr, partition.replicas.len()) as usize
+    })
 }
 
 /// Logs each folder that has become full, or has room again.

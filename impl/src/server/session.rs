@@ -96,7 +96,8 @@ pub async fn insist(
     }
 }
 
-/// Sends heartbeats, and asks to be unfenced whenever this broker is fenced (rule B4).
+/// Sends heartbeats, and asks to be unfenced whenever this broker is fenced against its will
+/// (rule B4).
 pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let (broker, interval) = (shared.settings.node_id, shared.settings.heartbeat_interval);
     let since = |at: Duration| shared.host.now().saturating_sub(at);
@@ -111,7 +112,8 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
             };
             return Err(ServerError::Refused(why.to_owned()));
         }
-        let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
+        let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced)
+            && !shared.stays_fenced.load(Ordering::SeqCst);
         let leader = shared.quorum.leader();
         let is_due = is_fenced || last.is_none_or(|it| since(it.0) >= interval || it.1 != leader);
         let beat = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };

@@ -87,6 +87,8 @@ pub struct Shared {
     pub has_ended: AtomicBool,
     /// Set when a full disk of this broker holds up other replicas.
     pub is_in_the_way: AtomicBool,
+    /// Set while this broker leaves its partitions to the other replicas, because a disk is full.
+    pub stays_fenced: AtomicBool,
     pub next_warning_ms: AtomicI64,
     published: Arc<Published>,
     shards: Vec<UnboundedSender<Mail>>,
@@ -118,6 +120,7 @@ impl Shared {
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             is_in_the_way: AtomicBool::new(false),
+            stays_fenced: AtomicBool::new(false),
             next_warning_ms: AtomicI64::new(0),
             published,
             shards,

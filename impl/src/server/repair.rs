@@ -4,12 +4,11 @@
 //! are filled from any replica that has those records, even from one that is damaged elsewhere.
 //! Records are given up only if the metadata or the leader explains their absence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog_host::Room;
 use serde_json::json;
 
 use super::error::ServerError;
@@ -24,7 +23,7 @@ use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::rebuild::Rebuild;
 use crate::storage::log::salvage::{Hole, Salvaged};
 use crate::storage::log::{LogConfig, LogError};
-use crate::types::Offset;
+use crate::types::{BrokerId, Offset};
 
 /// The pause between attempts to fill a hole.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -48,50 +47,60 @@ enum Progress {
 /// Runs until no log of this broker is damaged.
 pub async fn run(common: Common) -> Result<(), ServerError> {
     let mut repairs = BTreeMap::<TopicPartition, Repair>::new();
+    // The logs that have no other replica, and cannot be repaired from their own files.
+    let mut hopeless = BTreeSet::new();
     loop {
         let damaged = lock(&common.storage).damaged.clone();
-        let (needed, needless) =
-            repairs.into_iter().partition(|(name, _)| damaged.contains_key(name));
-        repairs = needed;
-        BTreeMap::into_values(needless).try_for_each(|repair: Repair| repair.rebuild.abandon())?;
-        if damaged.is_empty() {
-            return Ok(());
-        }
+        let mut before = std::mem::take(&mut repairs);
         for (name, log) in &damaged {
-            let Some(repair) = repairs.remove(name).map(Ok).or_else(|| begin(&common, name, log))
-            else {
+            let is_alone = replicas(&common, name).len() == 1;
+            if is_alone && hopeless.contains(name) {
                 continue;
-            };
+            }
+            let repair = before.remove(name).map(Ok).or_else(|| begin(&common, name, log));
+            let Some(repair) = repair else { continue };
             match async { advance(&common, name, repair?).await }.await {
+                Ok(Some(repair)) if is_alone => {
+                    hopeless.insert(name.clone());
+                    repair.rebuild.abandon()?;
+                }
                 Ok(waiting) => repairs.extend(waiting.map(|repair| (name.clone(), repair))),
-                Err(error) => give_up_for_now(&common, (name, log), error)?,
+                Err(error) => give_up_for_now(&common, (name, log), &error)?,
             }
         }
-        if !common.shared.runs_after(PAUSE).await {
+        before.into_values().try_for_each(|repair| repair.rebuild.abandon())?;
+        if damaged.is_empty() || !common.shared.runs_after(PAUSE).await {
             return Ok(());
         }
     }
 }
 
-/// Begins a repair, unless the log is not needed, or is another topic's. Its shard removes such a
-/// log.
+fn replicas(common: &Common, (topic, index): &TopicPartition) -> Vec<BrokerId> {
+    let metadata = common.shared.metadata();
+    let controller = metadata.topic_named(topic).and_then(|topic| topic.partition(*index));
+    controller.map(|controller| controller.partition().replicas.clone()).unwrap_or_default()
+}
+
+/// Begins a repair, unless the disk has no room for a copy of the log. A log that is not needed, or
+/// is another topic's, is left to its shard, which removes it.
 fn begin(
     common: &Common,
     name: &TopicPartition,
     log: &Damaged,
 ) -> Option<Result<Repair, LogError>> {
     let topic = common.shared.metadata().topic_named(&name.0)?.clone();
-    let controller = topic.partition(name.1)?;
-    let is_assigned = controller.partition().replicas.contains(&common.shared.settings.node_id);
-    if !is_assigned
-        || log.topic_id.is_some_and(|id| id != topic.id)
-        || log.disk.room() < Room::Enough
-    {
+    let is_assigned = replicas(common, name).contains(&common.shared.settings.node_id);
+    if !is_assigned || log.topic_id.is_some_and(|id| id != topic.id) {
+        return None;
+    }
+    if !Rebuild::has_room(&log.disk) {
+        postpone(common, name, "its disk has no room for a copy of it");
         return None;
     }
     let config = LogConfig { segment_bytes: topic.config.segment_bytes, ..LogConfig::default() };
-    let damaged = (log.disk.clone(), log.checkpoints);
-    let rebuild = Rebuild::begin((name, topic.id), damaged, controller.deletable(), config);
+    let (damaged, deletable) =
+        ((log.disk.clone(), log.checkpoints), topic.partition(name.1)?.deletable());
+    let rebuild = Rebuild::begin((name, topic.id), damaged, deletable, config);
     Some(rebuild.map(|rebuild| Repair { topic, rebuild, told: None, has_lost_front: false }))
 }
 
@@ -105,7 +114,14 @@ async fn advance(
         let progress = match repair.rebuild.copy_own()? {
             Salvaged::Batches(_) => Progress::Advanced,
             Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,
-            Salvaged::End => Progress::Complete,
+            Salvaged::End => match repair.rebuild.missing_tail() {
+                Some(start) if replicas(common, name).len() == 1 => {
+                    tell_of_hole(common, name, &mut repair, start);
+                    Progress::Waits
+                }
+                // The replica is not intact, and fetches the rest like any follower.
+                _ => Progress::Complete,
+            },
         };
         if !common.shared.runs_after(Duration::ZERO).await {
             return Ok(None);
@@ -146,18 +162,27 @@ async fn fill(
         }
     }
     let progress = decide(repair, (controller, leaders), have_all_responded, &hole)?;
-    if matches!(progress, Progress::Waits) && have_all_responded && repair.told != Some(hole.start)
-    {
-        repair.told = Some(hole.start);
-        let message = format!(
-            "{}-{}: no replica has a good copy of offset {}; restore the file from a backup, or \
-             stop this broker and run `klog recover --accept-loss` on its folders",
-            name.0, name.1, hole.start
-        );
-        let facts = json!({"topic": name.0, "partition": name.1, "offset": hole.start});
-        shared.warn("unrepairable", facts, &message);
+    if matches!(progress, Progress::Waits) && have_all_responded {
+        tell_of_hole(common, name, repair, hole.start);
     }
     Ok(progress)
+}
+
+fn tell_of_hole(
+    common: &Common,
+    (topic, index): &TopicPartition,
+    repair: &mut Repair,
+    start: Offset,
+) {
+    if repair.told.replace(start) == Some(start) {
+        return;
+    }
+    let message = format!(
+        "{topic}-{index}: no replica has a good copy of offset {start}; restore the file from a \
+         backup, or stop this broker and run `klog recover --accept-loss` on its folders"
+    );
+    let facts = json!({"topic": topic, "partition": index, "offset": start});
+    common.shared.warn("unrepairable", facts, &message);
 }
 
 /// Decides about a hole that no replica has filled. `leaders` is the leader's response, if any.
@@ -214,21 +239,25 @@ fn finish(common: &Common, name: &TopicPartition, repair: Repair) -> Result<(), 
     Ok(())
 }
 
-/// Handles a failed repair. It begins again later if the disk was full, or is not needed if the log
+/// Handles a failed repair. It begins again later if the disk was full, and is not needed if the log
 /// has been removed meanwhile.
 fn give_up_for_now(
     common: &Common,
     (name, log): (&TopicPartition, &Damaged),
-    error: LogError,
+    error: &LogError,
 ) -> Result<(), ServerError> {
     if !error.is_disk_full() && lock(&common.storage).damaged.contains_key(name) {
-        return Err(ServerError::disk(&error));
+        return Err(ServerError::disk(error));
     }
-    let message = format!("{}-{} is not repaired yet: {error}", name.0, name.1);
+    postpone(common, name, &error.to_string());
+    Ok(Rebuild::remove_leftovers(name, &log.disk)?)
+}
+
+fn postpone(common: &Common, (topic, index): &TopicPartition, why: &str) {
+    let message = format!("{topic}-{index} is not repaired yet: {why}");
     common.shared.warn_seldom(
         "not-repaired",
-        json!({"topic": name.0, "partition": name.1}),
+        json!({"topic": topic, "partition": index}),
         &message,
     );
-    Ok(Rebuild::remove_leftovers(name, &log.disk)?)
 }

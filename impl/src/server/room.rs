@@ -49,7 +49,8 @@ pub async fn watch(
         if !told.is_empty() {
             reserves.refill();
         }
-        let steps_back = shared.host.now() >= may_step_back_at && shared.is_in_the_way.swap(false, Ordering::SeqCst);
+        let steps_back = shared.host.now() >= may_step_back_at
+            && shared.is_in_the_way.swap(false, Ordering::SeqCst);
         let has_stepped_back = steps_back || shared.stays_fenced.load(Ordering::SeqCst);
         let stays_fenced = has_stepped_back && !told.is_empty() && !is_needed(&shared);
         shared.stays_fenced.store(stays_fenced, Ordering::SeqCst);
@@ -67,7 +68,8 @@ pub async fn watch(
 /// Whether some partition of this broker would have fewer than min ISR replicas in sync without it.
 fn is_needed(shared: &Shared) -> bool {
     let (metadata, me) = (shared.metadata(), shared.settings.node_id);
-    let partitions = metadata.topics().flat_map(|topic| &topic.partitions).map(Controller::partition);
+    let partitions =
+        metadata.topics().flat_map(|topic| &topic.partitions).map(Controller::partition);
     partitions.filter(|partition| partition.replicas.contains(&me)).any(|partition| {
         let others = partition.isr.iter().filter(|broker| **broker != me).count();
         others < effective_min_isr(partition.min_isr, partition.replicas.len()) as usize

@@ -7,6 +7,8 @@
 use std::ops::Range;
 use std::path::Path;
 
+use klog_host::Room;
+
 use super::layout::{self, PARTITION_FILE, TopicPartition};
 use super::stray::{self, Stray};
 use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
@@ -35,6 +37,14 @@ pub struct Rebuild {
 }
 
 impl Rebuild {
+    /// Whether the disk of a damaged log has room for a copy of it.
+    pub fn has_room(damaged: &FsDisk) -> bool {
+        let names = damaged.list().unwrap_or_default();
+        let bytes: u64 = names.iter().filter_map(|name| damaged.len(name).ok()?).sum();
+        let space = damaged.system().space(damaged.root());
+        damaged.room() == Room::Enough && space.map_or(true, |[_, usable]| usable > bytes)
+    }
+
     /// Begins an empty log. It starts at the damaged log's start, or at `deletable` if that is
     /// lower, because nothing explains the absence of the records in between.
     pub fn begin(
@@ -125,6 +135,12 @@ impl Rebuild {
         self.is_empty() && Salvage::of(&self.damaged).is_ok_and(|own| hole.start < own.first_base())
     }
 
+    /// Returns where the new log ends, if the damaged one had flushed or committed more than that.
+    pub fn missing_tail(&self) -> Option<Offset> {
+        let end = self.known.recovery_point.max(self.known.high_watermark);
+        (self.cursor < end).then_some(self.cursor)
+    }
+
     /// Gives up the records below `start`.
     pub fn start_at(&mut self, start: Offset) -> Result<(), LogError> {
         (self.start, self.cursor, self.has_given_up) = (start, start, true);
@@ -167,20 +183,25 @@ impl Rebuild {
         let committed = if self.epochs.is_some() { high_watermark.min(leo) } else { Offset(0) };
         checkpoint::write_truncation(disk, committed)?;
         stray::note_committed(disk, &self.name, committed)?;
+        let built = disk.root().to_owned();
         let (root, [scratch, _]) =
             (stray::folder_of(&self.damaged), stray::scratch_names(&self.name));
         let complete = root.path(&format!("{}{COMPLETE}", scratch.trim_end_matches("-delete")));
-        rename(&root, disk.root(), &complete)?;
+        rename(&root, &built, &complete)?;
         let end = recovery_point.max(high_watermark);
-        let kept = self.has_given_up || leo < end;
+        let kept = self.has_given_up || self.missing_tail().is_some();
         exchange(&root, &complete, &self.name, kept.then_some(start..end.max(leo)))
     }
 }
 
-/// Finishes each exchange in this data folder that a crash has interrupted. Returns a line for the
-/// operator about each.
+/// Deletes the unfinished copies in this data folder, and finishes each exchange that a crash has
+/// interrupted. Returns a line for the operator about each exchange.
 pub(super) fn finish_interrupted(root: &FsDisk) -> Result<Vec<String>, LogError> {
     let mut notes = Vec::new();
+    for directory in root.directories()?.iter().filter(|name| stray::is_scratch(name)) {
+        let removed = root.system().remove_directory(&root.path(directory));
+        removed.map_err(|error| DiskError::new(DiskOp::Remove, root.path(directory), error))?;
+    }
     for directory in root.directories()?.iter().filter(|name| name.ends_with(COMPLETE)) {
         let complete = FsDisk::existing_on(root.system(), root.path(directory));
         let named = checkpoint::read_offsets(&complete, checkpoint::HW_FILE).unwrap_or_default();

@@ -96,6 +96,12 @@ pub(super) fn scratch_names(partition: &TopicPartition) -> [String; 2] {
     [number, number + 1].map(|number| name(partition, number, "delete"))
 }
 
+/// Whether a directory has one of the [`scratch_names`]. Kafka's names have 32 digits there.
+pub(super) fn is_scratch(name: &str) -> bool {
+    let number = name.strip_suffix("-delete").and_then(|front| front.rsplit_once('.'));
+    number.is_some_and(|(_, digits)| digits.len() <= 10 && digits.parse::<u64>().is_ok())
+}
+
 /// Stores the high watermark inside a stray directory, which the data folder's checkpoints do not
 /// cover.
 pub(super) fn note_committed(

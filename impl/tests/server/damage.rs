@@ -1,4 +1,4 @@
-//! A damaged log is restored from the other replicas. If it is the only copy, it is left unchanged.
+//! A damaged log is repaired from the other replicas. If it is the only copy, it is left unchanged.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -54,52 +54,109 @@ fn shows(dir: &Path, index: usize, expected: &[(&str, u64)]) {
     sums(&[address.unwrap().to_owned()], expected);
 }
 
-fn await_healed(dir: &Path, index: usize, [sound, damaged]: [&[u8]; 2]) {
-    let has = |it: String, bytes| fs::read(segment(dir, &it)).is_ok_and(|it| it == bytes);
-    eventually("all are sound", || (0..3).all(|it| has(partition(it), sound)).then_some(()));
-    assert!(has(format!("{}.1-stray", partition(index)), damaged));
+fn await_healed(dir: &Path, sound: &[u8]) {
+    let is_sound = |index| fs::read(segment(dir, &partition(index))).is_ok_and(|log| log == sound);
+    eventually("all are sound", || (0..3).all(is_sound).then_some(()));
 }
 
 /// Two of the bit flips hit a batch's base offset: one turns 2 into 3, and the other 1 into 0.
 #[test]
-fn a_leader_that_finds_damage_hands_over_and_copies_the_log_again() {
+fn a_leader_that_finds_damage_hands_over_and_repairs_it() {
     for position in [VALUE, 2 * BATCH + OFFSET, BATCH + OFFSET, 3 * BATCH + EPOCH, LENGTH] {
         let folder = tempdir().unwrap();
         let dir = folder.path();
         let (mut cluster, brokers, [leader, follower, _]) = filled(dir);
         kill(&mut cluster, &brokers[follower]);
         let path = segment(dir, &partition(leader));
-        let (sound, damaged) = (fs::read(&path).unwrap(), flip(&path, position));
+        let sound = fs::read(&path).unwrap();
+        flip(&path, position);
         // Truncate the follower's log so that it fetches the damaged batch first. A wrong base
         // offset then looks like a gap.
         let front = &sound[..(position / BATCH * BATCH) as usize];
         fs::write(segment(dir, &partition(follower)), front).unwrap();
         let _back = serve(dir, &member(follower));
-        await_healed(dir, leader, [&sound, &damaged]);
+        await_healed(dir, &sound);
         until(&brokers[follower], &json!({"isr": [1, 2, 3]}));
-        shows(dir, leader, &[("damaged_partitions", 0), ("set_aside_records_total", 4)]);
+        shows(dir, leader, &[("damaged_partitions", 0)]);
     }
 }
 
 #[test]
-fn a_follower_that_starts_on_a_damaged_file_copies_the_log_again() {
+fn a_follower_that_starts_on_a_damaged_file_loses_nothing() {
     let log = format!("{:020}.log", 0);
-    for (file, position) in [(&*log, VALUE), ("leader-epoch-checkpoint", 0)] {
+    for (file, position, words) in [
+        (&*log, VALUE, "orders-0 is repaired, with offsets 0 up to 4"),
+        ("partition.metadata", 30, "orders-0 is repaired, with offsets 0 up to 4"),
+        ("leader-epoch-checkpoint", 4, "leader-epoch-checkpoint is damaged, and is not believed"),
+    ] {
         let folder = tempdir().unwrap();
         let dir = folder.path();
         let (mut cluster, brokers, [_, follower, _]) = filled(dir);
         kill(&mut cluster, &brokers[follower]);
-        let read = || fs::read(segment(dir, &partition(follower))).unwrap();
-        let sound = read();
+        let sound = fs::read(segment(dir, &partition(follower))).unwrap();
         flip(&dir.join(partition(follower)).join(file), position);
-        let (damaged, _back) = (read(), serve(dir, &member(follower)));
-        await_line(dir, &member(follower), "orders-0.1-stray");
-        await_healed(dir, follower, [&sound, &damaged]);
+        let _back = serve(dir, &member(follower));
+        await_line(dir, &member(follower), words);
+        await_healed(dir, &sound);
+        until(&brokers[follower], &json!({"isr": [1, 2, 3]}));
+        shows(dir, follower, &[("damaged_partitions", 0), ("set_aside_records_total", 0)]);
     }
 }
 
 #[test]
-fn an_only_copy_is_served_while_it_is_open_and_left_untouched_by_a_start() {
+fn three_logs_that_are_damaged_in_different_places_repair_each_other() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (cluster, brokers, _) = filled(dir);
+    let sound = fs::read(segment(dir, &partition(0))).unwrap();
+    assert_eq!(cluster.interrupt(), Some(0));
+    for index in 0..3 {
+        flip(&segment(dir, &partition(index)), index as u64 * BATCH + VALUE);
+    }
+    let _back = [0, 1, 2].map(|index| serve(dir, &member(index)));
+    await_healed(dir, &sound);
+    assert_eq!(consume(&brokers, 4), VALUES);
+}
+
+#[test]
+fn damage_that_only_a_consumer_meets_is_repaired() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (_cluster, brokers, [leader, ..]) = filled(dir);
+    let path = segment(dir, &partition(leader));
+    let sound = fs::read(&path).unwrap();
+    flip(&path, BATCH + VALUE);
+    assert_eq!(Client::to(&brokers[leader].0).consume().unwrap(), VALUES[..1]);
+    await_healed(dir, &sound);
+    assert_eq!(consume(&brokers, 4), VALUES);
+}
+
+#[test]
+fn a_broker_does_not_start_without_a_folder_that_another_names() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let settle = |folders: &str, more| fs::write(dir.join("one"), alone(folders.as_ref(), more));
+    settle("first,second", "").unwrap();
+    assert_eq!(with_a_record(dir).interrupt(), Some(0));
+    fs::rename(dir.join("second"), dir.join("moved")).unwrap();
+    for folders in ["first,second", "first"] {
+        settle(folders, "").unwrap();
+        let (code, _, why) = klog(dir, &["serve", "--config", "one"]);
+        assert_eq!(code, 2, "{why}");
+        assert!(why.contains("second is empty or not in log.dirs"), "{why}");
+        assert!(why.contains("start with klog.lost.folders=2"), "{why}");
+        assert!(!dir.join("second").exists());
+    }
+    for (folders, more) in [("first,moved", ""), ("first", "klog.lost.folders=2"), ("first", "")] {
+        settle(folders, more).unwrap();
+        let mut broker = serve(dir, "one");
+        broker.line("serves");
+        assert_eq!(broker.interrupt(), Some(0));
+    }
+}
+
+#[test]
+fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
     let folder = tempdir().unwrap();
     let dir = folder.path();
     let (mut cluster, brokers, [only, other, _]) = filled(dir);
@@ -113,9 +170,9 @@ fn an_only_copy_is_served_while_it_is_open_and_left_untouched_by_a_start() {
     let mut follower = serve(dir, &member(other));
     follower.line("serves");
     reassign(format!("{},{}", only + 1, other + 1));
-    await_line(dir, &member(other), "has a corrupt batch at or after offset 0");
+    await_line(dir, &member(other), "has a corrupt batch at or after offset 1");
     shows(dir, only, &[("damaged_partitions", 1), ("shutting_down", 0)]);
-    assert_eq!(consume(&brokers, 4), VALUES);
+    assert_eq!(Client::to(&brokers[only].0).consume().unwrap(), VALUES[..1]);
 
     signal(brokers[only].1, Signal::TERM);
     cluster.line("exited");

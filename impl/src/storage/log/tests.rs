@@ -13,6 +13,8 @@ mod files;
 mod histories;
 mod kafka;
 mod recovery;
+mod roll;
+mod salvage;
 mod suite;
 
 use super::batch::{NewRecord, build};

@@ -1,0 +1,59 @@
+//! A roll and a new epoch wait for no flush, and a power loss afterwards still leaves a prefix.
+
+use std::ops::ControlFlow;
+
+use super::*;
+use crate::storage::disk::Survival;
+use crate::storage::log::{Checkpoints, StoredBatch, Survey, checkpoint};
+
+/// Returns a log with three segments, of which only the first record is flushed.
+fn rolled() -> Log<MemDisk> {
+    let (mut log, _) = open(MemDisk::new(), LogConfig::default());
+    log.roll_without_flushes();
+    put(&mut log, 1, &[0]);
+    log.flush().unwrap();
+    for value in 1..4 {
+        put(&mut log, 1, &[value]);
+        if value < 3 {
+            log.roll_now().unwrap();
+        }
+    }
+    log
+}
+
+#[test]
+fn a_roll_flushes_nothing_until_its_segment_is_closed() {
+    let mut log = rolled();
+    assert_eq!((log.flushed(), log.durable().unwrap()), (Offset(1), Offset(1)));
+    assert!(log.plan_cleaning(Offset(0), log.leo()).is_none());
+    let closing = log.begin_closing().unwrap();
+    log.roll_now().unwrap();
+    log.finish_closing(&closing).unwrap();
+    assert_eq!(log.flushed(), Offset(3), "the later roll needs a flush of its own");
+    assert!(log.needs_closing());
+    log.flush().unwrap();
+    assert_eq!(log.durable().unwrap(), Offset(4));
+}
+
+#[test]
+fn a_closed_segment_that_a_power_loss_has_shortened_ends_the_log() {
+    let mut disk = rolled().into_disk();
+    disk.sync_dir().unwrap();
+    disk.power_loss(|file| Survival::bytes(if file.name == FIRST_LOG { 0 } else { 1000 }));
+    let unseen = &mut |_: &StoredBatch<'_>| ControlFlow::Continue(());
+    let survey = Survey::of(&disk, &LogConfig::default(), Checkpoints::default(), unseen).unwrap();
+    assert!(survey.is_hole && survey.damage.is_some());
+    let (log, _) = Log::recover(disk, LogConfig::default(), survey).unwrap();
+    assert_eq!(values(&log, 0), [(1, 0)]);
+    assert!(!log.needs_closing());
+}
+
+#[test]
+fn an_epoch_is_stored_before_its_first_record_and_no_earlier() {
+    let (mut log, _) = open(MemDisk::new(), LogConfig::default());
+    put(&mut log, 1, &[0]);
+    log.set_epochs(&epochs(&[(1, 0), (2, 1)])).unwrap();
+    assert_eq!(checkpoint::read_epochs(log.disk()).unwrap(), epochs(&[(1, 0)]));
+    put(&mut log, 2, &[1]);
+    assert_eq!(checkpoint::read_epochs(log.disk()).unwrap(), epochs(&[(1, 0), (2, 1)]));
+}

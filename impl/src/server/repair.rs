@@ -110,12 +110,18 @@ async fn advance(
     name: &TopicPartition,
     mut repair: Repair,
 ) -> Result<Option<Repair>, LogError> {
+    let is_alone = replicas(common, name).len() == 1;
     loop {
         let progress = match repair.rebuild.copy_own()? {
             Salvaged::Batches(_) => Progress::Advanced,
             Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,
             Salvaged::End => match repair.rebuild.missing_tail() {
-                Some(start) if replicas(common, name).len() == 1 => {
+                Some(start) if is_alone && repair.rebuild.lacks_front(start) => {
+                    repair.has_lost_front = true;
+                    repair.rebuild.start_at(repair.rebuild.first_base())?;
+                    Progress::Advanced
+                }
+                Some(start) if is_alone => {
                     tell_of_hole(common, name, &mut repair, start);
                     Progress::Waits
                 }
@@ -157,7 +163,7 @@ async fn fill(
         if repair.rebuild.fill(&hole, (&bytes, &held.epochs()))? {
             return Ok(Progress::Advanced);
         }
-        if controller.partition().leader == Some(broker) {
+        if held.leads_in == Some(controller.partition().leader_epoch) {
             leaders = Some(held);
         }
     }
@@ -199,7 +205,7 @@ fn decide(
     {
         return repair.rebuild.start_at(deleted.min(hole.end)).map(|()| Progress::Advanced);
     }
-    if have_all_responded && repair.rebuild.lacks_front(hole) {
+    if have_all_responded && repair.rebuild.lacks_front(hole.start) {
         repair.has_lost_front = true;
         return repair.rebuild.start_at(hole.end).map(|()| Progress::Advanced);
     }

@@ -37,6 +37,8 @@ pub struct Held {
     pub start: Offset,
     /// Whether the log may have had the wanted records, but cannot supply them.
     pub is_hole: bool,
+    /// The leader epoch in which the responder leads, if it does.
+    pub leads_in: Option<Epoch>,
     epochs: Vec<(Epoch, Offset)>,
 }
 
@@ -82,7 +84,10 @@ pub fn respond(shared: &Shared, &Wanted { id, from, .. }: &Wanted) -> Vec<u8> {
     let directory =
         paths.map(|path| FsDisk::existing_on(&files, path)).find(|disk| is_of_topic(disk, id.0));
     let salvage = directory.as_ref().and_then(|disk| Salvage::of(disk).ok());
-    let (mut held, mut bytes) = (Held { is_hole: true, ..Held::default() }, Vec::new());
+    let partition = metadata.topic(id.0).and_then(|topic| Some(topic.partition(id.1)?.partition()));
+    let led = partition.filter(|partition| partition.leader == Some(shared.settings.node_id));
+    let leads_in = led.map(|partition| partition.leader_epoch);
+    let (mut held, mut bytes) = (Held { is_hole: true, leads_in, ..Held::default() }, Vec::new());
     if let Some(salvage) = salvage {
         held.epochs = salvage.epochs.iter().map(|entry| (entry.epoch, entry.start)).collect();
         held.start = held.epochs.first().map_or(salvage.first_base(), |first| first.1);

@@ -350,7 +350,9 @@ impl Worker {
             return Err(failure);
         }
         // A background flush may have consumed the error that this round's flush should have got.
-        shared.failure().map_or(Ok(()), Err)?;
+        if let Some(failure @ ServerError::Disk(_)) = shared.failure() {
+            return Err(failure);
+        }
         self.note_rolls(&touched);
         self.heed_damage(&touched);
         self.send_checks(&touched);

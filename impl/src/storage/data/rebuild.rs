@@ -130,9 +130,14 @@ impl Rebuild {
         self.log.start() == self.log.leo()
     }
 
-    /// Whether the damaged log has no file for these offsets at its front.
-    pub fn lacks_front(&self, hole: &Hole) -> bool {
-        self.is_empty() && Salvage::of(&self.damaged).is_ok_and(|own| hole.start < own.first_base())
+    /// The base offset of the damaged log's first segment.
+    pub fn first_base(&self) -> Offset {
+        Salvage::of(&self.damaged).map_or(Offset(0), |own| own.first_base())
+    }
+
+    /// Whether this offset is missing because the damaged log has lost its first segments.
+    pub fn lacks_front(&self, offset: Offset) -> bool {
+        self.is_empty() && offset < self.first_base()
     }
 
     /// Returns where the new log ends, if the damaged one had flushed or committed more than that.

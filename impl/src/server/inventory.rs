@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 
 use super::error::ServerError;
+use super::metadata::Purged;
 use super::shared::Shared;
 use super::worker::drop_logs;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::{Damaged, LogDirs, Opened};
+use crate::storage::log::salvage::epoch_at;
+use crate::types::Offset;
 use crate::witness::PartitionId;
 
 /// Deletes the logs of topics that are not in the metadata, or keeps them as stray directories. A
@@ -96,12 +99,21 @@ pub fn outdated(
     damaged: &BTreeMap<TopicPartition, Damaged>,
 ) -> BTreeSet<PartitionId> {
     let metadata = shared.metadata();
-    let doubted = logs.iter().filter(|(name, opened)| !intact.has(name) && opened.log.bytes() > 0);
-    let doubted = doubted.map(|(name, opened)| (name, opened.high_watermark));
-    let damaged = damaged.iter().map(|(name, log)| (name, log.checkpoints.high_watermark));
-    let is_behind = |((topic, index), high_watermark): (&TopicPartition, _)| {
+    let purged = |(topic, index): &TopicPartition| {
         let id = (metadata.topic_named(topic)?.id, *index);
-        (high_watermark < metadata.purged_below(id)).then_some(id)
+        Some((id, metadata.purged(id)))
     };
-    doubted.chain(damaged).filter_map(is_behind).collect()
+    let lacks_prefix = |(name, Opened { log, .. }): (&TopicPartition, &Opened)| {
+        let (id, Purged { below, epoch }) = purged(name)?;
+        let has_none_of_it = log.offsets().is_empty() || below <= log.start();
+        let has_all =
+            || below <= log.leo() && epoch_at(log.epochs(), Offset(below.0 - 1)) == Some(epoch);
+        (!intact.has(name) && !has_none_of_it && !has_all()).then_some(id)
+    };
+    // Of a damaged log, only the checkpoints are known.
+    let may_lack_it = |(name, log): (&TopicPartition, &Damaged)| {
+        let (id, Purged { below, .. }) = purged(name)?;
+        (log.checkpoints.high_watermark < below).then_some(id)
+    };
+    logs.iter().filter_map(lacks_prefix).chain(damaged.iter().filter_map(may_lack_it)).collect()
 }

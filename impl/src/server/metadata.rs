@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use self::configs::Configs;
 pub(crate) use self::configs::{Edit, Edits, Profile};
+pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::CommandV3;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
@@ -26,7 +27,7 @@ use crate::controller::{
 };
 use crate::replica::io::{AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState};
 use crate::storage::data::layout::is_topic;
-use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
+use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode};
 use crate::wire::TopicId;
 use crate::witness::line::Unmodelled;
 use crate::witness::{PartitionId, Witness};
@@ -174,9 +175,9 @@ pub struct Metadata {
     /// The partition may lack the state of producers up to that id.
     #[serde(default)]
     forgotten: Arc<BTreeMap<TopicId, BTreeMap<i32, i64>>>,
-    /// For each partition, the offset below which tombstones may be removed.
+    /// For each partition, the prefix in which tombstones may be removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Offset>>>,
+    purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Purged>>>,
     #[serde(default)]
     configs: Arc<Configs>,
 }

@@ -1,18 +1,28 @@
-//! For each compacted partition, the offset below which a replica may have removed tombstones.
+//! For each compacted partition, the prefix of the log in which a replica may have removed tombstones.
 //!
-//! A log that does not reach that offset may have values whose tombstones it can never get. That is
+//! A log without that prefix may have values whose tombstones it can never get. That is
 //! possible only if the log has gone back, as a restored backup does.
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Metadata;
-use crate::types::{Offset, PartitionEpoch};
+use crate::types::{Epoch, Offset, PartitionEpoch};
 use crate::witness::PartitionId;
 
+/// The prefix of a partition's log in which tombstones may be removed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Purged {
+    pub below: Offset,
+    /// The leader epoch of its last record.
+    pub epoch: Epoch,
+}
+
 impl Metadata {
-    pub(crate) fn purged_below(&self, (topic, index): PartitionId) -> Offset {
-        let offset = self.purged.get(&topic).and_then(|partitions| partitions.get(&index));
-        offset.copied().unwrap_or_default()
+    pub(crate) fn purged(&self, (topic, index): PartitionId) -> Purged {
+        let purged = self.purged.get(&topic).and_then(|partitions| partitions.get(&index));
+        purged.copied().unwrap_or_default()
     }
 
     /// Whether every replica is in the ISR in this partition epoch. None can then have restarted
@@ -24,10 +34,10 @@ impl Metadata {
             .is_some_and(|now| now.partition_epoch == epoch && now.isr.len() == now.replicas.len())
     }
 
-    /// Records that every replica had compacted its log up to `below` in this partition epoch.
-    pub(super) fn allow_purge(&mut self, id: PartitionId, epoch: PartitionEpoch, below: Offset) {
-        if self.is_settled_in(id, epoch) && self.purged_below(id) < below {
-            Arc::make_mut(&mut self.purged).entry(id.0).or_default().insert(id.1, below);
+    /// Records that every replica had compacted this prefix of its log in this partition epoch.
+    pub(super) fn allow_purge(&mut self, id: PartitionId, epoch: PartitionEpoch, prefix: Purged) {
+        if self.is_settled_in(id, epoch) && self.purged(id).below < prefix.below {
+            Arc::make_mut(&mut self.purged).entry(id.0).or_default().insert(id.1, prefix);
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Metadata;
+use super::{Metadata, Purged};
 use crate::controller::{CheckInput, FlushReport};
-use crate::types::{Offset, PartitionEpoch};
+use crate::types::PartitionEpoch;
 use crate::witness::{PartitionId, Witness};
 
 /// A command of metadata version 3. A proposer may retry one whose outcome is unknown.
@@ -21,7 +21,7 @@ pub enum CommandV3 {
     Check(Vec<(PartitionId, CheckInput)>),
     /// Says how far every replica of some partitions had compacted its log in a partition epoch, so
     /// that the tombstones below that offset may be removed.
-    AllowPurges(Vec<(PartitionId, PartitionEpoch, Offset)>),
+    AllowPurges(Vec<(PartitionId, PartitionEpoch, Purged)>),
     /// Says that this metadata may lack committed changes, because most voters were lost (rule W9).
     /// Every broker is fenced, the logs decide each partition's leader, and no epoch or id that the
     /// lost changes may have issued is issued again.
@@ -50,8 +50,8 @@ impl Metadata {
                 }
             }
             CommandV3::AllowPurges(purges) => {
-                for (id, epoch, below) in purges {
-                    self.allow_purge(id, epoch, below);
+                for (id, epoch, prefix) in purges {
+                    self.allow_purge(id, epoch, prefix);
                 }
             }
             CommandV3::DistrustHistory => self.distrust_history(witness),

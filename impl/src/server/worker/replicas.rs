@@ -132,9 +132,6 @@ impl Worker {
         }
         if copies_again {
             let why = "may have missed tombstones, and copies the whole log again";
-            lock(&self.common.storage).outdated.remove(&id);
-            // An outdated log may have committed records, so it is kept like a last copy.
-            let keeping = Keeping { has_leader: !is_outdated, ..keeping };
             self.unhost((id, topic), keeping, why, round).await?;
         }
         let is_new = has_replica(controller) && self.shard.get(id).is_none();
@@ -211,7 +208,7 @@ impl Worker {
     }
 
     /// Removes this broker's log of a partition after a reassignment (rule J9), including one that
-    /// happened while the broker was down. A log that may be the last copy is set aside instead.
+    /// happened while the broker was down. A log that is outdated or may be the last copy is set aside.
     async fn unhost(
         &mut self,
         (id, topic): (PartitionId, &Topic),
@@ -228,13 +225,18 @@ impl Worker {
             return Err(ServerError::disk(why));
         }
         let (shared, mut storage) = (&self.common.shared, lock(&self.common.storage));
+        let is_outdated = storage.outdated.remove(&id) && keeping.is_assigned;
         let log = hosted.map(|it| it.log).or_else(|| Some(storage.recovered.remove(name)?.log));
         let Some((is_kept, offsets)) = log.map(|it| (keeping.may_be_last_copy(&it), it.offsets()))
         else {
             return Ok(());
         };
-        round.witness.iter().for_each(|witness| witness.of(id).removed());
-        if !is_kept {
+        match round.witness.map(|witness| witness.of(id)) {
+            Some(watch) if is_outdated => watch.damaged(),
+            Some(watch) => watch.removed(),
+            None => {}
+        }
+        if !is_kept && !is_outdated {
             storage.dirs().remove(std::slice::from_ref(name))?;
         } else if let Some(stray) = storage.dirs().set_aside(name, offsets)? {
             shared.set_aside(name, &last_copy(&stray), &stray);

@@ -12,10 +12,12 @@ use super::Worker;
 use crate::replica::io::PartitionImage;
 use crate::server::error::ServerError;
 use crate::server::link;
-use crate::server::metadata::{CommandV3, Metadata};
+use crate::server::metadata::{CommandV3, Metadata, Purged};
 use crate::server::peers::list_offsets;
 use crate::server::shared::{Mail, Shared};
 use crate::server::steps::requests::COMPACTED_TIMESTAMP;
+use crate::storage::log::EpochStart;
+use crate::storage::log::salvage::epoch_at;
 use crate::types::{BrokerId, Epoch, Offset};
 use crate::witness::PartitionId;
 
@@ -35,7 +37,9 @@ impl Worker {
         }
         self.is_inquiring = true;
         let (shared, number) = (self.common.shared.clone(), self.number);
-        let inquiry = Inquiry { shared: shared.clone(), metadata: self.metadata.clone() };
+        let of_log = |id: &PartitionId| Some((*id, self.shard.get(*id)?.log().epochs().to_vec()));
+        let epochs = own.keys().filter_map(of_log).collect();
+        let inquiry = Inquiry { shared: shared.clone(), metadata: self.metadata.clone(), epochs };
         self.common.shared.spawn("cleaner", async move {
             let least = inquiry.run(own).await;
             shared.send(number, Mail::Compacted(inquiry.record(least).await));
@@ -47,6 +51,8 @@ impl Worker {
 struct Inquiry {
     shared: Arc<Shared>,
     metadata: Arc<Metadata>,
+    /// The leader epochs of this broker's logs.
+    epochs: BTreeMap<PartitionId, Vec<EpochStart>>,
 }
 
 impl Inquiry {
@@ -60,16 +66,17 @@ impl Inquiry {
         }
         let now = self.shared.metadata();
         let purge = |(&id, &below): (&PartitionId, &Offset)| {
-            let epoch = self.metadata.topic(id.0)?.partition(id.1)?.partition().partition_epoch;
-            (now.is_settled_in(id, epoch) && now.purged_below(id) < below)
-                .then_some((id, epoch, below))
+            let asked_in = self.metadata.topic(id.0)?.partition(id.1)?.partition().partition_epoch;
+            let epoch = epoch_at(self.epochs.get(&id)?, Offset(below.0.checked_sub(1)?))?;
+            let is_news = now.is_settled_in(id, asked_in) && now.purged(id).below < below;
+            is_news.then_some((id, asked_in, Purged { below, epoch }))
         };
         let purges: Vec<_> = least.iter().filter_map(purge).take(PURGES).collect();
         if !purges.is_empty() {
             self.shared.propose(&CommandV3::AllowPurges(purges)).await.ok();
         }
         let now = self.shared.metadata();
-        least.iter_mut().for_each(|(id, below)| *below = now.purged_below(*id).min(*below));
+        least.iter_mut().for_each(|(id, below)| *below = now.purged(*id).below.min(*below));
         least
     }
 

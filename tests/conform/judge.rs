@@ -30,7 +30,7 @@
 //!   fenced if it names no epoch. The logged requests of consumers and producers are trusted.
 //! - The two ends of a connection notice its loss independently. Any message may be lost, and
 //!   requests may be handled in any order. A fetch counts as lost if the broker rejects it because
-//!   it has no replica or its disk has failed.
+//!   it has no replica, its disk has failed, or the batch is damaged.
 //! - A timeout fails only the produces that are past their deadline.
 //!
 //! Crashes and restarts:
@@ -87,7 +87,8 @@
 //!   unless it is the first batch of a leader epoch that begins after the log start. The same holds
 //!   for a follower, up to the last rewritten batch or gap that it has copied. The model sees a gap
 //!   as records of the preceding epoch. Process logs do not say which records the cleaner keeps.
-//! - In such a topic, a replica that is being added may delete its log. It must be outside the ISR
+//! - In such a topic, a replica may delete its log if it is being added, or if it reports that
+//!   log as damaged, as it does for one that may have missed tombstones. It must be outside the ISR
 //!   and ELR, and the partition must have a leader in whose epoch this replica has not acted.
 //!
 //! Process logs do not show what the server does after a step, such as the bytes sent to a client.

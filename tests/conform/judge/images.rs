@@ -84,10 +84,15 @@ impl Images {
 
     /// Finds the first image at or after `from` that does not rely on this broker's log: the broker
     /// is being added, is outside the ISR and ELR, and the leader epoch differs from `acts_in`.
-    pub fn sparing(&self, from: usize, broker: BrokerId, acts_in: Option<Epoch>) -> Option<usize> {
+    pub fn sparing(
+        &self,
+        from: usize,
+        broker: BrokerId,
+        (acts_in, is_outdated): (Option<Epoch>, bool),
+    ) -> Option<usize> {
         self.first(from, |it| {
             it.catching_up.contains(&broker)
-                && it.extras.in_progress.adding.contains(&broker)
+                && (is_outdated || it.extras.in_progress.adding.contains(&broker))
                 && Some(it.leader_epoch) != acts_in
         })
     }

@@ -13,7 +13,8 @@ use klog::witness::line::{Batch, Step};
 use super::steps::follower_in;
 
 /// The fetch errors that a broker returns by itself, when it has no replica or cannot read it.
-const UNSERVED: [ErrorCode; 4] = [
+const UNSERVED: [ErrorCode; 5] = [
+    ErrorCode::CorruptMessage,
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::UnknownTopicId,
     ErrorCode::UnknownTopicOrPartition,

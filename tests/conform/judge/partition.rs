@@ -141,7 +141,10 @@ impl Partition {
         let known = self.replicas.get(&broker);
         let from = known.map_or(0, |it| it.newest_image);
         let acts_in = known.filter(|it| it.runs()).and_then(|it| it.state.standing.role.epoch());
-        let spared = self.images.sparing(from, broker, acts_in).filter(|_| self.is_compactable);
+        let spared = self
+            .images
+            .sparing(from, broker, (acts_in, is_damaged))
+            .filter(|_| self.is_compactable);
         let heals = is_damaged && !known.is_some_and(Replica::runs);
         let healed = self.images.catching_up(from, broker).filter(|_| heals);
         let at = spared.into_iter().chain(healed).chain(self.images.dropping(from, broker)).min();

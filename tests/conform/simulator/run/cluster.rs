@@ -426,6 +426,7 @@ impl Cluster {
     /// Counts a process's exit. An exit that no injected failure explains becomes a finding.
     fn account_for(&self, broker: Place, incarnation: &Incarnation) {
         let lacks_reserve = self.lacks_reserve(broker);
+        let is_altered = self.state().seat(broker).is_altered;
         let mut state = self.state();
         let State { counts, findings, notes, .. } = &mut *state;
         let fate = incarnation.machine.life.fate.get();
@@ -439,6 +440,9 @@ impl Cluster {
             }
             (_, Some(Err(why))) if why.contains(FAILED_FLUSH) => {
                 (&mut counts.failed_flushes, "exits, because a flush has failed")
+            }
+            (_, Some(Err(why))) if is_altered && why.contains("data is corrupt") => {
+                (&mut counts.kills, "exits, because it has met damage at a truncation")
             }
             (fate, exit) => {
                 let text = match (fate, exit) {

@@ -740,6 +740,7 @@ impl Kind {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::open::checks::History;
     use crate::open::fixture::{delete_first_record, healthy};
     use crate::open::view::{ClusterView, Outcome, ProcessState, Proposal, Session};
     use crate::open::witness::{WITNESSES, Witness};
@@ -932,5 +933,23 @@ mod tests {
             w.brokers[1].log[0].value = 9;
         });
         assert_eq!(other, ["logs-match", "candidates-complete"], "another one in its place");
+    }
+
+    #[test]
+    fn a_wrong_disk_exchanges_the_invariants() {
+        let objects = |w: &mut ClusterView, is_altered| {
+            w.controller.image.history = Some(History::default());
+            w.ghost.disks.is_altered = is_altered;
+            w.brokers[1].objection = Some(Grounds::EmptyLog);
+            w.brokers[1].log[1].value = 9;
+        };
+        let sound = ["logs-match", "candidates-complete", "no-false-alarm"];
+        assert_eq!(violated(|w| objects(w, false)), sound);
+        assert_eq!(violated(|w| objects(w, true)), [""; 0]);
+        let wrong = violated(|w| {
+            objects(w, true);
+            (w.ghost.disks.has_given_up, w.ghost.disks.has_misjudged) = (true, true);
+        });
+        assert_eq!(wrong, ["known-committed-kept", "dispute-loses-nothing"]);
     }
 }

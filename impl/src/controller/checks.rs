@@ -254,3 +254,6 @@ impl Controller {
         Some(&mut self.safeguards.as_mut()?.history)
     }
 }
+
+#[cfg(test)]
+mod tests;

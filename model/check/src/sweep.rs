@@ -64,9 +64,9 @@ pub struct Stage {
 }
 
 impl From<Scenario> for Stage {
-    fn from(Scenario { name, bounds, witnesses, .. }: Scenario) -> Self {
-        let writes = witnesses.contains(&Acknowledged);
-        Self { name: name.into(), scope: bounds.into(), writes, size: size(name, "klog") }
+    fn from(scenario: Scenario) -> Self {
+        let (name, writes) = (scenario.name, scenario.witnesses.contains(&Acknowledged));
+        Self { name: name.into(), scope: scenario.scope(), writes, size: size(name, "klog") }
     }
 }
 
@@ -110,7 +110,7 @@ impl Sweep {
         let is_for_recovery = |scenario: &Scenario| {
             of_recovery.iter().any(|fault| fault.info().caught.scenario() == scenario.name)
         };
-        let mut scenarios = scenario::scenarios();
+        let mut scenarios = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
         scenarios.retain(|it| {
             it.suite == scenario::Suite::Ci || catching.iter().any(|run| run.scenario == it.name)
         });

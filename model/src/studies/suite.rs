@@ -88,14 +88,16 @@ pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
 /// The clusters in which the deep suite searches every combination of failures.
 pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
 
-/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, and the one
-/// violation that `klog` is known to have.
+/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, a wrong disk,
+/// and the one violation that `klog` is known to have.
 pub fn standard() -> Vec<Job> {
     // Erased values change no step, and can only take states from the target of a progress
     // property. So a property that holds with them holds without them.
     let named = suite().into_iter().map(|run| run.job().symmetry(run.protocol.is_correct()));
     let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
-    named.chain(clusters.flat_map(any_failures)).chain([stale_truncation()]).collect()
+    let wrong_disk = of_klog(&by_name("wrong-disk").expect("it exists"), Checks::Safety);
+    let others = [wrong_disk.job().symmetry(true), stale_truncation()];
+    named.chain(clusters.flat_map(any_failures)).chain(others).collect()
 }
 
 /// Lists the searches for every combination of failures in a cluster, under `klog`.

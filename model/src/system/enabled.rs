@@ -55,8 +55,8 @@ impl Partition {
 
     /// A wrong disk, and what a broker tells the controller so that replicas can check each other.
     ///
-    /// An objection is made and sustained in one step. A broker withdraws it only in a new leader
-    /// epoch, or when a deletion explains it, and then the controller would not sustain it either.
+    /// An objection is sent and sustained in one step. One that is still on its way when the broker
+    /// withdraws it or dies is like one that arrived just before.
     fn enabled_checks(&self, state: &State<'_>, n: Node, each: &mut impl FnMut(Action)) {
         let (broker, image) = (state.broker(n), &state.controller().image);
         // The model has no producer snapshot for the records that a wrong disk deletes.

@@ -123,7 +123,7 @@ struct Document<'a> {
 fn scopes(args: &Args) -> Result<Vec<(&'static str, Scope)>, String> {
     let Some(total) = args.failures else {
         let named = if args.all { standard() } else { scenarios(&args.scenario)? };
-        return Ok(named.into_iter().map(|named| (named.name, named.bounds.into())).collect());
+        return Ok(named.into_iter().map(|named| (named.name, named.scope())).collect());
     };
     let mut scopes = Vec::new();
     for min_isr in args.min_isr.map_or(1..=2, |only| only..=only) {

@@ -3,6 +3,7 @@
 mod abuse;
 mod changes;
 mod compaction;
+mod objections;
 mod processes;
 mod reassignment;
 mod shell;

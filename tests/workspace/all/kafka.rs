@@ -158,7 +158,9 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
     let mut missing = Action::KINDS.to_vec();
     missing.retain(|kind| !taken.contains(kind));
-    assert_eq!(missing, ["truncate", "reassign", "send", "elect-by-logs", "complete-reassignment"]);
+    let of_klog =
+        ["elect-by-logs", "complete-reassignment", "alter-disk", "object", "report-records"];
+    assert_eq!(missing, [&["truncate", "reassign", "send"][..], &of_klog].concat());
 }
 
 /// Each fault that the model attributes to Kafka must affect a trace that is replayed on real

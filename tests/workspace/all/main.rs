@@ -51,6 +51,7 @@ mod tidy;
 mod tie;
 mod trace_format;
 mod walks;
+mod wrong_disks;
 
 /// The allocator that `conform` uses. With the system allocator, a replay spends a sixth of its
 /// time allocating.

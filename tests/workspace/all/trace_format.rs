@@ -137,6 +137,9 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::Send { broker: 1, value: 1 },
         Action::ElectByLogs,
         Action::CompleteReassignment,
+        Action::AlterDisk { broker: 1, start: 0, end: 1 },
+        Action::Object { broker: 1 },
+        Action::ReportRecords { broker: 1 },
     ];
     assert_eq!(samples.len(), Action::KINDS.len());
     for (index, action) in samples.iter().enumerate() {

@@ -104,3 +104,24 @@ impl Metadata {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::metadata::{Command, Reply};
+
+    #[test]
+    fn no_id_of_a_lost_history_is_issued_again() {
+        let mut lost = Metadata::default();
+        let mut recovered = lost.clone();
+        recovered.apply_v3(CommandV3::DistrustHistory, None);
+        let producer = |metadata: &mut Metadata, index| {
+            let Ok(Reply::Producer(id)) = metadata.apply(index, Command::NewProducer, None) else {
+                panic!("it allocates an id")
+            };
+            id
+        };
+        assert!(producer(&mut lost, 1_000_000_000) < producer(&mut recovered, 1));
+        assert!(lost.topic_id() < recovered.topic_id());
+    }
+}

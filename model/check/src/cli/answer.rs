@@ -280,6 +280,13 @@ fn result(run: &Report) -> Option<String> {
         ([row], _) => format!("{} holds", row.id),
         _ => "every property holds".to_owned(),
     };
+    if run.wrong_disks > Some(0) && properties.len() > 1 {
+        return Some(format!(
+            "Within these bounds the {} properties that apply to a wrong disk hold. The others were \
+             not checked, since a record can be lost before any follower knows that it is committed.",
+            properties.len()
+        ));
+    }
     let sought_loss = run.properties.iter().any(|row| row.id == Property::DataLoss.id());
     Some(match (run.loss(), sought_loss) {
         (Some(_), _) => {

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver};
 
 use klog::controller::{
-    Controller, ControllerEffect, ControllerInput, Elr, LogReport, RecoveryInput,
+    CheckInput, Controller, ControllerEffect, ControllerInput, Elr, LogReport, RecoveryInput,
 };
 use klog::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BatchShape, BrokerState, Effect, FetchRequest,
-    FetchResponse, Input, LogShape, MetadataImage, RequestId,
+    FetchResponse, Input, LogShape, MetadataImage, Notice, ReplicaInput, RequestId,
 };
 use klog::replica::{Config, Replica};
 use klog::storage::log::batch::{self, NewRecord};
@@ -45,7 +45,7 @@ pub struct Broker {
     pub batches: Vec<(BatchShape, Vec<u8>)>,
     /// The log start offset that the replica gets when `Shell::host` next restores it.
     pub start: Offset,
-    image: Option<MetadataImage>,
+    image: Option<(MetadataImage, Notice)>,
     /// The last fetch that the broker sent. `proposal` is its last AlterPartition.
     pub fetch: Option<(BrokerId, FetchRequest)>,
     pub proposal: Option<AlterPartitionRequest>,
@@ -226,6 +226,21 @@ impl Shell {
         }
     }
 
+    /// Upgrades the partition to metadata version 3.
+    pub fn safeguard(&mut self) {
+        self.recover_by_logs(true);
+        let index = self.request().0;
+        self.watches().for_each(|watch| watch.safeguarded(index));
+        self.controller = self.controller.clone().with_safeguards();
+        self.spread_metadata();
+    }
+
+    pub fn check(&mut self, input: CheckInput) {
+        let (index, mut did) = (self.request().0, Vec::new());
+        assert!(self.controller.check(input, &mut did));
+        self.watches().for_each(|watch| watch.checked(index, input, &did, &self.controller));
+    }
+
     pub fn report(&mut self, report: LogReport) {
         let (index, input, mut did) = (self.request().0, RecoveryInput::Report(report), Vec::new());
         if self.controller.recover(input.clone(), &mut did) {
@@ -278,7 +293,8 @@ impl Shell {
             (false, true) => self.host(id, Offset(0)),
             (true, _) => {}
         }
-        if self.broker(id).image.replace(image.clone()).as_ref() != Some(&image) {
+        let told = (image.clone(), self.controller.notice(id));
+        if self.broker(id).image.replace(told.clone()) != Some(told) {
             self.step(id, Input::Metadata { now_ms, image }, &[]);
         }
         if !self.is_assigned(id) {
@@ -308,9 +324,14 @@ impl Shell {
         input: Input,
         with: &[(BatchShape, Vec<u8>)],
     ) -> Vec<Effect> {
-        let (broker, mut effects, logged) = (self.broker(id), Vec::new(), input.clone());
-        broker.replica.step(input, &mut effects);
-        broker.watch().step(&logged, &bytes(with), &effects, &broker.replica);
+        let mut input = ReplicaInput::from(input);
+        if let ReplicaInput::Metadata { notice, .. } = &mut input {
+            *notice = self.controller.notice(id);
+        }
+        let (broker, mut effects) = (self.broker(id), Vec::new());
+        broker.replica.handle(input.clone(), &mut effects);
+        broker.watch().handled(&input, &bytes(with), &effects, &broker.replica);
+        let effects: Vec<Effect> = effects.into_iter().flat_map(Effect::try_from).collect();
         for effect in &effects {
             match *effect {
                 Effect::Append { base, epoch, .. } => {

@@ -1,0 +1,152 @@
+//! Tests what the model leaves out: refutations, forced elections and metadata that was rolled back.
+
+use super::*;
+use crate::controller::{ControllerInput, Elr, LogReport, RecoveryInput, UncleanElection};
+use crate::replica::Config;
+use crate::replica::io::{LogShape, ReplicaInput};
+
+/// A log's end, its high watermark, and where its epochs start.
+type Log<'a> = (u64, u64, &'a [(i32, u64)]);
+
+/// Broker 1 leads three replicas in epoch 2.
+fn three() -> Controller {
+    let mut controller = Controller::new([1, 2, 3].map(BrokerId).to_vec(), 2, Elr::On)
+        .with_recovery_by_logs()
+        .with_safeguards()
+        .with_nothing_deleted();
+    for to in [2, 1].map(BrokerId) {
+        controller.step(ControllerInput::MoveLeader { to }, &mut Vec::new());
+    }
+    controller
+}
+
+fn objection(controller: &Controller, id: i32, grounds: Grounds) -> CheckInput {
+    let (broker, leader_epoch) = (BrokerId(id), controller.partition.leader_epoch);
+    let broker_epoch = controller.brokers[&broker].epoch;
+    CheckInput::Object(Objection { broker, broker_epoch, leader_epoch, grounds })
+}
+
+/// Broker 2 has objected that broker 1 lacks a record of epoch 0 below offset 50.
+fn disputed() -> Controller {
+    let mut controller = three();
+    let input = objection(&controller, 2, Grounds::Committed { epoch: Epoch(0), hw: Offset(50) });
+    assert!(controller.check(input, &mut Vec::new()));
+    assert!(!controller.check(input, &mut Vec::new()), "a retry is stale");
+    controller
+}
+
+/// Reports a log, and returns the leader.
+fn report(controller: &mut Controller, id: i32, (leo, hw, epochs): Log<'_>) -> Option<i32> {
+    let broker = BrokerId(id);
+    let report = LogReport {
+        broker,
+        broker_epoch: controller.brokers[&broker].epoch,
+        leader_epoch: controller.partition.leader_epoch,
+        leo: Offset(leo),
+        epochs: epochs.iter().map(|&(epoch, start)| (Epoch(epoch), Offset(start))).collect(),
+        committed: Some((Offset(0), Offset(hw))),
+    };
+    assert!(controller.recover(RecoveryInput::Report(report), &mut Vec::new()));
+    controller.partition.leader.map(|leader| leader.0)
+}
+
+fn force(controller: &mut Controller) -> Option<i32> {
+    controller.recover(RecoveryInput::ElectAnyway, &mut Vec::new());
+    controller.partition.leader.map(|leader| leader.0)
+}
+
+fn defends_from(controller: &Controller, id: i32) -> Option<Epoch> {
+    controller.notice(BrokerId(id)).checks.unwrap().defends_from
+}
+
+/// The leader has copied a compacted log whose first batch is at offset 100.
+#[test]
+fn a_leader_that_continues_the_record_is_elected_again_at_once() {
+    let mut controller = disputed();
+    assert_eq!(report(&mut controller, 1, (120, 120, &[(1, 100)])), Some(1));
+    assert_eq!(defends_from(&controller, 2), None);
+    assert_eq!(defends_from(&controller, 3), Some(Epoch(0)));
+}
+
+#[test]
+fn a_leader_that_has_restarted_refutes_nothing() {
+    let (mut controller, broker) = (disputed(), BrokerId(1));
+    controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
+    controller.step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
+    let epoch = controller.brokers[&broker].epoch;
+    controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
+    assert_eq!(report(&mut controller, 1, (120, 120, &[(1, 100)])), None);
+}
+
+#[test]
+fn two_committed_histories_wait_for_an_operator_who_gets_the_objectors() {
+    let mut controller = disputed();
+    report(&mut controller, 1, (90, 90, &[(2, 0)]));
+    report(&mut controller, 2, (50, 50, &[(0, 0)]));
+    assert_eq!(report(&mut controller, 3, (90, 80, &[(2, 0)])), None);
+    assert!(!controller.awaits_forced_election());
+    assert_eq!(force(&mut controller), Some(2));
+    assert_eq!(defends_from(&controller, 1), Some(controller.partition.leader_epoch));
+}
+
+#[test]
+fn with_unclean_elections_a_dispute_waits_only_for_active_replicas() {
+    let mut controller = disputed().with_unclean_election(UncleanElection::Allowed);
+    controller.step(ControllerInput::SessionExpired { broker: BrokerId(3) }, &mut Vec::new());
+    assert_eq!(report(&mut controller, 1, (0, 0, &[])), None);
+    assert!(!controller.awaits_forced_election());
+    report(&mut controller, 2, (50, 50, &[(0, 0)]));
+    assert!(controller.awaits_forced_election());
+    assert_eq!(force(&mut controller), Some(2));
+}
+
+#[test]
+fn a_deletion_explains_a_log_start() {
+    let mut controller = three();
+    let (leader_epoch, below) = (Epoch(2), Offset(10));
+    let stale = CheckInput::AllowDeletion { leader_epoch: Epoch(0), below };
+    assert!(!controller.check(stale, &mut Vec::new()));
+    assert!(controller.check(CheckInput::AllowDeletion { leader_epoch, below }, &mut Vec::new()));
+    let counts =
+        |start| controller.needs_check(objection(&controller, 2, Grounds::LogStart(start)));
+    assert_eq!([10, 11].map(Offset).map(counts), [false, true]);
+}
+
+#[test]
+fn distrusted_metadata_elects_the_log_that_continues_all_others() {
+    let mut controller = three();
+    controller.distrust_history();
+    assert!(controller.brokers.values().all(|broker| broker.state == BrokerState::Fenced));
+    assert_eq!(controller.deletable(), None);
+    for broker in [1, 2, 3].map(BrokerId) {
+        let clean_shutdown = Some(controller.brokers[&broker].epoch);
+        controller.step(ControllerInput::Register { broker, clean_shutdown }, &mut Vec::new());
+        let epoch = controller.brokers[&broker].epoch;
+        assert!(epoch.0 > LOST_BROKER_EPOCHS);
+        controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
+    }
+    // The last known leader has an uncommitted record, and the others have a newer history.
+    report(&mut controller, 1, (301, 300, &[(0, 0)]));
+    report(&mut controller, 2, (1100, 0, &[(0, 0), (7, 300)]));
+    assert_eq!(report(&mut controller, 3, (1200, 1100, &[(0, 0), (7, 300)])), Some(3));
+    assert!(controller.partition.leader_epoch.0 > LOST_EPOCHS);
+}
+
+#[test]
+fn a_log_that_is_ahead_of_the_metadata_makes_the_epochs_skip() {
+    let (mut controller, id) = (three(), BrokerId(1));
+    let shape = LogShape { start: Offset(0), leo: Offset(5), epochs: vec![(Epoch(9), Offset(0))] };
+    let mut replica = Replica::restore(id, Config::new(BrokerEpoch(1)), shape, None);
+    let mut tell = |controller: &Controller| {
+        let (image, notice) = (controller.image(), controller.notice(id));
+        replica.handle(ReplicaInput::Metadata { now_ms: 0, image, notice }, &mut Vec::new());
+        (CheckInput::of(&replica), replica.leader().is_some())
+    };
+    let input = objection(&controller, 1, Grounds::NewerEpoch(Epoch(9)));
+    assert_eq!(tell(&controller), (Some(input), false));
+    assert!(controller.check(input, &mut Vec::new()));
+    assert!(!controller.check(input, &mut Vec::new()), "a retry is stale");
+    assert_eq!(tell(&controller), (None, true));
+    let absurd = objection(&controller, 1, Grounds::NewerEpoch(Epoch(i32::MAX)));
+    assert!(!controller.needs_check(absurd));
+}

@@ -44,10 +44,11 @@
 //!   broker may lack its marker. The marker of a process without replicas is trusted.
 //! - A broker may restart with an empty disk if its last process log says so. That counts as a loss
 //!   of its records.
-//! - After a process log says that the disk was altered, each replica of that broker may once recover
-//!   an empty log at any offset, or any part of a log that it has ever had, deleted records included.
-//!   Its high watermark may be any up to the highest that it has had. That may happen in any later
-//!   process, and counts as a loss of records even if the broker has registered as intact.
+//! - After a process log says that the disk was altered, each replica of that broker may once
+//!   recover an empty log at any offset, or any part of a log that it has ever had, deleted records
+//!   included. Its high watermark may be any up to the highest that it has had. That may happen in
+//!   any later process, and counts as a loss of records even if the broker has registered as
+//!   intact.
 //! - Such a replica may lead without acknowledged records, if a later leader follows and no other
 //!   replica's log continues what it has appended.
 //!
@@ -69,10 +70,10 @@
 //! - The controller may allow a deletion long before it happens, or although it never does. It may
 //!   allow any offset up to the highest high watermark of any replica, also while it does not know
 //!   what may be deleted. An objection may arrive after its sender has withdrawn it or died.
-//! - A partition that is older than metadata version 3 treats the leader epoch of the upgrade as that
-//!   of an unclean election.
-//! - A deposed leader is elected again at once if its own process reports the record that it is said
-//!   to lack, and the objector then obeys it for one leader epoch (rule W8).
+//! - A partition that is older than metadata version 3 treats the leader epoch of the upgrade as
+//!   that of an unclean election.
+//! - A deposed leader is elected again at once if its own process reports the record that it is
+//!   said to lack, and the objector then obeys it for one leader epoch (rule W8).
 //! - The judge refuses a run whose metadata was rolled back (rules W4 and W9).
 //!
 //! Deletion and compaction:

@@ -681,9 +681,9 @@ impl Property {
         matches!(self.checked(), Checked::Everywhere)
     }
 
-    /// Whether a run with this budget of wrong disks must have the property, or `None` if the budget
-    /// does not decide that. A wrong disk can make a leader lack any record for a while, so only the
-    /// invariants that do not speak of committed records remain.
+    /// Whether a run with this budget of wrong disks must have the property, or `None` if the
+    /// budget does not decide that. A wrong disk can make a leader lack any record for a while, so
+    /// only the invariants that do not speak of committed records remain.
     pub fn applies_with(self, wrong_disks: u8) -> Option<bool> {
         match self {
             Self::KnownCommittedKept => Some(true),

@@ -168,8 +168,8 @@ impl Replica {
         let epoch = known.leader_epoch;
         let leads = known.leader == Some(self.id);
         let replicas = known.replicas.clone();
-        self.registration = Some(known);
         self.objection = None;
+        self.registration = Some(known);
         if self.role == Role::Failed {
             return;
         }

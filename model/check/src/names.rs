@@ -121,12 +121,10 @@ pub fn scenario(typed: &str) -> Result<Scenario, String> {
         return Ok(Scenario::new(CUSTOM, "only the failures that you specify", bounds));
     }
     let catching = |fault: &Fault| fault.info().caught.scenario();
+    let all = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
     let name = match only("scenario", typed, reported(typed).iter().map(catching).collect())? {
         Some(name) => name,
-        None => {
-            let all = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
-            pick("scenario", typed, all.iter().map(|it| it.name), "scenarios")?
-        }
+        None => pick("scenario", typed, all.iter().map(|known| known.name), "scenarios")?,
     };
     Ok(scenario::by_name(name).expect("a known name"))
 }

@@ -245,8 +245,8 @@ impl Partition {
     }
 
     /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's
-    /// rules are in force and no disk is wrong. Under those, any other leader that lacks a surviving record violates
-    /// `one-copy-suffices` before it can respond to a fetch.
+    /// rules are in force and no disk is wrong. Under those, any other leader that lacks a
+    /// surviving record violates `one-copy-suffices` before it can respond to a fetch.
     #[must_use]
     pub(super) fn naming_stale_truncation(self) -> Self {
         let is_klog = self.is_correct && self.drops_after_flush && self.actor.elects_by_logs();

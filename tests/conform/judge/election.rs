@@ -1,6 +1,6 @@
-//! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W8). When the ISR
-//! and ELR are empty, the replicas report their logs, and the controller compares them to pick a
-//! leader.
+//! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W8).
+//! When the ISR and ELR are empty, the replicas report their logs, and the controller compares them
+//! to pick a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,8 +128,8 @@ impl Election {
         (!is_in_doubt).then_some(elected)
     }
 
-    /// Splits the offsets into ranges, each of which becomes one record of the model. A range starts
-    /// at each of `others`, and at every offset in a report.
+    /// Splits the offsets into ranges, each of which becomes one record of the model. A range
+    /// starts at each of `others`, and at every offset in a report.
     fn starts(&self, others: impl IntoIterator<Item = Offset>) -> BTreeSet<Offset> {
         let mut starts: BTreeSet<Offset> = others.into_iter().chain([Offset(0)]).collect();
         for log in self.reports.values() {
@@ -139,8 +139,8 @@ impl Election {
         starts
     }
 
-    /// The report of this broker. An operator may elect any broker that has sent one, since the model
-    /// treats that election as unclean (rule Y8).
+    /// The report of this broker. An operator may elect any broker that has sent one, since the
+    /// model treats that election as unclean (rule Y8).
     pub fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
         self.reports.get(&broker)
     }

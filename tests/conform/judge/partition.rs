@@ -342,8 +342,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Enables the rules of metadata version 3, once every earlier step of the controller is judged.
-    /// The replicas then get the same image with their first checks.
+    /// Enables the rules of metadata version 3, once every earlier step of the controller is
+    /// judged. The replicas then get the same image with their first checks.
     fn safeguard(&mut self) {
         let next = self.indexes.get(self.judged.len());
         let Some(from) = self.safeguarded.filter(|from| next.is_none_or(|next| from <= next))

@@ -5,7 +5,8 @@ use klog::witness::line::Offsets;
 
 use super::state::Log;
 
-/// Every log that a replica has had is a part of one of these, or of its present log with its front.
+/// Every log that a replica has had is a part of one of these, or of its present log with its
+/// front.
 #[derive(Default)]
 pub struct Past {
     truncated: Vec<Log>,

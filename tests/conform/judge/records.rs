@@ -180,8 +180,8 @@ impl Records {
         false
     }
 
-    /// Returns the leader epochs in order, without those of altered disks that left no trace: a later
-    /// leader has taken over, and its log does not continue theirs.
+    /// Returns the leader epochs in order, without those of altered disks that left no trace: a
+    /// later leader has taken over, and its log does not continue theirs.
     fn lasting(&self) -> Vec<&LeaderEpoch> {
         let (mut lasting, mut continued) = (Vec::new(), BTreeSet::new());
         for leader in self.epochs.values().rev() {

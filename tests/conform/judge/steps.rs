@@ -458,8 +458,8 @@ impl Stepper<'_> {
         }
     }
 
-    /// Returns the effects of a response that the follower objects to, or `None` if it does not. That
-    /// does not depend on the records (rules W1, W2).
+    /// Returns the effects of a response that the follower objects to, or `None` if it does not.
+    /// That does not depend on the records (rules W1, W2).
     fn object(
         &mut self,
         from: BrokerId,

@@ -1,4 +1,5 @@
-//! Tests what the model leaves out: refutations, forced elections and metadata that was rolled back.
+//! Tests what the model leaves out: refutations, forced elections and metadata that was rolled
+//! back.
 
 use super::*;
 use crate::controller::{ControllerInput, Elr, LogReport, RecoveryInput, UncleanElection};

@@ -282,8 +282,9 @@ fn result(run: &Report) -> Option<String> {
     };
     if run.wrong_disks > Some(0) && properties.len() > 1 {
         return Some(format!(
-            "Within these bounds the {} properties that apply to a wrong disk hold. The others were \
-             not checked, since a record can be lost before any follower knows that it is committed.",
+            "Within these bounds the {} properties that apply to a wrong disk hold. The others \
+             were not checked, since a record can be lost before any follower knows that it is \
+             committed.",
             properties.len()
         ));
     }

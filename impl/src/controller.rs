@@ -475,13 +475,16 @@ impl Controller {
 
     /// Changes min ISR (rule Z4, gap X3). The same record clears the ELR (KAFKA-16540). It also
     /// bumps the partition epoch, which invalidates the proposals made under the old value. The
-    /// last known leader does not depend on min ISR and is kept.
+    /// last known leader does not depend on min ISR and is kept. So is the ELR of a partition
+    /// without a leader, in which nothing can be committed under the new value (rule Z7).
     fn change_min_isr(&mut self, min_isr: u32) {
         if min_isr == 0 || min_isr == self.partition.min_isr {
             return;
         }
         self.partition.min_isr = min_isr;
-        self.partition.elr.clear();
+        if self.partition.leader.is_some() || self.safeguards.is_none() {
+            self.partition.elr.clear();
+        }
         self.bump_partition_epoch();
     }
 

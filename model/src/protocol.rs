@@ -126,6 +126,7 @@ pub const FORMER_RULES: &[Fault] = &[
     Fault::StaleCheckpoint,
     Fault::ElectPastEmptiedLog,
     Fault::ObeyAnyLeader,
+    Fault::ElrClearedWithoutLeader,
 ];
 
 impl Protocol {

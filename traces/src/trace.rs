@@ -26,8 +26,8 @@ pub const VERSION: u32 = 1;
 pub const RECOVERY_VERSION: u32 = 2;
 /// The format version of a trace in which the controller has a last known ELR.
 pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
-/// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7 or Y9, and the
-/// newest version that this crate reads.
+/// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7, Y9 or Z7, and
+/// the newest version that this crate reads.
 pub const LATEST_VERSION: u32 = 4;
 
 /// How formats 1 and 2 write [`Action::ElectByLogs`].
@@ -334,8 +334,18 @@ impl Trace {
         let deletes = has(|action| matches!(action, Action::DeleteRecords { .. }));
         self.header.wrong_disks.is_some()
             || self.reassigns_or_elects_uncleanly()
+            || self.changes_min_isr_without_leader()
             || self.ends_a_log_below_its_checkpoint()
             || deletes && has(|action| *action == Action::ElectByLogs)
+    }
+
+    fn changes_min_isr_without_leader(&self) -> bool {
+        let mut image = &self.start.controller.image;
+        self.steps.iter().any(|step| {
+            let has_only_elr = image.isr.is_empty() && !image.elr.is_empty();
+            image = step.controller.as_ref().map_or(image, |controller| &controller.image);
+            has_only_elr && matches!(step.action, Action::ChangeMinIsr { .. })
+        })
     }
 
     fn ends_a_log_below_its_checkpoint(&self) -> bool {

@@ -627,8 +627,7 @@ rows! {
         "if leader != old" =>
         "if leader != old && !($on && leader.is_some() && leader == led_last)";
     "no-epoch-bump-on-unclean-restart" "replica/metadata.rs"
-        "Some(last) if image.leader_epoch == last && leads => PartitionUpdate::Ignored," =>
-        "Some(last) if !$on && image.leader_epoch == last && leads => PartitionUpdate::Ignored,";
+        "image.leader_epoch == last && leads" => "!$on && $was";
 
     "last-replica-standing-without-elr" "controller.rs"
         "if self.elr == Elr::Off || isr.len() >= self.min_isr() {" =>
@@ -656,13 +655,14 @@ rows! {
     "elect-highest-epoch" "controller/recovery.rs"
         "let last_leader =" =>
         "if $on {
-            return Some((logs.min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?.broker, true));
+            let newest = self.reported().min_by_key(|log| Reverse((log.last_epoch(), log.leo)))?;
+            return Some((newest.broker, true));
         }
         $was";
 
     "elect-longest-log" "controller/recovery.rs"
         "let (known, mut longer)" =>
-        "if $on { return Some((logs.min_by_key(|it| Reverse(it.leo))?.broker, true)); }
+        "if $on { return Some((self.reported().min_by_key(|log| Reverse(log.leo))?.broker, true)); }
         $was";
 
     "elect-within-last-known-elr" "controller/recovery.rs"
@@ -671,8 +671,13 @@ rows! {
     "elr-kept-on-min-isr-change" "controller.rs"
         "self.partition.elr.clear();" => "if !$on { $was }";
 
+    "elr-cleared-without-leader" "controller.rs"
+        "self.partition.leader.is_some() || self.safeguards.is_none()" => "$was || $on";
+
     "min-isr-change-without-epoch" "controller.rs"
-        "self.partition.elr.clear();
+        "if self.partition.leader.is_some() || self.safeguards.is_none() {
+            self.partition.elr.clear();
+        }
         self.bump_partition_epoch();" =>
         "let counted = self.partition.partition_epoch;
         $was

@@ -135,7 +135,9 @@ step change_min_isr "An operator changes the min ISR."
   choose minimum: Int, clears: Bool
   check min-isr-is-versioned "A change of the min ISR bumps the partition epoch."
     rule min_isr_change_bumps_epoch() or clears and rule clears_last_leader()
-  let next_elr(n) = elr(newest, n) and rule elr_after_min_isr()
+  let is_leaderless = size(newest) = 0 and minimum > 0
+  let next_elr(n) = elr(newest, n)
+    and (rule elr_after_min_isr() or is_leaderless and rule keeps_elr_without_leader())
   do publish_same_isr
 
 # Computes the error code for proposal p, or 0 if p is valid. The controller is at version w.

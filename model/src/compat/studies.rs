@@ -123,6 +123,7 @@ pub mod catalogue {
         entries.retain(|entry| {
             crate::open::search::scenario::wrong_disks_of(entry.scenario).is_none()
         });
+        entries.retain(|entry| entry.scenario != crate::open::studies::scripts::OUTAGE);
         // Under the former rules, two more scenarios show this error.
         let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
         let shown = shown.expect("the catalogue has it");

@@ -372,8 +372,8 @@ fn register(
     publish(controller, out);
 }
 
-/// Sets the min ISR. The correct rules also clear the ELR and bump the partition epoch (rule Z4,
-/// gap X3).
+/// Sets the min ISR. The correct rules also bump the partition epoch, and clear the ELR unless the
+/// ISR is empty (rules Z4, Z7, gap X3).
 fn change_min_isr(actor: &NodeActor, controller: &mut ControllerView, to: u8) {
     controller.image.min_isr = to;
     let had_either = !controller.image.elr.is_empty() || controller.image.last_leader.is_some();
@@ -382,7 +382,9 @@ fn change_min_isr(actor: &NodeActor, controller: &mut ControllerView, to: u8) {
         controller.image.last_leader = None;
     }
     let at = ControllerFacts::of(&controller.image);
-    controller.image.elr = actor.rules.elr_after_min_isr(controller.image.elr.clone(), at);
+    if at.isr > 0 || !actor.rules.keeps_elr_without_leader() {
+        controller.image.elr = actor.rules.elr_after_min_isr(controller.image.elr.clone(), at);
+    }
     if actor.rules.min_isr_change_bumps_epoch() || clears {
         bump(&mut controller.image.partition_epoch);
     }

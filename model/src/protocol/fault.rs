@@ -505,6 +505,11 @@ faults! {
         "the ELR is kept when the min ISR changes"
         By("min-isr-of-two", Violate(CandidatesComplete), 4);
         elr_after_min_isr "true" = |elr, _| elr;
+    ElrClearedWithoutLeader "elr-cleared-without-leader" "Kafka 4.4, klog 0.2" "Z7"
+        "a min ISR change clears the ELR of a partition that has no leader"
+        Never(&["min-isr"],
+            "it only delays the election, which then waits for the log of every replica");
+        keeps_elr_without_leader "false" = || false;
     MinIsrChangeWithoutEpoch "min-isr-change-without-epoch" "X3, Kafka as shipped" "Z5"
         "a min ISR change does not bump the partition epoch"
         By("min-isr", Violate(CandidatesComplete), 5);

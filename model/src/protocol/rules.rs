@@ -447,6 +447,8 @@ rules! {
     removal_bumps_epoch: fn() -> bool = controller::removal_bumps_epoch,
     /// Rules J11, J12: whether a replica is dropped only after the remaining ones have flushed.
     drops_after_flush: fn() -> bool = controller::drops_after_flush,
+    /// Rule Z7: whether a min ISR change keeps the ELR if the ISR is empty.
+    keeps_elr_without_leader: fn() -> bool = controller::keeps_elr_without_leader,
     /// Rule T11: whether the metadata says that the partition has had an unclean election.
     announces_unclean_election: fn() -> bool = controller::announces_unclean_election,
 

@@ -127,6 +127,9 @@ pub fn catalogue() -> Vec<Entry> {
         let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
         entries.push(Entry { name, scenario: "wrong-disk", path, protocol, row });
     }
+    let (name, protocol, row, bounds, script) = scripts::min_isr_lowered_without_leader();
+    let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
+    entries.push(Entry { name, scenario: scripts::OUTAGE, path, protocol, row });
     let mut recorded: BTreeMap<Witness, usize> = BTreeMap::new();
     let is_small = |scenario: &Scenario| scenario.suite == Suite::Ci;
     let (small, large): (Vec<_>, Vec<_>) = scenario::scenarios().into_iter().partition(is_small);

@@ -81,6 +81,21 @@ pub(crate) fn corners() -> Vec<Script> {
     ]
 }
 
+/// The scenario that [`min_isr_lowered_without_leader`] is recorded under.
+pub(crate) const OUTAGE: &str = "script-outage";
+
+/// Rule Z7: both brokers are fenced, and the min ISR is lowered. The first to return is elected.
+pub(crate) fn min_isr_lowered_without_leader() -> Script {
+    let bounds = Bounds { min_isr: 2, fences: 2, min_isr_changes: 1, ..Bounds::NOTHING };
+    let steps = vec![
+        Action::FenceRunning { broker: 2 },
+        Action::FenceRunning { broker: 1 },
+        Action::ChangeMinIsr { to: 1 },
+        Action::Unfence { broker: 2 },
+    ];
+    ("min-isr-lowered-without-leader", Protocol::klog(), Witness::ElrElection.id(), bounds, steps)
+}
+
 /// Scripts in which a disk goes wrong, and `klog` keeps the committed record.
 pub(crate) fn wrong_disks() -> Vec<Script> {
     let bounds = Bounds {

@@ -89,6 +89,7 @@ const REPLACEABLE: &[&str] = &[
     "lowers_checkpoint",
     "doubts_emptied_logs",
     "replicas_object",
+    "keeps_elr_without_leader",
 ];
 
 impl Protocol {

@@ -238,6 +238,7 @@ fn actor_of(state: &State, is_new: bool, window: &Window) -> NodeActor {
     actor.rules.elects_by_logs = Arc::new(move || elects_by_logs);
     let is_safeguarded = state.extras.is_safeguarded;
     actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
+    actor.rules.keeps_elr_without_leader = Arc::new(move || is_safeguarded);
     actor
 }
 
@@ -268,7 +269,8 @@ fn view_of(State { shows: state, extras, .. }: &State, window: &mut Window) -> C
     let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
     let image = window.image(&state.image, &extras.in_progress);
     let mut view = ControllerView::new(image, last_broker_epoch);
-    // `election.rs` settles a dispute, so the model's controller only needs to know that there is one.
+    // `election.rs` settles a dispute, so the model's controller only needs to know that there is
+    // one.
     let dispute = extras.history.and_then(|history| history.dispute);
     view.dispute = dispute.map(|_| checks::Dispute::new(CONTROLLER, 0, None));
     view

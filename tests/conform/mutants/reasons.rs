@@ -45,6 +45,10 @@ const SURVIVORS: &[(&str, &str)] = &[
         "only its stored traces kill it: it takes three brokers and four failures, which is more \
          than any scenario has",
     ),
+    (
+        "elr-cleared-without-leader",
+        "only its stored trace kills it: no scenario changes the min ISR while there is no leader",
+    ),
 ];
 
 /// Traces of faulty protocols that no mutant reproduces to the end, each with the reason.

@@ -131,6 +131,7 @@ static SWITCHES: &[Form] = switches! {
     keeps_adding_replicas: true,
     removal_bumps_epoch: true,
     drops_after_flush: true,
+    keeps_elr_without_leader: true,
     announces_unclean_election: true,
     lowers_checkpoint: true,
     crash_is_clean: true,

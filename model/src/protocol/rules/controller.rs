@@ -152,6 +152,12 @@ pub fn elr_after_min_isr(_elr: Vec<Node>) -> Vec<Node> {
     Vec::new()
 }
 
+/// Rule Z7: nobody commits under a min ISR that changes while the ISR is empty, because a former
+/// leader learns of the change only with the loss of its leadership. So the ELR stays complete.
+pub fn keeps_elr_without_leader() -> bool {
+    true
+}
+
 /// Rule Z3: a min ISR change keeps the last known leader, because with an empty ISR and ELR no
 /// other broker can be elected.
 pub fn clears_last_leader() -> bool {

@@ -324,6 +324,11 @@ pub const SURVIVORS: &[Row] = &[
         Weak,
         "the fault obey-any-leader needs a wrong disk",
     ),
+    (
+        &["keeps_elr_without_leader/result/not", "keeps_elr_without_leader/result/false"],
+        Safe,
+        "see the fault elr-cleared-without-leader",
+    ),
 ];
 
 impl Assessment {

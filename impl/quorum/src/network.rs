@@ -42,6 +42,7 @@ pub struct Link {
     target: u64,
     /// The timeout for the next response.
     patience: Duration,
+    sends_heartbeats: bool,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -51,7 +52,16 @@ impl RaftNetworkFactory<Types> for Network {
         if self.peers.get(target).is_none() {
             self.peers.learn(target, node);
         }
-        Link { network: self.clone(), target, patience: self.election_timeout }
+        Link {
+            network: self.clone(),
+            target,
+            patience: self.election_timeout,
+            sends_heartbeats: false,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Link {
+        Link { sends_heartbeats: true, ..self.new_client(target, node).await }
     }
 }
 
@@ -96,7 +106,7 @@ impl Link {
         match answer {
             Ok(Ok((response, _))) => Ok(response),
             Ok(Err(error)) => Err(Unreachable::new(&error)),
-            Err(_) => Err(failed("no answer in time")),
+            Err(_) => Err(failed(LATE)),
         }
     }
 
@@ -114,6 +124,7 @@ impl Link {
     }
 }
 
+const LATE: &str = "no answer in time";
 const MISMATCH: &str = "an answer to another request";
 
 fn failed(why: &str) -> Unreachable<Types> {
@@ -126,7 +137,7 @@ impl RaftNetworkV2<Types> for Link {
     async fn append_entries(
         &mut self,
         append: AppendEntriesRequest<Types>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let mut entries = Vec::new();
         for entry in &append.entries {
@@ -140,7 +151,14 @@ impl RaftNetworkV2<Types> for Link {
             committed: append.leader_commit.map(Into::into),
             acknowledged: peer.acknowledged(term),
         };
-        match (self.call(request, &entries).await?, append.prev_log_id) {
+        let response = if self.sends_heartbeats {
+            // openraft sends one heartbeat at a time, and a follower responds only after its flush.
+            // Give up when the next is due, or a slow disk would make the leader seem silent.
+            timeout(option.hard_ttl(), self.call(request, &[])).await.map_err(|_| failed(LATE))?
+        } else {
+            self.call(request, &entries).await
+        };
+        match (response?, append.prev_log_id) {
             (Response::Append(Appended::Success), _) => {
                 peer.acknowledge(term, append.last_log_id().map(Into::into));
                 Ok(Ok(append.last_log_id()))
@@ -161,9 +179,11 @@ impl RaftNetworkV2<Types> for Link {
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let mut response = self.ask_for_vote(Request::PreVote(request.into())).await?;
+        // A late grant says nothing about the present, and could interrupt a slow election.
+        let asking = self.ask_for_vote(Request::PreVote(request.into()));
+        let mut response = timeout(option.hard_ttl(), asking).await.map_err(|_| failed(LATE))??;
         response.vote_granted &=
             !self.network.precedence.is_given() && self.network.truce.may_stand();
         Ok(response)

@@ -107,7 +107,9 @@ fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_done.load(SeqCst) {
+            // The load also ends by itself, because a failure below does not set the flag.
+            let began = Instant::now();
+            while !is_done.load(SeqCst) && began.elapsed() < 2 * LONG {
                 cluster.propose(leader, "a");
                 pause(Duration::from_millis(100));
             }

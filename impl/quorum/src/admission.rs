@@ -105,7 +105,8 @@ impl Admission {
     /// caught up.
     pub fn halt(&self) -> Result<(), Failed> {
         let doubt = self.memory.doubt().ok_or_else(|| Failed::Undone("it has caught up".into()))?;
-        *lock(&self.state) = Some(asking(doubt));
+        *lock(&self.state) =
+            Some((doubt, Stage::Asking("it waits for a recovery to finish".into())));
         self.memory.renew(Some(doubt)).map_err(|error| Failed::Unknown(error.to_string()))
     }
 

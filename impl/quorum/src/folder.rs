@@ -25,6 +25,9 @@ pub const IDS: &str = "folder-ids";
 pub const ORIGIN: &str = "origin";
 /// The content of the file `catching-up` in a folder that was restored from a copy.
 pub const RESTORED: &[u8] = b"restored";
+const PAGE: usize = 4 << 10;
+/// The error number of an unreadable sector.
+const EIO: i32 = 5;
 const MAGIC: &str = "klog-quorum ";
 const FORMAT: &str = "klog-quorum 1\n";
 
@@ -77,8 +80,8 @@ impl Folder {
         Ok(found)
     }
 
-    /// Passes each record's body to `take`, and truncates a torn tail. A flipped bit in the last
-    /// record is repaired and noted. Returns whether the file exists.
+    /// Passes each record's body to `take`, cuts a torn tail, and repairs a flipped bit in the
+    /// last record. Both are noted. Returns whether the file exists.
     pub fn recover(
         &self,
         name: &str,
@@ -89,7 +92,7 @@ impl Folder {
             return Ok(false);
         }
         let path = self.path.join(name);
-        let mut bytes = self.read_from_disk(&path).map_err(at(&path))?;
+        let (mut bytes, length) = self.read_from_disk(&path).map_err(at(&path))?;
         if is_other_format(&bytes) {
             let why = "its format is not version 1; start the release that wrote it";
             return Err(at(&path)(invalid(why)));
@@ -105,6 +108,9 @@ impl Folder {
                     at(&path)(invalid(format!("unreadable at byte {position} ({why}); {remedy}")))
                 })?;
                 position += HEADER + body.len();
+            }
+            if bytes.len() < length && !record::is_last(&bytes, position, length) {
+                return Err(self.damage(name, &format!("unreadable from byte {}", bytes.len())));
             }
             match record::flaw(&bytes, position) {
                 Flaw::Torn if position > FORMAT.len() => break,
@@ -122,23 +128,36 @@ impl Folder {
                 }
             }
         }
-        if position < bytes.len() {
+        if position < length {
             let file = self.files.open(&path, Open::Append).map_err(at(&path))?;
             file.truncate(position as u64).and_then(|()| file.sync()).map_err(at(&path))?;
+            notes.push(format!("{}: cut an unfinished write at byte {position}", path.display()));
         }
         Ok(true)
     }
 
     /// Returns what the disk holds. A killed process may have left writes that are not flushed, and
     /// a failed flush may have left pages in the cache that will never be written.
-    fn read_from_disk(&self, path: &Path) -> io::Result<Vec<u8>> {
+    ///
+    /// Also returns the file's length. The bytes end before that if a sector is unreadable, as those
+    /// of a failed flush can be.
+    fn read_from_disk(&self, path: &Path) -> io::Result<(Vec<u8>, usize)> {
         self.files.flush(path)?;
         self.files.sync_directory(&self.path)?;
         self.files.evict(path)?;
         let file = self.files.open(path, Open::Read)?;
-        let mut bytes = vec![0; file.len()? as usize];
-        file.read_at(&mut bytes, 0)?;
-        Ok(bytes)
+        let length = file.len()? as usize;
+        let mut bytes = vec![0; length];
+        for start in (0..length).step_by(PAGE) {
+            match file.read_at(&mut bytes[start..length.min(start + PAGE)], start as u64) {
+                Err(error) if error.raw_os_error() == Some(EIO) => {
+                    bytes.truncate(start);
+                    break;
+                }
+                read => read?,
+            }
+        }
+        Ok((bytes, length))
     }
 
     fn overwrite(&self, path: &Path, position: usize, byte: u8) -> io::Result<()> {

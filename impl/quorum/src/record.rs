@@ -58,6 +58,11 @@ pub fn body_at(file: &[u8], position: usize) -> Option<&[u8]> {
     body_after(file.get(position..)?, file, position)
 }
 
+/// Whether the record at `position` is known to reach the end of a file of `length` bytes.
+pub fn is_last(file: &[u8], position: usize, length: usize) -> bool {
+    parse(&file[position..], position).is_some_and(|(end, _)| end >= length)
+}
+
 /// Explains the invalid record at `position`.
 ///
 /// Each record is flushed before the next is written, so only the last one can be torn. But a last

@@ -36,6 +36,7 @@ fn a_torn_tail_is_cut() {
     for torn in [&log[..=b], &log[..log.len() - 1], &without_header, &without_end] {
         fs::write(cluster.file(1, "log"), torn).unwrap();
         cluster.start(1);
+        assert!(cluster.voter(1).quorum.damage()[0].ends_with(&format!("write at byte {b}")));
         cluster.propose(1, "c");
         cluster.kill(1);
         cluster.start(1);

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog_host::Host;
-use klog_host::os::{ReservedPort, block_on};
+use klog_host::os::{OsFiles, ReservedPort, block_on};
+use klog_host::{Files, Host};
 use klog_quorum::{Committed, Config, Heard, Quorum, StateMachine, Unconfirmed, os_host};
 use tempfile::TempDir;
 
@@ -90,7 +90,16 @@ impl Drop for Released {
 
 impl Voter {
     pub fn start(config: &Config, list: &List, flush: Duration) -> io::Result<Self> {
-        let host: Arc<dyn Host> = Arc::new(SlowDisk { host: os_host()?, flush });
+        Self::start_on(config, list, flush, OsFiles::shared())
+    }
+
+    pub fn start_on(
+        config: &Config,
+        list: &List,
+        flush: Duration,
+        files: Arc<dyn Files>,
+    ) -> io::Result<Self> {
+        let host: Arc<dyn Host> = Arc::new(SlowDisk { host: os_host()?, flush, files });
         let weak = Arc::downgrade(&host);
         let quorum = block_on(Quorum::start(config.clone(), Box::new(list.clone()), host))?;
         Ok(Self { quorum, _host: Released(weak) })

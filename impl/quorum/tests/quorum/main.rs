@@ -12,3 +12,4 @@ mod rounds;
 mod sessions;
 mod slow;
 mod storage;
+mod writeback;

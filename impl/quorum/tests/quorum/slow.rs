@@ -15,6 +15,7 @@ use crate::sessions::DEFAULT;
 pub struct SlowDisk {
     pub host: Arc<dyn Host>,
     pub flush: Duration,
+    pub files: Arc<dyn Files>,
 }
 
 impl Host for SlowDisk {
@@ -55,7 +56,7 @@ impl Host for SlowDisk {
     }
 
     fn files(&self) -> Arc<dyn Files> {
-        self.host.files()
+        self.files.clone()
     }
 
     fn say(&self, line: &str) {

@@ -1,0 +1,109 @@
+//! A flush has failed: the page cache shows the end of the log, and the disk cannot read it.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use klog_host::os::OsFiles;
+use klog_host::{Boot, Entry, File, Files, Held, Open, Stamp};
+
+use crate::cluster::{Cluster, LONG, List, NEVER, Voter};
+
+/// The log is unreadable from this byte on, once its pages are evicted.
+const READABLE: u64 = 4096;
+
+/// Implements methods by calling those of the field `real`.
+macro_rules! delegate {
+    ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $($argument: $kind),*) -> $result { self.real.$name($($argument),*) })*
+    };
+}
+
+#[derive(Debug)]
+struct Disk {
+    real: Arc<dyn Files>,
+    is_evicted: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Unreadable {
+    real: Arc<dyn File>,
+}
+
+impl Files for Disk {
+    fn evict(&self, path: &Path) -> io::Result<()> {
+        self.is_evicted.fetch_or(path.ends_with("log"), SeqCst);
+        Ok(())
+    }
+
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
+        let real = self.real.open(path, how)?;
+        let is_lost = path.ends_with("log") && self.is_evicted.load(SeqCst);
+        Ok(if is_lost { Arc::new(Unreadable { real }) } else { real })
+    }
+
+    delegate! {
+        fn entry(path: &Path) -> io::Result<Option<Entry>>;
+        fn list(path: &Path) -> io::Result<Vec<(String, bool)>>;
+        fn canonical(path: &Path) -> io::Result<PathBuf>;
+        fn create_directory(path: &Path) -> io::Result<()>;
+        fn rename(from: &Path, to: &Path) -> io::Result<()>;
+        fn remove(path: &Path) -> io::Result<()>;
+        fn remove_directory(path: &Path) -> io::Result<()>;
+        fn sync_directory(path: &Path) -> io::Result<()>;
+        fn flush(path: &Path) -> io::Result<()>;
+        fn flush_all(path: &Path) -> io::Result<()>;
+        fn lock(path: &Path) -> io::Result<Held>;
+        fn stamp(path: &Path) -> io::Result<Stamp>;
+        fn time() -> Duration;
+        fn boot() -> Option<Boot>;
+        fn space(path: &Path) -> io::Result<[u64; 2]>;
+    }
+}
+
+impl File for Unreadable {
+    fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
+        if position + bytes.len() as u64 > READABLE {
+            return Err(io::Error::from_raw_os_error(5));
+        }
+        self.real.read_at(bytes, position)
+    }
+
+    delegate! {
+        fn len() -> io::Result<u64>;
+        fn append(bytes: &[u8]) -> io::Result<()>;
+        fn write_at(bytes: &[u8], position: u64) -> io::Result<()>;
+        fn truncate(length: u64) -> io::Result<()>;
+        fn append_some(bytes: &[u8]) -> io::Result<usize>;
+        fn allocate(length: u64) -> io::Result<()>;
+        fn sync() -> io::Result<()>;
+    }
+}
+
+/// Writes these commands, and restarts the only voter on the failed disk.
+fn restart_after(commands: &[&str]) -> (Cluster, List, io::Result<Voter>) {
+    let mut cluster = Cluster::started(1, NEVER);
+    for command in commands {
+        cluster.propose(1, command);
+    }
+    cluster.kill(1);
+    let disk = Arc::new(Disk { real: OsFiles::shared(), is_evicted: false.into() });
+    let list = List::default();
+    let voter = Voter::start_on(&cluster.configs[&1], &list, Duration::ZERO, disk);
+    (cluster, list, voter)
+}
+
+#[test]
+fn a_last_record_that_only_the_cache_holds_is_cut() {
+    let (_cluster, list, voter) = restart_after(&["a", &"b".repeat(9000)]);
+    voter.unwrap().propose("c".into(), LONG).unwrap();
+    assert_eq!(*list.commands.lock().unwrap(), ["a", "c"]);
+}
+
+#[test]
+fn an_unreadable_earlier_record_is_damage() {
+    let why = restart_after(&[&"a".repeat(9000), "b"]).2.unwrap_err().to_string();
+    assert!(why.contains("log: unreadable from byte 4096, and this is the only voter"), "{why}");
+}

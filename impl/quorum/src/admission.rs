@@ -57,7 +57,7 @@ impl Admission {
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
-        lock(&self.state).as_ref().map(|it| it.0)
+        lock(&self.state).as_ref().map(|(doubt, _)| *doubt)
     }
 
     /// Whether the member has caught up on any votes and entries that it may have lost, and so may

@@ -37,7 +37,7 @@ const FORMAT: &str = "klog-quorum 1\n";
 struct Damage(String);
 
 pub fn is_damage(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|inner| inner.is::<Damage>())
+    matches!(error.get_ref(), Some(inner) if inner.is::<Damage>())
 }
 
 /// A voter's folder, locked until this value is dropped.
@@ -139,8 +139,8 @@ impl Folder {
     /// Returns what the disk holds. A killed process may have left writes that are not flushed, and
     /// a failed flush may have left pages in the cache that will never be written.
     ///
-    /// Also returns the file's length. The bytes end before that if a sector is unreadable, as those
-    /// of a failed flush can be.
+    /// Also returns the file's length. The bytes end before that if a sector is unreadable, as
+    /// those of a failed flush can be.
     fn read_from_disk(&self, path: &Path) -> io::Result<(Vec<u8>, usize)> {
         self.files.flush(path)?;
         self.files.sync_directory(&self.path)?;

@@ -71,10 +71,11 @@ impl Log {
         if log.purged > snapshot {
             return Err(folder.damage(SNAPSHOT, "missing, or older than the start of the log"));
         }
-        let is_change =
-            |it: &Entry| it.log_id.index > 0 && matches!(it.payload, EntryPayload::Membership(_));
+        let is_change = |entry: &Entry| {
+            entry.log_id.index > 0 && matches!(entry.payload, EntryPayload::Membership(_))
+        };
         let has_changed =
-            image.is_some_and(|it| it.members.is_some()) || log.entries.iter().any(is_change);
+            image.is_some_and(|image| image.members.is_some()) || log.entries.iter().any(is_change);
         if log.id != id || (log.voters != *voters && !has_changed) {
             return Err(invalid(format!(
                 "{}: it belongs to voter {} of {:?}, not to voter {id} of {voters:?}; set the ids \

@@ -198,9 +198,9 @@ impl RaftStateMachine<Types> for Machine {
                     || format!("apply command {index}"),
                     |machine| machine.apply(index, &command.0),
                 )?,
-                EntryPayload::Membership(it) => {
+                EntryPayload::Membership(membership) => {
                     lock(&self.state).members =
-                        changed(Members::new(Some(entry.log_id), it.clone()));
+                        changed(Members::new(Some(entry.log_id), membership.clone()));
                     Vec::new()
                 }
                 EntryPayload::Blank => Vec::new(),

@@ -126,7 +126,8 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
         (Change::Demote, _) => voters.remove(&id),
     };
     let ready = join_all(voters.iter().map(|&id| is_ready(voter, id))).await;
-    let absent: Vec<_> = voters.iter().zip(ready).filter(|it| !it.1).map(|it| *it.0).collect();
+    let absent: Vec<_> =
+        voters.iter().zip(ready).filter(|(_, is_ready)| !is_ready).map(|(&id, _)| id).collect();
     if voters.is_empty() {
         Err(format!("broker {id} is the last voter; add another first"))
     } else if absent.contains(&id) {
@@ -166,12 +167,12 @@ async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Res
 async fn is_ready(voter: &Voter, id: u64) -> bool {
     let Some(peer) = voter.network.peers.get(id) else { return id == voter.id };
     let goal = voter.progress(id).committed;
-    if peer.status().await.is_none_or(|it| it.doubt.is_some()) {
+    if peer.status().await.is_none_or(|status| status.doubt.is_some()) {
         return false;
     }
     let wait = voter.raft.wait(Some(voter.network.election_timeout * 4));
     let caught_up = wait.metrics(
-        |it| it.replication.as_ref().and_then(|all| *all.get(&id)?).next_index() >= goal,
+        |metrics| metrics.replication.as_ref().and_then(|all| *all.get(&id)?).next_index() >= goal,
         "a member to catch up",
     );
     caught_up.await.is_ok()

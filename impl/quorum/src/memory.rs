@@ -98,7 +98,7 @@ impl Memory {
 
     pub fn durable(&self) -> Option<Mark> {
         let state = lock(&self.0);
-        state.durable.filter(|it| it.folder == state.folder)
+        state.durable.filter(|mark| mark.folder == state.folder)
     }
 
     pub fn set_durable(&self, mark: Mark) {
@@ -115,7 +115,7 @@ impl Memory {
         let mut state = lock(&self.0);
         let known = state.others.entry(id).or_default();
         if !mark.is_outdated(known) {
-            known.retain(|it| it.folder != mark.folder);
+            known.retain(|earlier| earlier.folder != mark.folder);
             known.push(mark);
             known.drain(..known.len().saturating_sub(FOLDERS));
         }

@@ -162,6 +162,6 @@ impl Socket for OsSocket {
     }
 
     fn peer(&self) -> String {
-        self.0.peer_addr().map_or_else(|_| "unknown".into(), |it| it.to_string())
+        self.0.peer_addr().map_or_else(|_| "unknown".into(), |address| address.to_string())
     }
 }

@@ -220,7 +220,7 @@ impl Peer {
         wire::send(&mut stream, &hello, cluster.bytes()).await?;
         let (welcome, cluster): (Result<(), String>, _) =
             wire::receive(&mut stream, wire::HELLO_BYTES).await?;
-        *lock(&self.cluster) = String::from_utf8(cluster).ok().filter(|it| !it.is_empty());
+        *lock(&self.cluster) = String::from_utf8(cluster).ok().filter(|id| !id.is_empty());
         welcome.map(|()| stream).map_err(io::Error::other)
     }
 

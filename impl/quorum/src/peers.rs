@@ -34,16 +34,16 @@ impl Peers {
     }
 
     pub fn get(&self, id: u64) -> Option<Arc<Peer>> {
-        lock(&self.all).get(&id).map(|it| it.0.clone())
+        lock(&self.all).get(&id).map(|(peer, _)| peer.clone())
     }
 
     pub fn all(&self) -> BTreeMap<u64, Arc<Peer>> {
-        lock(&self.all).iter().map(|(&id, it)| (id, it.0.clone())).collect()
+        lock(&self.all).iter().map(|(&id, (peer, _))| (id, peer.clone())).collect()
     }
 
     /// Returns the addresses of all peers and of the configured voters.
     pub fn addresses(&self) -> Vec<String> {
-        let known = self.all().into_values().map(|it| lock(&it.address).clone());
+        let known = self.all().into_values().map(|peer| lock(&peer.address).clone());
         known.chain(self.caller.config.voters.values().cloned()).collect()
     }
 

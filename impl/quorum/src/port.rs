@@ -101,7 +101,7 @@ fn compare_folders(voter: &Voter, hello: &Hello) -> Result<(), String> {
     if admission.mark().is_some_and(|own| own.is_outdated(&hello.remembered)) {
         admission.doubt_folder().map_err(|error| error.to_string())?;
     }
-    if hello.mark.is_some_and(|it| it.is_outdated(&admission.memory.of(hello.from)))
+    if hello.mark.is_some_and(|mark| mark.is_outdated(&admission.memory.of(hello.from)))
         && voter.voters().contains(&hello.from)
     {
         return Err("it knows a later state of this folder; let it reach this broker's port".into());

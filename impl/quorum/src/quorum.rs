@@ -144,7 +144,16 @@ impl Quorum {
     pub async fn versions(&self) -> Option<Vec<Option<u32>>> {
         let peers = self.running()?.network.peers.all();
         let ask = async move { join_all(peers.values().map(|peer| peer.status())).await };
-        Some(self.scope.0.spawn(ask).await.ok()?.into_iter().map(|it| Some(it?.version)).collect())
+        Some(
+            self.scope
+                .0
+                .spawn(ask)
+                .await
+                .ok()?
+                .into_iter()
+                .map(|status| Some(status?.version))
+                .collect(),
+        )
     }
 
     /// If a majority of the voters belongs to another cluster, returns this member's cluster id and

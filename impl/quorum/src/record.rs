@@ -98,8 +98,8 @@ fn flip_in_header(file: &[u8], position: usize) -> Option<Flaw> {
     })
 }
 
-/// Finds the bit whose flip changes the CRC of `length` bytes by `change`, and counts the bits after
-/// it. A CRC is linear, so the change depends on that count alone.
+/// Finds the bit whose flip changes the CRC of `length` bytes by `change`, and counts the bits
+/// after it. A CRC is linear, so the change depends on that count alone.
 fn bits_after_flip(change: u32, length: usize) -> Option<usize> {
     let shifted = |crc: &u32| Some((crc >> 1) ^ ((crc & 1) * POLYNOMIAL));
     successors(Some(POLYNOMIAL), shifted).take(length * 8).position(|crc| crc == change)

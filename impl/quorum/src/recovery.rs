@@ -121,7 +121,10 @@ async fn call(
         None => take_step(voter, request, bytes).await,
     };
     answer.map_err(|why| {
-        format!("broker {id} has not done its part ({why}); check that it runs this release, and try again")
+        format!(
+            "broker {id} has not done its part ({why}); check that it runs this release, and try \
+             again"
+        )
     })
 }
 

@@ -110,7 +110,7 @@ async fn start(caller: Caller, machine: Machine, notes: Vec<String>) -> io::Resu
     network.raft.get_or_init(|| Arc::downgrade(&raft));
     // openraft's metrics list no members until its task has run.
     let wait = raft.wait(None);
-    wait.metrics(|it| it.membership_config.log_id().is_some(), "the members")
+    wait.metrics(|metrics| metrics.membership_config.log_id().is_some(), "the members")
         .await
         .map_err(io::Error::other)?;
     let voter = Arc::new(Voter {

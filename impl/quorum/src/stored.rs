@@ -140,8 +140,8 @@ fn read_memory(
         // The first release had neither file.
         None => had_origin || folder.has(IDS)?,
     };
-    let marker = read_small(folder, CATCHING_UP, notes)?;
-    let marked = marker.map(|body| if body == RESTORED { Doubt::Restored } else { Doubt::Empty });
+    let reason = read_small(folder, CATCHING_UP, notes)?;
+    let marked = reason.map(|body| if body == RESTORED { Doubt::Restored } else { Doubt::Empty });
     let is_marked = folder.has(CATCHING_UP)?;
     let doubt = marked.or(memory.doubt()).or(is_marked.then_some(Doubt::Empty));
     if doubt.is_none() && is_copy {

@@ -95,9 +95,11 @@ pub async fn accept(
     let stream = TlsAcceptor::from(tls.server.clone()).accept(socket).await?;
     let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
     let is_admitted = tls.hosts.as_ref().is_none_or(|verifier| {
-        members.iter().filter_map(|it| host_of(it).ok().zip(chain)).any(|(host, (own, rest))| {
-            verifier.verify_server_cert(own, rest, &host, &[], UnixTime::now()).is_ok()
-        })
+        members.iter().filter_map(|address| host_of(address).ok().zip(chain)).any(
+            |(host, (own, rest))| {
+                verifier.verify_server_cert(own, rest, &host, &[], UnixTime::now()).is_ok()
+            },
+        )
     });
     let mut stream: Stream = Box::new(TlsStream::from(stream));
     if !is_admitted {
@@ -112,7 +114,7 @@ const NO_MEMBER: &str = "clients have certificates of this CA too, and this one 
     host; give the quorum a CA of its own, by listener.name.controller.ssl.truststore.location";
 
 fn host_of(address: &str) -> io::Result<ServerName<'static>> {
-    let host = address.rsplit_once(':').map_or(address, |it| it.0).trim_matches(['[', ']']);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 

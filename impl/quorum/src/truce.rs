@@ -42,7 +42,7 @@ impl Truce {
     /// elected.
     pub fn begin(&self, flush: Duration) {
         let mut state = lock(&self.state);
-        let votes = state.as_ref().map_or(0, |it| it.votes);
+        let votes = state.as_ref().map_or(0, |state| state.votes);
         let time = (flush * 2).min(self.first).saturating_mul(2_u32.saturating_pow(votes));
         let time = time.min(LONGEST);
         let grants_from = Instant::now() + time;
@@ -56,10 +56,10 @@ impl Truce {
     }
 
     pub fn may_grant(&self) -> bool {
-        lock(&self.state).as_ref().is_none_or(|it| Instant::now() >= it.grants_from)
+        lock(&self.state).as_ref().is_none_or(|state| Instant::now() >= state.grants_from)
     }
 
     pub fn may_stand(&self) -> bool {
-        lock(&self.state).as_ref().is_none_or(|it| Instant::now() >= it.stands_from)
+        lock(&self.state).as_ref().is_none_or(|state| Instant::now() >= state.stands_from)
     }
 }

@@ -87,8 +87,8 @@ impl Voter {
         }
     }
 
-    /// Returns this member's status, including the other members. An observer omits the voters until
-    /// its log contains a membership change.
+    /// Returns this member's status, including the other members. An observer omits the voters
+    /// until its log contains a membership change.
     pub fn report(&self) -> Status {
         let knows = self.members().log_id().index() > Some(0) || self.voters().contains(&self.id);
         let (voters, observers) =
@@ -104,8 +104,9 @@ impl Voter {
     pub fn foreign_majority(&self) -> Option<String> {
         let voters = self.voters();
         let all = || voters.iter().filter_map(|&id| self.network.peers.get(id)?.cluster());
-        let is_majority = |one: &String| all().filter(|it| it == one).count() * 2 > voters.len();
-        all().find(|it| self.cluster.excludes(it.as_bytes()) && is_majority(it))
+        let is_majority =
+            |one: &String| all().filter(|other| other == one).count() * 2 > voters.len();
+        all().find(|theirs| self.cluster.excludes(theirs.as_bytes()) && is_majority(theirs))
     }
 
     /// As the leader, appends a command and waits until it is applied.

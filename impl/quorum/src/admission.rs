@@ -57,7 +57,7 @@ impl Admission {
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
-        lock(&self.state).as_ref().map(|it| it.0)
+        lock(&self.state).as_ref().map(|(doubt, _)| *doubt)
     }
 
     /// Whether the member has caught up on any votes and entries that it may have lost, and so may
@@ -105,7 +105,8 @@ impl Admission {
     /// caught up.
     pub fn halt(&self) -> Result<(), Failed> {
         let doubt = self.memory.doubt().ok_or_else(|| Failed::Undone("it has caught up".into()))?;
-        *lock(&self.state) = Some(asking(doubt));
+        *lock(&self.state) =
+            Some((doubt, Stage::Asking("it waits for a recovery to finish".into())));
         self.memory.renew(Some(doubt)).map_err(|error| Failed::Unknown(error.to_string()))
     }
 

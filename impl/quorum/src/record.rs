@@ -58,6 +58,11 @@ pub fn body_at(file: &[u8], position: usize) -> Option<&[u8]> {
     body_after(file.get(position..)?, file, position)
 }
 
+/// Whether the record at `position` is known to reach the end of a file of `length` bytes.
+pub fn is_last(file: &[u8], position: usize, length: usize) -> bool {
+    parse(&file[position..], position).is_some_and(|(end, _)| end >= length)
+}
+
 /// Explains the invalid record at `position`.
 ///
 /// Each record is flushed before the next is written, so only the last one can be torn. But a last
@@ -93,8 +98,8 @@ fn flip_in_header(file: &[u8], position: usize) -> Option<Flaw> {
     })
 }
 
-/// Finds the bit whose flip changes the CRC of `length` bytes by `change`, and counts the bits after
-/// it. A CRC is linear, so the change depends on that count alone.
+/// Finds the bit whose flip changes the CRC of `length` bytes by `change`, and counts the bits
+/// after it. A CRC is linear, so the change depends on that count alone.
 fn bits_after_flip(change: u32, length: usize) -> Option<usize> {
     let shifted = |crc: &u32| Some((crc >> 1) ^ ((crc & 1) * POLYNOMIAL));
     successors(Some(POLYNOMIAL), shifted).take(length * 8).position(|crc| crc == change)

@@ -11,6 +11,10 @@ use crate::server::steps::parts::{Event, Outcome, Output, Round, Slot};
 use crate::storage::disk::Disk;
 use crate::types::{Epoch, ErrorCode, Offset};
 
+/// How long a DeleteRecords may wait for the controller beyond its timeout. In Kafka that timeout
+/// covers only the followers, so clients may set it to 0.
+const QUORUM_MS: i64 = 2000;
+
 /// A DeleteRecords that waits until every ISR member's log start offset has reached `to`. Like a
 /// delayed produce, it fails when its leader epoch ends (rule V1).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -109,6 +113,8 @@ impl<D: Disk> Hosted<D> {
         if leader.isr.membership.maximal().iter().all(|id| start_of(id) >= Some(deletion.to)) {
             return Some(Outcome { offset: Some(deletion.to), ..ErrorCode::None.into() });
         }
-        (now_ms >= deletion.deadline_ms).then(|| ErrorCode::RequestTimedOut.into())
+        let grace_ms = if self.log().start() < deletion.to { QUORUM_MS } else { 0 };
+        (now_ms >= deletion.deadline_ms.saturating_add(grace_ms))
+            .then(|| ErrorCode::RequestTimedOut.into())
     }
 }

@@ -115,7 +115,7 @@ async fn advance(
         let progress = match repair.rebuild.copy_own()? {
             Salvaged::Batches(_) => Progress::Advanced,
             Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,
-            Salvaged::End => match repair.rebuild.missing_tail() {
+            Salvaged::End { .. } => match repair.rebuild.missing_tail() {
                 Some(start) if is_alone && repair.rebuild.lacks_front(start) => {
                     repair.has_lost_front = true;
                     repair.rebuild.start_at(repair.rebuild.first_base())?;

@@ -95,7 +95,7 @@ pub fn respond(shared: &Shared, &Wanted { id, from, .. }: &Wanted) -> Vec<u8> {
             Salvaged::Batches(batches) if held.start <= from => {
                 (held.is_hole, bytes) = (false, batches)
             }
-            Salvaged::End => held.is_hole = false,
+            Salvaged::End { is_damaged } => held.is_hole = is_damaged,
             _ => {}
         }
     }

@@ -78,8 +78,10 @@ impl Rebuild {
             return Ok(Salvaged::Hole(Hole { start, end, next_epoch: None }));
         }
         let salvaged = Salvage::of(&self.damaged)?.read(self.cursor);
-        if let Salvaged::Batches(bytes) = &salvaged {
-            self.append(bytes)?;
+        match &salvaged {
+            Salvaged::Batches(bytes) => self.append(bytes)?,
+            Salvaged::End { is_damaged } => self.has_given_up |= is_damaged,
+            Salvaged::Hole(_) => {}
         }
         Ok(salvaged)
     }

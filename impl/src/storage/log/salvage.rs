@@ -20,8 +20,10 @@ pub enum Salvaged {
     /// Good batches. None is missing between the offset and the last of them.
     Batches(Vec<u8>),
     Hole(Hole),
-    /// No good batch follows.
-    End,
+    /// No good batch follows, though damaged bytes may.
+    End {
+        is_damaged: bool,
+    },
 }
 
 /// Offsets that are damaged or missing, and that a good batch follows.
@@ -86,7 +88,11 @@ impl<'a, D: Disk> Salvage<'a, D> {
                 Err(_) => run.is_broken = true,
             }
         }
-        if run.bytes.is_empty() { Salvaged::End } else { Salvaged::Batches(run.bytes) }
+        if run.bytes.is_empty() {
+            Salvaged::End { is_damaged: run.is_broken }
+        } else {
+            Salvaged::Batches(run.bytes)
+        }
     }
 
     /// Continues a read in this segment. Returns the result if the read ends there.

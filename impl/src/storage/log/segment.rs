@@ -312,7 +312,10 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             let want = len.max(self.window_bytes).min(self.end - pos);
             // Free the old buffer first, so that the allocator can reuse its memory.
             self.window = Cow::Borrowed(&[]);
-            self.window = self.disk.read_at(&self.name, pos, want)?;
+            // A bad sector after the wanted bytes must not make them unreadable.
+            let read = |len| self.disk.read_at(&self.name, pos, len);
+            self.window =
+                read(want).or_else(|error| if want > len { read(len) } else { Err(error) })?;
             self.window_at = pos;
         }
         Ok(self.loaded(pos, len))

@@ -19,6 +19,7 @@ use crate::types::{Epoch, Offset};
 
 /// The metadata that tells a replica whether it may have the last copy of a committed record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Keeping {
     /// The last epoch whose leader may have lacked committed records that this replica has.
     pub unclean: Option<Epoch>,

@@ -66,7 +66,7 @@ fn good_batches(disk: &MemDisk) -> Vec<u8> {
                 all.extend(bytes);
             }
             Salvaged::Hole(hole) => from = hole.end,
-            Salvaged::End => return all,
+            Salvaged::End { .. } => return all,
         }
     }
 }

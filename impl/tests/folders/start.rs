@@ -37,18 +37,23 @@ fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
     dirs.shut_down(&mut [(&mut log, Offset(3))], EPOCH).unwrap();
     let mut all = files(folder.path());
     all.retain(|name, _| !name.to_str().unwrap().contains("0000"));
+    // A checkpoint's checksum is in the blanks at its end.
+    let text = |bytes| str::from_utf8(bytes).unwrap().trim_end();
     let all: Vec<_> =
-        all.iter().map(|it| (it.0.to_str().unwrap(), str::from_utf8(it.1).unwrap())).collect();
+        all.iter().map(|(name, bytes)| (name.to_str().unwrap(), text(bytes))).collect();
     assert_eq!(
         all,
         [
             (".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":42}"),
-            ("log-start-offset-checkpoint", "0\n1\norders 0 1\n"),
-            ("meta.properties", "version=1\ncluster.id=c\nnode.id=3\n"),
-            ("orders-0/leader-epoch-checkpoint", "0\n1\n0 0\n"),
-            ("orders-0/partition.metadata", "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAA"),
-            ("recovery-point-offset-checkpoint", "0\n1\norders 0 4\n"),
-            ("replication-offset-checkpoint", "0\n1\norders 0 3\n"),
+            ("log-start-offset-checkpoint", "0\n1\norders 0 1"),
+            ("meta.properties", "version=1\ncluster.id=c\nnode.id=3\nklog.crc32c=f0534183"),
+            ("orders-0/leader-epoch-checkpoint", "0\n1\n0 0"),
+            (
+                "orders-0/partition.metadata",
+                "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAA\nklog.crc32c: 0d840178"
+            ),
+            ("recovery-point-offset-checkpoint", "0\n1\norders 0 4"),
+            ("replication-offset-checkpoint", "0\n1\norders 0 3"),
         ]
     );
     let (dirs, started) = start(folder.path()).unwrap();

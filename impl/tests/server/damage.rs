@@ -202,6 +202,12 @@ fn an_acknowledged_last_batch_is_no_torn_tail_and_waits_for_the_operator() {
         assert_eq!(fs::read(&path).unwrap(), damaged);
     }
     klog(dir, &["recover", "--accept-loss", "data"]);
-    with_a_record(dir);
+    // The log is empty now, so it is elected only by an operator.
+    let mut broker = serve(dir, "one");
+    let address = broker.address();
+    eventually("it is elected", || {
+        let (_, said, _) = klog(dir, &["elect", "--accept-loss", "--bootstrap-server", &address]);
+        Client::to(&address).produce(0, "next").ok().map(|offset| assert_eq!(offset, 0, "{said}"))
+    });
     assert_eq!(fs::read(path.with_extension("log.cut")).unwrap(), damaged);
 }

@@ -149,11 +149,12 @@ fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
     let (mut cluster, brokers) = start(dir, &[]);
     produce(&brokers, "first");
     stop(brokers[2].1);
-    let checkpoint = |index| dir.join(partition(index)).join("leader-epoch-checkpoint");
+    let id_file = |index| dir.join(partition(index)).join("partition.metadata");
+    let id = fs::read(id_file(0)).unwrap();
     for index in [0, 1] {
         signal(brokers[index].1, Signal::KILL);
         cluster.line("exited");
-        fs::write(checkpoint(index), "junk").unwrap();
+        fs::write(id_file(index), "junk").unwrap();
     }
     let two = started(dir, [0, 1]);
     signal(brokers[2].1, Signal::KILL);
@@ -164,7 +165,7 @@ fn a_damaged_last_copy_is_not_given_up_for_a_leader_that_is_dead() {
     assert!(run(&brokers[2], "elect").1.contains("broker 1 a damaged log"));
     drop(two);
     for index in [0, 1] {
-        fs::remove_file(checkpoint(index)).unwrap();
+        fs::write(id_file(index), &id).unwrap();
     }
     let _two = started(dir, [0, 1]);
     assert_eq!(consume(&brokers, 1), ["first"]);

@@ -115,19 +115,11 @@ async fn advance(
         let progress = match repair.rebuild.copy_own()? {
             Salvaged::Batches(_) => Progress::Advanced,
             Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,
-            Salvaged::End { .. } => match repair.rebuild.missing_tail() {
-                Some(start) if is_alone && repair.rebuild.lacks_front(start) => {
-                    repair.has_lost_front = true;
-                    repair.rebuild.start_at(repair.rebuild.first_base())?;
-                    Progress::Advanced
-                }
-                Some(start) if is_alone => {
-                    tell_of_hole(common, name, &mut repair, start);
-                    Progress::Waits
-                }
-                // The replica is not intact, and fetches the rest like any follower.
-                _ => Progress::Complete,
-            },
+            Salvaged::End { is_damaged } if is_alone => {
+                end_alone(common, name, &mut repair, is_damaged)?
+            }
+            // The replica is not intact, and fetches whatever it lacks like any follower.
+            Salvaged::End { .. } => Progress::Complete,
         };
         if !common.shared.runs_after(Duration::ZERO).await {
             return Ok(None);
@@ -138,6 +130,26 @@ async fn advance(
             Progress::Waits => return Ok(Some(repair)),
         }
     }
+}
+
+/// Decides about the only copy of a log, once it has no more good batches. If its end is damaged or
+/// missing, it stays untouched for the operator.
+fn end_alone(
+    common: &Common,
+    name: &TopicPartition,
+    repair: &mut Repair,
+    is_damaged: bool,
+) -> Result<Progress, LogError> {
+    let end = repair.rebuild.end();
+    if repair.rebuild.lacks_front(end) {
+        repair.has_lost_front = true;
+        return repair.rebuild.start_at(repair.rebuild.first_base()).map(|()| Progress::Advanced);
+    }
+    if is_damaged || repair.rebuild.lacks_tail() {
+        tell_of_hole(common, name, repair, end);
+        return Ok(Progress::Waits);
+    }
+    Ok(Progress::Complete)
 }
 
 /// Asks each other replica for the records of a hole, and decides what to do if none has them.
@@ -184,8 +196,9 @@ fn tell_of_hole(
         return;
     }
     let message = format!(
-        "{topic}-{index}: no replica has a good copy of offset {start}; restore the file from a \
-         backup, or stop this broker and run `klog recover --accept-loss` on its folders"
+        "{topic}-{index}: no replica has a good copy of offset {start}; stop this broker, and then \
+         remount a disk that has failed a flush, restore the file from a backup, or run `klog \
+         recover --accept-loss` on its folders"
     );
     let facts = json!({"topic": topic, "partition": index, "offset": start});
     common.shared.warn("unrepairable", facts, &message);

@@ -142,10 +142,14 @@ impl Rebuild {
         self.is_empty() && offset < self.first_base()
     }
 
-    /// Returns where the new log ends, if the damaged one had flushed or committed more than that.
-    pub fn missing_tail(&self) -> Option<Offset> {
-        let end = self.known.recovery_point.max(self.known.high_watermark);
-        (self.cursor < end).then_some(self.cursor)
+    /// Where the new log ends so far.
+    pub fn end(&self) -> Offset {
+        self.cursor
+    }
+
+    /// Whether the damaged log had flushed or committed more than the new one has.
+    pub fn lacks_tail(&self) -> bool {
+        self.cursor < self.known.recovery_point.max(self.known.high_watermark)
     }
 
     /// Gives up the records below `start`.
@@ -196,7 +200,7 @@ impl Rebuild {
         let complete = root.path(&format!("{}{COMPLETE}", scratch.trim_end_matches("-delete")));
         rename(&root, &built, &complete)?;
         let end = recovery_point.max(high_watermark);
-        let kept = self.has_given_up || self.missing_tail().is_some();
+        let kept = self.has_given_up || self.lacks_tail();
         exchange(&root, &complete, &self.name, kept.then_some(start..end.max(leo)))
     }
 }

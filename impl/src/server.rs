@@ -23,11 +23,14 @@
 //! | `broker.rs` | a broker on threads |
 //! | `threads.rs` | the real host: the system's clocks, threads and sockets |
 //! | `process.rs` | startup and shutdown |
+//! | `inventory.rs` | compares the logs with the metadata at startup |
 //! | `adoption.rs` | the first start on Kafka's folders |
 //! | `profile.rs` | announces this broker's settings to the cluster |
 //! | `joining.rs` | finds or founds the cluster |
 //! | `session.rs` | registration, heartbeats, fencing, ISR proposals |
 //! | `recovery.rs` | reports of logs for partitions without a leader |
+//! | `repair.rs` | repairs damaged logs |
+//! | `room.rs` | watches over full disks |
 //! | `ports.rs` | listeners and connection limits |
 //! | `exporter.rs` | the metrics endpoint |
 //! | `connection.rs` | reads requests, within bounded memory |
@@ -36,10 +39,12 @@
 //! | `groups.rs` | requests about groups |
 //! | `requester.rs` | the context of a request |
 //! | `worker.rs` | a shard's task: its inbox, flushes, logs, cleaner and checkpoints |
+//! | `salvage.rs` | asks other brokers for good batches, and serves them |
 //! | `peers.rs` | queries other brokers about their replicas |
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | log lines |
 //! | `shared.rs` | the state that all tasks share |
+//! | `rescue.rs` | recovers the quorum after most voters were lost |
 //! | `voter.rs` | this broker's member of the quorum, which applies the committed commands |
 //! | `responses.rs` | sends responses, in request order |
 //! | `frames.rs` | reads frames from a socket |
@@ -58,6 +63,7 @@ mod error;
 mod exporter;
 mod frames;
 mod groups;
+mod inventory;
 mod joining;
 mod journal;
 mod link;
@@ -69,8 +75,12 @@ mod ports;
 mod process;
 mod profile;
 mod recovery;
+mod repair;
 mod requester;
+mod rescue;
 mod responses;
+mod room;
+mod salvage;
 mod session;
 pub mod settings;
 mod shared;
@@ -82,6 +92,7 @@ mod worker;
 pub use broker::Broker;
 pub use error::ServerError;
 pub use process::Process;
+pub use rescue::{MetadataCopy, QuorumRecovery, RecoveryError, recover_quorum};
 
 /// Flushes a segment.
 pub fn sync_file(path: &std::path::Path) -> std::io::Result<()> {

@@ -7,39 +7,24 @@
 
 use std::io;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use openraft::LogIdOptionExt as _;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::folder::{CATCHING_UP, Folder, IDS, RESTORED};
-use crate::lock;
+use crate::folder::{CATCHING_UP, IDS, RESTORED};
+use crate::lock::lock;
 use crate::log::{LogStore, Position};
-use crate::memory::{Mark, Memory};
-use crate::wire::{Failed, Request};
+use crate::memory::Memory;
+use crate::messages::{Doubt, Failed, Mark, Request};
 use crate::writer::Write;
-
-/// The reason why a folder may lack votes or acknowledged entries.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Doubt {
-    Empty,
-    Restored,
-}
-
-impl Doubt {
-    pub fn recover(folder: &Folder) -> io::Result<Option<Self>> {
-        let mut doubt = None;
-        folder.recover(CATCHING_UP, |body| {
-            doubt = Some(if body == RESTORED { Self::Restored } else { Self::Empty });
-            Ok(())
-        })?;
-        Ok(doubt)
-    }
-}
 
 pub struct Admission {
     pub log: LogStore,
     pub memory: Memory,
+    /// Whether the operator has accepted the loss of most voters, until this member has caught up.
+    pub accepts_loss: AtomicBool,
+    /// Whether this member has seen a sign that the quorum is not new.
+    pub has_history: AtomicBool,
     /// Notified when a running member turns out to be on a restored folder.
     pub doubted: Notify,
     /// The reason why this member must catch up, and its progress. `None` if it has caught up.
@@ -59,12 +44,20 @@ fn asking(doubt: Doubt) -> (Doubt, Stage) {
 }
 
 impl Admission {
-    pub fn new(doubt: Option<Doubt>, log: LogStore, memory: Memory) -> Self {
-        Self { log, memory, doubted: Notify::new(), state: Mutex::new(doubt.map(asking)) }
+    pub fn new(log: LogStore, memory: Memory, accepts_loss: bool) -> Self {
+        let state = Mutex::new(memory.doubt().map(asking));
+        Self {
+            log,
+            memory,
+            accepts_loss: accepts_loss.into(),
+            has_history: false.into(),
+            doubted: Notify::new(),
+            state,
+        }
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
-        lock(&self.state).as_ref().map(|it| it.0)
+        lock(&self.state).as_ref().map(|(doubt, _)| *doubt)
     }
 
     /// Whether the member has caught up on any votes and entries that it may have lost, and so may
@@ -90,8 +83,8 @@ impl Admission {
 
     /// Returns this member's folder id, term and entry count, or `None` until it has caught up.
     pub fn mark(&self) -> Option<Mark> {
-        let (Position { term, last }, folder) = (self.log.position(), self.memory.folder());
-        self.is_complete().then_some(Mark { folder, term, entries: last.next_index() })
+        let (own, folder) = (self.log.position(), self.memory.folder());
+        self.is_complete().then_some(Mark { folder, term: own.term, entries: own.entries() })
     }
 
     /// Marks the folder as restored, because another member has seen a later state of it.
@@ -102,10 +95,19 @@ impl Admission {
             let write =
                 |name, body| self.log.writer.submit(Write::Replace(name, body), Box::new(drop));
             write(CATCHING_UP, RESTORED.into())?;
-            self.memory.renew()?;
+            self.memory.renew(Some(Doubt::Restored))?;
             write(IDS, self.memory.to_bytes())?;
         }
         Ok(())
+    }
+
+    /// Forgets what the other voters have reported, as a restart would. Fails if this member has
+    /// caught up.
+    pub fn halt(&self) -> Result<(), Failed> {
+        let doubt = self.memory.doubt().ok_or_else(|| Failed::Undone("it has caught up".into()))?;
+        *lock(&self.state) =
+            Some((doubt, Stage::Asking("it waits for a recovery to finish".into())));
+        self.memory.renew(Some(doubt)).map_err(|error| Failed::Unknown(error.to_string()))
     }
 
     pub fn wait_for(&self, what: String) {
@@ -133,6 +135,9 @@ impl Admission {
 
     /// Durably records that the member has caught up.
     pub async fn complete(&self) -> io::Result<()> {
+        self.memory.end_doubt();
+        self.accepts_loss.store(false, Relaxed);
+        self.log.writer.write(Write::Replace(IDS, self.memory.to_bytes())).await?;
         self.log.writer.write(Write::Remove(CATCHING_UP)).await?;
         *lock(&self.state) = None;
         Ok(())
@@ -147,19 +152,23 @@ impl Admission {
         let most = self.most();
         let is_safe = match request {
             Request::Append { vote, .. } | Request::Snapshot(vote, _) => {
-                most.is_some_and(|most| vote.leader_id.term >= most.term)
+                most.is_some_and(|most| vote.choice.term >= most.term)
             }
-            // The sender only wants this member's term and last entry; see `ask` in `joining.rs`.
-            Request::PreVote(it) if it.last_log_id.is_none() => true,
-            Request::PreVote(it) | Request::Vote(it) => most.is_some_and(|most| {
-                it.vote.leader_id.term > most.term && it.last_log_id >= most.last
+            // The sender only wants this member's term and last entry; see `ask` in `survey.rs`.
+            Request::PreVote(candidacy) if candidacy.last.is_none() => true,
+            Request::PreVote(candidacy) | Request::Vote(candidacy) => most.is_some_and(|most| {
+                candidacy.vote.choice.term > most.term && candidacy.last >= most.last
             }),
-            Request::Transfer(_) => false,
+            Request::Transfer { .. } => false,
             Request::Propose
             | Request::Heartbeat
             | Request::Ping
             | Request::Describe
-            | Request::Change(..) => true,
+            | Request::Change(..)
+            | Request::Recover { .. }
+            | Request::Halt
+            | Request::Fork(_)
+            | Request::Begin(..) => true,
         };
         is_safe.then_some(()).ok_or_else(|| Failed::Undone("it has not caught up".into()))
     }

@@ -6,53 +6,76 @@
 //! enough: a candidate outside that majority may still be counting a forgotten vote. The list of
 //! voters to ask comes from the most up-to-date log.
 //!
-//! If no voter has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
-//! folders, a committed entry may have no copy left, and the voters wait for the operator.
+//! One round of responses is not enough either. A leader can commit with a forgotten
+//! acknowledgement after its followers have responded, and lose its own disk before it responds.
+//! So the member asks until two rounds in a row show the same folders, and uses the second.
+//! `tests/empty_voter.rs` checks this rule.
+//!
+//! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
+//! folders, a committed entry may have no copy left, and the voters wait for `recovery.rs`.
 //!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use std::{io, mem};
 
-use openraft::LogIdOptionExt as _;
 use openraft::raft::VoteRequest;
 
-use crate::admission::Doubt;
-use crate::folder::{CATCHING_UP, IDS};
-use crate::lock;
+use crate::folder::IDS;
+use crate::lock::lock;
 use crate::log::Position;
-use crate::members::Change;
-use crate::memory::Mark;
-use crate::peer::{Peer, RETRY};
+use crate::messages::{Change, Mark, NOBODY, Request, Response};
+use crate::peer::RETRY;
+use crate::recovery::{self, LOST_TERMS};
 use crate::runtime::{Instant, sleep, timeout};
-use crate::types::{Node, Vote};
+use crate::survey::{Survey, ask};
+use crate::types::Vote;
 use crate::voter::Voter;
-use crate::wire::{Request, Response, Status};
 use crate::writer::Write;
 
-/// The candidate id in a vote whose only purpose is to raise the term.
-const NOBODY: u64 = u64::MAX;
+/// How long voters that are mostly empty or restored wait for calls before they go on. A running
+/// observer calls once in [`RETRY`], and may be the only one to know that the quorum is not new.
+const LISTENING: Duration = Duration::from_millis(250);
 
-type Reports = BTreeMap<u64, (Position, Status)>;
+/// Joins as an observer, and does so again if a new history has begun without this member.
+pub async fn stay_joined(voter: Arc<Voter>) {
+    let admission = &voter.network.admission;
+    let is_far_ahead = |id| {
+        let own = admission.log.position().term;
+        admission.memory.of(id).last().is_some_and(|mark| mark.term > own + LOST_TERMS / 2)
+    };
+    loop {
+        join(&voter).await;
+        loop {
+            sleep(voter.network.election_timeout * 4).await;
+            if voter.voters().into_iter().any(is_far_ahead) {
+                break;
+            }
+        }
+        voter.has_followed.store(false, Relaxed);
+    }
+}
 
 /// Asks to join as an observer until a leader makes contact.
-pub async fn join(voter: Arc<Voter>) {
+async fn join(voter: &Voter) {
     let (peers, period) = (&voter.network.peers, voter.network.election_timeout);
     let request = Request::Change(voter.id, Change::Observe(peers.caller.config.address.clone()));
-    if voter.members().membership().get_node(&voter.id).is_some() {
+    let since = voter.members().get_node(&voter.id).map(|node| node.since.to_be_bytes());
+    if since.is_some() {
         sleep(period * 2).await;
     }
     while !voter.is_in_touch() {
         for peer in peers.all().into_values() {
-            let reported = ask(voter.id, &peer).await.and_then(|it| it.1.voters);
-            let unknown = reported.iter().flatten().filter(|it| peers.get(*it.0).is_none());
+            let reported = ask(voter.id, &peer).await.and_then(|report| report.status.voters);
+            let unknown = reported.iter().flatten().filter(|(id, _)| peers.get(**id).is_none());
             unknown.for_each(|(&id, node)| peers.learn(id, node));
-            match timeout(period * 10, peer.call(&request, &[])).await {
+            match timeout(period * 10, peer.call(&request, since.as_slice().as_flattened())).await {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
                     *lock(&voter.rejection) = None;
-                    let most = Position { term: entry.leader_id.term, last: Some(entry) };
+                    let most = Position { term: entry.term, last: Some(entry) };
                     return voter.network.admission.bound(most);
                 }
                 Ok(Ok((Response::Changed(Err(why)), _))) => *lock(&voter.rejection) = Some(why),
@@ -69,117 +92,100 @@ pub async fn join(voter: Arc<Voter>) {
 pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, log) = (&voter.network.admission, &voter.network.admission.log);
     loop {
-        while admission.is_complete() {
+        voter.raft.runtime_config().elect(admission.is_complete());
+        if admission.is_complete() {
             admission.doubted.notified().await;
+            continue;
         }
-        let most = ask_all(&voter).await;
-        // In a new quorum no voter is behind, so the voters skip this loop. They then grant no
-        // pre-vote until `complete` returns. A majority has therefore durably recorded that it has
-        // caught up before the first vote is cast.
-        while log.position().term < most.term || log.position().last < most.last {
-            admission.bound(most);
-            if log.position().last >= most.last {
-                // Only the term is behind. Raise it without waiting for a leader, because this
-                // voter may be the only one that can be elected.
-                let vote = VoteRequest::new(Vote::new(most.term, NOBODY), log.position().last);
-                drop(voter.raft.vote(vote).await);
-            }
-            sleep(RETRY).await;
+        let most = match admission.most() {
+            None => ask_all(&voter).await,
+            known => known,
+        };
+        let (Some(most), own) = (most, log.position()) else { continue };
+        // In a new quorum no voter is behind, so no voter gets a bound. They then grant no pre-vote
+        // until `complete` returns. A majority has therefore durably recorded that it has caught up
+        // before the first vote is cast.
+        if own.term >= most.term && own.last >= most.last {
+            admission.complete().await?;
+            continue;
         }
-        admission.complete().await?;
-    }
-}
-
-/// Asks the other voters for their terms and last entries, and returns the highest of each. No
-/// voter can be relying on a later vote or acknowledgement from this member.
-async fn ask_all(voter: &Voter) -> Position {
-    let (admission, peers) = (&voter.network.admission, &voter.network.peers);
-    let mut reports = Reports::from([(voter.id, (admission.log.position(), voter.report()))]);
-    loop {
-        for (other, peer) in peers.all() {
-            reports.extend(ask(voter.id, &peer).await.map(|report| (other, report)));
-        }
-        if let Some(most) = admission.most() {
-            return most;
-        }
-        let named = reports.values().filter_map(|(at, it)| Some((at.last, it.voters.clone()?)));
-        let voters = named.max_by_key(|it| it.0).map_or_else(|| voter.voting_nodes(), |it| it.1);
-        for (&id, node) in &voters {
-            peers.learn(id, node);
-        }
-        match most_promised(voter, &voters, &reports) {
-            Ok(most) => return most,
-            Err(what) => admission.wait_for(what),
+        admission.bound(most);
+        if own.last >= most.last {
+            // Only the term is behind. Raise it without waiting for a leader, because this voter
+            // may be the only one that can be elected.
+            let vote = VoteRequest::new(Vote::new(most.term, NOBODY), own.last.map(Into::into));
+            drop(voter.raft.vote(vote).await);
         }
         sleep(RETRY).await;
     }
 }
 
-/// Queries a peer's term and last entry by requesting a pre-vote as a candidate with an empty log.
-/// Every release of klog rejects such a request, and includes both values in its response.
-async fn ask(id: u64, peer: &Peer) -> Option<(Position, Status)> {
-    let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None));
-    let (Response::Vote(it), status) = peer.call_briefly(&request).await? else { return None };
-    Some((Position { term: it.vote.leader_id.term, last: it.last_log_id }, Status::read(&status)?))
+/// Asks the other voters for their terms and last entries, and returns the highest of each. No
+/// voter can be relying on a later vote or acknowledgement from this member. Returns `None` if the
+/// member has joined as an observer meanwhile, or was given a new history.
+async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
+    let (admission, began) = (&voter.network.admission, Instant::now());
+    let (mut earlier, mut round) = (Survey::default(), Survey::default());
+    loop {
+        let has_listened = began.elapsed() >= LISTENING;
+        round.extend(voter).await;
+        if admission.is_complete() || admission.most().is_some() {
+            return None;
+        }
+        if let Some(silence) = round.silence(voter) {
+            admission.wait_for(format!(
+                "waiting for a majority is not enough, so it waits until all other voters have \
+                 responded; {silence}"
+            ));
+        } else {
+            if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.doubted())) {
+                match round.check_cluster(voter) {
+                    Ok(()) if !round.is_lost() => return Some(round.most()),
+                    Ok(()) => admission.wait_for(await_operator(voter, &round).await),
+                    Err(what) => admission.wait_for(what),
+                }
+            }
+            earlier = mem::take(&mut round);
+        }
+        sleep(RETRY).await;
+    }
 }
 
-/// Returns the highest term and log entry that the voters reported. An error says what this member
-/// must wait for.
-fn most_promised(
-    voter: &Voter,
-    voters: &BTreeMap<u64, Node>,
-    reports: &Reports,
-) -> Result<Position, String> {
-    let peers = &voter.network.peers;
-    let problem =
-        |&id| peers.get(id).and_then(|it| it.problem()).unwrap_or(format!("voter {id} is silent"));
-    let silent: Vec<_> =
-        voters.keys().filter(|id| !reports.contains_key(id)).map(problem).collect();
-    if !silent.is_empty() {
-        return Err(format!(
-            "waiting for a majority is not enough, so it waits until all other voters have \
-             responded; {}",
-            silent.join("; ")
-        ));
+/// Says what the operator must do about the lost voters. Recovers if the operator has already
+/// accepted the loss.
+async fn await_operator(voter: &Arc<Voter>, round: &Survey) -> String {
+    if voter.network.admission.accepts_loss.load(Relaxed)
+        && round.voters.contains_key(&voter.id)
+        && let Err(why) = recovery::recover(voter, true, false).await
+    {
+        return format!("it cannot recover from the loss of most voters: {why}");
     }
-    let clusters: BTreeSet<_> = voters.keys().filter_map(|&id| peers.get(id)?.cluster()).collect();
-    if clusters.len() > 1 {
-        return Err(format!("the others belong to the clusters {clusters:?}; check their folders"));
-    }
-    let most = voters.keys().map(|id| reports[id].0).fold(Position::default(), |most, it| {
-        Position { term: most.term.max(it.term), last: most.last.max(it.last) }
-    });
-    let is_new = most.term == 0 && most.last.next_index() <= 1;
-    let empty: Vec<_> =
-        voters.keys().filter(|id| reports[id].1.doubt == Some(Doubt::Empty)).collect();
-    if !is_new && empty.len() * 2 > voters.len() {
-        return Err(format!(
-            "voters {empty:?} are empty and a majority, so metadata and records may be lost; \
-             start them on their folders. To accept that loss, restart only one of them without \
-             its file {}",
-            peers.caller.config.folder.join(CATCHING_UP).display()
-        ));
-    }
-    Ok(most)
+    let (empty, doubted) = (round.empty(), round.doubted());
+    let loss = if round.is_majority(&empty) {
+        format!("voters {empty:?} are empty and a majority, so metadata and records may be lost")
+    } else {
+        format!("voters {doubted:?} are a majority, and have older metadata than an observer")
+    };
+    format!("{loss}; start them on their folders. If those are gone, run `klog quorum recover`")
 }
 
 /// Periodically stores the term and entry count ([`Mark`]) that each other member has reported.
 /// Writes complete in order, so this member's own mark is then durable too, and may be reported.
 pub async fn keep_marks(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, period) = (&voter.network.admission, voter.network.election_timeout * 2);
-    let mut stored = None;
+    let mut stored = Vec::new();
     loop {
         sleep(period).await;
         let committed = voter.progress(voter.id).committed;
         let Some(mark) = admission.mark().filter(|_| voter.is_in_touch()) else { continue };
         // Report only committed entries, because the others may still be truncated.
         let mark = Mark { entries: mark.entries.min(committed), ..mark };
+        admission.memory.set_own(mark);
         let (bytes, began) = (admission.memory.to_bytes(), Instant::now());
-        let now = Some((mark, bytes.clone()));
-        if now != stored && !voter.network.peers.all().is_empty() {
-            admission.log.writer.write(Write::Replace(IDS, bytes)).await?;
+        if bytes != stored && !voter.network.peers.all().is_empty() {
+            admission.log.writer.write(Write::Replace(IDS, bytes.clone())).await?;
             admission.memory.set_durable(mark);
-            stored = now;
+            stored = bytes;
             // Back off on a slow disk, so that log writes are not delayed.
             sleep(began.elapsed() * 50).await;
         }

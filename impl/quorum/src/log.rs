@@ -5,17 +5,20 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::Notify;
 
+use crate::encoding::{Reader, invalid, put, put_entry, put_ids, put_log_id};
 use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
-use crate::lock;
+use crate::lock::lock;
 use crate::machine::Image;
-use crate::runtime::Instant;
+use crate::messages::EntryId;
+use crate::runtime::{Instant, sleep};
 use crate::truce::Truce;
-use crate::types::{self, Entry, LogId, Reader, Types, Vote, invalid, put, put_entry};
+use crate::types::{self, Entry, LogId, Types, Vote};
 use crate::writer::{Write, Writer};
 
 // The tags for changes to the log. Each record in the file holds one or more changes.
@@ -39,34 +42,40 @@ pub struct Log {
 }
 
 impl Log {
-    /// Reads the log, or creates it.
+    /// Creates the log of a member that must catch up.
+    pub fn create(folder: &Folder, id: u64, voters: BTreeSet<u64>) -> io::Result<Self> {
+        folder.replace(CATCHING_UP, &[])?;
+        // Every voter starts with the same entry 0, so no voter has to bootstrap the others.
+        let payload = EntryPayload::Membership(types::membership(voters.clone()));
+        let entries = [Entry { log_id: types::log_id(0, 0), payload }].into();
+        let log = Self { id, voters, entries, ..Self::default() };
+        folder.replace(LOG, &log.whole())?;
+        Ok(log)
+    }
+
+    /// Reads the log. Returns `None` if it must be created.
     pub fn recover(
         folder: &Folder,
         id: u64,
         voters: &BTreeSet<u64>,
         image: Option<&Image>,
-    ) -> io::Result<Self> {
+        notes: &mut Vec<String>,
+    ) -> io::Result<Option<Self>> {
         let (mut log, snapshot) = (Self::default(), image.map(|image| image.last));
-        let exists = folder.recover(LOG, |body| log.replay(Reader(body)))?;
+        let exists = folder.recover(LOG, notes, |body| log.replay(Reader(body)))?;
         // The operator may still correct the initial voters if this member has never voted.
         let is_corrected = log.id == id && log.voters != *voters && log.vote.is_none();
-        if !exists || is_corrected {
-            log = Self { id, voters: voters.clone(), ..Self::default() };
-            if snapshot.is_some() {
-                return Err(folder.unusable(LOG, "missing"));
-            }
-            if voters.iter().any(|&it| it != id) {
-                folder.replace(CATCHING_UP, &[])?;
-            }
-            // Every voter starts with the same entry 0, so no voter has to bootstrap the others.
-            let payload = EntryPayload::Membership(types::membership(voters.clone()));
-            log.entries.push_back(Entry { log_id: types::log_id(0, 0), payload });
-            folder.replace(LOG, &log.whole())?;
+        if snapshot.is_none() && (!exists || is_corrected) {
+            return Ok(None);
         }
-        let is_change =
-            |it: &Entry| it.log_id.index > 0 && matches!(it.payload, EntryPayload::Membership(_));
+        if log.purged > snapshot {
+            return Err(folder.damage(SNAPSHOT, "missing, or older than the start of the log"));
+        }
+        let is_change = |entry: &Entry| {
+            entry.log_id.index > 0 && matches!(entry.payload, EntryPayload::Membership(_))
+        };
         let has_changed =
-            image.is_some_and(|it| it.members.is_some()) || log.entries.iter().any(is_change);
+            image.is_some_and(|image| image.members.is_some()) || log.entries.iter().any(is_change);
         if log.id != id || (log.voters != *voters && !has_changed) {
             return Err(invalid(format!(
                 "{}: it belongs to voter {} of {:?}, not to voter {id} of {voters:?}; set the ids \
@@ -76,10 +85,12 @@ impl Log {
                 log.voters,
             )));
         }
-        if log.purged > snapshot {
-            return Err(folder.unusable(SNAPSHOT, "missing, or older than the start of the log"));
-        }
-        Ok(log)
+        Ok(Some(log))
+    }
+
+    pub fn position(&self) -> Position {
+        let term = self.vote.map_or(0, |vote| vote.leader_id.term);
+        Position { term, last: self.last().map(Into::into) }
     }
 
     fn replay(&mut self, mut changes: Reader) -> io::Result<()> {
@@ -104,13 +115,13 @@ impl Log {
     fn whole(&self) -> Vec<u8> {
         let mut out = Vec::new();
         put(&mut out, &[IDENTITY, self.id]);
-        types::put_ids(&mut out, &self.voters.iter().copied().collect::<Vec<_>>());
+        put_ids(&mut out, &self.voters.iter().copied().collect::<Vec<_>>());
         if let Some(vote) = &self.vote {
             put_vote(&mut out, vote);
         }
         if let Some(purged) = self.purged {
             put(&mut out, &[PURGE]);
-            types::put_log_id(&mut out, purged);
+            put_log_id(&mut out, purged);
         }
         for entry in &self.entries {
             put(&mut out, &[ENTRY]);
@@ -155,7 +166,19 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
 #[derive(Clone, Copy, Default)]
 pub struct Position {
     pub term: u64,
-    pub last: Option<LogId>,
+    pub last: Option<EntryId>,
+}
+
+impl Position {
+    /// Returns the higher term and the higher last entry.
+    pub fn join(self, other: Self) -> Self {
+        Self { term: self.term.max(other.term), last: self.last.max(other.last) }
+    }
+
+    /// Counts the entries, including those that a snapshot has replaced.
+    pub fn entries(self) -> u64 {
+        self.last.map_or(0, |last| last.index + 1)
+    }
 }
 
 /// The log storage for openraft.
@@ -181,8 +204,21 @@ impl LogStore {
     /// Returns the current term and last entry. They are sure to be durable only once a later write
     /// has completed.
     pub fn position(&self) -> Position {
+        lock(&self.log).position()
+    }
+
+    /// Waits until the file shows that the log has reached `last`. After a snapshot is installed,
+    /// that is what reveals a loss of the snapshot's file.
+    pub async fn reach(&self, last: Option<EntryId>) -> io::Result<()> {
+        while self.position().last < last {
+            sleep(Duration::from_millis(1)).await;
+        }
+        self.writer.write(Write::Append(Vec::new())).await
+    }
+
+    pub fn entries_after(&self, last: Option<LogId>) -> Vec<Entry> {
         let log = lock(&self.log);
-        Position { term: log.vote.map_or(0, |vote| vote.leader_id.term), last: log.last() }
+        log.entries.range(log.before(last.next_index())..).cloned().collect()
     }
 
     /// Returns the approximate size of the retained entries in bytes.

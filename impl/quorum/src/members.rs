@@ -4,7 +4,7 @@
 //! automatically. The operator requests all other changes, and the leader rejects any that would
 //! leave the quorum without a majority.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -13,59 +13,23 @@ use futures_util::future::join_all;
 use klog_host::race;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, LogIdOptionExt as _, Precondition};
-use serde::{Deserialize, Serialize};
 
 use crate::election;
+use crate::messages::{Change, Description, EntryId, Failed, Member, Node, Response};
 use crate::peer::Peer;
 use crate::runtime::{Instant, sleep};
-use crate::types::{LogId, Members, Node};
+use crate::types::Members;
 use crate::voter::{Voter, unknown};
-use crate::wire::{Failed, Response};
 
 /// The first version of the state machine's command format that allows membership changes. Older
 /// releases of klog cannot read a membership change.
 const FIRST_VERSION: u32 = 2;
+/// The first version at which every member records [`Node::former`].
+const FORMER_ADDRESSES_VERSION: u32 = 3;
 
-/// A change of one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
-    /// Adds an observer at this address, or changes an observer's address.
-    Observe(String),
-    /// An observer becomes a voter.
-    Promote,
-    /// A voter becomes an observer.
-    Demote,
-    /// Removes an observer.
-    Forget,
-}
-
-/// The quorum as its leader sees it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Description {
-    /// The id of the leader.
-    pub leader: u64,
-    /// The leader's term.
-    pub term: u64,
-    /// How many entries are committed.
-    pub committed: u64,
-    /// The voters and observers, by id.
-    pub members: BTreeMap<u64, Member>,
-}
-
-/// A voter or an observer.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Member {
-    /// Whether the member votes.
-    pub is_voter: bool,
-    /// The member's `host:port`.
-    pub address: String,
-    /// The id of the member's folder, or 0 if it is unknown.
-    pub folder: u128,
-    /// The number of entries that the member is known to have.
-    pub entries: u64,
-    /// The time since the member last responded to this leader.
-    pub silence: Option<Duration>,
-}
+/// The end of the one reason for rejecting a change that passes by itself. Every release sends
+/// these words.
+pub const NOT_CAUGHT_UP: &str = "is down or has not caught up; try again when it serves";
 
 type Step = ChangeMembers<u64, Node>;
 
@@ -86,12 +50,28 @@ pub fn describe(voter: &Voter) -> Result<Description, Failed> {
     Ok(Description { leader: voter.id, term, committed, members })
 }
 
-/// Performs a membership change on the leader. A repeated request is committed again.
-pub async fn change(voter: &Voter, id: u64, change: &Change) -> Result<Response, Failed> {
+/// Performs a membership change on the leader. A repeated request is committed again. `since` is
+/// the [`Node::since`] that a joining member has in its own log.
+pub async fn change(
+    voter: &Voter,
+    id: u64,
+    change: &Change,
+    since: Option<u64>,
+) -> Result<Response, Failed> {
     voter.confirmed_term().ok_or_else(|| voter.follows())?;
     let before = voter.members();
     if is_joint(&before) {
         return Err(Failed::Undone("another change of the voters is under way".into()));
+    }
+    if let (Change::Observe(new), Some(node)) = (change, before.get_node(&id))
+        && since.is_some_and(|since| since < node.since)
+        && *new != node.address
+    {
+        return Ok(Response::Changed(Err(format!(
+            "this broker was unregistered, and node.id {id} belongs to the broker at {}; stop this \
+             one, or start it on empty folders with another node.id",
+            node.address
+        ))));
     }
     let step = match plan(voter, &before, id, change).await {
         Ok(step) => step,
@@ -102,16 +82,19 @@ pub async fn change(voter: &Voter, id: u64, change: &Change) -> Result<Response,
         return Err(voter.follows());
     }
     // Include all addresses, for members whose settings do not list the initial voters.
-    let addressed = |(&id, node): (&u64, &Node)| {
-        (id, Node { address: voter.network.peers.address(id, node), ..*node })
-    };
-    let nodes = Step::SetNodes(before.nodes().map(addressed).collect());
+    let nodes = Step::SetNodes(voter.network.peers.addressed(&before));
     Ok(Response::Changed(Ok(commit(voter, &before, Step::Batch(vec![nodes, step])).await?)))
 }
 
-async fn commit(voter: &Voter, before: &Members, step: Step) -> Result<LogId, Failed> {
+async fn commit(voter: &Voter, before: &Members, step: Step) -> Result<EntryId, Failed> {
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *before.log_id() };
-    Ok(voter.raft.change_membership_if(step, true, [unchanged]).await.map_err(unknown)?.log_id)
+    Ok(voter
+        .raft
+        .change_membership_if(step, true, [unchanged])
+        .await
+        .map_err(unknown)?
+        .log_id
+        .into())
 }
 
 fn is_joint(members: &Members) -> bool {
@@ -136,18 +119,19 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
                  remove-voter {id}`"
             ));
         }
-        (Change::Observe(new), old) => return observe(voter, id, old, new).await,
+        (Change::Observe(new), _) => return observe(voter, id, node, new).await,
         (Change::Forget, _) => return Ok(Step::RemoveNodes([id].into())),
         (_, None) => return Err(format!("broker {id} has not joined; start it first")),
         (Change::Promote, _) => voters.insert(id),
         (Change::Demote, _) => voters.remove(&id),
     };
     let ready = join_all(voters.iter().map(|&id| is_ready(voter, id))).await;
-    let absent: Vec<_> = voters.iter().zip(ready).filter(|it| !it.1).map(|it| *it.0).collect();
+    let absent: Vec<_> =
+        voters.iter().zip(ready).filter(|(_, is_ready)| !is_ready).map(|(&id, _)| id).collect();
     if voters.is_empty() {
         Err(format!("broker {id} is the last voter; add another first"))
     } else if absent.contains(&id) {
-        Err(format!("broker {id} is down or has not caught up; try again when it serves"))
+        Err(format!("broker {id} {NOT_CAUGHT_UP}"))
     } else if absent.len() * 2 >= voters.len() {
         Err(format!(
             "the voters {voters:?} would have no majority, since {absent:?} are down or behind; \
@@ -158,8 +142,10 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
     }
 }
 
-async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Result<Step, String> {
-    let at = |address: &str| Peer::new(id, address.into(), voter.network.peers.caller.clone());
+async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Result<Step, String> {
+    let peers = &voter.network.peers;
+    let old = known.map(|node| peers.address(id, node));
+    let at = |address: &str| Peer::new(id, address.into(), peers.caller.clone());
     if let Some(old) = old.filter(|old| old != new)
         && at(&old).status().await.is_some()
     {
@@ -170,7 +156,9 @@ async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Resu
         let problem = peer.problem().unwrap_or_else(|| new.into());
         return Err(format!("the leader cannot reach {problem}; check advertised.listeners"));
     }
-    Ok(Step::SetNodes([(id, Node { address: new.into(), has_joined: true })].into()))
+    let added = || Node { since: voter.progress(voter.id).committed, ..Node::default() };
+    let node = peers.moved(id, &known.cloned().unwrap_or_else(added), new.into());
+    Ok(Step::SetNodes([(id, Node { has_joined: true, ..node })].into()))
 }
 
 /// Waits up to four election timeouts for member `id` to reach the commit index, and returns
@@ -179,15 +167,21 @@ async fn observe(voter: &Voter, id: u64, old: Option<String>, new: &str) -> Resu
 async fn is_ready(voter: &Voter, id: u64) -> bool {
     let Some(peer) = voter.network.peers.get(id) else { return id == voter.id };
     let goal = voter.progress(id).committed;
-    if peer.status().await.is_none_or(|it| it.doubt.is_some()) {
+    if peer.status().await.is_none_or(|status| status.doubt.is_some()) {
         return false;
     }
     let wait = voter.raft.wait(Some(voter.network.election_timeout * 4));
     let caught_up = wait.metrics(
-        |it| it.replication.as_ref().and_then(|all| *all.get(&id)?).next_index() >= goal,
+        |metrics| metrics.replication.as_ref().and_then(|all| *all.get(&id)?).next_index() >= goal,
         "a member to catch up",
     );
     caught_up.await.is_ok()
+}
+
+/// Whether an earlier release has added a member, and has left the cluster since.
+fn lacks_former_addresses(voter: &Voter, members: &Members) -> bool {
+    voter.machine.version() >= FORMER_ADDRESSES_VERSION
+        && members.nodes().any(|(_, node)| node.has_joined && node.former.is_none())
 }
 
 /// Keeps the peers in sync with the membership. On the leader, it also completes an interrupted
@@ -215,9 +209,12 @@ pub async fn follow(voter: Arc<Voter>) {
         }
         if !is_news && voter.confirmed_term().is_some() {
             if is_joint(&members) {
-                drop(commit(&voter, &members, Step::AddVoterIds([].into())).await);
+                let target = members.get_joint_config().last().cloned().unwrap_or_default();
+                drop(commit(&voter, &members, Step::ReplaceAllVoters(target)).await);
             } else if !voter.voters().contains(&voter.id) {
                 election::hand_over(&voter).await;
+            } else if lacks_former_addresses(&voter, &members) {
+                drop(commit(&voter, &members, Step::SetNodes(voter.nodes())).await);
             }
         }
         let later = async {

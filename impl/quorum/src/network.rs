@@ -8,18 +8,20 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::admission::Admission;
-use crate::election::Precedence;
+use crate::encoding::put_entry;
+use crate::machine::Raft;
+use crate::messages::{Appended, Failed, Node, Request, Response, STOPPED};
 use crate::peer::{Peer, RETRY};
 use crate::peers::Peers;
-use crate::runtime::{Instant, timeout, unhurried};
+use crate::precedence::Precedence;
+use crate::runtime::{Instant, timeout};
 use crate::truce::{self, Truce};
-use crate::types::{Node, Raft, Snapshot, Types, Vote, put_entry};
-use crate::wire::{Failed, Request, Response};
+use crate::types::{Snapshot, Types, Vote};
 
 /// The longest wait for a voter with a slow disk, in election timeouts.
 const SLOWEST: u32 = 16;
@@ -40,6 +42,7 @@ pub struct Link {
     target: u64,
     /// The timeout for the next response.
     patience: Duration,
+    sends_heartbeats: bool,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -49,7 +52,16 @@ impl RaftNetworkFactory<Types> for Network {
         if self.peers.get(target).is_none() {
             self.peers.learn(target, node);
         }
-        Link { network: self.clone(), target, patience: self.election_timeout }
+        Link {
+            network: self.clone(),
+            target,
+            patience: self.election_timeout,
+            sends_heartbeats: false,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Link {
+        Link { sends_heartbeats: true, ..self.new_client(target, node).await }
     }
 }
 
@@ -63,12 +75,8 @@ impl Link {
     /// `admission.rs`. It knows because each AppendEntries request names the last entry that it
     /// acknowledged.
     async fn allow_reversion(&self) -> Result<(), Unreachable<Types>> {
-        let raft = self
-            .network
-            .raft
-            .get()
-            .and_then(Weak::upgrade)
-            .ok_or_else(|| failed(crate::STOPPED))?;
+        let raft =
+            self.network.raft.get().and_then(Weak::upgrade).ok_or_else(|| failed(STOPPED))?;
         let trigger = raft.trigger();
         match timeout(self.patience, trigger.allow_next_revert(&self.target, true)).await {
             Ok(Ok(Ok(()))) => Ok(()),
@@ -98,7 +106,7 @@ impl Link {
         match answer {
             Ok(Ok((response, _))) => Ok(response),
             Ok(Err(error)) => Err(Unreachable::new(&error)),
-            Err(_) => Err(failed("no answer in time")),
+            Err(_) => Err(failed(LATE)),
         }
     }
 
@@ -110,12 +118,13 @@ impl Link {
             return Err(failed("this voter has not caught up").into());
         }
         match self.call(request, &[]).await? {
-            Response::Vote(response) => Ok(response),
+            Response::Vote(verdict) => Ok(verdict.into()),
             _ => Err(failed(MISMATCH).into()),
         }
     }
 }
 
+const LATE: &str = "no answer in time";
 const MISMATCH: &str = "an answer to another request";
 
 fn failed(why: &str) -> Unreachable<Types> {
@@ -128,33 +137,53 @@ impl RaftNetworkV2<Types> for Link {
     async fn append_entries(
         &mut self,
         append: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let mut entries = Vec::new();
         for entry in &append.entries {
             put_entry(&mut entries, entry);
         }
-        let (vote, previous, committed) = (append.vote, append.prev_log_id, append.leader_commit);
-        let (peer, term) = (self.peer()?, vote.leader_id.term);
-        let acknowledged = peer.acknowledged(term);
-        let request = Request::Append { vote, previous, committed, acknowledged };
-        let Response::Append(response) = self.call(request, &entries).await? else {
-            return Err(failed(MISMATCH).into());
+        let (peer, term) = (self.peer()?, append.vote.leader_id.term);
+        let previous = append.prev_log_id.map(Into::into);
+        let request = Request::Append {
+            vote: append.vote.into(),
+            previous,
+            committed: append.leader_commit.map(Into::into),
+            acknowledged: peer.acknowledged(term),
         };
-        if response.is_success() {
-            peer.acknowledge(term, append.entries.last().map(|it| it.log_id).or(previous));
-        } else if response.is_conflict() && previous <= peer.acknowledged(term) {
-            self.allow_reversion().await?;
+        let response = if self.sends_heartbeats {
+            // openraft sends one heartbeat at a time, and a follower responds only after its flush.
+            // Give up when the next is due, or a slow disk would make the leader seem silent.
+            timeout(option.hard_ttl(), self.call(request, &[])).await.map_err(|_| failed(LATE))?
+        } else {
+            self.call(request, &entries).await
+        };
+        match (response?, append.prev_log_id) {
+            (Response::Append(Appended::Success), _) => {
+                peer.acknowledge(term, append.last_log_id().map(Into::into));
+                Ok(Ok(append.last_log_id()))
+            }
+            (Response::Append(Appended::Conflict), Some(log_id)) => {
+                if previous <= peer.acknowledged(term) {
+                    self.allow_reversion().await?;
+                }
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (Response::Append(Appended::HigherVote(vote)), _) => {
+                Ok(Err(AppendError::HigherVote(vote.into())))
+            }
+            _ => Err(failed(MISMATCH).into()),
         }
-        Ok(response)
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let mut response = self.ask_for_vote(Request::PreVote(request)).await?;
+        // A late grant says nothing about the present, and could interrupt a slow election.
+        let asking = self.ask_for_vote(Request::PreVote(request.into()));
+        let mut response = timeout(option.hard_ttl(), asking).await.map_err(|_| failed(LATE))??;
         response.vote_granted &=
             !self.network.precedence.is_given() && self.network.truce.may_stand();
         Ok(response)
@@ -165,11 +194,10 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // Extend the timeout. openraft would wait only for its minimum election timeout, and the
-        // voter's flush can take longer. A late vote is still useful, because it stays valid for
-        // its whole term.
+        // Extend the timeout, because the voter's flush can take longer. A late vote is still
+        // useful, because it stays valid for its whole term.
         self.patience = self.patience.max(truce::LONGEST);
-        unhurried(self.ask_for_vote(Request::Vote(request))).await
+        self.ask_for_vote(Request::Vote(request.into())).await
     }
 
     async fn full_snapshot(
@@ -179,11 +207,13 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let (peer, last) = (self.peer()?, snapshot.meta.last_log_id);
-        let call = self.call(Request::Snapshot(vote, snapshot.meta), &snapshot.snapshot);
+        let (peer, last) = (self.peer()?, snapshot.meta.last_log_id.map(Into::into));
+        let request = Request::Snapshot(vote.into(), (&snapshot.meta).into());
+        let call = self.call(request, &snapshot.snapshot);
         let sent = async {
             match call.await? {
-                Response::Snapshot(response) => {
+                Response::Snapshot { vote: theirs } => {
+                    let response = SnapshotResponse::new(theirs.into());
                     peer.acknowledge(vote.leader_id.term, last.filter(|_| response.vote == vote));
                     Ok(response)
                 }
@@ -198,8 +228,13 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        match self.call(Request::Transfer(request), &[]).await? {
-            Response::Transfer(response) => Ok(response),
+        let request = Request::Transfer {
+            from_leader: (*request.from_leader()).into(),
+            to_node_id: *request.to_node_id(),
+            last_log_id: request.last_log_id().map(|&last| last.into()),
+        };
+        match self.call(request, &[]).await? {
+            Response::Transfer(response) => Ok(response.map_err(Into::into)),
             _ => Err(failed(MISMATCH).into()),
         }
     }

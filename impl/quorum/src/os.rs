@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use crate::lock;
+use crate::lock::lock;
 
 /// Returns the host that a voter runs on in production. Its thread exits when the host is dropped.
 pub fn os_host() -> io::Result<Arc<dyn Host>> {
@@ -162,6 +162,6 @@ impl Socket for OsSocket {
     }
 
     fn peer(&self) -> String {
-        self.0.peer_addr().map_or_else(|_| "unknown".into(), |it| it.to_string())
+        self.0.peer_addr().map_or_else(|_| "unknown".into(), |address| address.to_string())
     }
 }

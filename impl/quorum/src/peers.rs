@@ -5,11 +5,15 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
-use crate::lock;
+use crate::lock::lock;
+use crate::messages::Node;
 use crate::peer::{Caller, Peer};
 use crate::runtime::spawn;
 use crate::scope::Handle;
-use crate::types::Node;
+use crate::types::Members;
+
+/// The number of former addresses that are recorded for each member.
+const FORMER: usize = 8;
 
 /// A peer and the task that watches it.
 type Watched = (Arc<Peer>, Handle<()>);
@@ -30,24 +34,48 @@ impl Peers {
     }
 
     pub fn get(&self, id: u64) -> Option<Arc<Peer>> {
-        lock(&self.all).get(&id).map(|it| it.0.clone())
+        lock(&self.all).get(&id).map(|(peer, _)| peer.clone())
     }
 
     pub fn all(&self) -> BTreeMap<u64, Arc<Peer>> {
-        lock(&self.all).iter().map(|(&id, it)| (id, it.0.clone())).collect()
+        lock(&self.all).iter().map(|(&id, (peer, _))| (id, peer.clone())).collect()
     }
 
     /// Returns the addresses of all peers and of the configured voters.
     pub fn addresses(&self) -> Vec<String> {
-        let known = self.all().into_values().map(|it| lock(&it.address).clone());
+        let known = self.all().into_values().map(|peer| lock(&peer.address).clone());
         known.chain(self.caller.config.voters.values().cloned()).collect()
     }
 
     /// Returns a member's address, which is empty if neither the membership nor the settings have
-    /// one.
+    /// one. The settings take precedence, so that all voters can move at once, unless they may name
+    /// an address that the member has left.
     pub fn address(&self, id: u64, node: &Node) -> String {
-        let configured = self.caller.config.voters.get(&id).filter(|_| !node.has_joined);
-        configured.unwrap_or(&node.address).clone()
+        let is_current = |configured: &&String| {
+            !node.has_joined || node.former.as_ref().is_some_and(|left| !left.contains(configured))
+        };
+        self.caller.config.voters.get(&id).filter(is_current).unwrap_or(&node.address).clone()
+    }
+
+    /// Returns the members, each with its [address](Self::address).
+    pub fn addressed(&self, members: &Members) -> BTreeMap<u64, Node> {
+        members
+            .nodes()
+            .map(|(&id, node)| (id, self.moved(id, node, self.address(id, node))))
+            .collect()
+    }
+
+    /// Returns a member at `address`. Its logged and its configured address count as left, if they
+    /// differ from that.
+    pub fn moved(&self, id: u64, node: &Node, address: String) -> Node {
+        let mut former = node.former.clone().unwrap_or_default();
+        let left = [&node.address].into_iter().chain(self.caller.config.voters.get(&id));
+        for left in left.filter(|left| **left != address && !left.is_empty()) {
+            former.retain(|earlier| earlier != left);
+            former.push(left.clone());
+        }
+        former.drain(..former.len().saturating_sub(FORMER));
+        Node { address, former: Some(former), ..*node }
     }
 
     /// Adds a peer, or updates its address.

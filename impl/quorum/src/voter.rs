@@ -1,31 +1,25 @@
-//! A running voter: sends requests to the leader, and as leader handles proposals and heartbeats.
+//! The state that a member's tasks share. As leader, it handles proposals and heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use klog_host::race;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{LogIdOptionExt, RaftMetrics};
 
-use crate::machine::Machine;
+use crate::cluster::ClusterId;
+use crate::lock::lock;
+use crate::machine::{Machine, Raft};
+use crate::messages::{Answer, Failed, NOBODY, Node, Response, Status};
 use crate::network::Network;
-use crate::runtime::{Instant, sleep, timeout};
-use crate::sessions::{Progress, Session, Sessions};
-use crate::types::{Command, Members, Node, Raft, Types};
-use crate::wire::{Answer, ClusterId, Failed, Request, Response, Status};
+use crate::runtime::Instant;
+use crate::sessions::{Heard, Progress, Session, Sessions};
+use crate::types::{Command, Members, Types};
 use crate::writer::Writer;
-use crate::{Heard, STOPPED, lock, port};
 
-/// The pause before the leader is asked again.
-const PAUSE: Duration = Duration::from_millis(5);
-/// The longest pause between retries. The pause grows, because the leader may keep rejecting a
-/// member's heartbeats for a long time.
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum lag, in election timeouts, at which a member's heartbeats are accepted.
 const LAG: u32 = 2;
 
@@ -42,6 +36,10 @@ pub struct Voter {
     pub has_followed: AtomicBool,
     /// The leader's reason for rejecting this member's request to join.
     pub rejection: Mutex<Option<String>>,
+    /// The damage that was found in the folder at startup.
+    pub notes: Vec<String>,
+    /// Held while this voter coordinates a recovery.
+    pub recovering: tokio::sync::Mutex<()>,
 }
 
 pub fn unknown(error: impl Display) -> Failed {
@@ -50,7 +48,7 @@ pub fn unknown(error: impl Display) -> Failed {
 
 impl Voter {
     pub fn leader(&self) -> Option<u64> {
-        self.metrics.borrow_watched().current_leader
+        self.metrics.borrow_watched().current_leader.filter(|&id| id != NOBODY)
     }
 
     /// Returns the latest membership in the local log.
@@ -63,12 +61,14 @@ impl Voter {
         self.members().voter_ids().collect()
     }
 
+    /// Returns the voters and the observers, each with the address that this member uses.
+    pub fn nodes(&self) -> BTreeMap<u64, Node> {
+        self.network.peers.addressed(&self.members())
+    }
+
     pub fn voting_nodes(&self) -> BTreeMap<u64, Node> {
-        let (members, voters) = (self.members(), self.voters());
-        let addressed = |(&id, node): (&u64, &Node)| {
-            (id, Node { address: self.network.peers.address(id, node), ..*node })
-        };
-        members.nodes().filter(|it| voters.contains(it.0)).map(addressed).collect()
+        let voters = self.voters();
+        self.nodes().into_iter().filter(|(id, _)| voters.contains(id)).collect()
     }
 
     pub fn is_in_touch(&self) -> bool {
@@ -82,15 +82,18 @@ impl Voter {
             folder: admission.memory.folder(),
             durable: admission.memory.durable(),
             doubt: admission.doubt(),
-            voters: None,
+            has_history: admission.has_history.load(Relaxed),
+            ..Status::default()
         }
     }
 
-    /// Returns this member's status, including the list of voters. An observer omits the list until
-    /// its log contains a membership change.
+    /// Returns this member's status, including the other members. An observer omits the voters
+    /// until its log contains a membership change.
     pub fn report(&self) -> Status {
         let knows = self.members().log_id().index() > Some(0) || self.voters().contains(&self.id);
-        Status { voters: knows.then(|| self.voting_nodes()), ..self.status() }
+        let (voters, observers) =
+            self.nodes().into_iter().partition(|(id, _)| self.voters().contains(id));
+        Status { voters: knows.then_some(voters), observers, ..self.status() }
     }
 
     pub fn is_refused(&self, id: u64) -> bool {
@@ -101,103 +104,9 @@ impl Voter {
     pub fn foreign_majority(&self) -> Option<String> {
         let voters = self.voters();
         let all = || voters.iter().filter_map(|&id| self.network.peers.get(id)?.cluster());
-        let is_majority = |one: &String| all().filter(|it| it == one).count() * 2 > voters.len();
-        all().find(|it| self.cluster.excludes(it.as_bytes()) && is_majority(it))
-    }
-
-    /// Returns the leader's response, or the reason why none arrived within `time`.
-    pub async fn ask_leader(
-        &self,
-        request: &Request,
-        bytes: &[u8],
-        time: Duration,
-    ) -> Result<(Response, Vec<u8>), String> {
-        let mut refusal = None;
-        if let Ok(answer) = timeout(time, Box::pin(self.insist(request, bytes, &mut refusal))).await
-        {
-            return answer.map_err(|failed| failed.to_string());
-        }
-        let silence = self.silence(time);
-        Err(match refusal.map(|why| why.to_string()) {
-            Some(why) if !silence.contains(&why) => format!("{silence}; {why}"),
-            _ => silence,
-        })
-    }
-
-    /// Retries until a leader responds. A proposal is retried only if it certainly had no effect.
-    /// For other requests, `refusal` receives the latest error.
-    async fn insist(
-        &self,
-        request: &Request,
-        bytes: &[u8],
-        refusal: &mut Option<Failed>,
-    ) -> Answer {
-        let began = Instant::now();
-        loop {
-            let leader = self.elected().await?;
-            let replaced = async {
-                self.replaced(leader).await;
-                Err(unknown(format!("voter {leader} lost the lead before it answered")))
-            };
-            match race(self.ask(leader, request, bytes), replaced).await {
-                Err(why @ Failed::Unknown(_)) if matches!(request, Request::Propose) => {
-                    return Err(why);
-                }
-                Err(why) if !matches!(request, Request::Propose) => {
-                    *refusal = Some(why);
-                    sleep((began.elapsed() / 8).clamp(PAUSE, LONGEST_PAUSE)).await;
-                }
-                Err(_) => sleep(PAUSE).await,
-                answer => return answer,
-            }
-        }
-    }
-
-    /// Waits until there is a leader, and returns its id.
-    async fn elected(&self) -> Result<u64, Failed> {
-        let mut metrics = self.raft.server_metrics();
-        loop {
-            if let Some(leader) = metrics.borrow_watched().current_leader {
-                return Ok(leader);
-            }
-            metrics.changed().await.map_err(|_| Failed::Undone(STOPPED.into()))?;
-        }
-    }
-
-    async fn ask(&self, leader: u64, request: &Request, bytes: &[u8]) -> Answer {
-        let Some(peer) = self.network.peers.get(leader) else {
-            return port::answer(self, self.id, request, bytes).await;
-        };
-        let _turn = match request {
-            Request::Propose => Some(peer.forwarding.acquire().await),
-            _ => None,
-        };
-        peer.call(request, bytes).await
-    }
-
-    /// Completes once another voter leads and `leader` has had time to send its last responses.
-    async fn replaced(&self, leader: u64) {
-        let mut metrics = self.raft.server_metrics();
-        while metrics.borrow_watched().current_leader.is_none_or(|id| id == leader) {
-            if metrics.changed().await.is_err() {
-                break;
-            }
-        }
-        sleep(self.network.election_timeout / 5).await;
-    }
-
-    /// Explains why no leader has responded, as far as this voter knows.
-    fn silence(&self, waited: Duration) -> String {
-        let state = match self.leader() {
-            Some(leader) => format!("the quorum's leader, voter {leader}, has confirmed nothing"),
-            None => "the quorum has elected no leader".into(),
-        };
-        let problems =
-            self.voters().into_iter().filter_map(|id| self.network.peers.get(id)?.problem());
-        let problems =
-            problems.chain(self.network.admission.awaited()).chain(lock(&self.rejection).clone());
-        let first = format!("{state} in {} ms", waited.as_millis());
-        problems.fold(first, |line, problem| format!("{line}; {problem}"))
+        let is_majority =
+            |one: &String| all().filter(|other| other == one).count() * 2 > voters.len();
+        all().find(|theirs| self.cluster.excludes(theirs.as_bytes()) && is_majority(theirs))
     }
 
     /// As the leader, appends a command and waits until it is applied.

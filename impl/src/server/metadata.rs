@@ -5,6 +5,7 @@
 //! (rule K1).
 
 mod configs;
+mod tombstones;
 mod v2;
 mod v3;
 mod version;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use self::configs::Configs;
 pub(crate) use self::configs::{Edit, Edits, Profile};
+pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::CommandV3;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
@@ -173,6 +175,9 @@ pub struct Metadata {
     /// The partition may lack the state of producers up to that id.
     #[serde(default)]
     forgotten: Arc<BTreeMap<TopicId, BTreeMap<i32, i64>>>,
+    /// For each partition, the prefix in which tombstones may be removed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    purged: Arc<BTreeMap<TopicId, BTreeMap<i32, Purged>>>,
     #[serde(default)]
     configs: Arc<Configs>,
 }
@@ -231,6 +236,7 @@ impl Default for Metadata {
             deleted: Arc::default(),
             unclean: Arc::default(),
             forgotten: Arc::default(),
+            purged: Arc::default(),
             configs: Arc::default(),
         }
     }
@@ -572,6 +578,7 @@ impl Metadata {
         self.last_deletion = self.serial();
         Arc::make_mut(&mut self.unclean).remove(&id);
         Arc::make_mut(&mut self.forgotten).remove(&id);
+        Arc::make_mut(&mut self.purged).remove(&id);
         let deleted = Arc::make_mut(&mut self.deleted);
         deleted.push_back(id);
         deleted.drain(..deleted.len().saturating_sub(DELETIONS));

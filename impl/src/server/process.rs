@@ -1,6 +1,5 @@
 //! A broker's startup and controlled shutdown, on a real or simulated host.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -15,16 +14,17 @@ use super::ports::Ports;
 use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
-use super::worker::{Common, Damage, Storage, Worker, drop_logs};
-use super::{adoption, joining, profile, recovery, session};
+use super::worker::{Common, Damage, Storage, Worker};
+use super::{adoption, inventory, joining, profile, recovery, repair, room, session};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
-use crate::storage::data::layout::{Identity, TopicPartition};
-use crate::storage::data::{LogDirs, Opened, Options, Started, Starter};
+use crate::storage::data::layout::Identity;
+use crate::storage::data::{LogDirs, Options, Started, Starter};
 use crate::storage::disk::FsDisk;
 use crate::storage::log::LogConfig;
+use crate::storage::reserve::Reserves;
 use crate::types::BrokerEpoch;
-use crate::witness::{PartitionId, Witness};
+use crate::witness::Witness;
 
 /// A running broker. Its tasks run until [`Process::shut_down`], or until their host stops.
 pub struct Process {
@@ -65,9 +65,10 @@ impl Process {
 
     async fn recover_and_join(
         settings: Settings,
-        [host, voter_host]: [Arc<dyn Host>; 2],
+        hosts: [Arc<dyn Host>; 2],
         witness: Option<Witness>,
     ) -> Result<Self, ServerError> {
+        let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
         let ports = Arc::new(Ports::bind(&settings, &*host).map_err(ServerError::Refused)?);
         let (folders, files) = (open_logs(&settings, &*host)?, host.files());
         host.settle().await;
@@ -87,8 +88,9 @@ impl Process {
         let witness = witness.map(Ok).or_else(|| begin_process_log(&settings)).transpose()?;
         let (shared, inboxes) =
             Shared::start(settings, [host, voter_host], cluster, witness.map(Arc::new)).await?;
-        let joined =
-            Self::join(&shared, folders, (&intact, acknowledged.clone()), inboxes, &ports).await;
+        reserves.refill();
+        let vouched = (&intact, acknowledged.clone());
+        let joined = Self::join(&shared, (folders, reserves), vouched, inboxes, &ports).await;
         if let Err(failure) = &joined {
             revoke_after(failure, &acknowledged);
             end(&shared, &ports).await;
@@ -98,7 +100,7 @@ impl Process {
 
     async fn join(
         shared: &Arc<Shared>,
-        (mut dirs, started, identity): Folders,
+        ((mut dirs, started, identity), reserves): (Folders, Arc<Reserves>),
         (intact, acknowledged): (&Intact, Arc<Acknowledged>),
         inboxes: Vec<Inbox>,
         ports: &Arc<Ports>,
@@ -107,12 +109,6 @@ impl Process {
         ports.accept(shared)?;
         shared.settings.wording.notes.iter().for_each(|it| shared.info("settings", json!({}), it));
         started.notes.iter().for_each(|note| shared.warn("recovery", json!({}), note));
-        let damage = Arc::<Damage>::default();
-        for (name, it) in &started.damaged {
-            let what = "stays offline until another broker leads it. If no other replica is left, \
-                        stop this broker and repair it";
-            damage.tell(shared, name, &format!("{what}: {}", it.error));
-        }
         let kafkas = adoption::metadata_log(&shared.settings, &*shared.host.files());
         let identity = joining::join_cluster(shared, identity, kafkas.is_some()).await?;
         if let Some(path) =
@@ -122,15 +118,35 @@ impl Process {
             adoption::adopt(shared, (&path, &identity.cluster_id), &started.logs).await?;
         }
         dirs.identify(&identity)?;
-        let Started { mut logs, damaged, .. } = started;
-        drop_unknown(shared, &mut dirs, &mut logs)?;
+        let Started { mut logs, mut damaged, .. } = started;
+        inventory::drop_unknown(shared, &mut dirs, &mut logs)?;
+        inventory::doubt_starts(shared, &mut logs, &mut damaged);
+        let damage = Arc::<Damage>::default();
+        for (name, log) in &damaged {
+            let what = "stays offline until it is repaired from the other replicas";
+            damage.tell(shared, name, &format!("{what}: {}", log.error));
+        }
         shared.host.settle().await;
         profile::announce(shared, &profile).await?;
-        let epoch = session::register(shared, intact.epoch, not_intact(shared, intact)).await?;
+        // The logs may have gone back together with the quorum's folder.
+        let was_restored = shared.quorum.was_restored();
+        let intact = if was_restored {
+            &intact.withdrawn("the quorum's folder was restored")
+        } else {
+            intact
+        };
+        let not_intact = inventory::not_intact(shared, intact, &logs);
+        let epoch = session::register(shared, intact.epoch, not_intact).await?;
+        if was_restored {
+            shared.quorum.forget_restore().await;
+        }
         acknowledged.begin(epoch).map_err(|it| ServerError::disk(&it))?;
         shared.host.settle().await;
 
-        let storage = Arc::new(Mutex::new(Storage { dirs: Some(dirs), recovered: logs, damaged }));
+        let outdated = inventory::outdated(shared, intact, &logs, &damaged);
+        let has_outdated_logs = !outdated.is_empty();
+        let storage = Storage { dirs: Some(dirs), recovered: logs, damaged, outdated };
+        let storage = Arc::new(Mutex::new(storage));
         let (proposals, proposed) = mpsc::unbounded_channel();
         let (checks, check_inputs) = mpsc::unbounded_channel();
         let common = Common {
@@ -138,6 +154,7 @@ impl Process {
             epoch,
             storage: storage.clone(),
             damage: damage.clone(),
+            has_outdated_logs,
             acknowledged: acknowledged.clone(),
             proposals,
             checks,
@@ -150,6 +167,8 @@ impl Process {
         shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
         shared.spawn("profile", profile::keep(shared.clone(), profile))?;
         shared.spawn("recovery", recovery::run(shared.clone()))?;
+        shared.spawn("repair", repair::run(common))?;
+        shared.spawn("room", room::watch(shared.clone(), reserves, epoch))?;
         ports.open();
         session::await_active(shared, epoch).await?;
         Ok(Self {
@@ -231,26 +250,6 @@ fn revoke_after(failure: &ServerError, acknowledged: &Acknowledged) {
     }
 }
 
-/// Returns the replicas that may have lost acknowledged records, and logs the reasons.
-fn not_intact(shared: &Shared, intact: &Intact) -> BTreeSet<PartitionId> {
-    for (why, logs) in &intact.doubted {
-        let ((topic, index), more) = (&logs[0], logs.len() - 1);
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let message = format!("{topic}-{index}{more} may lack acknowledged records: {why}");
-        shared.warn("not-intact", json!({"partitions": logs.len()}), &message);
-    }
-    let (metadata, mut all) = (shared.metadata(), BTreeSet::new());
-    for topic in metadata.topics().filter(|_| intact.epoch.is_some()) {
-        for (id, controller) in topic.partition_ids().zip(&topic.partitions) {
-            let is_ours = controller.partition().replicas.contains(&shared.settings.node_id);
-            if is_ours && !intact.has(&(topic.name.to_string(), id.1)) {
-                all.insert(id);
-            }
-        }
-    }
-    all
-}
-
 /// Stops the shards. Returns whether the quorum confirmed the shutdown, and the hosted partitions.
 ///
 /// An earlier `Unfence` may be committed after the `ShutDown`. `ShutDown` is therefore proposed
@@ -300,33 +299,7 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     let log = LogConfig::default();
     let options =
         Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
-    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, Starter::Broker)?;
+    let broker = Starter::Broker { lost: &settings.lost_folders };
+    let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, broker)?;
     Ok((dirs, started, identity))
-}
-
-/// Deletes the logs of topics that are not in the metadata, or keeps them as stray directories. A
-/// log from another cluster suggests a wrong setting, and fails the startup.
-fn drop_unknown(
-    shared: &Shared,
-    dirs: &mut LogDirs,
-    logs: &mut BTreeMap<TopicPartition, Opened>,
-) -> Result<(), ServerError> {
-    let (metadata, mut unknown) = (shared.metadata(), Vec::new());
-    for (partition, Opened { log, topic_id, .. }) in &*logs {
-        let found = (partition.clone(), *topic_id, log.offsets());
-        match *topic_id {
-            Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {}
-            Some(id) if metadata.may_have_had(id) => unknown.push(found),
-            // The broker crashed while creating this log.
-            None if log.leo().0 == 0 => unknown.push(found),
-            _ => {
-                let path = log.disk().root().display();
-                let remedy = "check metadata.log.dir and the voters, or move it elsewhere";
-                let why = format!("{path} belongs to no topic of this cluster; {remedy}");
-                return Err(ServerError::Refused(why));
-            }
-        }
-    }
-    logs.retain(|partition, _| unknown.iter().all(|it| it.0 != *partition));
-    drop_logs(shared, dirs, unknown)
 }

@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `replicas.rs` | opens and deletes logs to match the metadata |
 //! | `strays.rs` | sets aside the logs of unknown topics |
-//! | `damage.rs` | replaces damaged logs |
+//! | `damage.rs` | keeps damaged logs closed until they are repaired |
 //! | `offline.rs` | checks that a leader is alive before a log is dropped |
-//! | `chores.rs` | runs the cleaner and the checkpoints in the background |
+//! | `chores.rs` | runs the cleaner, checkpoints and the flushes after rolls in the background |
 //! | `tombstones.rs` | asks the other replicas before a tombstone is removed |
 
 mod chores;
@@ -64,12 +64,15 @@ pub struct Storage {
     pub dirs: Option<LogDirs>,
     /// The logs found at startup, until their shards take them.
     pub recovered: BTreeMap<TopicPartition, Opened>,
-    /// The logs found damaged at startup, until they are renamed to stray directories or deleted.
+    /// The logs found damaged at startup, until they are repaired, set aside or deleted.
     pub damaged: BTreeMap<TopicPartition, Damaged>,
+    /// The logs found at startup that may have missed tombstones which the other replicas have
+    /// removed, until they are copied again or are elected.
+    pub outdated: BTreeSet<PartitionId>,
 }
 
 impl Storage {
-    fn dirs(&mut self) -> &mut LogDirs {
+    pub fn dirs(&mut self) -> &mut LogDirs {
         self.dirs.as_mut().expect("a shard runs")
     }
 }
@@ -82,6 +85,8 @@ pub struct Common {
     pub storage: Arc<Mutex<Storage>>,
     pub acknowledged: Arc<Acknowledged>,
     pub damage: Arc<Damage>,
+    /// Whether [`Storage::outdated`] had entries at startup. If not, no shard needs to lock it.
+    pub has_outdated_logs: bool,
     pub proposals: UnboundedSender<Proposals>,
     pub checks: UnboundedSender<CheckInputs>,
 }
@@ -105,6 +110,11 @@ pub struct Worker {
     calls: u64,
     callers: BTreeMap<u64, oneshot::Sender<groups::Outcome>>,
     cleaner: Option<Cleaner>,
+    /// The logs whose closed segments need a flush, and whether a task is flushing some.
+    unclosed: BTreeSet<PartitionId>,
+    is_closing: bool,
+    /// The logs that were removed during that task, whose successors it has not flushed.
+    replaced: BTreeSet<PartitionId>,
     is_inquiring: bool,
     offline: offline::Offline,
     /// The replicas that have no log yet. `creations` is how many logs this round may still create.
@@ -147,6 +157,9 @@ impl Worker {
             calls: 0,
             callers: BTreeMap::new(),
             cleaner: None,
+            unclosed: BTreeSet::new(),
+            is_closing: false,
+            replaced: BTreeSet::new(),
             is_inquiring: false,
             offline: offline::Offline::default(),
             uncreated: BTreeSet::new(),
@@ -165,7 +178,8 @@ impl Worker {
     async fn run(mut self, mut inbox: Inbox) -> Result<(), ServerError> {
         let shared = self.common.shared.clone();
         loop {
-            let due_ms = if self.uncreated.is_empty() { self.shard.due_ms() } else { 0 };
+            let has_creations = !self.uncreated.is_empty() && self.has_room_for_log();
+            let due_ms = if has_creations { 0 } else { self.shard.due_ms() };
             let due = Duration::from_millis(due_ms as u64);
             let first = shared.host.until(due, inbox.recv()).await.flatten();
             let mut round = begin_round(&shared);
@@ -210,6 +224,7 @@ impl Worker {
         self.inquire_if_due()?;
         self.probe_if_due()?;
         self.end_round(round).await?;
+        self.close_if_due()?;
         self.checkpoint_if_due()?;
         self.common.shared.host.settle().await;
         Ok(ControlFlow::Continue(()))
@@ -267,6 +282,8 @@ impl Worker {
                 }
             }
             Mail::Serving(leaders) => self.heal(leaders, round).await?,
+            Mail::Repaired { id, has_lost_front } => self.reopen(id, has_lost_front, round).await?,
+            Mail::Closed(closings) => self.end_closing(&closings),
             Mail::Report(reply) => {
                 drop(reply.send(self.shard.all().map(|it| it.report()).collect()));
             }
@@ -297,8 +314,12 @@ impl Worker {
 
     /// Passes on what these replicas have to tell the controller (rules W1 to W4).
     fn send_checks(&self, touched: &[PartitionId]) {
-        let input = |id: &PartitionId| Some((*id, CheckInput::of(self.shard.get(*id)?.replica())?));
-        let inputs: CheckInputs = touched.iter().filter_map(input).collect();
+        let of = |hosted: &Hosted<_>| {
+            CheckInput::of(hosted.replica()).into_iter().chain(hosted.wanted_deletion())
+        };
+        let all = touched.iter().filter_map(|id| Some((*id, self.shard.get(*id)?)));
+        let inputs: CheckInputs =
+            all.flat_map(|(id, hosted)| of(hosted).map(move |input| (id, input))).collect();
         if !inputs.is_empty() {
             self.common.checks.send(inputs).ok();
         }
@@ -328,6 +349,11 @@ impl Worker {
                 .for_each(Hosted::summarize);
             return Err(failure);
         }
+        // A background flush may have consumed the error that this round's flush should have got.
+        if let Some(failure @ ServerError::Disk(_)) = shared.failure() {
+            return Err(failure);
+        }
+        self.note_rolls(&touched);
         self.heed_damage(&touched);
         self.send_checks(&touched);
         self.note_acknowledged(&touched)?;

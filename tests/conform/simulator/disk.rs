@@ -1,6 +1,9 @@
 //! A simulated disk. Its calls take time, can fail, and can crash the calling process.
 
 mod store;
+mod tamper;
+
+pub use tamper::Backup;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +20,8 @@ use super::lock;
 use crate::open::rng::SplitMix64;
 use store::{Node, Store};
 
-const SIZE: u64 = 1 << 40;
+/// The size of a disk, which also sets the size of a broker's reserve. Only a failure fills it.
+const SIZE: u64 = 16 << 20;
 /// The error message of a failed flush.
 pub const FAILED_FLUSH: &str = "the disk has failed to flush";
 /// The error message of a write to a full disk.
@@ -58,6 +62,8 @@ pub struct Disk {
     pub fuse: Option<Fuse>,
     /// The number of flushes that succeed before one fails.
     pub good_flushes: Option<u32>,
+    /// Whether that failure drops the file's unflushed pages.
+    pub drops_pages: bool,
     /// The free space in bytes, if it is limited.
     pub room: Option<u64>,
     /// Whether the next power loss may keep later pages of a file without earlier ones.
@@ -76,6 +82,7 @@ impl Disk {
             slow_flushes: Vec::new(),
             fuse: None,
             good_flushes: None,
+            drops_pages: false,
             room: None,
             makes_holes: false,
         }
@@ -86,10 +93,15 @@ impl Disk {
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
     }
 
-    /// Simulates a disk replacement by removing this top-level folder. No process may be running.
-    pub fn replace(&mut self, folder: &Path) {
-        self.store.set(folder, None).expect("the root is there");
-        self.store.directories[0].flush();
+    fn require_room(&self, bytes: u64) -> io::Result<()> {
+        if self.room.is_some_and(|room| room < bytes) { Err(no_space()) } else { Ok(()) }
+    }
+
+    /// Gives back the room of a file that is about to be removed or replaced.
+    fn free(&mut self, path: &Path) {
+        let size = |content: &store::Content| content.bytes.len() as u64 + content.allocated;
+        let freed = self.content(path).map_or(0, size);
+        self.room = self.room.map(|room| room + freed);
     }
 
     /// Removes one of the [`slow_flushes`](Self::slow_flushes).
@@ -139,6 +151,18 @@ impl Mount {
         work(disk)
     }
 
+    fn flush_file(&self, file: usize) -> io::Result<()> {
+        let flushed = self.flush_by(|store| {
+            store.files[file].flush();
+            Ok(())
+        });
+        let disk = &mut *self.disk()?;
+        if flushed.is_err() && disk.drops_pages {
+            disk.store.files[file].drop_pages(&mut disk.rng);
+        }
+        flushed
+    }
+
     fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
         self.call(Call::Flush, |disk| {
             // The simulated clock stands still while a task runs, so add the time of the task's
@@ -156,6 +180,10 @@ impl Mount {
     }
 }
 
+fn no_space() -> io::Error {
+    io::Error::new(ErrorKind::StorageFull, NO_SPACE)
+}
+
 fn ended() -> io::Error {
     io::Error::other("the process has ended")
 }
@@ -163,7 +191,10 @@ fn ended() -> io::Error {
 impl Files for Mount {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = match how {
-            Open::Create => self.call(Call::Change, |disk| disk.store.create_file(path))?,
+            Open::Create => self.call(Call::Change, |disk| {
+                disk.require_room(1)?;
+                disk.store.create_file(path)
+            })?,
             Open::Read | Open::Append | Open::InPlace => self.disk()?.store.file(path)?,
         };
         Ok(Arc::new(Handle { mount: self.clone(), file, how }))
@@ -193,11 +224,15 @@ impl Files for Mount {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call(Call::Change, |disk| disk.store.rename(from, to))
+        self.call(Call::Change, |disk| {
+            disk.free(to);
+            disk.store.rename(from, to)
+        })
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.call(Call::Change, |disk| {
+            disk.free(path);
             disk.store.file(path).and_then(|_| disk.store.set(path, None))
         })
     }
@@ -216,7 +251,8 @@ impl Files for Mount {
     }
 
     fn flush(&self, path: &Path) -> io::Result<()> {
-        self.flush_by(|store| store.file(path).map(|file| store.files[file].flush()))
+        let file = self.disk()?.store.file(path)?;
+        self.flush_file(file)
     }
 
     fn flush_all(&self, _directory: &Path) -> io::Result<()> {
@@ -228,7 +264,8 @@ impl Files for Mount {
     }
 
     fn evict(&self, path: &Path) -> io::Result<()> {
-        self.disk()?.store.file(path).map(drop)
+        let store = &mut self.disk()?.store;
+        store.file(path).map(|file| store.files[file].evict())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Held> {
@@ -245,7 +282,7 @@ impl Files for Mount {
     }
 
     /// Returns the inode number and change time. Inode numbers are never reused, and a directory's
-    /// change time is 0. `is_written` is always true, because only brokers change simulated files.
+    /// change time is 0. `is_written` is always true, as after `cp` without `-p`.
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let store = &self.disk()?.store;
         let (inode, changed) = match store.find(path).ok_or(ErrorKind::NotFound)? {
@@ -300,9 +337,10 @@ impl File for Handle {
         Ok(())
     }
 
-    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+    fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
         self.writable()?.call(Call::Append, |disk| {
-            let mut count = disk.room.unwrap_or(SIZE).min(bytes.len() as u64);
+            disk.require_room(1)?;
+            let mut count = disk.room.unwrap_or(u64::MAX).min(bytes.len() as u64);
             if self.mount.life.is_over() {
                 let torn = disk.rng.between(0, count);
                 count = disk.rng.one_of(&[0, torn, count]);
@@ -312,8 +350,18 @@ impl File for Handle {
             self.mount.executor.absorb(written);
             disk.store.files[self.file].bytes.extend_from_slice(written);
             disk.store.files[self.file].changed = self.mount.executor.now();
-            let full = || io::Error::new(ErrorKind::StorageFull, NO_SPACE);
-            if written.len() < bytes.len() { Err(full()) } else { Ok(()) }
+            Ok(written.len())
+        })
+    }
+
+    /// Stores one byte, and counts the others as taken.
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Append, |disk| {
+            disk.require_room(length)?;
+            disk.room = disk.room.map(|room| room - length);
+            let content = &mut disk.store.files[self.file];
+            (content.bytes, content.allocated) = (vec![0], length - 1);
+            Ok(())
         })
     }
 
@@ -322,7 +370,7 @@ impl File for Handle {
             let content = &mut disk.store.files[self.file];
             let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
             if disk.room.is_some_and(|room| room < more) {
-                return Err(io::Error::new(ErrorKind::StorageFull, NO_SPACE));
+                return Err(no_space());
             }
             if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {
                 disk.room = disk.room.map(|room| room - more);
@@ -343,9 +391,6 @@ impl File for Handle {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.mount.flush_by(|store| {
-            store.files[self.file].flush();
-            Ok(())
-        })
+        self.mount.flush_file(self.file)
     }
 }

@@ -10,13 +10,13 @@ use crate::sessions::DEFAULT;
 
 /// Checks that this voter reports what it waits for, and that no leader is elected within four
 /// election timeouts.
-fn assert_waits(cluster: &Cluster, id: u64, words: &str) {
+pub fn assert_waits(cluster: &Cluster, id: u64, words: &str) {
     until(words, || cluster.voter(id).quorum.awaited().filter(|it| it.contains(words)));
     assert!(cluster.voter(id).heartbeat(4 * DEFAULT).is_err());
     assert!(cluster.running.values().all(|it| it.0.heard().is_none()));
 }
 
-fn with_a_command(count: u64) -> Cluster {
+pub fn with_a_command(count: u64) -> Cluster {
     let cluster = Cluster::started(count, DEFAULT);
     cluster.propose(1, "a");
     cluster.assert_all_have(&["a"]);
@@ -62,20 +62,6 @@ fn one_of_two_voters_can_lose_its_folder() {
 }
 
 #[test]
-fn an_empty_majority_waits_for_the_operator_and_then_copies_what_is_left() {
-    let mut cluster = with_a_command(3);
-    cluster.wipe(1);
-    cluster.wipe(2);
-    cluster.start(1);
-    cluster.start(2);
-    assert_waits(&cluster, 1, "voters [1, 2] are empty and a majority");
-    cluster.kill(1);
-    fs::remove_file(cluster.file(1, "catching-up")).unwrap();
-    cluster.start(1);
-    cluster.assert_all_have(&["a"]);
-}
-
-#[test]
 fn the_folder_of_another_cluster_is_kept_out() {
     let [mut ours, mut theirs] = ["ours", "theirs"].map(|name| {
         let cluster = with_a_command(3);
@@ -112,13 +98,16 @@ fn await_mark(cluster: &Cluster, [id, of]: [u64; 2], folders: usize, index: u64)
 fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
     let mut cluster = with_a_command(3);
     let [whole, restored, stale] = cluster.roles();
-    let earlier = fs::read(cluster.file(restored, "log")).unwrap();
+    let files = ["log", "folder-ids"].map(|name| cluster.file(restored, name));
+    let earlier = files.map(|path| (fs::read(&path).unwrap(), path));
     let index = cluster.voter(whole).propose("b".into(), LONG).unwrap().index;
     await_mark(&cluster, [stale, restored], 1, index);
     cluster.kill(stale);
     cluster.propose(whole, "c");
     cluster.running.clear();
-    fs::write(cluster.file(restored, "log"), earlier).unwrap();
+    for (bytes, path) in earlier {
+        fs::write(path, bytes).unwrap();
+    }
     cluster.start(restored);
     cluster.start(stale);
     assert_waits(&cluster, restored, "restored folder; waiting for a majority is not enough");
@@ -211,4 +200,21 @@ fn a_majority_that_is_restored_in_place_waits_for_the_voter_that_knows_more() {
     assert_waits(&cluster, one, "copied or restored");
     cluster.start(whole);
     cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn a_restore_is_reported_until_the_caller_has_acted_on_it() {
+    let mut cluster = with_a_command(1);
+    let restart = |cluster: &mut Cluster| {
+        cluster.kill(1);
+        cluster.start(1);
+        cluster.await_admissions();
+        cluster.voter(1).quorum.was_restored()
+    };
+    assert!(!restart(&mut cluster));
+    let origin = cluster.file(1, "origin");
+    fs::write(&origin, fs::read(&origin).unwrap()).unwrap();
+    assert!(restart(&mut cluster) && restart(&mut cluster));
+    block_on(cluster.voter(1).quorum.forget_restore());
+    assert!(!restart(&mut cluster));
 }

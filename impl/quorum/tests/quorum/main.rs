@@ -3,8 +3,13 @@
 mod admission;
 mod agreement;
 mod cluster;
+mod damage;
 mod members;
 mod port;
+mod recovery;
+mod released;
+mod rounds;
 mod sessions;
 mod slow;
 mod storage;
+mod writeback;

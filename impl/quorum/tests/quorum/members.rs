@@ -17,7 +17,7 @@ fn assert_voters(cluster: &Cluster, ids: &[u64]) {
     until("the voters", || agree().then_some(()));
 }
 
-fn join(cluster: &mut Cluster, id: u64) {
+pub fn join(cluster: &mut Cluster, id: u64) {
     cluster.add_observer(id);
     cluster.start(id);
     cluster.await_admissions();
@@ -133,4 +133,60 @@ fn nobody_joins_at_version_1_or_in_the_place_of_one_that_runs() {
     says(&cluster, "a broker 2 runs at");
     drop(first);
     cluster.assert_all_have(&["version 1", "version 2"]);
+}
+
+#[test]
+fn added_voters_move_with_the_settings_unless_those_name_an_address_that_was_left() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    for id in 2..=3 {
+        join(&mut cluster, id);
+        change(&cluster, id, Promote).unwrap();
+    }
+    cluster.running.clear();
+    let addresses = [1, 2, 3].map(|id| (id, cluster.reserve_address()));
+    for config in cluster.configs.values_mut() {
+        config.voters = addresses.clone().into();
+        config.listen.clone_from(&config.voters[&config.id]);
+        config.address.clone_from(&config.listen);
+    }
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.propose(1, "a");
+    cluster.assert_all_have(&["a"]);
+
+    // Voter 3 moves on, and the settings of the others keep its former address.
+    change(&cluster, 3, Demote).unwrap();
+    cluster.kill(3);
+    cluster.add_observer(3);
+    cluster.configs.get_mut(&3).unwrap().voters.remove(&3);
+    cluster.start(3);
+    until("its return", || change(&cluster, 3, Promote).ok());
+    cluster.running.clear();
+    (2..=3).for_each(|id| cluster.start(id));
+    cluster.propose(2, "b");
+    assert_eq!(cluster.voter(2).quorum.voters()[&3], cluster.configs[&3].address);
+}
+
+#[test]
+fn a_retired_member_rejoins_unless_its_id_was_reused() {
+    let mut cluster = Cluster::started(1, DEFAULT);
+    join(&mut cluster, 2);
+    let retired = cluster.configs[&2].clone();
+    let retire = |cluster: &mut Cluster| {
+        cluster.kill(2);
+        change(cluster, 2, Forget).unwrap();
+    };
+    retire(&mut cluster);
+    cluster.start(2);
+    cluster.voter(2).heartbeat(LONG).unwrap();
+    retire(&mut cluster);
+
+    cluster.add_observer(2);
+    cluster.configs.get_mut(&2).unwrap().folder.set_file_name("successor");
+    cluster.start(2);
+    cluster.await_admissions();
+    cluster.kill(2);
+    cluster.configs.insert(2, retired);
+    cluster.start(2);
+    let why = until("the rejection", || cluster.voter(2).quorum.rejection());
+    assert!(why.contains("this broker was unregistered"), "{why}");
 }

@@ -15,6 +15,7 @@ use crate::sessions::DEFAULT;
 pub struct SlowDisk {
     pub host: Arc<dyn Host>,
     pub flush: Duration,
+    pub files: Arc<dyn Files>,
 }
 
 impl Host for SlowDisk {
@@ -55,7 +56,7 @@ impl Host for SlowDisk {
     }
 
     fn files(&self) -> Arc<dyn Files> {
-        self.host.files()
+        self.files.clone()
     }
 
     fn say(&self, line: &str) {
@@ -107,7 +108,9 @@ fn a_slow_follower_of_a_busy_leader_keeps_its_session() {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_done.load(SeqCst) {
+            // The load also ends by itself, because a failure below does not set the flag.
+            let began = Instant::now();
+            while !is_done.load(SeqCst) && began.elapsed() < 2 * LONG {
                 cluster.propose(leader, "a");
                 pause(Duration::from_millis(100));
             }

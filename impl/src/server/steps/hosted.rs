@@ -1,12 +1,21 @@
 //! A partition in its shard, with its delayed Produce and DeleteRecords requests.
 //!
 //! Messages from the core ([`Replica`]) are held back until [`Hosted::release`], which follows the
-//! round's flush. `hosted/reads.rs` has fetches and lookups, and `hosted/upkeep.rs` has flushes,
-//! retention and compaction. `hosted/keeping.rs` sets records aside before a truncation, and
-//! `hosted/summary.rs` lets a broker start without reading the whole log.
+//! round's flush.
+//!
+//! | file in `hosted/` | job |
+//! |---|---|
+//! | `reads.rs` | fetches and lookups |
+//! | `deletion.rs` | DeleteRecords and retention |
+//! | `upkeep.rs` | flushes, rolls and compaction |
+//! | `keeping.rs` | sets records aside before a truncation |
+//! | `room.rs` | turns records away while the disk is full |
+//! | `summary.rs` | lets a broker start without reading the whole log |
 
+mod deletion;
 mod keeping;
 mod reads;
+mod room;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -40,16 +49,6 @@ pub enum Producer {
     Coordinator,
 }
 
-/// A DeleteRecords that waits until every ISR member's log start offset has reached `to`. Like a
-/// delayed produce, it fails when its leader epoch ends (rule V1).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Deletion {
-    to: Offset,
-    epoch: Option<Epoch>,
-    deadline_ms: i64,
-    slot: Slot,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Hosted<D> {
     pub partition: Partition<D>,
@@ -63,6 +62,8 @@ pub struct Hosted<D> {
     pub keeping: Option<Keeping>,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,
+    /// Whether the log starts later than any deletion explains, because no replica has its front.
+    pub has_lost_front: bool,
     /// The copies of truncated records that have been neither reported nor deleted yet.
     kept: Vec<keeping::Kept>,
     id: PartitionId,
@@ -73,7 +74,8 @@ pub struct Hosted<D> {
     requests: u64,
     /// The pending produces, each with its append time if the topic uses LogAppendTime.
     produces: BTreeMap<RequestId, (Producer, Option<i64>)>,
-    deletions: Vec<Deletion>,
+    deletions: Vec<deletion::Deletion>,
+    planned: Option<deletion::Planned>,
     /// The log start in each follower's last fetch, and that fetch's leader epoch.
     follower_starts: BTreeMap<BrokerId, (Option<Epoch>, Offset)>,
     /// The fetch backoff. It doubles with each consecutive fetch that makes no progress.
@@ -103,6 +105,7 @@ impl<D: Disk> Hosted<D> {
             written: Vec::new(),
             keeping: None,
             damage: None,
+            has_lost_front: false,
             kept: Vec::new(),
             id,
             config: TopicConfig::default(),
@@ -112,6 +115,7 @@ impl<D: Disk> Hosted<D> {
             requests: 0,
             produces: BTreeMap::new(),
             deletions: Vec::new(),
+            planned: None,
             follower_starts: BTreeMap::new(),
             backoff_ms: 0,
             backed_off: None,
@@ -135,6 +139,7 @@ impl<D: Disk> Hosted<D> {
             written: self.written.clone(),
             keeping: self.keeping,
             damage: self.damage.clone(),
+            has_lost_front: self.has_lost_front,
             kept: self.kept.clone(),
             id: self.id,
             config: self.config,
@@ -144,6 +149,7 @@ impl<D: Disk> Hosted<D> {
             requests: self.requests,
             produces: self.produces.clone(),
             deletions: self.deletions.clone(),
+            planned: self.planned,
             follower_starts: self.follower_starts.clone(),
             backoff_ms: self.backoff_ms,
             backed_off: self.backed_off,
@@ -275,6 +281,11 @@ impl<D: Disk> Hosted<D> {
         let (request, before, records) = (self.next_request(), self.log().leo(), header.records);
         let time = header.has_append_time().then(|| self.partition.producers.first_time(&header));
         self.produces.insert(request, (producer, time));
+        if self.replica().leader().is_some() && !self.has_room() {
+            self.note_lack_of_room(round);
+            self.acknowledge(request, ErrorCode::KafkaStorageError.into(), round);
+            return request;
+        }
         match self.partition.input_for(&header, (request, acks, timeout_ms), round.now_ms) {
             Ok(input) => _ = self.step_with(input, Payload::Produced { bytes, records }, round),
             Err(rejection) => self.acknowledge(request, rejection.into(), round),
@@ -304,48 +315,17 @@ impl<D: Disk> Hosted<D> {
         self.produces.get(&request).map(|it| it.0)
     }
 
-    /// Handles DeleteRecords (rule G5). Followers learn the new log start from their next fetch.
-    fn delete_records(&mut self, (to, timeout_ms): (i64, i32), slot: Slot, round: &mut Round<'_>) {
-        let (hw, epoch) = (self.replica().hw(), self.leader_epoch());
-        if epoch.is_some() && (to < -1 || to > hw.0 as i64) {
-            return round.out.push(Output::Outcome(slot, ErrorCode::OffsetOutOfRange.into()));
-        }
-        if epoch.is_some() {
-            self.step(
-                ReplicaInput::AdvanceLogStart { to: u64::try_from(to).map_or(hw, Offset) },
-                round,
-            );
-        }
-        let deadline_ms = round.now_ms.saturating_add(timeout_ms.into());
-        self.deletions.push(Deletion { to: self.log().start(), epoch, deadline_ms, slot });
-    }
-
-    /// Returns the outcome of a DeleteRecords, or `None` while it must wait.
-    fn verdict(&self, deletion: &Deletion, now_ms: i64) -> Option<Outcome> {
-        let (epoch, leader) = (self.leader_epoch(), self.replica().leader());
-        let Some(leader) = leader.filter(|_| epoch == deletion.epoch) else {
-            return Some(ErrorCode::NotLeaderOrFollower.into());
-        };
-        let has = |id| {
-            self.follower_starts.get(id).is_some_and(|it| it.0 == epoch && it.1 >= deletion.to)
-        };
-        let isr = leader.isr.membership.maximal();
-        if isr.iter().all(|id| *id == leader.isr.leader || has(id)) {
-            return Some(Outcome { offset: Some(deletion.to), ..ErrorCode::None.into() });
-        }
-        (now_ms >= deletion.deadline_ms).then(|| ErrorCode::RequestTimedOut.into())
-    }
-
     // ---- As a follower ----
 
     /// Handles a fetch response whose records are in `frame`. If the fetch made no progress, the
     /// next one backs off for up to `max_backoff_ms`.
     pub fn fetched(
         &mut self,
-        (from, answer, frame): (BrokerId, Answer, &[u8]),
+        (from, mut answer, frame): (BrokerId, Answer, &[u8]),
         max_backoff_ms: i64,
         round: &mut Round<'_>,
     ) {
+        let lacks_room = self.fit_to_disk(&mut answer, round);
         let Answer { request, response, records, spans, corruption, .. } = answer;
         if response.as_ref().is_some_and(|it| it.error == ErrorCode::CorruptMessage) {
             let (name, offset, error) =
@@ -368,7 +348,8 @@ impl<D: Disk> Hosted<D> {
             let (name, offsets) = (self.name.clone(), leo..committed);
             round.out.push(Output::Event(Event::Lost { name, offsets, leader: from }));
         }
-        if fetches && !is_empty && leo == request.offset {
+        let is_stuck = !is_empty || lacks_room || self.replica().objection().is_some();
+        if fetches && is_stuck && leo == request.offset {
             self.backoff_ms = max_backoff_ms.min(2 * backoff_ms + 1);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use klog_host::Room;
 use serde_json::json;
 
 use super::{Worker, drop_logs};
@@ -15,7 +16,7 @@ use crate::server::journal::last_copy;
 use crate::server::metadata::Topic;
 use crate::server::settings::Cleanup;
 use crate::server::steps::hosted::{Hosted, Keeping};
-use crate::server::steps::parts::Round;
+use crate::server::steps::parts::{Event, Output, Round};
 use crate::types::BrokerId;
 use crate::witness::PartitionId;
 
@@ -80,6 +81,8 @@ impl Worker {
         let ends_ms = round.now_ms + CREATION_MS + self.slots.len() as i64 / 40;
         let metadata = self.metadata.clone();
         while round.now_ms < ends_ms
+            && !self.uncreated.is_empty()
+            && self.has_room_for_log()
             && let Some(id) = self.uncreated.pop_first()
         {
             self.creations = 1;
@@ -91,7 +94,12 @@ impl Worker {
         Ok(())
     }
 
-    async fn apply_partition(
+    pub(super) fn has_room_for_log(&self) -> bool {
+        let files = self.common.shared.host.files();
+        self.common.shared.settings.log_dirs.iter().any(|folder| files.room(folder) == Room::Enough)
+    }
+
+    pub(super) async fn apply_partition(
         &mut self,
         known: Option<&Controller>,
         (id, topic): (PartitionId, &Topic),
@@ -110,8 +118,10 @@ impl Worker {
             return Ok(());
         }
         let keeping = self.keeping(id, known, controller);
-        let copies_again =
-            topic.config.cleanup != Cleanup::Delete && may_have_been_away(me, known, controller);
+        let is_outdated = self.is_outdated(id, controller);
+        let copies_again = topic.config.cleanup != Cleanup::Delete
+            && (is_outdated || controller.reassignment().adding.contains(&me))
+            && has_yet_to_fetch(me, known, controller);
         let is_removed = may_have_log && !keeping.is_assigned && keeping.has_leader;
         if (copies_again || is_removed)
             && self.has_log(id, topic)
@@ -121,12 +131,16 @@ impl Worker {
             return Ok(());
         }
         if copies_again {
-            let why = "is being added, and copies the whole log again";
+            let why = "may have missed tombstones, and copies the whole log again";
             self.unhost((id, topic), keeping, why, round).await?;
         }
         let is_new = has_replica(controller) && self.shard.get(id).is_none();
         if is_new && !self.has_log(id, topic) {
-            if self.creations == 0 {
+            let has_room = self.has_room_for_log();
+            if !has_room && keeping.shares_isr {
+                round.out.push(Output::Event(Event::InTheWay));
+            }
+            if self.creations == 0 || !has_room {
                 self.uncreated.insert(id);
                 return Ok(());
             }
@@ -145,6 +159,7 @@ impl Worker {
             let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
             if is_new || known.is_none_or(differs) {
                 hosted.step(ReplicaInput::Metadata { now_ms, image, notice }, round);
+                hosted.delete_if_allowed(round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);
@@ -155,6 +170,19 @@ impl Worker {
             self.unhost((id, topic), keeping, why, round).await?;
         }
         Ok(())
+    }
+
+    /// Whether the log may have missed tombstones. That is moot once the replica is in the ISR,
+    /// because its log is then the one that counts.
+    fn is_outdated(&self, id: PartitionId, controller: &Controller) -> bool {
+        if !self.common.has_outdated_logs {
+            return false;
+        }
+        let outdated = &mut lock(&self.common.storage).outdated;
+        if controller.partition().isr.contains(&self.common.shared.settings.node_id) {
+            outdated.remove(&id);
+        }
+        outdated.contains(&id)
     }
 
     fn has_log(&self, id: PartitionId, topic: &Topic) -> bool {
@@ -174,12 +202,13 @@ impl Worker {
             unclean: self.metadata.last_unclean_epoch(id).filter(is_later),
             has_leader: now.leader.is_some(),
             is_assigned: now.replicas.contains(&me),
+            shares_isr: now.isr.contains(&me) && now.isr.len() > 1,
             takes_over: !(removing.is_empty() || removing.contains(&me) || now.isr.contains(&me)),
         }
     }
 
     /// Removes this broker's log of a partition after a reassignment (rule J9), including one that
-    /// happened while the broker was down. A log that may be the last copy is set aside instead.
+    /// happened while the broker was down. A log that is outdated or may be the last copy is set aside.
     async fn unhost(
         &mut self,
         (id, topic): (PartitionId, &Topic),
@@ -190,18 +219,24 @@ impl Worker {
         let name = &(topic.name.to_string(), id.1);
         self.cancel_cleaning(|it| it == id).await;
         self.slots.remove(&id);
+        self.replaced.extend(self.is_closing.then_some(id));
         let hosted = self.shard.unhost(id, round).map(|it| it.partition);
         if let Some(why) = hosted.as_ref().and_then(|it| it.failure.as_ref()) {
             return Err(ServerError::disk(why));
         }
         let (shared, mut storage) = (&self.common.shared, lock(&self.common.storage));
+        let is_outdated = storage.outdated.remove(&id) && keeping.is_assigned;
         let log = hosted.map(|it| it.log).or_else(|| Some(storage.recovered.remove(name)?.log));
         let Some((is_kept, offsets)) = log.map(|it| (keeping.may_be_last_copy(&it), it.offsets()))
         else {
             return Ok(());
         };
-        round.witness.iter().for_each(|witness| witness.of(id).removed());
-        if !is_kept {
+        match round.witness.map(|witness| witness.of(id)) {
+            Some(watch) if is_outdated => watch.damaged(),
+            Some(watch) => watch.removed(),
+            None => {}
+        }
+        if !is_kept && !is_outdated {
             storage.dirs().remove(std::slice::from_ref(name))?;
         } else if let Some(stray) = storage.dirs().set_aside(name, offsets)? {
             shared.set_aside(name, &last_copy(&stray), &stray);
@@ -218,7 +253,7 @@ impl Worker {
     ) -> Result<(), ServerError> {
         let name = (topic.name.to_string(), id.1);
         let (settings, mut storage) = (&self.common.shared.settings, lock(&self.common.storage));
-        let (log, hw) = match storage.recovered.remove(&name) {
+        let (mut log, hw) = match storage.recovered.remove(&name) {
             Some(found) if found.topic_id == Some(id.0) => (found.log, Some(found.high_watermark)),
             found => {
                 if let Some(former) = found.map(|it| (name.clone(), it.topic_id, it.log.offsets()))
@@ -230,6 +265,7 @@ impl Worker {
             }
         };
         drop(storage);
+        log.roll_without_flushes();
         let slot = self.common.acknowledged.slot(&name, &log);
         self.slots.insert(id, slot.map_err(|it| ServerError::disk(&it))?);
         let config = replica::Config {
@@ -243,17 +279,16 @@ impl Worker {
     }
 }
 
-/// Whether this replica may have been removed from the partition and added back between the states
-/// `known` and `now`. A removal always bumps the leader epoch. A replica that was added back must
-/// discard its log if the topic is compacted, because it may have missed tombstones that the other
-/// replicas have since deleted.
+/// Whether this replica is about to catch up with a leader from which it has not fetched since the
+/// state `known`. A replica of a compacted topic must then discard a log that may have missed
+/// tombstones. That is so if it is being added, because it may have been removed before, and a
+/// removal always bumps the leader epoch.
 ///
 /// Discarding the log is safe, because no pending proposal can add this replica to the ISR. Such a
-/// proposal needs a fetch from the replica in the current leader epoch and broker epoch, and the
-/// replica has sent none.
-fn may_have_been_away(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
-    let it = now.partition();
-    now.reassignment().adding.contains(&me)
-        && !(it.isr.contains(&me) || it.elr.contains(&me) || it.leader.is_none())
-        && known.is_none_or(|known| known.partition().leader_epoch != it.leader_epoch)
+/// proposal needs a fetch from the replica in the current leader epoch and broker epoch.
+fn has_yet_to_fetch(me: BrokerId, known: Option<&Controller>, now: &Controller) -> bool {
+    let now = now.partition();
+    now.replicas.contains(&me)
+        && !(now.isr.contains(&me) || now.elr.contains(&me) || now.leader.is_none())
+        && known.is_none_or(|known| known.partition().leader_epoch != now.leader_epoch)
 }

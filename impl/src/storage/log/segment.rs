@@ -285,6 +285,11 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         Self { window_bytes: SEEKING_WINDOW, ..Self::new(disk, &segment.log_name, segment.bytes) }
     }
 
+    /// Creates a reader whose buffer fits in the processor's cache.
+    pub(super) fn checking(disk: &'a D, name: &Arc<str>, end: u64) -> Self {
+        Self { window_bytes: SEQUENTIAL_WINDOW / 2, ..Self::new(disk, name, end) }
+    }
+
     pub(super) fn sequential(disk: &'a D, segment: &Segment) -> Self {
         Self {
             window_bytes: SEQUENTIAL_WINDOW,
@@ -356,6 +361,19 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether a power loss explains the defect at byte `bad`: no valid batch follows it, or a
+    /// sector before the next valid batch was never written.
+    pub(super) fn ends_as_after_power_loss(
+        &mut self,
+        bad: u64,
+        expected: Offset,
+    ) -> Result<bool, DiskError> {
+        match self.valid_batch_after(bad, expected)? {
+            Some(valid) => self.has_unwritten_sector(bad, valid, expected),
+            None => Ok(true),
+        }
     }
 
     /// Searches for a valid batch after the invalid batch at byte `bad`. Finding one means

@@ -19,7 +19,7 @@ use self::configs::Configs;
 pub(crate) use self::configs::{Edit, Edits, Profile};
 pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
-pub(crate) use self::v3::CommandV3;
+pub(crate) use self::v3::{CheckInputs, CommandV3};
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{

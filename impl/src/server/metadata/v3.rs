@@ -7,6 +7,9 @@ use crate::controller::{CheckInput, FlushReport};
 use crate::types::PartitionEpoch;
 use crate::witness::{PartitionId, Witness};
 
+/// What the replicas of one broker have to say to the controllers of their partitions.
+pub type CheckInputs = Vec<(PartitionId, CheckInput)>;
+
 /// A command of metadata version 3. A proposer may retry one whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -18,7 +21,7 @@ pub enum CommandV3 {
     ConfirmFlushes(Vec<(PartitionId, FlushReport)>),
     /// Reports objections, planned deletions and first records (rules W2 to W5). Each partition
     /// appears once, and stale inputs are skipped.
-    Check(Vec<(PartitionId, CheckInput)>),
+    Check(CheckInputs),
     /// Says how far every replica of some partitions had compacted its log in a partition epoch, so
     /// that the tombstones below that offset may be removed.
     AllowPurges(Vec<(PartitionId, PartitionEpoch, Purged)>),

@@ -12,12 +12,9 @@ use super::{COMMAND_ENTRIES, PAUSES};
 use crate::controller::{CheckInput, Objection};
 use crate::replica::Grounds;
 use crate::server::error::ServerError;
-use crate::server::metadata::{CommandV3, Metadata};
+use crate::server::metadata::{CheckInputs, CommandV3, Metadata};
 use crate::server::shared::Shared;
 use crate::witness::PartitionId;
-
-/// The inputs of one round of a shard.
-pub type CheckInputs = Vec<(PartitionId, CheckInput)>;
 
 /// For each partition, the latest input of each kind that the controller may still need.
 type Pending = BTreeMap<PartitionId, Vec<CheckInput>>;

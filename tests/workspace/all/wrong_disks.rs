@@ -1,5 +1,6 @@
 //! Tests the rules by which replicas check each other, in the model and on the real code.
 
+use klog_conform::open::lockstep;
 use klog_conform::open::rng::XorShift;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::System;
@@ -31,6 +32,18 @@ fn no_replica_objects_unless_a_disk_is_wrong() {
         let out = unwrapped(&run("check", &[&["run"], &args[..]].concat()).out);
         assert!(out.contains("no-false-alarm holds"), "{out}");
     }
+}
+
+/// These are the smallest bounds in which a follower objects and the logs settle the dispute.
+#[test]
+#[ignore = "slow"]
+fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
+    let failures = Bounds { crashes: 1, moves: 1, ..Bounds::NOTHING };
+    let bounds = Bounds { records: 1, acks: vec![Acks::All], ..failures };
+    let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
+    let walked = lockstep::walk(&system, 1).expect("the code runs");
+    assert!(walked.difference.is_none(), "{:?}", walked.difference);
+    assert_eq!(walked.edges, 86_410);
 }
 
 /// Takes random steps. The weights make failures rare, and favour a leader with a wrong disk.

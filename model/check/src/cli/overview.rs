@@ -116,8 +116,10 @@ pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
     };
     let (known, correct): (Vec<&Report>, Vec<&Report>) =
         correct.into_iter().partition(|run| run.scenario == scenario::STALE_TRUNCATION);
+    // A search with a wrong disk does not check the guarantee that this summary states.
+    let correct = correct.into_iter().filter(|run| run.wrong_disks.is_none());
     let (any, named): (Vec<&Report>, Vec<&Report>) =
-        correct.into_iter().partition(|run| run.failures.is_some());
+        correct.partition(|run| run.failures.is_some());
     let known: String = known.into_iter().filter_map(stale_truncation).collect();
     text += &wrap("  klog    ", &format!("{} {}{known}", any_failures(&any), klog(&named)));
     text += &wrap("  Kafka   ", &(so_far(&releases) + &kafka(&releases)));

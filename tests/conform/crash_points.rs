@@ -13,6 +13,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use klog::storage::disk::MemDisk;
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::System;
+use klog_model::open::system::scope::Scope;
 use klog_model::open::system::state::{State, StateExt as _};
 use klog_trace::open::action::Node as Id;
 use klog_trace::open::bounds::{Bounds, Flush};
@@ -80,7 +81,9 @@ impl fmt::Display for CrashPointError {
 
 /// Crashes every broker at every crash point of a trace of the correct protocol.
 pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
-    let system = System::new(Protocol::klog_for(trace), with_one_more_crash(&trace.header.bounds));
+    let scope = Scope::from(with_one_more_crash(&trace.header.bounds));
+    let system =
+        System::new(Protocol::klog_for(trace), scope.with_wrong_disks(trace.header.wrong_disks));
     let at = |step| move |error| CrashPointError::Fault(step, error);
     let cluster = Cluster::for_trace(trace).map_err(at(0))?;
     let mut run =
@@ -91,6 +94,10 @@ pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
         let after = system.step(&before, step.action).row;
         run.cluster.apply(step, IdleSource::AsTold).map_err(at(step.step))?;
         run.cluster.discard(&step.discarded).map_err(at(step.step))?;
+        if let Action::AlterDisk { broker, .. } = step.action {
+            // The broker is down, so these writes are not its own and it cannot crash in them.
+            run.cluster.take_snapshots(broker);
+        }
         run.check_step(step.step, &before, &after)?;
         before = after;
     }

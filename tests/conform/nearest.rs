@@ -39,9 +39,8 @@ impl fmt::Display for NearestStep {
 /// The nearest alternative to step number `failing`. `None` if the model or the implementation
 /// cannot reach that step, or if the trace names an unknown fault.
 pub fn nearest(trace: &Trace, failing: usize) -> Option<NearestStep> {
-    let header = &trace.header;
     let protocol = Protocol::of_trace(trace)?;
-    let system = System::new(protocol, header.bounds.clone());
+    let system = System::new(protocol, trace);
     let mut cluster = Cluster::<MemDisk>::for_trace(trace).ok()?;
     let mut row = system.initial();
     let mut enabled = Vec::new();

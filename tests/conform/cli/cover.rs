@@ -94,7 +94,7 @@ pub fn run(args: &Args) -> u8 {
 /// Computes and replays the cover of a scenario. Returns its result and exit code.
 fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
     let threads = args.threads.count();
-    let system = Arc::new(System::new(Protocol::klog(), scenario.bounds.clone()));
+    let system = Arc::new(System::new(Protocol::klog(), scenario.scope()));
     let (least_steps, paths) = covering_paths(&system, threads);
     if let Some(folder) = &args.record {
         write_traces(&system, scenario.name, &paths, &folder.join(scenario.name))?;

@@ -5,7 +5,7 @@ use std::fs;
 
 use klog_model::open::protocol::LADDER;
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::scenario::scenarios;
+use klog_model::open::search::scenario::{scenarios, with_wrong_disks};
 use klog_trace::open::progress::PROGRESS;
 use klog_trace::open::property::Property;
 use klog_trace::open::witness::WITNESSES;
@@ -507,7 +507,7 @@ fn the_lists_name_what_there_is() {
         ("faults", Fault::ALL.len()),
         ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
         ("cases", klog_model::open::studies::cases::cases().count()),
-        ("scenarios", scenarios().len()),
+        ("scenarios", scenarios().len() + with_wrong_disks().len()),
         ("actions", klog_trace::open::Action::KINDS.len()),
         ("traces", recorded().len()),
     ] {

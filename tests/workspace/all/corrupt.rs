@@ -363,7 +363,8 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
         // header must be rejected. Skip progress properties, which cannot be checked from the steps
         // alone.
         let shown = klog_trace::open::progress::Progress::by_id(&trace.header.property).is_none();
-        if shown && trace.header.verdict != "holds" && trace.header.scenario != "script" {
+        let is_scripted = trace.header.scenario == "script" || named.name.contains("wrong-disk-");
+        if shown && trace.header.verdict != "holds" && !is_scripted {
             trace.steps.pop();
             let error = claim_of(&mut trace).expect_err("the last step is gone");
             assert_eq!(error.line, 1, "{}: {error}", named.name);

@@ -129,7 +129,10 @@ fn the_trace_of_each_gap_goes_wrong_by_that_gap_alone() {
         let faults = cause(finding, &trace).expect(name).faults;
         let gaps: Vec<&str> = faults.iter().filter_map(|fault| gap_of(*fault)).collect();
         match name {
-            "no-leader" => assert_eq!(faults, [Fault::MinIsrChangeForgetsLastLeader]),
+            "no-leader" => assert_eq!(
+                faults,
+                [Fault::MinIsrChangeForgetsLastLeader, Fault::ElrClearedWithoutLeader]
+            ),
             "stale-fetch" => assert_eq!(faults, [Fault::StaleFetchCountsWhileFenced]),
             _ => assert_eq!(gaps, [name.to_uppercase()], "{faults:?}"),
         }

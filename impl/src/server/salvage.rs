@@ -93,7 +93,7 @@ pub fn respond(shared: &Shared, &Wanted { id, from, .. }: &Wanted) -> Vec<u8> {
         held.start = held.epochs.first().map_or(salvage.first_base(), |first| first.1);
         match salvage.read(from) {
             Salvaged::Batches(batches) if held.start <= from => {
-                (held.is_hole, bytes) = (false, batches)
+                (held.is_hole, bytes) = (false, batches);
             }
             Salvaged::End { is_damaged } => held.is_hole = is_damaged,
             _ => {}

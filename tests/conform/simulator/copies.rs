@@ -214,12 +214,12 @@ impl Copies {
             let Some(log) = before.get(&key).filter(|_| replicas.contains(&victim)) else {
                 continue;
             };
-            let logs = replicas.iter().filter_map(|broker| Some((*broker, log_of(broker)?)));
-            let logs: BTreeMap<_, _> = logs.collect();
-            let copies: Vec<_> = logs.values().copied().collect();
+            let held = replicas.iter().filter_map(|broker| Some((*broker, log_of(broker)?)));
+            let held: BTreeMap<_, _> = held.collect();
+            let copies: Vec<_> = held.values().copied().collect();
             let taken = log_of(&victim).map_or(0, |it| partition.reach(it))..partition.reach(log);
             partition.topic.clone_from(&log.topic);
-            partition.note_holes(victim, log, &logs);
+            partition.note_holes(victim, log, &held);
             if let Some(end) = partition.count(taken, &copies) {
                 let loss = partition.cut((at, of), end);
                 lock(&self.losses).push(Loss { left: partition.left(&copies), ..loss });

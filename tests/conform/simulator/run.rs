@@ -179,7 +179,7 @@ async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, fail
     let (_, brokers, time) = &start;
     match failure.what {
         What::Tamper { how, stop } => {
-            tampering::tamper(&cluster, brokers, (how, stop), *time).await
+            tampering::tamper(&cluster, brokers, (how, stop), *time).await;
         }
         What::ChangeVoters => tampering::change_voters(&cluster, &clients, brokers[0], *time).await,
         What::LoseMajority => tampering::lose_majority(&cluster, brokers[0], *time).await,

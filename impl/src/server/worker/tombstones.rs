@@ -76,7 +76,9 @@ impl Inquiry {
             self.shared.propose(&CommandV3::AllowPurges(purges)).await.ok();
         }
         let now = self.shared.metadata();
-        least.iter_mut().for_each(|(id, below)| *below = now.purged(*id).below.min(*below));
+        for (id, below) in &mut least {
+            *below = now.purged(*id).below.min(*below);
+        }
         least
     }
 

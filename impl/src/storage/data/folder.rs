@@ -194,7 +194,7 @@ impl Folder {
     ) -> Result<Surveyed, LogError> {
         let outer = self.checkpoints.get(partition).map(|it| (partition.clone(), *it));
         let before = notes.len();
-        let directory = Directory::on(disk.clone(), outer)?;
+        let directory = Directory::on(disk.listed()?, outer)?;
         let is_trusted = who != Starter::Tool && trust::is_trusted(&self.root, &directory);
         let surveyed = Surveyed::of(directory, (options, is_trusted), notes)?;
         let end = former
@@ -312,6 +312,6 @@ impl Surveyed {
             _ => {}
         }
         notes.extend(survey.losses.iter().cloned());
-        Ok(Self { disk, topic_id, survey })
+        Ok(Self { disk: disk.clone(), topic_id, survey })
     }
 }

@@ -44,6 +44,8 @@ pub struct FsDisk {
     system: Arc<dyn Files>,
     root: PathBuf,
     files: BTreeMap<String, Kept>,
+    /// The sorted names of the files, if this is a [listed](Self::listed) view.
+    listing: Option<Vec<String>>,
 }
 
 /// The clone shares the directory, but has its own file handles.
@@ -77,7 +79,13 @@ impl FsDisk {
     }
 
     pub(crate) fn existing_on(system: &Arc<dyn Files>, root: impl Into<PathBuf>) -> Self {
-        Self { system: system.clone(), root: root.into(), files: BTreeMap::new() }
+        Self { system: system.clone(), root: root.into(), files: BTreeMap::new(), listing: None }
+    }
+
+    /// Returns a view for reading only, which knows without a system call that a file is missing. A
+    /// clone of it is an ordinary directory again.
+    pub(crate) fn listed(&self) -> Result<Self, DiskError> {
+        Ok(Self { listing: Some(self.list()?), ..self.clone() })
     }
 
     /// The file system that holds the directory.
@@ -192,6 +200,11 @@ impl Disk for FsDisk {
     }
 
     fn len(&self, name: &str) -> Result<Option<u64>, DiskError> {
+        if self.listing.as_ref().is_some_and(|names| {
+            names.binary_search_by(|listed| listed.as_str().cmp(name)).is_err()
+        }) {
+            return Ok(None);
+        }
         let length = |entry| if let Entry::File(length) = entry { length } else { 0 };
         let found = match self.kept(name) {
             Some(file) => file.len().map(Some),
@@ -233,7 +246,7 @@ impl Disk for FsDisk {
     }
 
     fn list(&self) -> Result<Vec<String>, DiskError> {
-        self.names(false)
+        self.listing.clone().map_or_else(|| self.names(false), Ok)
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -87,18 +87,24 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
+/// Reads a broker's settings from its properties file and from the environment.
+pub(crate) fn sources(config: Option<&Path>, reads_environment: bool) -> Result<Sources, String> {
+    let mut sources = Sources::default();
+    if let Some(file) = config {
+        sources = Sources::of_file(&file.display().to_string(), &properties::read(file)?);
+    }
+    if reads_environment {
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        sources.add_environment(environment.collect());
+    }
+    Ok(sources)
+}
+
 impl Serve {
     fn settings(&self) -> Result<Settings, ServerError> {
-        let mut sources = Sources::default();
-        if let Some(file) = &self.config {
-            let text = properties::read(file).map_err(ServerError::Refused)?;
-            sources = Sources::of_file(&file.display().to_string(), &text);
-        }
-        if !self.supervised {
-            let text = |it: std::ffi::OsString| it.to_string_lossy().into_owned();
-            sources
-                .add_environment(std::env::vars_os().map(|it| (text(it.0), text(it.1))).collect());
-        }
+        let sources = sources(self.config.as_deref(), !self.supervised);
+        let mut sources = sources.map_err(ServerError::Refused)?;
         self.overrides.iter().cloned().for_each(|it| sources.add_override(it));
         Ok(sources.settings()?)
     }

@@ -7,7 +7,8 @@ use klog_host::os::block_on;
 use serde_json::json;
 
 use crate::cli::operator::{Access, OperatorError, cell, shown, table};
-use crate::server::settings::{Settings, Sources};
+use crate::server::command::sources;
+use crate::server::settings::Settings;
 use crate::server::{MetadataCopy, QuorumRecovery, RecoveryError, recover_quorum};
 
 #[derive(Clone, Debug, clap::Args)]
@@ -37,14 +38,7 @@ impl Arguments {
     }
 
     fn settings(&self) -> Result<Settings, String> {
-        let mut sources = Sources::default();
-        if let Some(file) = &self.config {
-            sources =
-                Sources::of_file(&file.display().to_string(), &crate::properties::read(file)?);
-        }
-        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        sources.add_environment(environment.collect());
+        let sources = sources(self.config.as_deref(), true)?;
         sources.settings().map_err(|error| match self.config {
             Some(_) => error.to_string(),
             None => "the environment has no broker's settings; add --config FILE".into(),

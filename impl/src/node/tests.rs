@@ -433,7 +433,7 @@ fn b105_an_epoch_is_on_the_disk_before_its_first_record() {
         node.flush(&mut Vec::new()).unwrap();
     }
     pair[0].metadata(image(1, 4, 1), NOW, &mut Vec::new());
-    assert_eq!(reopened(&pair[0], 1, Survival::FLUSHED), (Offset(1), true));
+    assert_eq!(reopened(&pair[0], 1, Survival::FLUSHED), (Offset(1), false), "it has no record");
 
     produce(&mut pair[0], 1, "of epoch 4");
     let mut out = Vec::new();

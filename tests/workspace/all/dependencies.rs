@@ -15,7 +15,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
     ("klog-host", Kind::Normal, &[]),
     ("klog-host", Kind::Dev, &[]),
     ("klog-quorum", Kind::Normal, &["klog-host"]),
-    ("klog-quorum", Kind::Dev, &[]),
+    ("klog-quorum", Kind::Dev, &["stateright"]),
     ("klog-mutated", Kind::Normal, &["klog", "klog-host", "klog-quorum"]),
     ("klog-mutated", Kind::Dev, &[]),
     ("klog-trace", Kind::Normal, &[]),

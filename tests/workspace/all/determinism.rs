@@ -72,6 +72,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
         "is the disk of real files, the only one who touches them",
     ),
     ("impl/src/storage/disk/fs.rs", Impurity::Process, "raises the limit on open files"),
+    ("impl/src/storage/reserve.rs", Impurity::File, "wraps the files of a broker's host"),
     ("impl/src/client.rs", Impurity::Socket, "is a broker's client"),
     ("impl/src/client.rs", Impurity::Clock, "gives up on a broker that is silent"),
     ("impl/src/cli/compare/export.rs", Impurity::File, "writes the file that --export names"),

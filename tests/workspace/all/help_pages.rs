@@ -34,7 +34,7 @@ fn check_pages(command: &str) -> usize {
 
 #[test]
 fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples() {
-    assert_eq!((check_pages("conform"), check_pages("klog")), (19, 28));
+    assert_eq!((check_pages("conform"), check_pages("klog")), (19, 29));
 }
 
 #[test]

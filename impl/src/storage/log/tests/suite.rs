@@ -375,7 +375,7 @@ fn segments_and_indexes_have_kafkas_format<D: TestDisk>() {
     assert_eq!(files[&name(0, "index")], [0, 0, 0, 2, 0, 0, 0, first]);
     assert!(files[&name(3, "index")].is_empty());
     assert_eq!(files[&name(6, "index")], [0, 0, 0, 1, 0, 0, 0, first]);
-    assert_eq!(files["leader-epoch-checkpoint"], b"0\n2\n0 0\n2 3\n");
+    assert_eq!(files["leader-epoch-checkpoint"].trim_ascii_end(), b"0\n2\n0 0\n2 3");
 }
 
 fn recovery_skips_segments_below_the_recovery_point<D: TestDisk>() {

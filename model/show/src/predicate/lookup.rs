@@ -123,6 +123,19 @@ impl<'p> Serializer for Lookup<'p> {
         Ok(Fields { lookup: self, found: Value::None, all: Vec::new() })
     }
 
+    /// As in JSON, the variant is a struct whose only field has the variant's name.
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result<Value, Error> {
+        let mut fields = self.serialize_struct(name, 1)?;
+        fields.serialize_field(variant, value)?;
+        fields.end()
+    }
+
     // Serializing a state never calls the following methods.
 
     fn serialize_f32(self, _: f32) -> Result<Value, Error> {
@@ -151,16 +164,6 @@ impl<'p> Serializer for Lookup<'p> {
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
         self,
-        _: &'static str,
-        _: &T,
-    ) -> Result<Value, Error> {
-        Err(Error)
-    }
-
-    fn serialize_newtype_variant<T: Serialize + ?Sized>(
-        self,
-        _: &'static str,
-        _: u32,
         _: &'static str,
         _: &T,
     ) -> Result<Value, Error> {

@@ -941,7 +941,7 @@ mod tests {
             w.controller.image.history = Some(History::default());
             w.ghost.disks.is_altered = is_altered;
             w.brokers[1].objection = Some(Grounds::EmptyLog);
-            w.brokers[1].log[1].value = 9;
+            w.brokers[1].log[0].value = 9;
         };
         let sound = ["logs-match", "candidates-complete", "no-false-alarm"];
         assert_eq!(violated(|w| objects(w, false)), sound);

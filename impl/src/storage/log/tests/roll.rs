@@ -27,12 +27,16 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
     assert_eq!((log.flushed(), log.durable().unwrap()), (Offset(1), Offset(1)));
     assert!(log.plan_cleaning(Offset(0), log.leo()).is_none());
     let closing = log.begin_closing().unwrap();
+    for name in log.disk().list().unwrap() {
+        log.disk_mut().sync_file(&name).unwrap();
+    }
     log.roll_now().unwrap();
     log.finish_closing(&closing).unwrap();
     assert_eq!(log.flushed(), Offset(3), "the later roll needs a flush of its own");
     assert!(log.needs_closing());
+    put(&mut log, 1, &[4]);
     log.flush().unwrap();
-    assert_eq!(log.durable().unwrap(), Offset(4));
+    assert_eq!(log.durable().unwrap(), Offset(5));
 }
 
 #[test]

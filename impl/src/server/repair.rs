@@ -258,8 +258,8 @@ fn finish(common: &Common, name: &TopicPartition, repair: Repair) -> Result<(), 
     Ok(())
 }
 
-/// Handles a failed repair. It begins again later if the disk was full, and is not needed if the log
-/// has been removed meanwhile.
+/// Handles a failed repair. It begins again later if the disk was full, and is not needed if the
+/// log has been removed meanwhile.
 fn give_up_for_now(
     common: &Common,
     (name, log): (&TopicPartition, &Damaged),

@@ -111,8 +111,8 @@ impl Damaged {
 }
 
 /// The kind of program that opens the folders. A tool validates every batch, and fails on a damaged
-/// log or checkpoint. A broker skips the batches that it can trust (`trust.rs`), leaves a damaged log
-/// offline, and does without a damaged checkpoint.
+/// log or checkpoint. A broker skips the batches that it can trust (`trust.rs`), leaves a damaged
+/// log offline, and does without a damaged checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Starter<'a> {
     Tool,

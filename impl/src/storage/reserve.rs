@@ -1,8 +1,9 @@
 //! Keeps a broker running on a full disk.
 //!
 //! Each data folder has some files that only take up space. A write that finds the disk full
-//! deletes one of them and continues, so no write is left half done. The folder then counts as full,
-//! and the broker appends no more records there until it has been able to create that file again.
+//! deletes one of them and continues, so no write is left half done. The folder then counts as
+//! full, and the broker appends no more records there until it has been able to create that file
+//! again.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! For each compacted partition, the prefix of the log in which a replica may have removed tombstones.
+//! For each compacted partition, the prefix of the log in which a replica may have removed
+//! tombstones.
 //!
 //! A log without that prefix may have values whose tombstones it can never get. That is
 //! possible only if the log has gone back, as a restored backup does.

@@ -183,8 +183,8 @@ impl Retention {
     }
 
     /// Records a failed cleaning, and returns whether the log is now uncleanable. The failure is
-    /// ignored if the disk was full, or if the segments were deleted or truncated meanwhile. `base` is the base
-    /// offset that the first segment had when the cleaning began.
+    /// ignored if the disk was full, or if the segments were deleted or truncated meanwhile. `base`
+    /// is the base offset that the first segment had when the cleaning began.
     pub fn fail(&mut self, log: &Log<impl Disk>, base: Offset, error: &LogError) -> bool {
         let is_current = self.cleaning.take().is_some() && log.segment_base(log.start()) == base;
         self.is_uncleanable = is_current && !error.is_disk_full();

@@ -1,5 +1,5 @@
-//! Runs log cleaning, checkpoints and the flushes of closed segments in separate tasks, because they
-//! take too long for a round.
+//! Runs log cleaning, checkpoints and the flushes of closed segments in separate tasks, because
+//! they take too long for a round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -208,7 +208,8 @@ impl Worker {
     }
 
     /// Removes this broker's log of a partition after a reassignment (rule J9), including one that
-    /// happened while the broker was down. A log that is outdated or may be the last copy is set aside.
+    /// happened while the broker was down. A log that is outdated or may be the last copy is set
+    /// aside.
     async fn unhost(
         &mut self,
         (id, topic): (PartitionId, &Topic),

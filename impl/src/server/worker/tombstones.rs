@@ -3,7 +3,8 @@
 //!
 //! ISR membership does not prove that, because a member may lose an unflushed tombstone in a power
 //! loss. A replica with expired tombstones therefore asks all the other replicas. It then
-//! records the result in the metadata, where a replica that is later restored from a backup finds it.
+//! records the result in the metadata, where a replica that is later restored from a backup finds
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -289,8 +289,8 @@ impl Successor {
 
 impl<D: Disk> Log<D> {
     /// Selects the closed segments that end at or below `upto`, which must be committed. Only
-    /// flushed segments count, so a power loss cannot lose a key's new value after its old value was
-    /// removed.
+    /// flushed segments count, so a power loss cannot lose a key's new value after its old value
+    /// was removed.
     pub(crate) fn plan_cleaning(&self, clean: Offset, upto: Offset) -> Option<Cleaning> {
         let count = self.segment_of(upto.min(self.closed_end()));
         let (segments, end) = (self.segments[..count].to_vec(), self.segments[count].base);

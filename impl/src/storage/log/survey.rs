@@ -46,9 +46,9 @@ pub struct Survey {
     pub is_preallocated: bool,
     /// Corruption that prevents opening the log, unless data loss is explicitly accepted.
     pub damage: Option<LogError>,
-    /// Whether `damage` is an unwritten sector in the last segment, or lies in a closed segment that
-    /// was not flushed. A power loss can leave such a hole, because unflushed pages reach the disk
-    /// in any order.
+    /// Whether `damage` is an unwritten sector in the last segment, or lies in a closed segment
+    /// that was not flushed. A power loss can leave such a hole, because unflushed pages reach the
+    /// disk in any order.
     pub(crate) is_hole: bool,
     /// Evidence of lost records, one line each. Any entry makes the previous shutdown count as
     /// unclean.

@@ -1,8 +1,8 @@
 //! A leader's deletions, by DeleteRecords or by retention (rule G5).
 //!
 //! The controller must allow a deletion before the log start advances, so that a follower can tell
-//! it from a leader whose disk is wrong (rule W2). Followers learn the new log start from their next
-//! fetch.
+//! it from a leader whose disk is wrong (rule W2). Followers learn the new log start from their
+//! next fetch.
 
 use super::Hosted;
 use crate::controller::CheckInput;

@@ -217,9 +217,9 @@ impl LogError {
         matches!(self, Self::Disk(error) if super::reserve::is_full(&error.source))
     }
 
-    /// Whether the error is about a malformed batch or a checksum mismatch in a segment.
+    /// Whether the error is about a malformed or misplaced batch in a segment.
     pub(crate) fn is_invalid_batch(&self) -> bool {
-        matches!(self, Self::Corrupt { expected, .. } if expected == segment::BATCH)
+        matches!(self, Self::Corrupt { expected, .. } if expected.starts_with(segment::BATCH))
     }
 }
 

@@ -4,8 +4,8 @@
 use std::ops::Range;
 
 use super::batch::{self, BatchHeader};
-use super::segment::SegmentReader;
-use super::{Extent, Log, LogError, first_byte};
+use super::segment::{BATCH, Segment, SegmentReader};
+use super::{EpochStart, Extent, Log, LogError, first_byte};
 use crate::storage::disk::Disk;
 use crate::types::{Epoch, Offset};
 
@@ -22,7 +22,7 @@ impl<D: Disk> Log<D> {
         while !bytes.is_empty()
             && let Ok(header) = batch::verify(bytes)
             && header.base_offset == next
-            && self.other_epoch(&header, bytes).is_none()
+            && other_epoch(&self.epochs, &header, bytes).is_none()
         {
             (next, bytes) = (header.next_offset(), &bytes[header.bytes as usize..]);
         }
@@ -40,7 +40,7 @@ impl<D: Disk> Log<D> {
         while position < extent.bytes.end
             && let Ok(header) = reader.verified(position)?
             && header.base_offset == next
-            && self.other_epoch(&header, reader.bytes(position, header.bytes)?).is_none()
+            && other_epoch(&self.epochs, &header, reader.bytes(position, header.bytes)?).is_none()
         {
             (position, next) = (position + header.bytes, header.next_offset());
         }
@@ -63,17 +63,9 @@ impl<D: Disk> Log<D> {
             let (mut at, mut next) =
                 (first_byte(&mut reader, segment, offsets.start)?, segment.base);
             while at < segment.bytes {
-                let corrupt = |expected, found| segment.corrupt(&self.disk, at, (expected, found));
                 let header =
-                    reader.verified(at)?.map_err(|it| segment.invalid(&self.disk, at, &it))?;
+                    checked(&self.disk, (segment, &mut reader), at, next..end, &self.epochs)?;
                 let base = header.base_offset;
-                if base < next || header.next_offset() > end {
-                    let expected = format!("a batch between offsets {next} and {end}");
-                    return Err(corrupt(expected, format!("offset {base}")));
-                }
-                if let Some(epoch) = self.other_epoch(&header, reader.bytes(at, header.bytes)?) {
-                    return Err(corrupt(format!("leader epoch {epoch}"), "another".to_owned()));
-                }
                 beyond += u8::from(base >= offsets.end);
                 if beyond == 2 {
                     return Ok(());
@@ -83,11 +75,33 @@ impl<D: Disk> Log<D> {
         }
         Ok(())
     }
+}
 
-    /// Returns the epoch that the batch should have, if its header has a different one.
-    fn other_epoch(&self, header: &BatchHeader, bytes: &[u8]) -> Option<Epoch> {
-        let after = self.epochs.partition_point(|it| it.start <= header.base_offset);
-        let known = self.epochs[after.checked_sub(1)?].epoch;
-        (header.leader_epoch != Some(known) && !batch::is_legacy(bytes)).then_some(known)
+/// Reads the batch at byte `at`, and checks its checksum and the two fields that the checksum does
+/// not cover: it must lie within `offsets`, and have the leader epoch that `epochs` gives it.
+pub(super) fn checked<D: Disk>(
+    disk: &D,
+    (segment, reader): (&Segment, &mut SegmentReader<'_, D>),
+    at: u64,
+    offsets: Range<Offset>,
+    epochs: &[EpochStart],
+) -> Result<BatchHeader, LogError> {
+    let header = reader.verified(at)?.map_err(|error| segment.invalid(disk, at, &error))?;
+    let (base, Range { start, end }) = (header.base_offset, offsets);
+    if base < start || header.next_offset() > end {
+        let expected = format!("{BATCH} between offsets {start} and {end}");
+        return Err(segment.corrupt(disk, at, (expected, format!("offset {base}"))));
     }
+    if let Some(epoch) = other_epoch(epochs, &header, reader.bytes(at, header.bytes)?) {
+        let expected = format!("{BATCH} of leader epoch {epoch}");
+        return Err(segment.corrupt(disk, at, (expected, "another".to_owned())));
+    }
+    Ok(header)
+}
+
+/// Returns the epoch that the batch should have, if its header has a different one.
+fn other_epoch(epochs: &[EpochStart], header: &BatchHeader, bytes: &[u8]) -> Option<Epoch> {
+    let after = epochs.partition_point(|entry| entry.start <= header.base_offset);
+    let known = epochs[after.checked_sub(1)?].epoch;
+    (header.leader_epoch != Some(known) && !batch::is_legacy(bytes)).then_some(known)
 }

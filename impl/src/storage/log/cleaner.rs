@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::batch::{self, BatchError, BatchHeader, Record};
+use super::check::checked;
 use super::files::{CLEANED, SNAPSHOT, SWAP};
 use super::segment::{Segment, SegmentReader};
-use super::{Log, LogConfig, LogError, checkpoint, split_name};
+use super::{EpochStart, Log, LogConfig, LogError, checkpoint, split_name};
 use crate::storage::disk::Disk;
 use crate::types::Offset;
 
@@ -59,7 +60,7 @@ pub struct Cleaning {
     pub dirty: Range<Offset>,
     /// The size of the segments with dirty offsets, and the size of all selected segments.
     pub bytes: (u64, u64),
-    epoch_starts: BTreeSet<Offset>,
+    epochs: Vec<EpochStart>,
     config: LogConfig,
 }
 
@@ -93,7 +94,7 @@ impl Cleaning {
             let (group, later) = rest.split_at(self.group_size(rest, groups_len(&groups)));
             let mut successor = Successor::create(to, group[0].base, self.config)?;
             for segment in group {
-                each_batch(from, segment, policy, |header, bytes| {
+                self.each_batch(from, segment, policy, |header, bytes| {
                     end = header.next_offset();
                     let is_last = end == self.end_of(groups_len(&groups) + group.len() - 1);
                     let sifted = sieve.sift(header, bytes, is_last).map_err(bad(from, segment))?;
@@ -121,7 +122,7 @@ impl Cleaning {
             if self.end_of(number) <= self.dirty.start || clean < self.dirty.end {
                 continue;
             }
-            each_batch(disk, segment, policy, |header, batch| {
+            self.each_batch(disk, segment, policy, |header, batch| {
                 if bytes > policy.map_bytes {
                     clean = header.base_offset;
                     return Ok(false);
@@ -145,6 +146,31 @@ impl Cleaning {
         Ok((latest, clean))
     }
 
+    /// Calls `each` with the checked batches of a segment, while it returns true. A damaged batch
+    /// that was copied would get a new checksum, or remove the records that it seems to replace.
+    fn each_batch<D: Disk>(
+        &self,
+        disk: &D,
+        segment: &Segment,
+        policy: &Policy,
+        mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<bool, LogError>,
+    ) -> Result<(), LogError> {
+        let end = self.end_of(self.segments.partition_point(|other| other.base < segment.base));
+        let mut reader = SegmentReader::sequential(disk, segment);
+        let (mut position, mut next) = (0, segment.base);
+        while position < segment.bytes {
+            if policy.is_cancelled.load(Ordering::Relaxed) {
+                return Err(LogError::Fenced);
+            }
+            let header = checked(disk, (segment, &mut reader), position, next..end, &self.epochs)?;
+            if !each(&header, reader.bytes(position, header.bytes)?)? {
+                break;
+            }
+            (position, next) = (position + header.bytes, header.next_offset());
+        }
+        Ok(())
+    }
+
     fn end_of(&self, segment: usize) -> Offset {
         self.segments.get(segment + 1).map_or(self.dirty.end, |next| next.base)
     }
@@ -163,28 +189,6 @@ impl Cleaning {
 
 fn groups_len(groups: &[(Vec<Segment>, Option<Segment>)]) -> usize {
     groups.iter().map(|group| group.0.len()).sum()
-}
-
-/// Calls `each` with the verified batches of a segment, while it returns true.
-fn each_batch<D: Disk>(
-    disk: &D,
-    segment: &Segment,
-    policy: &Policy,
-    mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<bool, LogError>,
-) -> Result<(), LogError> {
-    let (mut reader, mut position) = (SegmentReader::sequential(disk, segment), 0);
-    while position < segment.bytes {
-        if policy.is_cancelled.load(Ordering::Relaxed) {
-            return Err(LogError::Fenced);
-        }
-        let header =
-            reader.verified(position)?.map_err(|error| segment.invalid(disk, position, &error))?;
-        if !each(&header, reader.bytes(position, header.bytes)?)? {
-            break;
-        }
-        position += header.bytes;
-    }
-    Ok(())
 }
 
 fn bad<D: Disk>(disk: &D, segment: &Segment) -> impl Fn(BatchError) -> LogError {
@@ -221,12 +225,10 @@ impl Sieve<'_> {
             let is_replaced = it.key.and_then(|key| self.latest.get(key)) > Some(&it.offset);
             !(is_replaced || has_expired && is_tombstone(it) || it.offset < self.cleaning.start)
         });
-        let pins = [&policy.pinned, &self.cleaning.epoch_starts];
         let offsets = header.base_offset..header.next_offset();
-        if records.is_empty()
-            && !is_last
-            && pins.iter().all(|it| it.range(offsets.clone()).count() == 0)
-        {
+        let is_pinned = policy.pinned.range(offsets.clone()).next().is_some()
+            || self.cleaning.epochs.iter().any(|entry| offsets.contains(&entry.start));
+        if records.is_empty() && !is_last && !is_pinned {
             return Ok(None);
         }
         let horizon = header.delete_horizon().unwrap_or(policy.horizon_ms);
@@ -297,9 +299,8 @@ impl<D: Disk> Log<D> {
         let dirty = clean.max(self.start).min(end)..end;
         let bytes = |from: usize| segments[from..].iter().map(|it| it.bytes).sum();
         let bytes = (bytes(self.segment_of(dirty.start)), bytes(0));
-        let epoch_starts = self.epochs.iter().map(|it| it.start).collect();
-        let (start, config) = (self.start, self.config);
-        (end > start).then_some(Cleaning { segments, start, dirty, bytes, epoch_starts, config })
+        let (start, epochs, config) = (self.start, self.epochs.clone(), self.config);
+        (end > start).then_some(Cleaning { segments, start, dirty, bytes, epochs, config })
     }
 
     /// Installs the cleaned segments. Returns false, and changes nothing, if a segment was deleted

@@ -164,7 +164,7 @@ impl Segment {
     }
 }
 
-/// The `expected` text of the errors from [`Segment::invalid`].
+/// How the `expected` text of an error about a damaged batch begins.
 pub(super) const BATCH: &str = "a batch";
 
 fn file_name(base: Offset, suffix: &str) -> String {

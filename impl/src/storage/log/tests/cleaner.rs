@@ -189,10 +189,12 @@ fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
 fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
     let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
     let (cleaning, old) = (log.plan_cleaning(Offset(0), log.leo()).unwrap(), log.disk().clone());
-    let mut damaged = old.clone();
-    damaged.flip(super::FIRST_LOG, 70, 1);
-    let failed = cleaning.run((&damaged, &mut old.clone()), &at(0), |_, _| {});
-    assert!(matches!(failed, Err(LogError::Corrupt { .. })), "{failed:?}");
+    for (field, byte) in [("base offset", 7), ("leader epoch", 15), ("records", 70)] {
+        let mut damaged = old.clone();
+        damaged.flip(super::FIRST_LOG, byte, 1);
+        let failed = cleaning.run((&damaged, &mut old.clone()), &at(0), |_, _| {});
+        assert!(failed.is_err_and(|error| error.is_invalid_batch()), "{field}");
+    }
     let cleaned = cleaning.run((&old, log.disk_mut()), &at(0), |_, _| {}).unwrap();
     log.advance_start(Offset(2)).and_then(|()| log.delete_segments()).unwrap();
     assert!(!log.swap_in(cleaned).unwrap());

@@ -66,7 +66,10 @@ impl Worker {
     ) -> Result<(), ServerError> {
         let metadata = self.metadata.clone();
         let Some(topic) = metadata.topic(id.0).filter(|_| !self.has_stopped) else { return Ok(()) };
-        self.apply_partition(None, (id, topic), round).await?;
+        // A change of the metadata may have opened it first.
+        if self.shard.get(id).is_none() {
+            self.apply_partition(None, (id, topic), round).await?;
+        }
         self.shard.touch(id).into_iter().for_each(|hosted| hosted.has_lost_front = has_lost_front);
         Ok(())
     }

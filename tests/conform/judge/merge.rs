@@ -207,6 +207,9 @@ fn supplies(later: &Event, waiting: &Event) -> bool {
         (Event::Line(Line::Step(Step { took, .. })), Event::Checked(later)) => {
             return matches!(took, Input::Metadata { image, .. } if *image == later.shows.image);
         }
+        (Event::Recovering(_), Event::Line(Line::Step(Step { took, .. }))) => {
+            return matches!(took, Input::Metadata { .. });
+        }
         (Event::Compacted(_), later) => return matches!(later, Event::Compactable(_)),
         _ => return false,
     };

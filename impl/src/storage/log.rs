@@ -402,7 +402,7 @@ impl<D: Disk> Log<D> {
             (next, epoch) = (shape.next, Some(found));
         }
         if let Some(end) = gap_end {
-            let marked = checkpoint::note_gap(&mut self.disk, end);
+            let marked = checkpoint::note_gap(&mut self.disk, end, self.leo);
             self.fence_on_error(marked)?;
         }
         self.write(bytes, &batches)

@@ -218,11 +218,17 @@ pub(super) fn read_compacted<D: Disk>(disk: &D) -> Result<Option<Offset>, LogErr
 }
 
 /// Raises the offset in [`COMPACTED_FILE`] to `end`, the end of a compaction gap within a segment.
-pub(super) fn note_gap<D: Disk>(disk: &mut D, end: Offset) -> Result<(), LogError> {
-    if disk.len(COMPACTED_FILE)? != Some(0) && read_compacted(disk)? < Some(end) {
-        write_offset(disk, COMPACTED_FILE, end)?;
+/// If the file is damaged, any part of the log up to `leo` may have gaps.
+pub(super) fn note_gap<D: Disk>(disk: &mut D, end: Offset, leo: Offset) -> Result<(), LogError> {
+    if disk.len(COMPACTED_FILE)? == Some(0) {
+        return Ok(());
     }
-    Ok(())
+    match read_compacted(disk) {
+        Ok(noted) if noted >= Some(end) => Ok(()),
+        Ok(_) => write_offset(disk, COMPACTED_FILE, end),
+        Err(LogError::CorruptText { .. }) => write_offset(disk, COMPACTED_FILE, end.max(leo)),
+        Err(error) => Err(error),
+    }
 }
 
 /// Removes the file if it exists, and returns whether it did. The caller syncs the directory.

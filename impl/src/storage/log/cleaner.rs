@@ -316,7 +316,7 @@ impl<D: Disk> Log<D> {
     }
 
     fn swap_all(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
-        checkpoint::note_gap(&mut self.disk, cleaned.end)?;
+        checkpoint::note_gap(&mut self.disk, cleaned.end, self.leo)?;
         for (at, (old, new)) in cleaned.groups.into_iter().enumerate() {
             let Some(new) = new else { continue };
             let name = |suffix| format!("{}{suffix}", new.log_name);

@@ -204,6 +204,15 @@ fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
 }
 
 #[test]
+fn a_damaged_record_of_the_gaps_is_replaced() {
+    let mut log = log_of(MemDisk::new(), SMALL, "a a b b c");
+    clean(&mut log, 0, &at(0)).unwrap();
+    log.disk_mut().flip("compacted", 4, 1);
+    clean(&mut log, 0, &at(0)).unwrap();
+    assert_eq!(seen(&reopened(log.into_disk(), SMALL)).len(), 3);
+}
+
+#[test]
 fn a_thinned_batch_keeps_its_codec() {
     let record = |value| NewRecord { value: Some(value), timestamp: 7, ..NewRecord::default() };
     let plain = build(&[record(b"one"), record(&vec![b'2'; 200_000]), record(b"three")]).unwrap();

@@ -111,7 +111,13 @@ impl Partition {
         let replica = self.replicas.entry(broker).or_insert_with(|| Replica::new(broker));
         replica.newest_image = at;
         let (is_vouched_for, before) = (replica.is_vouched_for, replica.state.log.clone());
-        match replica.restore(restored)? {
+        let was_altered = replica.is_disk_altered();
+        let found = replica.restore(restored)?;
+        if was_altered && self.is_compactable {
+            // The batches may come from a backup, or from the replicas that repaired the log.
+            replica.note_cleaned(restored.log.leo);
+        }
+        match found {
             Found::Whole => return Ok(()),
             Found::Shorter => {
                 if is_vouched_for && self.records.is_acknowledged_from(&before, restored.log.leo) {

@@ -220,6 +220,10 @@ impl Replica {
     }
 
     /// Records that something other than the broker has changed the disk.
+    pub fn is_disk_altered(&self) -> bool {
+        self.disk.is_altered
+    }
+
     pub fn alter_disk(&mut self) {
         self.disk.is_altered = true;
     }

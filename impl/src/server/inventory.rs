@@ -7,6 +7,7 @@ use serde_json::json;
 use super::error::ServerError;
 use super::metadata::Purged;
 use super::shared::Shared;
+use super::steps::hosted::unexplained_start;
 use super::worker::drop_logs;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::TopicPartition;
@@ -56,10 +57,7 @@ pub fn doubt_starts(
             return true;
         };
         let (disk, start) = (log.disk().clone(), log.start());
-        let error = format!(
-            "{}: it starts at offset {start}, but only the records below {deletable} were deleted",
-            disk.root().display()
-        );
+        let error = format!("{}: {}", disk.root().display(), unexplained_start(start, deletable));
         let checkpoints = log.before_checkpoint(*high_watermark);
         damaged.insert(name.clone(), Damaged { topic_id: *topic_id, checkpoints, disk, error });
         false

@@ -1,5 +1,6 @@
 //! A broker's startup and controlled shutdown, on a real or simulated host.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -145,7 +146,8 @@ impl Process {
 
         let outdated = inventory::outdated(shared, intact, &logs, &damaged);
         let has_outdated_logs = !outdated.is_empty();
-        let storage = Storage { dirs: Some(dirs), recovered: logs, damaged, outdated };
+        let lost_fronts = BTreeSet::new();
+        let storage = Storage { dirs: Some(dirs), recovered: logs, damaged, outdated, lost_fronts };
         let storage = Arc::new(Mutex::new(storage));
         let (proposals, proposed) = mpsc::unbounded_channel();
         let (checks, check_inputs) = mpsc::unbounded_channel();

@@ -247,14 +247,15 @@ fn finish(common: &Common, name: &TopicPartition, repair: Repair) -> Result<(), 
     let Range { start, end } = opened.log.offsets();
     storage.damaged.remove(name);
     storage.recovered.insert(name.clone(), opened);
+    let id = (topic.id, name.1);
+    storage.lost_fronts.extend(has_lost_front.then_some(id));
     drop(storage);
     shared.metrics.damaged_partitions.dec();
     let lost = if has_lost_front { "; no replica has the earlier records" } else { "" };
     let message =
         format!("{}-{} is repaired, with offsets {start} up to {end}{lost}", name.0, name.1);
     shared.warn("repaired", json!({"topic": name.0, "partition": name.1}), &message);
-    let id = (topic.id, name.1);
-    shared.send(shared.shard_of(&topic, name.1), Mail::Repaired { id, has_lost_front });
+    shared.send(shared.shard_of(&topic, name.1), Mail::Repaired(id));
     Ok(())
 }
 

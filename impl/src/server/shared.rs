@@ -54,10 +54,7 @@ pub enum Mail {
     /// each with its leader epoch.
     Serving(BTreeMap<PartitionId, Epoch>),
     /// A damaged log has been repaired, and is ready to be opened.
-    Repaired {
-        id: PartitionId,
-        has_lost_front: bool,
-    },
+    Repaired(PartitionId),
     /// These closed segments are flushed.
     Closed(Vec<(PartitionId, Closing)>),
     Report(oneshot::Sender<Vec<Report>>),

@@ -68,6 +68,8 @@ pub struct Storage {
     /// The logs found at startup that may have missed tombstones which the other replicas have
     /// removed, until they are copied again or are elected.
     pub outdated: BTreeSet<PartitionId>,
+    /// The repaired logs whose first records no replica has, until they are opened.
+    pub lost_fronts: BTreeSet<PartitionId>,
 }
 
 impl Storage {
@@ -281,7 +283,7 @@ impl Worker {
                 }
             }
             Mail::Serving(leaders) => self.heal(leaders, round).await?,
-            Mail::Repaired { id, has_lost_front } => self.reopen(id, has_lost_front, round).await?,
+            Mail::Repaired(id) => self.reopen(id, round).await?,
             Mail::Closed(closings) => self.end_closing(&closings),
             Mail::Report(reply) => {
                 drop(reply.send(self.shard.all().map(|it| it.report()).collect()));

@@ -21,6 +21,7 @@ mod summary;
 mod tests;
 mod upkeep;
 
+pub use deletion::unexplained_start;
 pub use keeping::Keeping;
 
 use std::collections::BTreeMap;

@@ -61,17 +61,15 @@ impl Worker {
     pub(super) async fn reopen(
         &mut self,
         id: PartitionId,
-        has_lost_front: bool,
         round: &mut Round<'_>,
     ) -> Result<(), ServerError> {
         let metadata = self.metadata.clone();
         let Some(topic) = metadata.topic(id.0).filter(|_| !self.has_stopped) else { return Ok(()) };
         // A change of the metadata may have opened it first.
-        if self.shard.get(id).is_none() {
-            self.apply_partition(None, (id, topic), round).await?;
+        if self.shard.get(id).is_some() {
+            return Ok(());
         }
-        self.shard.touch(id).into_iter().for_each(|hosted| hosted.has_lost_front = has_lost_front);
-        Ok(())
+        self.apply_partition(None, (id, topic), round).await
     }
 
     /// Removes each damaged log, on any shard, whose partition is not in the metadata.

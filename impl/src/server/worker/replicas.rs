@@ -160,6 +160,7 @@ impl Worker {
             if is_new || known.is_none_or(differs) {
                 hosted.step(ReplicaInput::Metadata { now_ms, image, notice }, round);
                 hosted.delete_if_allowed(round);
+                hosted.doubt_start();
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);
@@ -265,6 +266,7 @@ impl Worker {
                 (storage.dirs().create(&name, id.0)?, None)
             }
         };
+        let has_lost_front = storage.lost_fronts.remove(&id);
         drop(storage);
         log.roll_without_flushes();
         let slot = self.common.acknowledged.slot(&name, &log);
@@ -275,7 +277,9 @@ impl Worker {
             fetch_max_bytes: settings.fetch_max_bytes,
         };
         let partition = Partition::new(settings.node_id, config, log, hw);
-        self.shard.host(id, Hosted::new((id, name), partition, round));
+        let mut hosted = Hosted::new((id, name), partition, round);
+        hosted.has_lost_front = has_lost_front;
+        self.shard.host(id, hosted);
         Ok(())
     }
 }

@@ -151,15 +151,20 @@ impl Folder {
                 resets.push(note);
             };
             notes.extend(resets.iter().cloned());
+            let checkpoints = self.checkpoints.get(&partition).copied().unwrap_or_default();
             match scanned {
+                Ok(log) if who != Starter::Tool && log.survey.has_lost_front() => {
+                    let error = format!("{}: its first segment is gone", disk.root().display());
+                    let topic_id = log.topic_id;
+                    damaged.insert(partition, Damaged { topic_id, checkpoints, disk, error });
+                }
                 Ok(mut log) => {
                     log.survey.losses.append(&mut resets);
                     surveyed.insert(partition, log);
                 }
                 Err(error) if who == Starter::Tool => return Err(error.into()),
                 Err(error) => {
-                    let known = self.checkpoints.get(&partition).copied().unwrap_or_default();
-                    damaged.insert(partition, Damaged::of(disk, known, error)?);
+                    damaged.insert(partition, Damaged::of(disk, checkpoints, error)?);
                 }
             }
         }

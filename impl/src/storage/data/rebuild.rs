@@ -46,7 +46,8 @@ impl Rebuild {
     }
 
     /// Begins an empty log. It starts at the damaged log's start, or at `deletable` if that is
-    /// lower, because nothing explains the absence of the records in between.
+    /// lower, because nothing explains the absence of the records in between. If `deletable` is
+    /// unknown, the checkpointed log start stands in for it.
     pub fn begin(
         (name, id): (&TopicPartition, TopicId),
         (mut damaged, outer): (FsDisk, Checkpoints),
@@ -60,7 +61,7 @@ impl Rebuild {
         let known = outer.as_amended_in(&damaged).unwrap_or_default();
         let salvage = Salvage::of(&damaged).ok().filter(|_| layout::is_of_topic(&damaged, id));
         let own_start = salvage.as_ref().map_or(Offset(0), |own| own.first_base().max(known.start));
-        let start = deletable.map_or(own_start, |deletable| own_start.min(deletable));
+        let start = own_start.min(deletable.unwrap_or(known.start));
         let mut disk = stray::begin_scratch(name, &damaged)?;
         disk.replace(PARTITION_FILE, layout::partition_file(id).as_bytes())?;
         let (mut log, _) = Log::open(disk, config)?;

@@ -238,11 +238,20 @@ impl Survey {
         Ok(())
     }
 
+    /// Whether the index of a segment remains that no deletion has removed from the log's front.
+    pub(crate) fn has_lost_front(&self) -> bool {
+        self.files.orphans.iter().any(|orphan| self.is_missing_from_front(orphan.0))
+    }
+
+    fn is_missing_from_front(&self, base: Offset) -> bool {
+        let first = self.files.segments.first();
+        first.is_some_and(|first| base.max(self.checkpoints.start) < first.base)
+    }
+
     fn weigh_evidence<D: Disk>(&mut self, disk: &D) {
         let Checkpoints { start, recovery_point, high_watermark, .. } = self.checkpoints;
         let (leo, directory) = (self.leo, disk.path(""));
         let directory = directory.components().as_path().display().to_string();
-        let first = self.files.segments.first();
         let remedy =
             "let the replica copy the log from its leader, or restore the files from a backup";
         let ends_below = [
@@ -255,7 +264,7 @@ impl Survey {
                  so {how} records are gone; {remedy}"
             ));
         }
-        let is_at_front = |base| first.is_some_and(|it| base < it.base && start < it.base);
+        let is_at_front = |base| self.is_missing_from_front(base);
         let is_at_end = |base, bytes| base >= leo && bytes > 0 && self.losses.is_empty();
         let orphan =
             self.files.orphans.iter().find(|it| is_at_front(it.0) || is_at_end(it.0, it.1));

@@ -90,6 +90,16 @@ impl<D: Disk> Hosted<D> {
         }
     }
 
+    /// Treats the log as damaged if it starts later than any deletion explains. A starting broker
+    /// checks the same, but the allowed deletions may become known only later.
+    pub fn doubt_start(&mut self) {
+        let (start, checks) = (self.log().start(), self.replica().checks());
+        let Some(deletable) = checks.and_then(|checks| checks.deletable) else { return };
+        if deletable < start && !self.has_lost_front {
+            self.damage.get_or_insert_with(|| unexplained_start(start, deletable));
+        }
+    }
+
     /// Returns the deletion that this leader needs the controller to allow, if any.
     pub fn wanted_deletion(&self) -> Option<CheckInput> {
         let lost_front = self.has_lost_front.then(|| self.log().start());
@@ -117,4 +127,8 @@ impl<D: Disk> Hosted<D> {
         (now_ms >= deletion.deadline_ms.saturating_add(grace_ms))
             .then(|| ErrorCode::RequestTimedOut.into())
     }
+}
+
+pub fn unexplained_start(start: Offset, deletable: Offset) -> String {
+    format!("it starts at offset {start}, but only the records below {deletable} were deleted")
 }

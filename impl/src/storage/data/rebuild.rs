@@ -120,8 +120,17 @@ impl Rebuild {
         if self.is_empty() && first.base_offset < self.log.leo() {
             self.log.truncate_fully(first.base_offset)?;
         }
-        self.cursor = self.log.append_follower(bytes)?;
-        Ok(())
+        match self.log.append_follower(bytes) {
+            Err(LogError::EpochWentBack { .. }) => self.disbelieve(),
+            appended => appended.map(|end| self.cursor = end),
+        }
+    }
+
+    /// Begins again without the damaged log. It has lost its epoch checkpoint, so nothing tells
+    /// which of two batches has the wrong epoch.
+    fn disbelieve(&mut self) -> Result<(), LogError> {
+        self.epochs = None;
+        self.start_at(self.start)
     }
 
     /// Whether the damaged log is known to belong to the topic, and its epochs can be read.

@@ -104,7 +104,9 @@ impl Shared {
                     Some(error) => {
                         format!("expected {error}; if this persists, restart that broker")
                     }
-                    None => "it gives up leadership once another replica is in sync".to_owned(),
+                    None => "it gives up leadership once another replica is in sync. If none can \
+                             catch up, restart that broker"
+                        .to_owned(),
                 };
                 let message = format!(
                     "{}-{}: broker {leader} has a corrupt batch at or after offset {offset}: {how}",

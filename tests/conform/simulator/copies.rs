@@ -269,7 +269,14 @@ impl Copies {
             let own = partition.written.get(&broker).and_then(|written| written.at(offset));
             offset >= partition.end || own != partition.committed.at(offset)
         };
-        partition.first_destroyed().is_some() || hole.is_some_and(is_uncommitted)
+        // The others may have deleted or compacted the batch before they lost their logs.
+        let is_alone_with = |(base, _): &(u64, u64)| {
+            let mut others = partition.replicas.1.iter().filter(|other| **other != broker);
+            others.all(|other| partition.ends.get(other).is_none_or(|end| end <= base))
+        };
+        partition.first_destroyed().is_some()
+            || hole.is_some_and(is_uncommitted)
+            || partition.holes.get(&broker).and_then(Batches::first).is_some_and(is_alone_with)
     }
 
     /// Records the partition's topic name. The clients use it to match a loss to their records.

@@ -301,7 +301,8 @@ fn open_logs(settings: &Settings, host: &dyn Host) -> Result<Folders, ServerErro
     let log = LogConfig::default();
     let options =
         Options { identity: identity.clone(), log, accept_loss: false, accept_power_loss: true };
-    let broker = Starter::Broker { lost: &settings.lost_folders };
+    let metadata = settings.quorum_dir.parent().unwrap_or(&settings.quorum_dir);
+    let broker = Starter::Broker { lost: &settings.lost_folders, metadata };
     let (dirs, started) = LogDirs::open_on(&files, &settings.log_dirs, &options, broker)?;
     Ok((dirs, started, identity))
 }

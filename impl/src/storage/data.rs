@@ -14,7 +14,7 @@ mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog_host::os::OsFiles;
@@ -117,8 +117,10 @@ impl Damaged {
 pub(crate) enum Starter<'a> {
     Tool,
     /// `lost` has the numbers of the folders that the operator has given up (`folders.rs`).
+    /// `metadata` is the folder that has the quorum's directory.
     Broker {
         lost: &'a BTreeSet<u32>,
+        metadata: &'a Path,
     },
 }
 
@@ -172,9 +174,17 @@ impl LogDirs {
             let path = path.display();
             return Err(DataError::Mismatch(format!("{path} is named twice; name it once")));
         }
-        let roots = paths.iter().map(|path| FsDisk::existing_on(files, path));
         let named = match who {
-            Starter::Broker { lost } => Some(Folders::check(roots.collect(), lost)?),
+            Starter::Broker { lost, metadata } => {
+                let mut all = [paths, &[metadata.to_owned()]].concat();
+                if paths.iter().any(|path| path == metadata)
+                    || named_twice(&**files, &all).is_some()
+                {
+                    all.pop();
+                }
+                let roots = all.iter().map(|path| FsDisk::existing_on(files, path));
+                Some(Folders::check(roots.collect(), lost)?)
+            }
             Starter::Tool => None,
         };
         let (mut former, mut doubt) = (None, None);

@@ -143,7 +143,7 @@ fn a_broker_does_not_start_without_a_folder_that_another_names() {
         settle(folders, "").unwrap();
         let (code, _, why) = klog(dir, &["serve", "--config", "one"]);
         assert_eq!(code, 2, "{why}");
-        assert!(why.contains("second is empty or not in log.dirs"), "{why}");
+        assert!(why.contains("second is empty or not in the settings"), "{why}");
         assert!(why.contains("start with klog.lost.folders=2"), "{why}");
         assert!(!dir.join("second").exists());
     }

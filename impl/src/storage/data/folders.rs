@@ -1,10 +1,10 @@
-//! Each data folder of a broker with several names all of them, so that a start notices a disk that
-//! is not mounted, or that was taken out of `log.dirs`.
+//! Each folder of a broker with several names all of them, so that a start notices a disk that is
+//! not mounted, or that was taken out of the settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::DataError;
-use super::layout::META_FILE;
+use super::layout::{META_FILE, QUORUM_DIRECTORY};
 use crate::storage::disk::{Disk as _, FsDisk};
 use crate::storage::log::{LogError, checkpoint};
 
@@ -20,7 +20,7 @@ struct Known {
     paths: BTreeMap<u32, String>,
 }
 
-/// The folders of `log.dirs`, in order.
+/// The folders of `log.dirs` in order, and `metadata.log.dir` if that is another one.
 pub struct Folders(Vec<(FsDisk, Known)>);
 
 impl Folders {
@@ -32,7 +32,8 @@ impl Folders {
             let is_there = |(number, path): &(&u32, &String)| {
                 // A folder that has lost only this file is recognised by its path.
                 let is_unnumbered = |other: &FsDisk| {
-                    shown(other) == **path && other.system().exists(&other.path(META_FILE))
+                    let has = |name| other.system().exists(&other.path(name));
+                    shown(other) == **path && (has(META_FILE) || has(QUORUM_DIRECTORY))
                 };
                 folders.iter().any(|(other, root)| {
                     other.own.map_or_else(|| is_unnumbered(root), |own| own == **number)
@@ -41,7 +42,7 @@ impl Folders {
             let mut missing = known.paths.iter().filter(|folder| !is_there(folder));
             if let Some((number, path)) = missing.find(|(number, _)| !lost.contains(number)) {
                 return Err(DataError::Mismatch(format!(
-                    "{path} is empty or not in log.dirs, but {} names it as one of this broker's \
+                    "{path} is empty or not in the settings, but {} names it as one of this broker's \
                      folders; mount it, or if it is lost for good, start with \
                      klog.lost.folders={}",
                     root.path(FOLDERS_FILE).display(),
@@ -62,6 +63,7 @@ impl Folders {
         for (root, known) in self.0.iter_mut().filter(|(_, known)| known.own.is_none()) {
             *known = Known { own: Some(next), next: next + 1, paths: BTreeMap::new() };
             next += 1;
+            *root = FsDisk::open_on(root.system(), root.root().to_owned())?;
             write(root, known)?;
         }
         let numbered = |(root, known): &(FsDisk, Known)| Some((known.own?, shown(root)));

@@ -317,13 +317,19 @@ impl<D: Disk> Log<D> {
 
     fn swap_all(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
         checkpoint::note_gap(&mut self.disk, cleaned.end, self.leo)?;
-        for (at, (old, new)) in cleaned.groups.into_iter().enumerate() {
-            let Some(new) = new else { continue };
-            let name = |suffix| format!("{}{suffix}", new.log_name);
+        let changed = cleaned.groups.into_iter().filter_map(|(old, new)| Some((old, new?)));
+        let changed: Vec<_> = changed.collect();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let name = |new: &Segment, suffix| format!("{}{suffix}", new.log_name);
+        for (_, new) in &changed {
             // After this rename, recovery uses the new segment and removes the segments that it
             // covers.
-            self.disk.rename(&name(CLEANED), &name(SWAP))?;
+            self.disk.rename(&name(new, CLEANED), &name(new, SWAP))?;
             self.disk.sync_dir()?;
+        }
+        for (old, _) in &changed {
             let is_stale = |name: &mut String| {
                 let is_of = |base| old.iter().any(|segment| segment.base == base);
                 split_name(name).is_some_and(|(base, kind)| is_of(base) && kind != SNAPSHOT)
@@ -332,16 +338,19 @@ impl<D: Disk> Log<D> {
             // Remove the first old segment too, although the rename below would overwrite it.
             // Otherwise its log file would briefly be paired with the new index.
             old.iter().try_for_each(|segment| segment.remove(&mut self.disk))?;
+        }
+        self.disk.sync_dir()?;
+        for (old, new) in changed {
+            // The index is not flushed, because a log can be read without it.
             let index: Vec<u8> = new.index.iter().flat_map(|entry| entry.encode()).collect();
-            // This syncs the directory, so the old segments are durably removed before the `.swap`
-            // file is renamed.
-            self.disk.replace(&new.index_name, &index)?;
-            self.disk.rename(&name(SWAP), &new.log_name)?;
-            self.disk.sync_dir()?;
+            self.disk.create(&new.index_name)?;
+            self.disk.append(&new.index_name, &index)?;
+            self.disk.rename(&name(&new, SWAP), &new.log_name)?;
             self.disk.open(&new.log_name)?;
+            let at = self.segments.partition_point(|segment| segment.base < new.base);
             self.segments.splice(at..at + old.len(), [new]);
         }
-        Ok(())
+        Ok(self.disk.sync_dir()?)
     }
 
     /// Returns the offset from which to serve a consumer that fetches at `from`. The result lies in

@@ -73,13 +73,16 @@ impl Loader {
         if self.of != of {
             *self = Self { of, next: log.start(), live: BTreeMap::new() };
         }
-        let (from, mut left) = (self.next, LOAD_BYTES);
-        while self.next < end && left > 0 {
-            let extent = hosted.log().extent(self.next, end, left, true);
-            let Extent { bytes, next, .. } = hosted.check(extent)?;
-            (self.next, left) = (next, left.saturating_sub(bytes.end - bytes.start));
+        let (mut upto, mut left) = (self.next, LOAD_BYTES);
+        while upto < end && left > 0 {
+            let extent = hosted.log().extent(upto, end, left, true);
+            let Extent { bytes, next, .. } = hosted.check_read(extent)?;
+            (upto, left) = (next, left.saturating_sub(bytes.end - bytes.start));
         }
-        let read = hosted.log().for_each_record(from, self.next, |_, record| {
+        let checked = hosted.log().check(self.next..upto);
+        hosted.check_read(checked)?;
+        let from = std::mem::replace(&mut self.next, upto);
+        let read = hosted.log().for_each_record(from, upto, |_, record| {
             let key = record.key.unwrap_or_default();
             match record.value {
                 Some(value) => self.live.insert(key.to_vec(), value.to_vec()),
@@ -87,8 +90,6 @@ impl Loader {
             };
         });
         hosted.check(read)?;
-        let checked = hosted.log().check(from..self.next);
-        hosted.check_read(checked);
         (self.next >= end).then(|| {
             let entries = self.live.iter().filter_map(|(key, value)| Entry::decode(key, value));
             let groups = Groups::restore(config, format!("{epoch}.{now_ms:x}"), now_ms, entries);

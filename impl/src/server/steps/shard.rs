@@ -248,7 +248,9 @@ impl<D: Disk> Shard<D> {
                 loader.advance(hosted, (epoch, end), self.config.groups, round.now_ms)
             else {
                 self.loaders.insert(id, loader);
-                self.timers.tick_at = round.now_ms;
+                if hosted.damage.is_none() {
+                    self.timers.tick_at = round.now_ms;
+                }
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             };
             self.coordinators.insert(id, whole);

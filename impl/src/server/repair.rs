@@ -218,7 +218,8 @@ fn decide(
     {
         return repair.rebuild.start_at(deleted.min(hole.end)).map(|()| Progress::Advanced);
     }
-    if have_all_responded && repair.rebuild.lacks_front(hole.start) {
+    if have_all_responded && repair.rebuild.is_believed() && repair.rebuild.lacks_front(hole.start)
+    {
         repair.has_lost_front = true;
         return repair.rebuild.start_at(hole.end).map(|()| Progress::Advanced);
     }

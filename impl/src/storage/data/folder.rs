@@ -138,7 +138,7 @@ impl Folder {
             }
             let mut disk = FsDisk::existing_on(self.root.system(), path);
             inner_markers.push(checkpoint::read_clean_shutdown(&disk)?);
-            let mut resets = Vec::new();
+            let (mut resets, noted) = (Vec::new(), notes.len());
             let scanned = loop {
                 let scanned = self.survey_log((&partition, &disk), (options, who), former, notes);
                 let Some(error) = scanned.as_ref().err().filter(|_| who != Starter::Tool) else {
@@ -154,6 +154,8 @@ impl Folder {
             let checkpoints = self.checkpoints.get(&partition).copied().unwrap_or_default();
             match scanned {
                 Ok(log) if who != Starter::Tool && log.survey.has_lost_front() => {
+                    // The repair makes the scan's advice needless.
+                    notes.truncate(noted);
                     let error = format!("{}: its first segment is gone", disk.root().display());
                     let topic_id = log.topic_id;
                     damaged.insert(partition, Damaged { topic_id, checkpoints, disk, error });

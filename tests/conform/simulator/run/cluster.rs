@@ -77,6 +77,7 @@ pub struct Seat {
     /// The number of failures that currently prevent a restart.
     pub holds: u32,
     pub gets_new_disk: bool,
+    has_got_new_disk: bool,
     /// The broker's `log.dirs`, and the lines that the operator has added to its settings.
     pub folders: Vec<PathBuf>,
     pub more_settings: String,
@@ -91,6 +92,10 @@ impl Seat {
     pub fn is_empty_voter(&self) -> bool {
         let mut since = self.incarnations[self.with_former_log..].iter();
         !since.any(|incarnation| incarnation.has_started.load(Relaxed))
+    }
+
+    fn has_cause_to_refuse(&self) -> bool {
+        self.is_altered || self.has_got_new_disk
     }
 
     pub fn loses_quorum_log(&mut self) {
@@ -374,8 +379,8 @@ impl Cluster {
                 incarnation.has_lost_power.store(true, Relaxed);
                 self.world.damage(broker, Disk::count_dropped);
             }
-            let is_altered = self.state().seat(broker).is_altered;
-            if !incarnation.refusal().is_some_and(|why| is_altered && remedy(&self, broker, why)) {
+            let has_cause = self.state().seat(broker).has_cause_to_refuse();
+            if !incarnation.refusal().is_some_and(|why| has_cause && remedy(&self, broker, why)) {
                 self.account_for(broker, &incarnation);
             }
             incarnation.is_accounted_for.store(true, Relaxed);
@@ -392,6 +397,7 @@ impl Cluster {
                 let all = folders.iter().flat_map(|folder| [folder.clone(), unmounted(folder)]);
                 self.world.damage(broker, |disk| all.for_each(|folder| disk.remove(&folder)));
                 lock(&incarnation.witnessed).add(self.world.now(), Event::DiskReplaced);
+                self.state().seat(broker).has_got_new_disk = true;
                 self.note(format!("b{broker} starts with an empty disk"));
             } else {
                 if self.state().seat(broker).is_altered {

@@ -45,9 +45,10 @@ impl Past {
             return vec![Log { offsets, ..Log::default() }];
         }
         let cut = |log: &Log| {
-            let first = log.epochs.iter().rposition(|entry| entry.1 <= start)?;
+            // A log may have begun within a batch, whose first records are on the disk too.
+            let first = log.epochs.iter().rposition(|entry| entry.1 <= start).unwrap_or(0);
             let mut epochs = log.epochs[first..].to_vec();
-            epochs[0].1 = start;
+            epochs.first_mut()?.1 = start;
             epochs.retain(|entry| entry.1 < leo);
             let cleaned = log.cleaned.min(leo);
             (leo <= log.offsets.leo).then(|| Log { offsets, epochs: epochs.into(), cleaned })

@@ -270,13 +270,12 @@ impl Copies {
             offset >= partition.end || own != partition.committed.at(offset)
         };
         // The others may have deleted or compacted the batch before they lost their logs.
-        let is_alone_with = |(base, _): &(u64, u64)| {
+        let is_alone_with = |offset| {
             let mut others = partition.replicas.1.iter().filter(|other| **other != broker);
-            others.all(|other| partition.ends.get(other).is_none_or(|end| end <= base))
+            others.all(|other| partition.ends.get(other).is_none_or(|end| *end <= offset))
         };
         partition.first_destroyed().is_some()
-            || hole.is_some_and(is_uncommitted)
-            || partition.holes.get(&broker).and_then(Batches::first).is_some_and(is_alone_with)
+            || hole.is_some_and(|offset| is_uncommitted(offset) || is_alone_with(offset))
     }
 
     /// Records the partition's topic name. The clients use it to match a loss to their records.

@@ -63,6 +63,7 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
         cluster.host.sleep(ROUND).await;
         for broker in cluster.brokers() {
             accept_damage(&cluster, broker).await;
+            restart_damaged_leader(&cluster, broker).await;
         }
         let metadata = cluster.state().metadata();
         for topic in metadata.topics() {
@@ -117,6 +118,22 @@ async fn accept_damage(cluster: &Cluster, broker: Place) {
         }
     };
     cluster.while_down(&[broker], Stop::ShutDown, recover).await;
+}
+
+/// Restarts a broker that has served a damaged log for some time, as the only member of its ISR.
+async fn restart_damaged_leader(cluster: &Cluster, broker: Place) {
+    let metadata = cluster.state().metadata();
+    let is_alone = |(topic, index): &(String, i32)| {
+        let controller = metadata.topic_named(topic).and_then(|topic| topic.partition(*index));
+        controller.is_some_and(|controller| {
+            controller.partition().isr.iter().map(|id| id.0).eq([i32::from(broker)])
+        })
+    };
+    let damaged = lasting_damage(cluster, broker);
+    if damaged.iter().any(|(name, hole)| hole.is_none() && is_alone(name)) {
+        cluster.note(format!("the operator restarts b{broker}, which has a damaged log"));
+        cluster.while_down(&[broker], Stop::ShutDown, async {}).await;
+    }
 }
 
 /// Returns the logs that a broker's current process has reported as damaged a while ago, and has

@@ -238,7 +238,7 @@ impl Folder {
         of: fn(&Checkpoints) -> Option<Offset>,
     ) -> Result<(), LogError> {
         let entries = self.checkpoints.iter().filter_map(|it| Some((it.0.clone(), of(it.1)?)));
-        checkpoint::write_offsets(&mut self.root, name, &entries.collect::<Offsets>())
+        checkpoint::update_offsets(&mut self.root, name, &entries.collect::<Offsets>())
     }
 }
 

@@ -104,13 +104,30 @@ pub fn read_offsets<D: Disk>(disk: &D, name: &str) -> Result<Offsets, LogError> 
 /// Replaces `name` atomically and durably. Fails if a topic name is empty or contains a space or a
 /// line break.
 pub fn write_offsets<D: Disk>(disk: &mut D, name: &str, offsets: &Offsets) -> Result<(), LogError> {
+    write(disk, name, &lines_of(offsets)?)
+}
+
+/// Like [`write_offsets`], but saves the flushes if the file has exactly that content already.
+pub(crate) fn update_offsets<D: Disk>(
+    disk: &mut D,
+    name: &str,
+    offsets: &Offsets,
+) -> Result<(), LogError> {
+    let text = text::of(&lines_of(offsets)?);
+    if disk.read_file(name).is_ok_and(|stored| stored.as_deref() == Some(text.as_bytes())) {
+        return Ok(());
+    }
+    Ok(disk.replace(name, text.as_bytes())?)
+}
+
+fn lines_of(offsets: &Offsets) -> Result<Vec<String>, LogError> {
     if let Some((topic, _)) = offsets.keys().find(|(topic, _)| !writable(topic)) {
         return Err(LogError::TopicName(topic.clone()));
     }
     let line = |((topic, partition), offset): (&(String, i32), &Offset)| {
         format!("{topic} {partition} {offset}")
     };
-    write(disk, name, &offsets.iter().map(line).collect::<Vec<_>>())
+    Ok(offsets.iter().map(line).collect())
 }
 
 fn writable(topic: &str) -> bool {

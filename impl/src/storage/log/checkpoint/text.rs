@@ -54,11 +54,16 @@ pub fn read<D: Disk, T>(
 }
 
 pub fn write<D: Disk>(disk: &mut D, name: &str, lines: &[String]) -> Result<(), LogError> {
+    Ok(disk.replace(name, of(lines).as_bytes())?)
+}
+
+/// Returns the content of a checkpoint with these entries.
+pub fn of(lines: &[String]) -> String {
     let mut text = format!("0\n{}\n", lines.len());
     if !lines.is_empty() {
         text.extend([&lines.join("\n"), &checksum(lines), "\n"]);
     }
-    Ok(disk.replace(name, text.as_bytes())?)
+    text
 }
 
 /// Returns the CRC-32C of these entries, with a space for each 0 bit and a tab for each 1 bit.

@@ -89,6 +89,10 @@ impl Former {
         Ok(entry)
     }
 
+    pub fn has_rebooted(&self) -> bool {
+        self.rebooted.is_some()
+    }
+
     /// Returns the end offset of the acknowledged records. Returns `None` if the segments may be
     /// incomplete: their total size differs from the recorded size, or the last one ends in zeros.
     pub fn written_end(&self, name: &TopicPartition, disk: &FsDisk) -> Option<Offset> {

@@ -254,6 +254,10 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Durati
             cluster.state().seat(*broker).loses_quorum_log();
             cluster.change(*broker, |disk| disk.remove(quorum.parent().unwrap_or(&quorum)));
         }
+        // A log that has deleted more than the surviving metadata allows is reported as damaged.
+        for broker in &all {
+            cluster.state().seat(*broker).is_altered = true;
+        }
         cluster.state().forget_metadata();
         lock(&cluster.world.copies).forget_metadata();
         cluster.pass(time).await;

@@ -192,6 +192,20 @@ fn after_a_reboot_a_log_is_intact_only_if_all_was_flushed_before_it_was_acknowle
 }
 
 #[test]
+fn after_a_reboot_a_log_with_an_invalid_last_batch_is_not_intact() {
+    let flips = "sed s/valuable/valuabIe/ data/$LOG > rotten; cat rotten > data/$LOG";
+    for (damage, intact) in [("true", &[0, 1][..]), (flips, &[1])] {
+        let mut scene = Scene::new("log.flush.interval.messages=1");
+        scene.shell("cp data/.klog_acknowledged older");
+        Client::to(&scene.broker.0).produce(0, "valuable").unwrap();
+        scene.process = None;
+        scene.shell(damage);
+        scene.reboot("older");
+        assert_eq!(scene.start(), intact, "{damage}");
+    }
+}
+
+#[test]
 fn no_log_is_intact_after_a_failed_write() {
     let mut scene = Scene::new("log.segment.bytes=1048576");
     // Make the next segment roll fail, by creating a directory with the segment's file name.

@@ -156,6 +156,21 @@ fn a_broker_does_not_start_without_a_folder_that_another_names() {
 }
 
 #[test]
+fn the_metadata_folder_and_a_data_folder_name_each_other() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    fs::write(dir.join("one"), alone("data".as_ref(), "metadata.log.dir=metadata")).unwrap();
+    assert_eq!(with_a_record(dir).interrupt(), Some(0));
+    for name in ["data", "metadata"] {
+        fs::rename(dir.join(name), dir.join("unmounted")).unwrap();
+        let (code, _, why) = klog(dir, &["serve", "--config", "one"]);
+        assert!(code == 2 && why.contains(&format!("{name} is empty or not in")), "{why}");
+        fs::rename(dir.join("unmounted"), dir.join(name)).unwrap();
+    }
+    serve(dir, "one").line("serves");
+}
+
+#[test]
 fn an_only_copy_is_served_up_to_the_damage_and_left_untouched_by_a_start() {
     let folder = tempdir().unwrap();
     let dir = folder.path();

@@ -42,8 +42,8 @@ impl Folders {
             let mut missing = known.paths.iter().filter(|folder| !is_there(folder));
             if let Some((number, path)) = missing.find(|(number, _)| !lost.contains(number)) {
                 return Err(DataError::Mismatch(format!(
-                    "{path} is empty or not in the settings, but {} names it as one of this broker's \
-                     folders; mount it, or if it is lost for good, start with \
+                    "{path} is empty or not in the settings, but {} names it as one of this \
+                     broker's folders; mount it, or if it is lost for good, start with \
                      klog.lost.folders={}",
                     root.path(FOLDERS_FILE).display(),
                     lost.iter().chain([number]).map(u32::to_string).collect::<Vec<_>>().join(",")

@@ -121,6 +121,7 @@ impl Stretch {
         hw: Offset,
         mut each: impl FnMut(Found),
     ) -> Result<(), LogError> {
+        log.check(self.offsets.clone())?;
         log.for_each_record(self.offsets.start, self.offsets.end.min(hw), |epoch, record| {
             // The log may begin within a batch.
             if record.offset >= self.offsets.start {

@@ -2,11 +2,13 @@
 
 use klog_host::Room;
 
-use super::Hosted;
+use super::{Hosted, Keeping};
+use crate::replica::follower::truncation_offset;
+use crate::replica::io::FetchResponse;
 use crate::server::steps::fetcher::Answer;
 use crate::server::steps::parts::{Event, OFFSETS_TOPIC, Output, Round};
 use crate::storage::disk::{Disk, FsDisk};
-use crate::types::Offset;
+use crate::types::{ErrorCode, Offset};
 
 impl<D: Disk> Hosted<D> {
     /// Whether records may be appended. Those of consumer groups may draw on the reserve, because
@@ -27,7 +29,7 @@ impl<D: Disk> Hosted<D> {
     /// that the leader's retention frees this disk too. Returns whether anything was taken.
     pub(super) fn fit_to_disk(&self, answer: &mut Answer, round: &mut Round<'_>) -> bool {
         let Some(response) = &mut answer.response else { return false };
-        if response.diverging.is_some_and(|(_, end)| !self.has_room_to_copy_from(end)) {
+        if self.copied_from(response).is_some_and(|from| !self.has_room_to_copy_from(from)) {
             answer.response = None;
         } else if !response.batches.is_empty() && !self.has_room() {
             (response.batches, answer.spans, answer.records) = (Vec::new(), Vec::new(), 0..0);
@@ -36,6 +38,19 @@ impl<D: Disk> Hosted<D> {
         }
         self.note_lack_of_room(round);
         true
+    }
+
+    /// Returns the lowest offset from which this response may make the replica copy its records.
+    fn copied_from(&self, response: &FetchResponse) -> Option<Offset> {
+        let log = self.replica().log();
+        let shared_end = response.diverging.map_or(log.leo, |(_, end)| end);
+        let may_start_again =
+            response.error == ErrorCode::OffsetOutOfRange || Some(shared_end) <= response.log_start;
+        let may_be_last_copy = |keeping: Keeping| keeping.may_be_last_copy(self.log());
+        if may_start_again && self.keeping.is_some_and(may_be_last_copy) {
+            return Some(log.start);
+        }
+        Some(truncation_offset(response.diverging?, &log.epochs, log.leo))
     }
 
     /// Whether the records that a truncation would remove can be copied first.

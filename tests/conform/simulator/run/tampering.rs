@@ -157,7 +157,12 @@ impl Cluster {
     fn restore(&self, broker: Place, backups: Backups, is_snapshot: bool) {
         let (now, quorum) = (self.world.executor.now(), self.quorum_folder(broker));
         let folders = self.folders(broker);
+        let is_backed_up = |folder: &PathBuf| backups.iter().any(|(path, _)| path == folder);
+        let new: Vec<_> = folders.iter().filter(|folder| !is_backed_up(folder)).collect();
         self.change(broker, |disk| {
+            for folder in new {
+                disk.remove(folder);
+            }
             for (path, backup) in backups.into_iter().filter(|(path, _)| folders.contains(path)) {
                 disk.restore(&path, backup, (!is_snapshot).then_some(now));
             }

@@ -32,10 +32,11 @@ impl<D: Disk> Hosted<D> {
         if self.copied_from(response).is_some_and(|from| !self.has_room_to_copy_from(from)) {
             answer.response = None;
         } else if !response.batches.is_empty() && !self.has_room() {
-            (response.batches, answer.spans, answer.records) = (Vec::new(), Vec::new(), 0..0);
+            response.batches.clear();
         } else {
             return false;
         }
+        (answer.spans, answer.records) = (Vec::new(), 0..0);
         self.note_lack_of_room(round);
         true
     }

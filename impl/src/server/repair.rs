@@ -195,12 +195,19 @@ fn tell_of_hole(
     if repair.told.replace(start) == Some(start) {
         return;
     }
+    // `klog recover` would keep what follows a missing front, and so drop what the others have.
+    let lacks_front = repair.rebuild.lacks_front(start);
+    let give_up = if lacks_front {
+        "move the partition's directory away, which gives up the records from that offset on"
+    } else {
+        "run `klog recover --accept-loss` on its folders"
+    };
     let message = format!(
         "{topic}-{index}: no replica has a good copy of offset {start}; stop this broker, and then \
-         remount a disk that has failed a flush, restore the file from a backup, or run `klog \
-         recover --accept-loss` on its folders"
+         remount a disk that has failed a flush, restore the file from a backup, or {give_up}"
     );
-    let facts = json!({"topic": topic, "partition": index, "offset": start});
+    let facts =
+        json!({"topic": topic, "partition": index, "offset": start, "lacks_front": lacks_front});
     common.shared.warn("unrepairable", facts, &message);
 }
 
@@ -218,8 +225,8 @@ fn decide(
     {
         return repair.rebuild.start_at(deleted.min(hole.end)).map(|()| Progress::Advanced);
     }
-    if have_all_responded && repair.rebuild.is_believed() && repair.rebuild.lacks_front(hole.start)
-    {
+    let has_nobody_the_front = repair.rebuild.is_empty() && repair.rebuild.lacks_front(hole.start);
+    if have_all_responded && repair.rebuild.is_believed() && has_nobody_the_front {
         repair.has_lost_front = true;
         return repair.rebuild.start_at(hole.end).map(|()| Progress::Advanced);
     }

@@ -138,7 +138,8 @@ impl Rebuild {
         self.epochs.is_some()
     }
 
-    fn is_empty(&self) -> bool {
+    /// Whether the new log has no records yet.
+    pub fn is_empty(&self) -> bool {
         self.log.start() == self.log.leo()
     }
 
@@ -149,7 +150,7 @@ impl Rebuild {
 
     /// Whether this offset is missing because the damaged log has lost its first segments.
     pub fn lacks_front(&self, offset: Offset) -> bool {
-        self.is_empty() && offset < self.first_base()
+        offset < self.first_base()
     }
 
     /// Where the new log ends so far.

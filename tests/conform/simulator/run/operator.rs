@@ -86,18 +86,19 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
 }
 
 /// Runs `klog recover --accept-loss` on a broker that has been reporting damage for some time, if
-/// no replica has a good copy of the damaged batch. A log that even this cannot open is removed.
+/// no replica has a good copy of the damaged batch. A log is removed if the broker advises that, or
+/// if even that command cannot open it.
 async fn accept_damage(cluster: &Cluster, broker: Place) {
     let metadata = cluster.state().metadata();
-    let is_beyond_repair = |((topic, index), hole): &((String, i32), Option<u64>)| {
+    let is_beyond_repair = |((topic, index), damage): &((String, i32), Damage)| {
         let Some(of) = metadata.topic_named(topic).map(|topic| (topic.id, *index)) else {
             return false;
         };
         let has_id =
             logs::read(&cluster.world.disk(broker)).contains_key(&(of.0.to_string(), of.1));
-        !has_id || lock(&cluster.world.copies).is_beyond_repair(of, broker, *hole)
+        !has_id || lock(&cluster.world.copies).is_beyond_repair(of, broker, damage.hole)
     };
-    let Some(((topic, index), _)) =
+    let Some(((topic, index), damage)) =
         lasting_damage(cluster, broker).into_iter().find(is_beyond_repair)
     else {
         return;
@@ -109,10 +110,8 @@ async fn accept_damage(cluster: &Cluster, broker: Place) {
         let folders = cluster.state().seat(broker).folders.clone();
         let options = Options { accept_loss: true, ..Options::default() };
         cluster.state().seat(broker).is_altered = true;
-        if cluster
-            .world
-            .run_tool(broker, |files| LogDirs::open_in(files, &folders, &options).is_err())
-        {
+        let fails = |files: &_| LogDirs::open_in(files, &folders, &options).is_err();
+        if damage.lacks_front || cluster.world.run_tool(broker, fails) {
             let logs = folders.iter().map(|folder| folder.join(format!("{topic}-{index}")));
             cluster.change(broker, |disk| logs.for_each(|log| disk.remove(&log)));
         }
@@ -130,15 +129,23 @@ async fn restart_damaged_leader(cluster: &Cluster, broker: Place) {
         })
     };
     let damaged = lasting_damage(cluster, broker);
-    if damaged.iter().any(|(name, hole)| hole.is_none() && is_alone(name)) {
+    if damaged.iter().any(|(name, damage)| damage.hole.is_none() && is_alone(name)) {
         cluster.note(format!("the operator restarts b{broker}, which has a damaged log"));
         cluster.while_down(&[broker], Stop::ShutDown, async {}).await;
     }
 }
 
+/// What a broker has reported of a damaged log.
+struct Damage {
+    /// The offset that it has found on no replica, if any.
+    hole: Option<u64>,
+    /// Whether that offset was in the segments that are missing from the log's front.
+    lacks_front: bool,
+}
+
 /// Returns the logs that a broker's current process has reported as damaged a while ago, and has
-/// not repaired. Each comes with the offset that it has found on no replica, if any.
-fn lasting_damage(cluster: &Cluster, broker: Place) -> BTreeMap<(String, i32), Option<u64>> {
+/// not repaired.
+fn lasting_damage(cluster: &Cluster, broker: Place) -> BTreeMap<(String, i32), Damage> {
     let (age, now) = (cluster.state().incarnation(broker).machine.now(), cluster.world.now());
     let (journal, mut damaged) = (lock(&cluster.world.journal), BTreeMap::new());
     for said in journal.iter().filter(|said| said.place == broker && said.at + age >= now) {
@@ -149,7 +156,8 @@ fn lasting_damage(cluster: &Cluster, broker: Place) -> BTreeMap<(String, i32), O
         let name = (topic.to_owned(), index as i32);
         match line["event"].as_str() {
             Some("damaged" | "unrepairable") if said.at + ROUND <= now => {
-                damaged.insert(name, line["offset"].as_u64());
+                let (hole, lacks_front) = (line["offset"].as_u64(), line["lacks_front"] == true);
+                damaged.insert(name, Damage { hole, lacks_front });
             }
             Some("repaired") => _ = damaged.remove(&name),
             _ => {}

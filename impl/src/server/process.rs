@@ -131,8 +131,12 @@ impl Process {
         profile::announce(shared, &profile).await?;
         // The logs may have gone back together with the quorum's folder.
         let was_restored = shared.quorum.was_restored();
+        let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
+        let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
         let intact = if was_restored {
             &intact.withdrawn("the quorum's folder was restored")
+        } else if intact.epoch.is_some_and(is_older) {
+            &intact.withdrawn("the files are older than the broker's last run")
         } else {
             intact
         };

@@ -166,14 +166,21 @@ public final class Bench {
     double before = brokers.cpuSeconds();
     String printed = produce(brokers, topic, workload, count, "--throughput -1");
     double between = brokers.cpuSeconds();
+    double clientBefore = clientCpuSeconds();
     double seconds = consume(brokers, topic, count);
+    double client = clientCpuSeconds() - clientBefore;
     double after = brokers.cpuSeconds();
     double rate = Table.number("sent, ([\\d.]+) records/sec", printed);
     into.add(workload + ": produce, records/s", brokers, rate);
     into.add(workload + ": CPU per produced record, µs", brokers, (between - before) * 1e6 / count);
     into.add(workload + ": consume, records/s", brokers, count / seconds);
     into.add(workload + ": CPU per consumed record, µs", brokers, (after - between) * 1e6 / count);
+    into.add(workload + ": the consumer's own CPU per record, µs", brokers, client * 1e6 / count);
     into.add(workload + ": memory, MiB", brokers, brokers.memoryMiB());
+  }
+
+  private static double clientCpuSeconds() {
+    return ProcessHandle.current().info().totalCpuDuration().orElseThrow().toNanos() / 1e9;
   }
 
   private void latency(Brokers brokers, String topic, Workload workload, Table into)

@@ -138,7 +138,7 @@ impl Ledger<'_> {
 
     /// Returns the DeleteRecords requests that may have reached this log, even if they were sent
     /// before its topic was recreated.
-    fn deletions(&self) -> impl Iterator<Item = &Deletion> {
+    pub(super) fn deletions(&self) -> impl Iterator<Item = &Deletion> {
         self.asked.deletions.iter().filter(|it| it.until >= self.log.since)
     }
 

@@ -74,9 +74,12 @@ impl Ledger<'_> {
                     .flatten()
                     .any(|it| it.since <= at && it.may_follow(offset))
             });
+            // A log start that falls again shows only those deleted records that were not cleaned.
+            let is_deleted = self.deletions().any(|deletion| deletion.to > Some(offset));
             let (class, what) = match read.get(&key) {
                 Some(&(at, _)) if at == offset => continue,
                 _ if is_excused => continue,
+                None if is_deleted => continue,
                 None | Some((_, true)) if may_be_deleted && expires => continue,
                 Some((at, false)) if is_tombstone => (
                     "deleted-key-back",

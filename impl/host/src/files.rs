@@ -162,6 +162,11 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     fn room(&self, _directory: &Path) -> Room {
         Room::Enough
     }
+
+    /// Returns whether this many bytes fit into `directory`, after freeing what may be freed.
+    fn make_room(&self, directory: &Path, bytes: u64) -> bool {
+        self.space(directory).ok().is_none_or(|[_, usable]| usable >= bytes)
+    }
 }
 
 impl dyn Files + '_ {

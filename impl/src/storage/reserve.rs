@@ -76,7 +76,7 @@ impl Reserves {
     /// Returns the number of pieces that are still missing.
     fn refill_one(&self, reserve: &Reserve) -> u32 {
         let Ok([total, usable]) = self.files.space(&reserve.folder) else { return 0 };
-        let bytes = PIECE_BYTES.min(total / u64::from(16 * PIECES));
+        let bytes = piece_bytes(total);
         let is_missing =
             |path: &PathBuf| !matches!(self.files.entry(path), Ok(Some(Entry::File(1..))));
         let mut missing: Vec<_> =
@@ -111,6 +111,10 @@ impl Reserves {
         reserve.used.fetch_add(1, Ordering::SeqCst);
         (0..PIECES).any(|number| self.files.remove(&reserve.piece(number)).is_ok())
     }
+}
+
+fn piece_bytes(disk_bytes: u64) -> u64 {
+    PIECE_BYTES.min(disk_bytes / u64::from(16 * PIECES))
 }
 
 /// Whether an error says that a disk or a quota has no room.
@@ -150,6 +154,17 @@ impl Files for Protected {
 
     fn lock(&self, path: &Path) -> io::Result<Held> {
         self.reserves.retry(path, || self.inner.lock(path))
+    }
+
+    /// Gives up at most half of the reserve, and nothing unless that is enough.
+    fn make_room(&self, directory: &Path, bytes: u64) -> bool {
+        let Ok([total, usable]) = self.inner.space(directory) else { return true };
+        let pieces = bytes.saturating_sub(usable).div_ceil(piece_bytes(total).max(1));
+        let used = |reserve: &Reserve| reserve.used.load(Ordering::SeqCst);
+        let spare = (PIECES / 2).saturating_sub(self.reserves.of(directory).map_or(PIECES, used));
+        pieces <= spare.into()
+            && (0..pieces).all(|_| self.reserves.release(directory))
+            && self.inner.make_room(directory, bytes)
     }
 
     fn room(&self, directory: &Path) -> Room {

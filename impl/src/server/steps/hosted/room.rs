@@ -7,7 +7,7 @@ use crate::replica::follower::truncation_offset;
 use crate::replica::io::FetchResponse;
 use crate::server::steps::fetcher::Answer;
 use crate::server::steps::parts::{Event, OFFSETS_TOPIC, Output, Round};
-use crate::storage::disk::{Disk, FsDisk};
+use crate::storage::disk::Disk;
 use crate::types::{ErrorCode, Offset};
 
 impl<D: Disk> Hosted<D> {
@@ -54,14 +54,20 @@ impl<D: Disk> Hosted<D> {
         Some(truncation_offset(response.diverging?, &log.epochs, log.leo))
     }
 
-    /// Whether the records that a truncation would remove can be copied first.
+    /// Whether the records that a truncation would remove can be copied first. A small copy may
+    /// draw on the reserve, since the replica follows no deletion until it has truncated.
     fn has_room_to_copy_from(&self, from: Offset) -> bool {
-        let log = self.log();
-        let space = |directory: &FsDisk| directory.system().space(directory.root()).ok();
-        let Some([_, usable]) = log.disk().directory().and_then(space) else { return true };
+        let needed = self.log().disk().directory().zip(self.bytes_of_copy(from));
+        needed
+            .is_none_or(|(directory, bytes)| directory.system().make_room(directory.root(), bytes))
+    }
+
+    /// Returns `None` if a truncation to `from` removes no record, as for an epoch without any.
+    pub(super) fn bytes_of_copy(&self, from: Offset) -> Option<u64> {
+        let log = Some(self.log()).filter(|log| from < log.leo())?;
         let kept =
             log.bytes_below(from).unwrap_or_default().iter().map(|(_, bytes)| bytes).sum::<u64>();
-        usable >= log.bytes() - kept + COPY_OVERHEAD
+        Some(log.bytes() - kept + COPY_OVERHEAD)
     }
 }
 

@@ -91,6 +91,14 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
 }
 
 #[test]
+fn a_truncation_that_removes_no_record_needs_no_room() {
+    drops_and_then(Some(response(ErrorCode::None, 0, None)), None, false, |hosted, _| {
+        assert!(hosted.bytes_of_copy(Offset(2)).is_some());
+        assert_eq!(hosted.bytes_of_copy(Offset(3)), None);
+    });
+}
+
+#[test]
 fn a_log_is_not_truncated_at_a_damaged_offset() {
     assert_eq!(drops(Some(response(ErrorCode::None, 0, Some(1))), None, true), [3, 0]);
 }

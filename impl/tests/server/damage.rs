@@ -103,6 +103,23 @@ fn a_follower_that_starts_on_a_damaged_file_loses_nothing() {
     }
 }
 
+/// A checkpoint as Kafka writes it has no checksum, and a clean start skips most of the log.
+#[test]
+fn an_epoch_checkpoint_that_contradicts_the_batches_deposes_nobody() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (mut cluster, brokers, [leader, follower, _]) = filled(dir);
+    signal(brokers[follower].1, Signal::TERM);
+    cluster.line("exited");
+    let sound = fs::read(segment(dir, &partition(leader))).unwrap();
+    let checkpoint = dir.join(partition(follower)).join("leader-epoch-checkpoint");
+    fs::write(checkpoint, "0\n2\n0 0\n99 2\n").unwrap();
+    let _back = serve(dir, &member(follower));
+    await_line(dir, &member(follower), "expected leader epoch 99");
+    await_healed(dir, &sound);
+    until(&brokers[follower], &json!({"isr": [1, 2, 3]}));
+}
+
 #[test]
 fn three_logs_that_are_damaged_in_different_places_repair_each_other() {
     let folder = tempdir().unwrap();

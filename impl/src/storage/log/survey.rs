@@ -497,8 +497,7 @@ impl<D: Disk> Scanner<'_, D> {
             self.scanned.extend(self.scanned.is_empty().then_some(first));
             return None;
         }
-        let after = self.epochs.partition_point(|entry| entry.start <= base);
-        let known = after.checked_sub(1).map(|i| self.epochs[i].epoch);
+        let known = self.checkpointed_epoch(base);
         let last = self.scanned.last().filter(|_| base > self.start).map(|entry| entry.epoch);
         let good = found.filter(|epoch| {
             known.is_none_or(|known| known == *epoch) && last.is_none_or(|last| last <= *epoch)
@@ -513,6 +512,11 @@ impl<D: Disk> Scanner<'_, D> {
             None => format!("a leader epoch of {} or later", last.unwrap_or_default()),
         };
         Some((expected, format!("leader epoch {}", show(found))))
+    }
+
+    fn checkpointed_epoch(&self, offset: Offset) -> Option<Epoch> {
+        let after = self.epochs.partition_point(|entry| entry.start <= offset);
+        after.checked_sub(1).map(|at| self.epochs[at].epoch)
     }
 
     /// Returns the prefix of a segment that needs no validation because it is below the configured
@@ -536,6 +540,10 @@ impl<D: Disk> Scanner<'_, D> {
             let base = header.base_offset;
             let follows = base == next
                 || base > next && Some(base) <= self.gaps.followed.max(self.gaps.cleaned);
+            let epochs = header.leader_epoch.zip(self.checkpointed_epoch(base));
+            if epochs.is_some_and(|(own, checkpointed)| own != checkpointed) {
+                return Ok(nothing);
+            }
             next = header.next_offset();
             if next > point || !indexed.take().map_or(follows, |end| end == next) {
                 return Ok(nothing);

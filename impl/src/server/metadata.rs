@@ -160,6 +160,9 @@ pub struct Metadata {
     /// How far the serial numbers of commands are ahead of their indexes (rule W9).
     #[serde(default, skip_serializing_if = "is_zero")]
     skipped: u64,
+    /// Whether retention and compaction wait, because the topics' settings may be outdated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keeps_everything: bool,
     /// The serial number of the latest topic deletion.
     last_deletion: u64,
     /// The metadata imported from Kafka, if any.
@@ -231,6 +234,7 @@ impl Default for Metadata {
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
             skipped: 0,
+            keeps_everything: false,
             last_deletion: 0,
             legacy: Arc::default(),
             deleted: Arc::default(),

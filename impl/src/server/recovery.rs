@@ -25,17 +25,21 @@ const COMMAND_ENTRIES: usize = 2_000;
 /// The initial and the maximum interval between checks of the metadata.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(500)];
 
+/// The operator's time to check the topics' settings after most voters were lost.
+const RETENTION_WAIT: Duration = Duration::from_secs(3600);
+
 /// For each leaderless partition: what the election is waiting for, and when to log a warning. The
 /// time is `None` once the warning has been logged.
 type Waits = BTreeMap<PartitionId, (Awaited, Option<Duration>)>;
 
 pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
-    let (mut waits, mut pause) = (Waits::new(), PAUSES[0]);
+    let (mut waits, mut pause, mut kept_since) = (Waits::new(), PAUSES[0], None);
     loop {
         let metadata = shared.metadata();
         report(&shared, &metadata).await;
         report_flushes(&shared, &metadata).await;
         force_elections(&shared, &metadata).await;
+        resume_retention(&shared, &metadata, &mut kept_since).await;
         tell(&shared, &metadata, &mut waits);
         let is_newer = |now: &Metadata| now.index != metadata.index;
         let has_changed = shared.await_metadata(pause, is_newer).await;
@@ -43,6 +47,15 @@ pub async fn run(shared: Arc<Shared>) -> Result<(), ServerError> {
         if !shared.runs_after(PAUSES[0]).await {
             return Ok(());
         }
+    }
+}
+
+/// Ends the wait of retention and compaction that follows a recovery of the quorum.
+async fn resume_retention(shared: &Shared, metadata: &Metadata, since: &mut Option<Duration>) {
+    let now = shared.host.now();
+    *since = metadata.keeps_everything().then(|| since.unwrap_or(now));
+    if since.is_some_and(|since| since + RETENTION_WAIT <= now) {
+        shared.propose(&CommandV3::ResumeRetention).await.ok();
     }
 }
 

@@ -29,6 +29,8 @@ pub enum CommandV3 {
     /// Every broker is fenced, the logs decide each partition's leader, and no epoch or id that the
     /// lost changes may have issued is issued again.
     DistrustHistory,
+    /// Lets retention and compaction run again, which wait after [`Self::DistrustHistory`].
+    ResumeRetention,
 }
 
 /// How many commands a lost history is assumed to have had at most.
@@ -58,7 +60,13 @@ impl Metadata {
                 }
             }
             CommandV3::DistrustHistory => self.distrust_history(witness),
+            CommandV3::ResumeRetention => self.keeps_everything = false,
         }
+    }
+
+    /// Whether retention and compaction wait, because a lost change may have turned them off.
+    pub(crate) fn keeps_everything(&self) -> bool {
+        self.keeps_everything
     }
 
     /// Enables the safeguards of these partitions, if the cluster is at metadata version 3.
@@ -97,6 +105,7 @@ impl Metadata {
 
     fn distrust_history(&mut self, witness: Option<&Witness>) {
         self.skipped += LOST_COMMANDS;
+        self.keeps_everything = true;
         self.registry.distrust_history();
         for id in self.partition_ids() {
             self.controller(id).expect("it exists").distrust_history();
@@ -135,5 +144,15 @@ mod tests {
         };
         assert!(producer(&mut lost, 1_000_000_000) < producer(&mut recovered, 1));
         assert!(lost.topic_id() < recovered.topic_id());
+    }
+
+    #[test]
+    fn retention_waits_after_a_lost_history_even_across_a_snapshot() {
+        let mut metadata = Metadata::default();
+        metadata.apply_v3(CommandV3::DistrustHistory, None);
+        metadata = serde_json::from_value(serde_json::json!(metadata)).unwrap();
+        assert!(metadata.keeps_everything());
+        metadata.apply_v3(CommandV3::ResumeRetention, None);
+        assert!(!metadata.keeps_everything());
     }
 }

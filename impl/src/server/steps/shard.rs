@@ -281,7 +281,7 @@ impl<D: Disk> Shard<D> {
             } else if let Some(at) = hosted.fetches_at() {
                 timers.tick_at = timers.tick_at.min(at);
             }
-            if retains {
+            if retains && !metadata.keeps_everything() {
                 hosted.apply_retention(round);
             }
         }

@@ -26,7 +26,8 @@ pub struct Cleaner {
 impl Worker {
     /// Starts a cleaning if one is due. The shard gets [`Mail::Cleaned`] when it finishes.
     pub(super) fn clean_if_due(&mut self, wall_ms: i64) -> Result<(), ServerError> {
-        let next = self.cleaner.is_none().then(|| self.shard.next_cleaning(wall_ms));
+        let may_clean = self.cleaner.is_none() && !self.metadata.keeps_everything();
+        let next = may_clean.then(|| self.shard.next_cleaning(wall_ms));
         let Some((partition, order)) = next.flatten() else { return Ok(()) };
         let (shared, number) = (self.common.shared.clone(), self.number);
         let (is_cancelled, (finish, done)) =

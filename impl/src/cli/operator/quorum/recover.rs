@@ -11,6 +11,9 @@ use crate::server::command::sources;
 use crate::server::settings::Settings;
 use crate::server::{MetadataCopy, QuorumRecovery, RecoveryError, recover_quorum};
 
+const RETENTION: &str =
+    "Retention and compaction wait for an hour. Check the topics' settings before they resume.\n";
+
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// The settings of any broker, for the voters' addresses and the certificates. As in `klog
@@ -64,7 +67,7 @@ fn text(recovery: &QuorumRecovery) -> String {
     if recovery.is_done {
         return format!(
             "{text}The cluster continues from the metadata of broker {source}. Once the brokers \
-             serve, `klog elect` shows the partitions that still wait.\n"
+             serve, `klog elect` shows the partitions that still wait.\n{RETENTION}"
         );
     }
     for silent in recovery.members.iter().filter(|copy| copy.folder.is_none()) {
@@ -74,6 +77,6 @@ fn text(recovery: &QuorumRecovery) -> String {
     format!(
         "{text}Most voters have lost metadata. With --accept-loss, the cluster continues from the \
          metadata of broker {source}.\nLater changes of topics and settings are then lost, and the \
-         logs decide every partition's leader.\nNothing has been changed.\n"
+         logs decide every partition's leader.\n{RETENTION}Nothing has been changed.\n"
     )
 }

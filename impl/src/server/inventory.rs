@@ -27,7 +27,9 @@ pub fn drop_unknown(
     for (partition, Opened { log, topic_id, .. }) in &*logs {
         let found = (partition.clone(), *topic_id, log.offsets());
         match *topic_id {
-            Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {}
+            Some(id) if metadata.topic(id).is_some_and(|topic| *topic.name == partition.0) => {
+                tell_if_forgotten(shared, partition);
+            }
             Some(id) if metadata.may_have_had(id) => unknown.push(found),
             // The broker crashed while creating this log.
             None if log.leo().0 == 0 => unknown.push(found),
@@ -41,6 +43,20 @@ pub fn drop_unknown(
     }
     logs.retain(|partition, _| unknown.iter().all(|it| it.0 != *partition));
     drop_logs(shared, dirs, unknown)
+}
+
+/// Warns of a log whose partition was added by a change that the metadata has lost.
+fn tell_if_forgotten(shared: &Shared, (topic, index): &TopicPartition) {
+    let metadata = shared.metadata();
+    if metadata.topic_named(topic).is_some_and(|known| known.partition(*index).is_some()) {
+        return;
+    }
+    let message = format!(
+        "{topic}-{index} is not served, because the metadata has no such partition; its log is \
+         kept, and `klog topic alter {topic} --partitions {}` adds it again",
+        index + 1
+    );
+    shared.warn("unknown-partition", json!({"topic": topic, "partition": index}), &message);
 }
 
 /// Treats each log as damaged that starts later than any deletion explains (rule W2).

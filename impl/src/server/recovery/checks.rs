@@ -88,7 +88,7 @@ fn tell(shared: &Shared, (topic, index): PartitionId, objection: Objection) {
         }
         Grounds::EmptyLog => "this broker was elected, but has lost its whole log".to_owned(),
         Grounds::NewerEpoch(newer) => {
-            format!("the log has leader epoch {newer}, but the metadata only {epoch}")
+            format!("the log has records of leader epoch {newer}, which the metadata has forgotten")
         }
     };
     let message = format!("{}-{index}: {what}; this broker keeps its log, and objects", topic.name);

@@ -87,7 +87,9 @@ impl Access {
                     return Err(OperatorError::Refused(format!("{address}: {error}; {remedy}")));
                 }
                 Err(error) => {
-                    if error.is_about_security() {
+                    if matches!(error, ClientError::Closed) && self.command_config.is_none() {
+                        remedy = CLOSED_REMEDY;
+                    } else if error.is_about_security() {
                         remedy = SECURITY_REMEDY;
                     }
                     failures.push(format!("{address}: {error}"));
@@ -105,6 +107,8 @@ impl Access {
     }
 }
 
+const CLOSED_REMEDY: &str =
+    "its log says whether it waits for the quorum; if it has TLS or SASL, add --command-config";
 const SECURITY_REMEDY: &str = "check its protocol and certificate against --command-config";
 
 /// A registered broker.

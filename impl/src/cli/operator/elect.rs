@@ -14,6 +14,7 @@ const CHOICE: &str = "
 Nothing was changed. To keep every surviving record, start the awaited brokers, or repair a
 damaged log as its broker's messages advise. Or add --accept-loss to elect the most complete
 available log. Records that it lacks are lost, even if committed; their brokers set them aside.
+If logs differ, see `klog compare`, and first stop each broker whose log you do not want.
 ";
 
 /// The arguments of `klog elect`.

@@ -28,6 +28,8 @@ pub struct Damage {
 
 impl Damage {
     pub fn tell(&self, shared: &Shared, (topic, index): &TopicPartition, what: &str) {
+        // The scan's advice is for a log that no replica can repair.
+        let what = what.split("; nothing was changed").next().unwrap_or(what);
         let message = format!("{topic}-{index} is damaged, and {what}");
         shared.warn("damaged", json!({"topic": topic, "partition": index}), &message);
         shared.metrics.damaged_partitions.inc();

@@ -41,10 +41,17 @@ impl Folders {
             };
             let mut missing = known.paths.iter().filter(|folder| !is_there(folder));
             if let Some((number, path)) = missing.find(|(number, _)| !lost.contains(number)) {
+                let is_other = folders.iter().any(|(other, root)| {
+                    other.own.is_some_and(|own| own != *number) && shown(root) == *path
+                });
+                let what = if is_other {
+                    "now holds another disk"
+                } else {
+                    "is empty or not in the settings"
+                };
                 return Err(DataError::Mismatch(format!(
-                    "{path} is empty or not in the settings, but {} names it as one of this \
-                     broker's folders; mount it, or if it is lost for good, start with \
-                     klog.lost.folders={}",
+                    "{path} {what}, but {} names it as one of this broker's folders; mount it, or \
+                     if it is lost for good, start with klog.lost.folders={}",
                     root.path(FOLDERS_FILE).display(),
                     lost.iter().chain([number]).map(u32::to_string).collect::<Vec<_>>().join(",")
                 )));

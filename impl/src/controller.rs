@@ -147,7 +147,7 @@ pub struct Controller {
     safeguards: Option<Safeguards>,
 }
 
-/// The state of rules J12, T11 and W1 to W9.
+/// The state of rules J12, T11 and W1 to W10.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Safeguards {
     /// The replicas that flush for the reassignment, with the partition epoch of their reports.

@@ -1,5 +1,5 @@
 //! What the controller keeps so that replicas can check each other, and how it handles their
-//! objections (rules W1 to W5, W9). `dispute.rs` has the election that follows an objection.
+//! objections (rules W1 to W5, W9, W10). `dispute.rs` has the election that follows an objection.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub struct Objection {
 }
 
 /// What a replica tells the controller, so that replicas can check each other. An input counts only
-/// in its leader epoch.
+/// in the epoch that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
@@ -46,6 +46,8 @@ pub enum CheckInput {
     AllowDeletion { leader_epoch: Epoch, below: Offset },
     /// The leader has committed records (rule W3).
     HasRecords { leader_epoch: Epoch },
+    /// A broker has found its log restored from a backup (rule W10).
+    Restored { broker: BrokerId, broker_epoch: BrokerEpoch },
 }
 
 /// What the controller knows of the partition's history.
@@ -122,6 +124,7 @@ impl Controller {
         match input {
             CheckInput::AllowDeletion { below, .. } => history.deletable = Some(below),
             CheckInput::HasRecords { .. } => history.had_records = true,
+            CheckInput::Restored { broker, .. } => self.note_restored(broker),
             CheckInput::Object(objection) => {
                 self.sustain(objection);
                 self.update_recovery();
@@ -141,6 +144,9 @@ impl Controller {
             }
             CheckInput::HasRecords { leader_epoch } => {
                 self.is_led_in(leader_epoch) && !history.had_records
+            }
+            CheckInput::Restored { broker, broker_epoch } => {
+                self.is_current_epoch(broker, broker_epoch) && self.may_be_base(broker)
             }
             CheckInput::Object(objection) => self.is_valid(objection),
         }

@@ -63,6 +63,10 @@ pub(super) struct Recovery {
     /// is set, an empty log of a replica outside `members` does not count as longer than the
     /// members' logs, because its LEO may date from before the election.
     has_forked: bool,
+    /// The replicas whose logs are backups, until they are in the ISR again (rule W10). Such a log
+    /// may end in records that its replica had truncated.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    restored: BTreeSet<BrokerId>,
 }
 
 impl LogReport {
@@ -266,10 +270,15 @@ impl Controller {
     /// Returns the replica to elect (rules Y5 to Y7, Y9). The flag is false if that replica might
     /// lack a committed record that another reported log has.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
-        let Recovery { members, reports, has_forked } = self.recovery.as_ref()?;
+        let Recovery { members, reports, has_forked, restored } = self.recovery.as_ref()?;
         let last_leader = self.partition.last_leader.and_then(|id| reports.get(&id));
+        // A backup shows nothing of the last leader's log.
+        let backup = last_leader.filter(|log| restored.contains(&log.broker));
+        let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
+        let last_leader = emptied.as_ref().or(last_leader);
+        let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
         let (known, mut longer): (Vec<_>, Vec<_>) =
-            self.reported().partition(|it| members.contains(&it.broker));
+            self.reported().partition(|log| is_known(&log.broker));
         let known =
             known.into_iter().filter(|it| last_leader.is_none_or(|last| it.continues(last)));
         let base = last_leader.into_iter().chain(known).min_by_key(|it| Reverse(it.leo));
@@ -292,6 +301,17 @@ impl Controller {
         Some((newest.broker, false))
     }
 
+    /// Whether an election would rely on this replica's log as a prefix of the committed log.
+    pub(super) fn may_be_base(&self, broker: BrokerId) -> bool {
+        let Some(Recovery { members, restored, .. }) = &self.recovery else { return false };
+        let is_known = members.contains(&broker) || self.partition.last_leader == Some(broker);
+        is_known && !restored.contains(&broker)
+    }
+
+    pub(super) fn note_restored(&mut self, broker: BrokerId) {
+        self.recovery.iter_mut().for_each(|recovery| _ = recovery.restored.insert(broker));
+    }
+
     /// Whether the controller waits for log reports instead of electing the last known leader
     /// (rules Y3, W5).
     pub(super) fn waits_for_logs(&self) -> bool {
@@ -309,6 +329,7 @@ impl Controller {
         }
         recovery.members.extend(partition.isr.iter().chain(&partition.elr));
         recovery.members.retain(|id| partition.replicas.contains(id));
+        recovery.restored.retain(|id| !partition.isr.contains(id));
         recovery.has_forked &= partition.isr.len() < partition.replicas.len();
         recovery.reports.retain(|id, _| partition.leader.is_none() && self.is_active(*id));
         self.recovery = Some(recovery);

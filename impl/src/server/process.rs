@@ -119,6 +119,8 @@ impl Process {
             adoption::adopt(shared, (&path, &identity.cluster_id), &started.logs).await?;
         }
         dirs.identify(&identity)?;
+        let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
+        let is_backup = registered.is_some_and(|registered| started.is_backup(registered.epoch));
         let Started { mut logs, mut damaged, .. } = started;
         inventory::drop_unknown(shared, &mut dirs, &mut logs)?;
         inventory::doubt_starts(shared, &mut logs, &mut damaged);
@@ -131,7 +133,6 @@ impl Process {
         profile::announce(shared, &profile).await?;
         // The logs may have gone back together with the quorum's folder.
         let was_restored = shared.quorum.was_restored();
-        let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
         let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
         let intact = if was_restored {
             &intact.withdrawn("the quorum's folder was restored")
@@ -142,6 +143,9 @@ impl Process {
         };
         let not_intact = inventory::not_intact(shared, intact, &logs);
         let epoch = session::register(shared, intact.epoch, not_intact).await?;
+        if is_backup {
+            recovery::checks::report_backup(shared, epoch).await?;
+        }
         if was_restored {
             shared.quorum.forget_restore().await;
         }

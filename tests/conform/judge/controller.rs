@@ -177,7 +177,7 @@ pub fn recover(
     Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
 }
 
-/// Applies a permission to delete, a report of first records, or an objection (rules W2, W3, W5).
+/// Applies what a replica has told the controller (rules W2, W3, W5, W10).
 pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffect>, String> {
     let partition = &state.shows.image.partition;
     let is_led_in = |epoch| partition.leader.is_some() && partition.leader_epoch == epoch;
@@ -190,6 +190,9 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
         }
         CheckInput::HasRecords { leader_epoch } if is_led_in(leader_epoch) => {
             history.had_records = true;
+        }
+        CheckInput::Restored { broker, .. } => {
+            state.election.iter_mut().for_each(|election| election.note_restored(broker));
         }
         CheckInput::Object(objection) => return object(state, objection),
         _ => return Err(format!("this input is not valid in {}", super::json(&state.shows.image))),

@@ -1,4 +1,4 @@
-//! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W8).
+//! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W10).
 //! When the ISR and ELR are empty, the replicas report their logs, and the controller compares them
 //! to pick a leader.
 
@@ -19,6 +19,8 @@ use super::window::Window;
 #[derive(Clone, Default)]
 pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
+    /// The replicas whose logs count as outsiders', because they are backups (rule W10).
+    restored: BTreeSet<BrokerId>,
     reports: BTreeMap<BrokerId, LogReport>,
     /// Whether an unclean election has happened since the ISR was last full. If so, the election
     /// ignores an empty log, unless it belongs to the last leader or the last known ELR (rule Y6).
@@ -35,12 +37,17 @@ impl Election {
         self.last_known_elr = known.map(|node| window.broker(node)).collect();
         self.has_forked =
             (self.has_forked || is_unclean) && after.isr.len() < after.replica_count().into();
+        self.restored.retain(|id| !after.isr.contains(&window.node(*id)));
         self.reports.retain(|id, _| after.leader.is_none() && after.is_active(window.node(*id)));
     }
 
     /// Forgets which replicas have had every committed record (rule W5).
     pub fn distrust(&mut self) {
         self.last_known_elr.clear();
+    }
+
+    pub fn note_restored(&mut self, broker: BrokerId) {
+        self.restored.insert(broker);
     }
 
     /// Records a log report, and returns the leader that the model then elects, if any.
@@ -109,6 +116,7 @@ impl Election {
         let mut holdings = Vec::new();
         for (node, id) in (1..).zip(&partition.replicas) {
             let standing = match () {
+                () if self.restored.contains(id) => Standing::Outside,
                 () if partition.last_leader == Some(*id) => Standing::LastLeader,
                 () if self.last_known_elr.contains(id) => Standing::LastKnownElr,
                 () => Standing::Outside,
@@ -123,6 +131,9 @@ impl Election {
                 None => {}
             }
         }
+        let is_restored = |id| partition.last_leader == Some(id) && self.restored.contains(&id);
+        let restored = (1..).zip(&partition.replicas).find(|(_, id)| is_restored(**id));
+        holdings.extend(restored.map(|(node, _)| Holding::new(node, Standing::LastLeader, vec![])));
         let elected = recovery::elects(&holdings).filter(|_| partition.elr.is_empty())?;
         let is_in_doubt = is_safeguarded && recovery::may_diverge_unseen(&holdings, elected);
         (!is_in_doubt).then_some(elected)

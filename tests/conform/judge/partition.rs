@@ -385,6 +385,8 @@ impl Partition {
         let has_cause = match *took {
             CheckInput::AllowDeletion { below, .. } => below <= committed,
             CheckInput::HasRecords { .. } => committed > Offset(0),
+            // Only the broker can know, and to claim it costs no record.
+            CheckInput::Restored { .. } => true,
             CheckInput::Object(objection) => {
                 let made = (objection.broker_epoch, objection.leader_epoch, objection.grounds);
                 let sender = self.replicas.get(&objection.broker);

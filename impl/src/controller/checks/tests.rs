@@ -60,6 +60,35 @@ fn defends_from(controller: &Controller, id: i32) -> Option<Epoch> {
     controller.notice(BrokerId(id)).checks.unwrap().defends_from
 }
 
+/// Broker 1's backup ends in records that it has since truncated. Broker 3 has left the ISR, and
+/// has the committed ones. The last leader has lost its disk.
+#[test]
+fn a_backup_is_not_the_base_of_an_election() {
+    let elected = |is_reported: bool| {
+        let mut controller = three();
+        let mut step = |input| controller.step(input, &mut Vec::new());
+        step(ControllerInput::MoveLeader { to: BrokerId(2) });
+        for broker in [3, 1, 2].map(BrokerId) {
+            step(ControllerInput::SessionExpired { broker });
+        }
+        for broker in [1, 2, 3].map(BrokerId) {
+            step(ControllerInput::Register { broker, clean_shutdown: None });
+        }
+        for (broker, image) in controller.brokers.clone() {
+            controller.step(ControllerInput::Unfence { broker, epoch: image.epoch }, &mut vec![]);
+        }
+        let (broker, broker_epoch) = (BrokerId(1), controller.brokers[&BrokerId(1)].epoch);
+        if is_reported {
+            assert!(controller.check(CheckInput::Restored { broker, broker_epoch }, &mut vec![]));
+        }
+        report(&mut controller, 1, (12, 0, &[(0, 0)]));
+        report(&mut controller, 2, (0, 0, &[]));
+        (report(&mut controller, 3, (20, 0, &[(0, 0), (1, 10)])), force(&mut controller))
+    };
+    assert_eq!(elected(false), (Some(1), Some(1)));
+    assert_eq!(elected(true), (None, Some(3)));
+}
+
 /// The leader has copied a compacted log whose first batch is at offset 100.
 #[test]
 fn a_leader_that_continues_the_record_is_elected_again_at_once() {

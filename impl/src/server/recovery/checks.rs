@@ -13,7 +13,9 @@ use crate::controller::{CheckInput, Objection};
 use crate::replica::Grounds;
 use crate::server::error::ServerError;
 use crate::server::metadata::{CheckInputs, CommandV3, Metadata};
+use crate::server::session::insist;
 use crate::server::shared::Shared;
+use crate::types::BrokerEpoch;
 use crate::witness::PartitionId;
 
 /// For each partition, the latest input of each kind that the controller may still need.
@@ -46,6 +48,22 @@ pub async fn run(
             return Ok(());
         }
     }
+}
+
+/// Tells the controller that this broker's logs are a backup, before it reports any (rule W10).
+pub async fn report_backup(shared: &Shared, broker_epoch: BrokerEpoch) -> Result<(), ServerError> {
+    let (metadata, broker) = (shared.metadata(), shared.settings.node_id);
+    let input = CheckInput::Restored { broker, broker_epoch };
+    let inputs: CheckInputs = metadata
+        .topics()
+        .flat_map(|topic| topic.partition_ids().zip(&topic.partitions))
+        .filter(|(_, controller)| controller.needs_check(input))
+        .map(|(id, _)| (id, input))
+        .collect();
+    for inputs in inputs.chunks(COMMAND_ENTRIES) {
+        insist(shared, &CommandV3::Check(inputs.to_vec())).await?.ok();
+    }
+    Ok(())
 }
 
 fn drop_needless(metadata: &Metadata, pending: &mut Pending) {

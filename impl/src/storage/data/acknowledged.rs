@@ -14,7 +14,7 @@ mod format;
 mod former;
 
 pub(super) use format::Entry;
-pub(super) use former::Former;
+pub(super) use former::{CHANGED, Former};
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::acknowledged::{Acknowledged, Entry, Former};
+use super::acknowledged::{Acknowledged, CHANGED, Entry, Former};
 use super::layout::TopicPartition;
 use super::{LogDirs, Started, Surveyed};
 use crate::storage::disk::DiskError;
@@ -17,6 +17,8 @@ const SHORTER: &str = "records are gone";
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     epoch: Option<BrokerEpoch>,
+    /// Whether that file itself is a copy.
+    is_copy: bool,
     logs: BTreeMap<TopicPartition, Result<Entry, &'static str>>,
 }
 
@@ -50,7 +52,15 @@ impl Evidence {
             if it.survey.losses.is_empty() { Ok(entry) } else { Err(SHORTER) }
         };
         let logs = surveyed.iter().map(|(name, it)| (name.clone(), entry(name, it))).collect();
-        Self { epoch: former.ok().map(|it| it.epoch), logs }
+        let is_copy = former.as_ref().is_err_and(|doubt| *doubt == CHANGED);
+        Self { epoch: former.ok().map(|it| it.epoch), is_copy, logs }
+    }
+}
+
+impl Started {
+    /// Whether the folders are a backup. `registered` is the epoch of the broker's last run.
+    pub(crate) fn is_backup(&self, registered: BrokerEpoch) -> bool {
+        self.clean_shutdown.map_or(self.evidence.is_copy, |epoch| epoch < registered)
     }
 }
 

@@ -27,7 +27,7 @@ const TAIL: u64 = 16;
 pub type Doubt = &'static str;
 
 const UNKNOWN: Doubt = "the broker's last run left no record of what it acknowledged";
-const CHANGED: Doubt = "the files are new, copied, restored or changed";
+pub const CHANGED: Doubt = "the files are new, copied, restored or changed";
 const REBOOTED: Doubt = "the machine has restarted, and flush.messages was not 1";
 const REMOUNTED: Doubt = "the disk was mounted again";
 const UNTOLD: Doubt = "this system cannot distinguish a crash from a power loss";

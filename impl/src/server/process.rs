@@ -144,7 +144,9 @@ impl Process {
         let not_intact = inventory::not_intact(shared, intact, &logs);
         let epoch = session::register(shared, intact.epoch, not_intact).await?;
         if is_backup {
-            recovery::checks::report_backup(shared, epoch).await?;
+            for report in recovery::checks::reports_of_backup(shared, epoch) {
+                session::insist(shared, &report).await?.ok();
+            }
         }
         if was_restored {
             shared.quorum.forget_restore().await;

@@ -13,7 +13,6 @@ use crate::controller::{CheckInput, Objection};
 use crate::replica::Grounds;
 use crate::server::error::ServerError;
 use crate::server::metadata::{CheckInputs, CommandV3, Metadata};
-use crate::server::session::insist;
 use crate::server::shared::Shared;
 use crate::types::BrokerEpoch;
 use crate::witness::PartitionId;
@@ -50,8 +49,8 @@ pub async fn run(
     }
 }
 
-/// Tells the controller that this broker's logs are a backup, before it reports any (rule W10).
-pub async fn report_backup(shared: &Shared, broker_epoch: BrokerEpoch) -> Result<(), ServerError> {
+/// The commands that tell the controller that this broker's logs are a backup (rule W10).
+pub fn reports_of_backup(shared: &Shared, broker_epoch: BrokerEpoch) -> Vec<CommandV3> {
     let (metadata, broker) = (shared.metadata(), shared.settings.node_id);
     let input = CheckInput::Restored { broker, broker_epoch };
     let inputs: CheckInputs = metadata
@@ -60,10 +59,7 @@ pub async fn report_backup(shared: &Shared, broker_epoch: BrokerEpoch) -> Result
         .filter(|(_, controller)| controller.needs_check(input))
         .map(|(id, _)| (id, input))
         .collect();
-    for inputs in inputs.chunks(COMMAND_ENTRIES) {
-        insist(shared, &CommandV3::Check(inputs.to_vec())).await?.ok();
-    }
-    Ok(())
+    inputs.chunks(COMMAND_ENTRIES).map(|inputs| CommandV3::Check(inputs.to_vec())).collect()
 }
 
 fn drop_needless(metadata: &Metadata, pending: &mut Pending) {

@@ -71,6 +71,8 @@ pub type Losses = Arc<Mutex<Vec<Loss>>>;
 pub struct Copies {
     partitions: BTreeMap<PartitionId, Partition>,
     pub losses: Losses,
+    /// The brokers on which a failure has hit a file that stores a log start.
+    pub forgetful: BTreeSet<Place>,
     /// The first time that a leader lacked a committed record, with the partition and a message.
     given_up: Option<(Duration, PartitionId, String)>,
 }
@@ -174,15 +176,19 @@ impl Copies {
                         self.given_up.get_or_insert((now, of, text));
                     }
                 }
-                if begun.is_some_and(|it| partition.recovered.1 && it >= partition.recovered.0) {
-                    partition.recovered.1 = false;
-                    if step.log.start.0 < partition.start && !partition.topic.is_empty() {
-                        // The elected replica has missed a deletion, so the log start moves back.
-                        // Report a loss with an empty offset range, which makes the clients accept
-                        // the lower log start.
-                        lock(&self.losses).push(partition.cut((now, of), partition.end));
-                        partition.start = step.log.start.0;
-                    }
+                let is_by_logs = begun
+                    .is_some_and(|epoch| partition.recovered.1 && epoch >= partition.recovered.0);
+                partition.recovered.1 &= !is_by_logs;
+                let may_miss_deletion =
+                    is_by_logs || begun.is_some() && self.forgetful.contains(&broker);
+                if may_miss_deletion
+                    && step.log.start.0 < partition.start
+                    && !partition.topic.is_empty()
+                {
+                    // Report a loss with an empty offset range, which makes the clients accept the
+                    // lower log start.
+                    lock(&self.losses).push(partition.cut((now, of), partition.end));
+                    partition.start = step.log.start.0;
                 }
                 if let Some(&epoch) = partition.leaders.get(&broker) {
                     partition.start = partition.start.max(step.log.start.0);

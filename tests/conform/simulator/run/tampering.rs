@@ -87,6 +87,9 @@ impl Cluster {
         if hits_quorum {
             self.state().seat(broker).loses_quorum_log();
         }
+        if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-start")) {
+            lock(&self.world.copies).forgetful.insert(broker);
+        }
         let shown = path.display();
         let words = match how {
             Tamper::FlipBit { bit, .. } => {

@@ -95,6 +95,8 @@ impl Rebuild {
         (bytes, theirs): (&[u8], &[EpochStart]),
     ) -> Result<bool, LogError> {
         let Some(own) = &self.epochs else { return Ok(false) };
+        // That replica may have lost its epoch checkpoint.
+        let theirs = &if theirs.is_empty() { epochs_in(bytes) } else { theirs.to_vec() };
         // Two logs with the same epoch at an offset have the same records up to that offset.
         let agrees_after =
             hole.next_epoch.is_some() && hole.next_epoch == epoch_at(theirs, hole.end);
@@ -257,4 +259,15 @@ fn rename(root: &FsDisk, from: &Path, to: &Path) -> Result<(), DiskError> {
     let renamed = root.system().rename(from, to);
     let renamed = renamed.and_then(|()| root.system().sync_directory(root.root()));
     renamed.map_err(|error| DiskError::new(DiskOp::Rename, from.to_owned(), error))
+}
+
+/// Returns the leader epoch of each valid batch at the front of these bytes.
+fn epochs_in(mut bytes: &[u8]) -> Vec<EpochStart> {
+    let mut epochs = Vec::new();
+    while let Ok(header) = batch::verify(bytes) {
+        let start = header.base_offset;
+        epochs.extend(header.leader_epoch.map(|epoch| EpochStart { epoch, start }));
+        bytes = &bytes[header.bytes as usize..];
+    }
+    epochs
 }

@@ -140,6 +140,8 @@ pub fn obstacle(trace: &Trace) -> Option<String> {
         "brokers without a replica".to_owned()
     } else if bounds.sends > 0 {
         "a producer that retries".to_owned()
+    } else if trace.header.wrong_disks.is_some() {
+        "a wrong disk".to_owned()
     } else if bounds.brokers > brokers {
         format!("more than {brokers} brokers")
     } else if usize::from(bounds.records) > records {

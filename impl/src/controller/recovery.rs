@@ -271,11 +271,11 @@ impl Controller {
     /// lack a committed record that another reported log has.
     fn best_log(&self) -> Option<(BrokerId, bool)> {
         let Recovery { members, reports, has_forked, restored } = self.recovery.as_ref()?;
-        let last_leader = self.partition.last_leader.and_then(|id| reports.get(&id));
+        let reported = self.partition.last_leader.and_then(|id| reports.get(&id));
         // A backup shows nothing of the last leader's log.
-        let backup = last_leader.filter(|log| restored.contains(&log.broker));
+        let backup = reported.filter(|log| restored.contains(&log.broker));
         let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
-        let last_leader = emptied.as_ref().or(last_leader);
+        let last_leader = emptied.as_ref().or(reported);
         let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
         let (known, mut longer): (Vec<_>, Vec<_>) =
             self.reported().partition(|log| is_known(&log.broker));

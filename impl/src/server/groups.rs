@@ -165,7 +165,12 @@ async fn heartbeat(from: Requester<'_>, request: &wire::HeartbeatRequest<'_>) ->
     let shared = from.shared;
     let caller = caller(request.member_id, request.group_instance_id, request.generation_id);
     let asked = Asked::of(shared, request.group_id, Call::Heartbeat(caller));
-    let response = wire::HeartbeatResponse { throttle_time_ms: 0, error: asked.wait().await.0 };
+    let error = match asked.wait().await.0 {
+        // As in Kafka, a coordinator that is loading accepts any heartbeat. aiokafka relies on it.
+        ErrorCode::CoordinatorLoadInProgress => ErrorCode::None,
+        error => error,
+    };
+    let response = wire::HeartbeatResponse { throttle_time_ms: 0, error };
     from.response(&response)
 }
 

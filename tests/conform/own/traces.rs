@@ -118,6 +118,10 @@ fn brokers(program: &Shared, system: &System) -> Brokers<Remote> {
 }
 
 fn replay(program: &Shared, protocol: &Protocol, trace: &Trace) -> Result<Replayed, String> {
+    if trace.header.wrong_disks.is_some() {
+        let ending = Ending::Declined("a wrong disk (the protocol has no such input)".to_owned());
+        return Ok(Replayed { steps: 0, skipped: 0, ending });
+    }
     let (system, path) = script(protocol, trace);
     let mut steps = 0;
     let last = brokers(program, &system).replay_path(&system, &path, |_, _, _| steps += 1);

@@ -53,7 +53,8 @@ impl Evidence {
         };
         let logs = surveyed.iter().map(|(name, it)| (name.clone(), entry(name, it))).collect();
         let is_copy = former.as_ref().is_err_and(|doubt| *doubt == CHANGED);
-        Self { epoch: former.ok().map(|it| it.epoch), is_copy, logs }
+        let epoch = former.ok().map(|former| former.epoch);
+        Self { epoch, is_copy, logs }
     }
 }
 

@@ -3,7 +3,7 @@
 //! Like the replica, the controller is a pure step function that uses no clock, file or socket. It
 //! keeps no metadata log. Instead it publishes an image, a snapshot of the metadata, after each
 //! change. The partition epoch counts the change records (rule K1). The controller learns of
-//! possible data loss only from what a broker reports when it registers (rules B1, B2). If every
+//! possible data loss only from what a broker reports when it registers (rules BR1, BR2). If every
 //! replica may have lost data, `controller/recovery.rs` elects a leader by comparing their logs.
 //! It also learns of a loss from a replica that objects to its leader (`controller/checks.rs`).
 
@@ -37,7 +37,7 @@ pub enum Elr {
     /// A replica that leaves the ISR stays eligible to lead if the remaining ISR is under min ISR
     /// (rules Z1, Z2).
     On,
-    /// There is no ELR. Instead, the last member of an ISR is never removed (rule B7).
+    /// There is no ELR. Instead, the last member of an ISR is never removed (rule BR7).
     Off,
 }
 
@@ -56,7 +56,7 @@ pub enum UncleanElection {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ControllerInput {
-    /// A new incarnation (process) of a broker registers (rules B1, B2). The request is rejected
+    /// A new incarnation (process) of a broker registers (rules BR1, BR2). The request is rejected
     /// while the previous incarnation has a session.
     Register {
         broker: BrokerId,
@@ -64,11 +64,11 @@ pub enum ControllerInput {
         /// counts as clean only if this is the registered epoch.
         clean_shutdown: Option<BrokerEpoch>,
     },
-    /// A broker's session has expired (rule B3).
+    /// A broker's session has expired (rule BR3).
     SessionExpired { broker: BrokerId },
-    /// A fenced broker has caught up with the metadata (rule B4).
+    /// A fenced broker has caught up with the metadata (rule BR4).
     Unfence { broker: BrokerId, epoch: BrokerEpoch },
-    /// A broker requests a controlled shutdown (rule B5).
+    /// A broker requests a controlled shutdown (rule BR5).
     ShutDown { broker: BrokerId, epoch: BrokerEpoch },
     /// A broker renews its session.
     Heartbeat { now_ms: i64, broker: BrokerId, epoch: BrokerEpoch },
@@ -112,7 +112,7 @@ pub enum ControllerEffect {
         /// The new broker epoch, which is larger than any assigned before.
         epoch: BrokerEpoch,
     },
-    /// Reject a registration (rule B1).
+    /// Reject a registration (rule BR1).
     RegistrationRefused {
         broker: BrokerId,
         /// DUPLICATE_BROKER_REGISTRATION: the previous incarnation still has a session.
@@ -312,9 +312,9 @@ impl Controller {
         }
     }
 
-    // ---- Broker registration and sessions (rules B1 to B7) ----
+    // ---- Broker registration and sessions (rules BR1 to BR7) ----
 
-    /// Registers a new incarnation, which starts fenced (rule B1). While the previous incarnation
+    /// Registers a new incarnation, which starts fenced (rule BR1). While the previous incarnation
     /// has a session, the request is a duplicate or premature, and changes nothing. Otherwise the
     /// previous incarnation is removed first, so that the new one never inherits its ISR
     /// membership.
@@ -337,19 +337,19 @@ impl Controller {
         Ok(epoch)
     }
 
-    /// A broker that may have lost records leaves the ISR and the ELR (rule B2). With the ELR
-    /// disabled, clean and unclean shutdowns are treated the same (rule B7).
+    /// A broker that may have lost records leaves the ISR and the ELR (rule BR2). With the ELR
+    /// disabled, clean and unclean shutdowns are treated the same (rule BR7).
     fn end_incarnation(&mut self, broker: BrokerId, shutdown: Shutdown) {
         let lost = (shutdown == Shutdown::Unclean && self.elr == Elr::On).then_some(broker);
         self.apply_change(self.isr_without(broker), lost, Election::Online);
     }
 
-    /// A broker without a session leaves the ISR and loses the leadership (rule B3).
+    /// A broker without a session leaves the ISR and loses the leadership (rule BR3).
     fn fence(&mut self, broker: BrokerId) {
         self.deactivate(broker, BrokerState::Fenced);
     }
 
-    /// A broker in controlled shutdown leaves the ISR and loses the leadership (rule B5).
+    /// A broker in controlled shutdown leaves the ISR and loses the leadership (rule BR5).
     fn shut_down(&mut self, broker: BrokerId) {
         if self.is_active(broker) {
             self.deactivate(broker, BrokerState::ShuttingDown);
@@ -365,7 +365,7 @@ impl Controller {
         self.apply_change(self.isr_without(broker), None, Election::Online);
     }
 
-    /// The broker becomes active, and may be elected if there is no leader (rule B4).
+    /// The broker becomes active, and may be elected if there is no leader (rule BR4).
     fn unfence(&mut self, broker: BrokerId) {
         let Some(image) = self.brokers.get_mut(&broker) else {
             return;
@@ -552,7 +552,7 @@ impl Controller {
             }
         };
         if isr.is_empty() && self.elr == Elr::Off {
-            isr.clone_from(&self.partition.isr); // Rule B7
+            isr.clone_from(&self.partition.isr); // Rule BR7
         }
         if !moved && leader == old && isr == self.partition.isr && elr == self.partition.elr {
             return;
@@ -673,7 +673,7 @@ impl Controller {
         match self.elr {
             _ if replicas.is_empty() => {}
             Elr::On => {
-                assert!(!inactive, "inactive member (B3)");
+                assert!(!inactive, "inactive member (BR3)");
                 assert_eq!(leader.is_none(), isr.is_empty(), "members without a leader (O2)");
                 let remembered = last_leader.is_some();
                 assert_eq!(remembered, leader.is_none(), "wrong last known leader (Z3)");
@@ -681,9 +681,9 @@ impl Controller {
             }
             Elr::Off => {
                 let waits = isr.len() == 1 && leader.is_none();
-                assert!(!inactive || waits, "inactive member, and not the last (B7)");
+                assert!(!inactive || waits, "inactive member, and not the last (BR7)");
                 assert_eq!(leader.is_none(), inactive, "members without a leader (O2)");
-                assert!(!isr.is_empty(), "ISR emptied (B7)");
+                assert!(!isr.is_empty(), "ISR emptied (BR7)");
                 assert_eq!(*last_leader, None, "last known leader without an ELR (Z3)");
             }
         }

@@ -113,8 +113,8 @@ pub struct NodeConfig {
 }
 
 /// The previous incarnation's broker epoch if it shut down cleanly, otherwise `None` (rule D3). A
-/// starting broker calls this before it opens anything, and registers with the result (rules B1,
-/// B2). The marker is removed durably, so a crash during startup counts as an unclean shutdown.
+/// starting broker calls this before it opens anything, and registers with the result (rules BR1,
+/// BR2). The marker is removed durably, so a crash during startup counts as an unclean shutdown.
 ///
 /// The marker is ignored if the log is torn, damaged or shorter than its checkpoints, because such
 /// a log has lost records since the shutdown.

@@ -161,7 +161,7 @@ impl Host {
         let session = local.image().expect("the controller").registered(broker).state;
         match msg.event {
             Event::Unfence { .. } if session != Session::Fenced => {}
-            // The former session must expire first (rule B1), and then the broker tries again.
+            // The former session must expire first (rule BR1), and then the broker tries again.
             Event::Register { .. } if !self.protocol.rules.may_register(session) => {
                 self.act(me, local, Event::Fence { broker }, out);
                 out.send(me, msg);

@@ -106,21 +106,21 @@ pub enum Action {
     Crash { broker: Node },
     /// The machine loses power, and only the first `keep` records of the log survive.
     PowerLoss { broker: Node, keep: u8 },
-    /// The broker starts again, recovers its log and registers (rules B1, B2).
+    /// The broker starts again, recovers its log and registers (rules BR1, BR2).
     Restart { broker: Node },
-    /// The controller fences a dead broker whose session has expired (rule B3).
+    /// The controller fences a dead broker whose session has expired (rule BR3).
     Fence { broker: Node },
     /// The controller fences a broker that is still running, because its session has expired
-    /// (rule B3, KIP-841).
+    /// (rule BR3, KIP-841).
     FenceRunning { broker: Node },
-    /// A registered broker that has caught up with the metadata becomes active (rule B4).
+    /// A registered broker that has caught up with the metadata becomes active (rule BR4).
     Unfence { broker: Node },
     /// The controller moves the leadership to another valid member of the ISR.
     Move { to: Node },
     /// The broker writes its high watermark checkpoint (rule D1).
     Checkpoint { broker: Node },
     /// The broker begins a controlled shutdown: it gives up leadership and leaves the ISR
-    /// (rule B5).
+    /// (rule BR5).
     ShutDown { broker: Node },
     /// A broker in controlled shutdown that no longer leads exits: it flushes everything and writes
     /// a clean-shutdown marker with its broker epoch (rule D3).

@@ -226,7 +226,7 @@ pub enum Elr {
     /// Replicas that leave the ISR stay eligible while the ISR is under min ISR (rules Z1, Z2).
     #[default]
     On,
-    /// There is no ELR; instead the last ISR member is never removed (rule B7).
+    /// There is no ELR; instead the last ISR member is never removed (rule BR7).
     Off,
 }
 

@@ -435,7 +435,7 @@ fn shares_epoch(old: &Image, new: &Image) -> bool {
 }
 
 /// Returns the broker that registers in this step after an unclean shutdown. It may have lost the
-/// tail of its log, so it does not count as a member of the ISR or ELR (rule B2).
+/// tail of its log, so it does not count as a member of the ISR or ELR (rule BR2).
 fn unclean_registration<W: World>(before: &W, action: Action) -> Option<Node> {
     let Action::Restart { broker } = action else { return None };
     let BrokerView { life, broker_epoch, .. } = *before.broker(broker);
@@ -682,7 +682,7 @@ mod tests {
         let by = |before: &ClusterView| {
             before.ghost_after(&after, Action::Restart { broker: 1 }, &[]).unclean
         };
-        assert!(by(&before), "b1 has just left the ELR (B2)");
+        assert!(by(&before), "b1 has just left the ELR (BR2)");
         before.brokers[0].life = ProcessState::Stopped;
         assert!(!by(&before), "b1 was shut down cleanly, so the claim stands");
     }

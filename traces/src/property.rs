@@ -295,7 +295,7 @@ properties! {
                     return Some(Reason::NotReplica { member });
                 }
             }
-            // Without ELR the last member stays in the ISR, even with no leader (rule B7).
+            // Without ELR the last member stays in the ISR, even with no leader (rule BR7).
             if world.policy().elr == Elr::Off && image.isr.is_empty() {
                 return Some(Reason::EmptyIsr);
             }

@@ -408,7 +408,7 @@ pub enum Session {
     /// The broker's session has expired, or the broker has not caught up with the metadata since it
     /// registered.
     Fenced,
-    /// The broker is in controlled shutdown (rule B5).
+    /// The broker is in controlled shutdown (rule BR5).
     ShuttingDown,
 }
 

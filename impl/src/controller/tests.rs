@@ -551,7 +551,7 @@ fn without_an_elr_clean_and_unclean_shutdowns_have_the_same_effect() {
         let before = shape(&c);
         assert_eq!(before, (None, 3, 3, vec![3], vec![]));
         register(&mut c, 3, clean);
-        assert_eq!(shape(&c), before, "B7");
+        assert_eq!(shape(&c), before, "BR7");
         unfence(&mut c, 3);
         assert_eq!(shape(&c).0, Some(3));
     }

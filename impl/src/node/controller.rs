@@ -22,7 +22,7 @@ pub enum ControllerOutput {
     Metadata(MetadataImage),
     /// A new incarnation of a broker registered, and got this broker epoch.
     Registered { broker: BrokerId, epoch: BrokerEpoch },
-    /// A broker's registration was rejected (rule B1).
+    /// A broker's registration was rejected (rule BR1).
     RegistrationRefused { broker: BrokerId, error: ErrorCode },
     /// The result of an operator's request to move the partition's leadership.
     LeaderMove { to: BrokerId, outcome: MoveOutcome },

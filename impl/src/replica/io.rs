@@ -420,8 +420,8 @@ pub struct BrokerImage {
 pub enum BrokerState {
     /// Registered and serving: may join an ISR and may lead.
     Active,
-    /// Registered, but without a session or not yet caught up with the metadata (rules B3, B4).
+    /// Registered, but without a session or not yet caught up with the metadata (rules BR3, BR4).
     Fenced,
-    /// In controlled shutdown: may neither lead nor join an ISR (rule B5).
+    /// In controlled shutdown: may neither lead nor join an ISR (rule BR5).
     ShuttingDown,
 }

@@ -48,7 +48,7 @@ pub enum Command {
         cluster_id: String,
         nonce: [u8; 8],
     },
-    /// Registers a broker (rules B1 and B2). `incarnation` distinguishes a retry from a restart.
+    /// Registers a broker (rules BR1 and BR2). `incarnation` distinguishes a retry from a restart.
     Register {
         broker: BrokerId,
         incarnation: u64,
@@ -57,17 +57,17 @@ pub enum Command {
         listeners: BTreeMap<String, Endpoint>,
         clean_shutdown: Option<BrokerEpoch>,
     },
-    /// Fences a broker whose session has ended (rule B3).
+    /// Fences a broker whose session has ended (rule BR3).
     Fence {
         broker: BrokerId,
         epoch: BrokerEpoch,
     },
-    /// Unfences a broker (rule B4).
+    /// Unfences a broker (rule BR4).
     Unfence {
         broker: BrokerId,
         epoch: BrokerEpoch,
     },
-    /// Starts a broker's controlled shutdown (rule B5).
+    /// Starts a broker's controlled shutdown (rule BR5).
     ShutDown {
         broker: BrokerId,
         epoch: BrokerEpoch,

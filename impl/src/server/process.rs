@@ -218,7 +218,7 @@ impl Process {
         self.damage.must_restart.load(Ordering::SeqCst)
     }
 
-    /// Performs a controlled shutdown (rules B5 and D3): gives up leadership, flushes, and writes
+    /// Performs a controlled shutdown (rules BR5 and D3): gives up leadership, flushes, and writes
     /// the clean shutdown marker. If the quorum does not confirm, it flushes but writes no marker.
     pub async fn shut_down(self) -> Result<(), ServerError> {
         let Self { shared, epoch, storage, acknowledged, ports, .. } = self;

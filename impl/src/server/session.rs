@@ -1,4 +1,4 @@
-//! A broker's session with the quorum, from registration to shutdown (rules B1 to B5).
+//! A broker's session with the quorum, from registration to shutdown (rules BR1 to BR5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub fn foreign((own, theirs): (String, String)) -> ServerError {
     ))
 }
 
-/// Registers this broker (rules B1 and B2).
+/// Registers this broker (rules BR1 and BR2).
 ///
 /// The previous incarnation is fenced at once. It must be dead, because this process holds the lock
 /// on the data folders.
@@ -97,7 +97,7 @@ pub async fn insist(
 }
 
 /// Sends heartbeats, and asks to be unfenced whenever this broker is fenced against its will
-/// (rule B4).
+/// (rule BR4).
 pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerError> {
     let (broker, interval) = (shared.settings.node_id, shared.settings.heartbeat_interval);
     let since = |at: Duration| shared.host.now().saturating_sub(at);
@@ -166,8 +166,9 @@ async fn count_sessions(shared: Arc<Shared>) -> Result<(), ServerError> {
     Ok(())
 }
 
-/// On the quorum's leader, fences a broker whose session has expired (rule B3). A broker whose port
-/// refuses connections has exited, and is fenced at once. Fencing a live broker loses no record.
+/// On the quorum's leader, fences a broker whose session has expired (rule BR3). A broker whose
+/// port refuses connections has exited, and is fenced at once. Fencing a live broker loses no
+/// record.
 async fn fence_silent(shared: &Shared) {
     let Some(heard) = shared.quorum.heard() else { return };
     for &broker in shared.metadata().brokers().keys() {
@@ -237,7 +238,7 @@ pub async fn propose(
     Ok(())
 }
 
-/// Requests a controlled shutdown (rule B5). Returns whether the quorum has confirmed it.
+/// Requests a controlled shutdown (rule BR5). Returns whether the quorum has confirmed it.
 pub async fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
     let (broker, moment) = (shared.settings.node_id, shared.settings.election_timeout);
     let deadline = shared.host.now() + (moment * 20).max(Duration::from_secs(4));

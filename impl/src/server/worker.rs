@@ -133,8 +133,8 @@ fn begin_round(shared: &Shared) -> Round<'_> {
 }
 
 impl Worker {
-    /// Opens the shard's partitions, applies the first metadata as rule B4 requires, and starts the
-    /// task.
+    /// Opens the shard's partitions, applies the first metadata as rule BR4 requires, and starts
+    /// the task.
     pub async fn start(number: usize, common: Common, inbox: Inbox) -> Result<(), ServerError> {
         let shared = common.shared.clone();
         let settings = &shared.settings;

@@ -140,7 +140,7 @@ error_codes! {
     SnapshotNotFound = 98,
     PositionOutOfRange = 99,
     UnknownTopicId = 100,
-    /// The previous incarnation still has a session (rule B1).
+    /// The previous incarnation still has a session (rule BR1).
     DuplicateBrokerRegistration = 101,
     BrokerIdNotRegistered = 102,
     InconsistentTopicId = 103,

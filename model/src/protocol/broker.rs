@@ -82,7 +82,7 @@ pub fn on_event(
     }
 }
 
-/// Starts the process again, and registers with the controller (rules B1, D1, D3, D8, Y1).
+/// Starts the process again, and registers with the controller (rules BR1, D1, D3, D8, Y1).
 fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     let is_clean = match broker.life {
         ProcessState::Stopped => true,

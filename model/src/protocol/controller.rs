@@ -212,8 +212,8 @@ enum Election {
     This(Node),
 }
 
-/// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, B7, Z1 to
-/// Z3). The partition epoch is bumped only if something changes.
+/// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, BR7, Z1
+/// to Z3). The partition epoch is bumped only if something changes.
 fn change(
     actor: &NodeActor,
     controller: &mut ControllerView,
@@ -253,7 +253,7 @@ fn change_to(
             controller.image.isr = target;
             controller.image.elr = minus(&elr, &dropped);
         }
-        // Rule B7: without an ELR, the last ISR member stays.
+        // Rule BR7: without an ELR, the last ISR member stays.
         None if target.is_empty() && !actor.rules.may_be_empty() => {}
         None => controller.image.isr = target,
     }
@@ -331,7 +331,8 @@ fn may_lead(actor: &NodeActor, image: &Image, broker: Node) -> bool {
     actor.rules.may_lead(candidate, ControllerFacts::of(image))
 }
 
-/// Removes a broker that is fenced or shutting down from the ISR and the leadership (rules B3, B5).
+/// Removes a broker that is fenced or shutting down from the ISR and the leadership (rules BR3,
+/// BR5).
 fn deactivate(
     actor: &NodeActor,
     controller: &mut ControllerView,
@@ -346,7 +347,7 @@ fn deactivate(
 }
 
 /// Registers a restarted broker, which gets a new broker epoch and starts fenced. After an unclean
-/// shutdown it also leaves the ELR (rules B1, B2).
+/// shutdown it also leaves the ELR (rules BR1, BR2).
 fn register(
     actor: &NodeActor,
     controller: &mut ControllerView,

@@ -475,11 +475,11 @@ faults! {
         "any active replica may be elected, even outside the ISR and the ELR"
         By("isr-race", Violate(CommittedSurvives), 6);
         may_lead "is_active" = |candidate, _| candidate.is_active;
-    UncleanCountsAsClean "unclean-counts-as-clean" "KAFKA-18635 (B56, B61)" "B2"
+    UncleanCountsAsClean "unclean-counts-as-clean" "KAFKA-18635 (B56, B61)" "BR2"
         "a broker stays in the ELR after an unclean shutdown that lost the tail of its log"
         By("last-replica", Violate(CommittedSurvives), 12);
         is_clean "true" = |_, _, _| true;
-    ResumeEpochAfterRestart "resume-epoch-after-restart" "KIP-380 (B50, B79, B86)" "B1"
+    ResumeEpochAfterRestart "resume-epoch-after-restart" "KIP-380 (B50, B79, B86)" "BR1"
         "a broker that restarts before its session expires keeps its leadership and ISR membership"
         By("power-loss", Violate(CommittedSurvives), 7);
         may_register "true" = |_| true;
@@ -488,11 +488,11 @@ faults! {
         By("both-lose-power", Violate(CandidatesComplete), 15);
         bumps_leader_epoch "was != now and now != last" =
             |was, last, now, _| was != now && now != last;
-    LastReplicaStanding "last-replica-standing-without-elr" "KIP-966 (B54)" "B7, Z1, Z2"
+    LastReplicaStanding "last-replica-standing-without-elr" "KIP-966 (B54)" "BR7, Z1, Z2"
         "the last ISR member is never removed, and is elected even after losing records"
         By("last-replica", Violate(CommittedSurvives), 12);
         eligible_after "none" = |_, _| None;
-    IsrWrittenEmpty "isr-written-empty" "KAFKA-708 (B59)" "B7"
+    IsrWrittenEmpty "isr-written-empty" "KAFKA-708 (B59)" "BR7"
         "the last ISR member is removed although there is no ELR"
         By("no-elr", Violate(IsrSound), 3);
         may_be_empty "true" = || true;

@@ -384,10 +384,10 @@ rules! {
     /// Rule H5, gap X5: whether the high watermark is recomputed when the ISR shrink task runs.
     recomputes_hw_on_tick alias tries_hw_on_tick: fn() -> bool = isr::recomputes_hw,
 
-    /// Rule B1: whether a restarted broker may register while its old registration is in this
+    /// Rule BR1: whether a restarted broker may register while its old registration is in this
     /// state.
     may_register: fn(old: Session) -> bool = controller::may_register,
-    /// Rules B1, D3: whether a registering broker shut down cleanly, given the broker epoch in its
+    /// Rules BR1, D3: whether a registering broker shut down cleanly, given the broker epoch in its
     /// clean shutdown marker and the registered one.
     is_clean: fn(marker: Option<u8>, registered: u8; at: ControllerFacts) -> bool =
         controller::is_clean,
@@ -415,7 +415,7 @@ rules! {
     /// Rules Z1, Z2: the ELR after an ISR change; none if the protocol has no ELR.
     eligible_after: fn(change: IsrChange<'_>; at: ControllerFacts) -> Option<Vec<Node>> =
         controller::eligible_after,
-    /// Rule B7: whether the ISR may become empty when there is no ELR.
+    /// Rule BR7: whether the ISR may become empty when there is no ELR.
     may_be_empty: fn() -> bool = controller::may_be_empty,
     /// Rule O1: whether a broker may be elected.
     may_lead: fn(candidate: Candidate; at: ControllerFacts) -> bool = controller::may_lead,

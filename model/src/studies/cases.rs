@@ -54,7 +54,7 @@ pub struct Category {
 
 /// How to read the codes and look up the reports: plain text, to print with the cases.
 pub const LEGEND: &str = "\
-B01 and up are public bug reports. B1 to B7, with one digit, are rules (check list rules).
+B01 and up are public bug reports.
 X1 and up are gaps in Kafka that this project found. No public report of them is known.
 KAFKA-n is issues.apache.org/jira/browse/KAFKA-n. KIP-n is a Kafka improvement proposal, and BP-n
 a BookKeeper proposal. Kip320FirstTry.tla is a TLA+ module in hachikuji/kafka-specification.

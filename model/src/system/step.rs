@@ -133,7 +133,7 @@ impl Partition {
 
     fn restart(&self, step: &mut PartitionStep<'_, '_>, broker: Node) {
         let registered = step.before.controller().image.registered(broker);
-        // Rule B1: a rejected registration (error 101) changes nothing, and the broker retries.
+        // Rule BR1: a rejected registration (error 101) changes nothing, and the broker retries.
         if self.actor.rules.may_register(registered.state) {
             self.react(step, broker, broker, Event::Restart);
         }

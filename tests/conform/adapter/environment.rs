@@ -128,7 +128,7 @@ impl<D: Storage> Cluster<D> {
         Ok(())
     }
 
-    /// Completes a controlled shutdown: the process exits cleanly (rules B5, D3).
+    /// Completes a controlled shutdown: the process exits cleanly (rules BR5, D3).
     pub(super) fn stop(&mut self, id: Id) -> Result<(), AdapterError> {
         let node = self.node(id)?;
         let leads = node.replica().leader().is_some();
@@ -196,7 +196,7 @@ impl<D: Storage> Cluster<D> {
         };
         if let Some(at) = self.controller_out.iter().position(is_rejection) {
             // The broker stays down and keeps its clean-shutdown marker for the next attempt to
-            // register (rule B1).
+            // register (rule BR1).
             self.controller_out.remove(at);
             self.broker(id).process = Some(Process::Down(disk, view));
             return Ok(());

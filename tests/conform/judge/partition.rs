@@ -279,7 +279,7 @@ impl Partition {
         }
     }
 
-    /// Checks that a broker stops cleanly only once it knows that it is not active (rule B5).
+    /// Checks that a broker stops cleanly only once it knows that it is not active (rule BR5).
     pub fn may_end(&self, broker: BrokerId, how: Ending) -> Result<(), Objection> {
         let replica = self.replicas.get(&broker).filter(|it| it.ending.is_none());
         if how == Ending::Stop && replica.is_some_and(|it| !it.has_resigned) && !self.is_deleted {

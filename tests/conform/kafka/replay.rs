@@ -211,9 +211,9 @@ pub fn rules_of(action: Action) -> &'static str {
         A::Crash { .. } | A::PowerLoss { .. } | A::Stop { .. } => "D3, D5",
         A::Checkpoint { .. } | A::Flush { .. } => "D1, D2",
         A::DeleteRecords { .. } => "G5",
-        A::Restart { .. } => "B1, B2, D1",
+        A::Restart { .. } => "BR1, BR2, D1",
         A::Fence { .. } | A::FenceRunning { .. } | A::Unfence { .. } | A::ShutDown { .. } => {
-            "B3 to B7, O1 to O6, Z1 to Z3"
+            "BR3 to BR7, O1 to O6, Z1 to Z3"
         }
         A::Move { .. } | A::ControllerFailover | A::StepDown => "K1",
         A::ChangeMinIsr { .. } => "Z4, Z5",

@@ -43,9 +43,9 @@ pub struct Header {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HeartbeatKind {
-    /// The broker has caught up with the metadata, and its session begins (rule B4).
+    /// The broker has caught up with the metadata, and its session begins (rule BR4).
     CaughtUp,
-    /// The broker wants to shut down (rule B5).
+    /// The broker wants to shut down (rule BR5).
     ShutsDown,
     /// The controller lets the broker stop, and it exits cleanly (rule D3).
     MayStop,

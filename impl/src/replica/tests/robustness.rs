@@ -419,7 +419,7 @@ impl History {
         }
         assert!(matches!(effects[0], ControllerEffect::Registered { .. }), "{effects:?}");
         let keeps = self.w.controller.partition().elr.contains(&broker);
-        assert!(end == Exit::Clean || !keeps, "eligible after an unclean shutdown (B2)");
+        assert!(end == Exit::Clean || !keeps, "eligible after an unclean shutdown (BR2)");
         self.coverage.stayed_in_elr += usize::from(keeps);
         self.w.restart(id);
     }

@@ -90,7 +90,7 @@ impl Worker {
     }
 
     /// Applies the latest metadata to the offline replicas, which otherwise get no updates. A
-    /// replica may stop only after it has seen its broker's shutdown in the metadata (rule B5).
+    /// replica may stop only after it has seen its broker's shutdown in the metadata (rule BR5).
     pub(super) fn tell_offline_of_stop(&mut self, round: &mut Round<'_>) {
         for id in std::mem::take(&mut self.offline.ids) {
             let controller = self.metadata.topic(id.0).and_then(|it| it.partition(id.1));

@@ -57,13 +57,13 @@ pub struct Candidate {
     pub is_active: bool,
 }
 
-/// Rule B1 (KIP-380): a broker registers only after the session of its previous incarnation has
+/// Rule BR1 (KIP-380): a broker registers only after the session of its previous incarnation has
 /// ended.
 pub fn may_register(old: Session) -> bool {
     old == Session::Fenced
 }
 
-/// Rules B1, D3 (KIP-966): a shutdown was clean only if the clean shutdown marker has the
+/// Rules BR1, D3 (KIP-966): a shutdown was clean only if the clean shutdown marker has the
 /// registered broker epoch.
 pub fn is_clean(marker: Option<u8>, registered: u8) -> bool {
     marker == Some(registered)
@@ -125,7 +125,7 @@ pub fn eligible_after(change: IsrChange<'_>) -> Option<Vec<Node>> {
     Some(elr)
 }
 
-/// Rule B7: without an ELR, the last member of the ISR is never removed.
+/// Rule BR7: without an ELR, the last member of the ISR is never removed.
 pub fn may_be_empty() -> bool {
     false
 }

@@ -9,7 +9,7 @@ const REASONS: &[(&[&str], &str)] = &[
             "controller.rs::register",
             "controller.rs::deactivate",
         ],
-        "code only: session timeouts are computed here; a trace states when one ends (rule B3)",
+        "code only: session timeouts are computed here; a trace states when one ends (rule BR3)",
     ),
     (
         &["controller.rs::dispatch", "controller.rs::is_current_epoch"],
@@ -104,7 +104,7 @@ const REASONS: &[(&[&str], &str)] = &[
     (
         &["replica/metadata.rs::classify_update", "replica/metadata.rs::on_metadata"],
         "code only: no controller makes a broker lead an epoch that is already in its log, and no \
-         broker receives metadata for another incarnation (rule B1)",
+         broker receives metadata for another incarnation (rule BR1)",
     ),
     (
         &["replica/follower.rs::truncation_offset"],

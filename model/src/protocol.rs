@@ -17,6 +17,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use klog_trace::open::Trace;
+use klog_trace::open::bounds::{Bounds, Elr};
+use klog_trace::open::view::Policy;
 
 use crate::open::protocol::fault::Fault;
 use crate::open::protocol::rules::Rules;
@@ -312,6 +314,16 @@ impl Protocol {
         let is_former = version.has_former_rules() || trace.lacks_latest_rules();
         let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
         Some(if is_former { protocol.with_former_rules() } else { protocol })
+    }
+
+    /// The policy by which the properties judge this protocol. One without the ELR is judged as if
+    /// the ELR were off, because it keeps the last member in the ISR on purpose (rule BR7).
+    pub fn policy(&self, bounds: &Bounds) -> Policy {
+        let mut policy = bounds.policy();
+        if self.faults.contains(&Fault::LastReplicaStanding) {
+            policy.elr = Elr::Off;
+        }
+        policy
     }
 
     /// Whether no rule of the version of `klog` that the protocol is based on is broken or

@@ -1,6 +1,6 @@
 //! A reduced state space: followers are interchangeable, and a search for a loss skips the states
 //! that cannot lead to one. Verdicts and the lengths of shortest traces are preserved, as
-//! docs/reductions.md explains.
+//! docs/contributing/reductions.md explains.
 //!
 //! A reduced state is a state of the system plus the election [`Orders`] that are consistent with
 //! the elections so far. An election has one successor for each broker that wins under one of these

@@ -7,6 +7,7 @@ use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Elr};
 use klog_trace::open::ghost::Exemption;
 use klog_trace::open::property::{Checked, Kind, Property};
+use klog_trace::open::view::Policy;
 use klog_trace::open::witness::Transition;
 use klog_trace::open::{Action, ClientResponse, Envelope, Ghost, Message};
 use levelwise::system::{
@@ -36,6 +37,8 @@ pub struct Partition {
     /// See [`Scope::wrong_disks`].
     pub(super) wrong_disks: Option<u8>,
     pub(crate) actor: NodeActor,
+    /// See [`Protocol::policy`].
+    pub(super) policy: Policy,
     /// See [`World::always_recovers`](klog_trace::open::World::always_recovers).
     pub(crate) always_recovers: bool,
     /// See [`World::elects_only_intact_logs`](klog_trace::open::World::elects_only_intact_logs).
@@ -158,6 +161,7 @@ impl Partition {
             drops_after_flush: actor.rules.drops_after_flush(),
             names_stale_truncation: false,
             actor,
+            policy: protocol.policy(bounds),
             always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
             elects_only_intact_logs: false,
             is_correct: protocol.is_correct(),

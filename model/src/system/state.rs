@@ -120,7 +120,7 @@ impl World for StateView<'_, '_> {
         self.row.controller()
     }
     fn policy(&self) -> Policy {
-        self.partition.actor.policy
+        self.partition.policy
     }
     fn ghost(&self) -> &Ghost {
         self.row.world()

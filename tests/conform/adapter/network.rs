@@ -235,7 +235,7 @@ impl<D: Storage> Cluster<D> {
     /// Whether this image must be queued for the broker. With full interleaving, every image is.
     /// Otherwise the image must be the incarnation's first, start a leader epoch, add or remove the
     /// broker, name the broker as leader, change its checks, or come while a reassignment relies
-    /// on it. Skipping the rest saves states (docs/decisions.md).
+    /// on it. Skipping the rest saves states (docs/contributing/decisions.md).
     fn can_apply_alone(&self, id: Id, image: &MetadataImage, notice: Notice) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
         let before = broker.unread.back().map(|(image, _)| image).or(broker.applied.as_ref());

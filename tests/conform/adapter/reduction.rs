@@ -1,4 +1,4 @@
-//! Checks the model's two step reductions on the implementation (docs/decisions.md).
+//! Checks the model's two step reductions on the implementation (docs/contributing/decisions.md).
 //!
 //! The model delivers an *idle* fetch response, which only makes the follower fetch again, in the
 //! step that sends it. And it discards *stale* messages, which no node will act on.

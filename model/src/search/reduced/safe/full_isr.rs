@@ -1,5 +1,5 @@
 //! Recognizes the states in which one more failure cannot lose the record. This applies only if the
-//! min ISR equals the number of brokers. docs/reductions.md has the argument.
+//! min ISR equals the number of brokers. docs/contributing/reductions.md has the argument.
 //!
 //! Every broker must then acknowledge the record before it is committed. So a later leader can lack
 //! the record only if its acknowledgement was outdated.

@@ -89,12 +89,12 @@ fn a_run_with_bad_disks_and_a_power_loss_passes() {
 }
 
 /// A power loss on all brokers exceeds what the protocol promises to survive, so even correct
-/// brokers lose records.
+/// brokers lose records. Some batches remain, because empty logs would wait for an operator.
 #[test]
 #[ignore = "slow"]
 fn a_power_loss_of_all_brokers_is_noticed() {
-    let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 1000 }];
-    steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 1000 }));
+    let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 3000 }];
+    steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 5 }));
     let out = folder();
     let file = write(out.path(), steps);
     let ran = chaos(out.path(), &["--schedule", &file]);

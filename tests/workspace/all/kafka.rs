@@ -173,8 +173,9 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
 fn every_fault_of_kafka_4_shows_in_the_traces_that_kafka_replays() {
     let of_gaps = scripted().into_iter().map(|(_, trace)| trace);
     let asked: Vec<Trace> = of_gaps.chain((0..170).map(walk)).collect();
-    // The driver cannot reassign, and Kafka holds no election by logs.
-    let unreachable = [Fault::ReassignmentWithoutFlush, Fault::ElectPastEmptiedLog];
+    // The driver cannot reassign or alter a disk, and Kafka holds no election by logs.
+    let unreachable =
+        [Fault::ReassignmentWithoutFlush, Fault::ObeyAnyLeader, Fault::ElectPastEmptiedLog];
     for fault in Protocol::kafka().faults.into_iter().filter(|fault| !unreachable.contains(fault)) {
         let mut without = Protocol::kafka();
         without.faults.retain(|other| *other != fault);

@@ -16,6 +16,7 @@ services:
       - KAFKA_CFG_BROKER_RACK=east
       - KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=2
       - KAFKA_CFG_MIN_INSYNC_REPLICAS=2
+      - KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=2
   tool:
     image: confluentinc/cp-kafka:5.0.0
     command: kafka-topics --list

@@ -1,0 +1,214 @@
+//! Reads a container of Compose or Kubernetes: whether it runs a broker, and with which settings.
+
+use std::collections::BTreeMap;
+
+use super::properties;
+use super::tree::{Node, Place};
+use super::unread;
+use crate::config::settings::Key;
+use crate::config::sources::{Rank, Scope, Sources, Stated};
+use crate::names::shown;
+
+/// Settings that only a broker or a controller has.
+pub const OF_BROKERS: [&str; 10] = [
+    "node.id",
+    "broker.id",
+    "process.roles",
+    "listeners",
+    "advertised.listeners",
+    "zookeeper.connect",
+    "min.insync.replicas",
+    "default.replication.factor",
+    "unclean.leader.election.enable",
+    "log.flush.interval.messages",
+];
+
+/// The ends of the folders from which the known images read `server.properties`.
+const SETTINGS_FOLDERS: [&str; 6] = [
+    "/mnt/shared",
+    "/mnt/shared/config",
+    "/etc/kafka",
+    "/etc/kafka/kraft",
+    "kafka/config",
+    "config/kraft",
+];
+
+pub type Named = BTreeMap<String, Stated>;
+
+pub struct Container<'a> {
+    pub name: &'a str,
+    pub place: &'a Place,
+    pub image: Option<Stated>,
+    /// The fields that replace the image's command or its arguments.
+    pub commands: Vec<&'a Node>,
+    pub variables: Vec<(String, Stated)>,
+    /// The settings in a mounted file. Variables override them.
+    pub mounted: Named,
+}
+
+/// A container image that is known to run a broker.
+struct Image {
+    /// The prefix of the environment variables that the image converts to settings.
+    prefix: &'static str,
+    release: Option<String>,
+    /// Whether its own settings give the offsets topic one replica.
+    is_for_one_broker: bool,
+}
+
+impl Container<'_> {
+    /// Adds what the container sets. Returns its settings if it runs a broker or a controller.
+    pub fn read(&self, sources: &mut Sources) -> Result<Option<Named>, String> {
+        let image = self.image.as_ref().and_then(|named| image(named.value.as_ref().ok()?));
+        let mut settings = self.settings(sources, image.as_ref());
+        let is_broker = image.is_some() && self.commands.is_empty()
+            || self.commands.iter().any(|command| command.mentions("kafka-server-start"))
+            || OF_BROKERS.iter().any(|name| settings.contains_key(*name));
+        for command in &self.commands {
+            self.warn_of_command(sources, command, is_broker);
+        }
+        if !is_broker {
+            for (name, stated) in &settings {
+                unread::pair(sources, name, stated);
+            }
+            return Ok(None);
+        }
+        if let Some(Stated { value, place }) = &self.image {
+            let has_version = |name: &String| name.split(':').skip(1).any(|tag| tag.contains('.'));
+            match &image {
+                Some(image) => self.add_image(sources, image, place, &mut settings),
+                None if value.as_ref().is_ok_and(has_version) => {
+                    sources.unknown_release = Some(format!("{place}: this image is not known"));
+                }
+                None => {}
+            }
+        }
+        let pairs = settings.clone().into_iter().collect();
+        properties::add_node(sources, self.name, &self.place.file, pairs)?;
+        Ok(Some(settings))
+    }
+
+    fn add_image(&self, sources: &mut Sources, image: &Image, place: &str, settings: &mut Named) {
+        sources.releases.extend(image.release.iter().map(|release| Stated::new(release, place)));
+        if image.is_for_one_broker && self.mounted.is_empty() {
+            let default = Stated::new("1", &format!("{place}, the image's default"));
+            settings.entry("offsets.topic.replication.factor".to_owned()).or_insert(default);
+        }
+    }
+
+    /// Converts the variables to settings, as the image does.
+    fn settings(&self, sources: &mut Sources, image: Option<&Image>) -> Named {
+        let mut settings = self.mounted.clone();
+        for (variable, stated) in self.variables.iter().cloned() {
+            let key = Key::of(&variable).map(|(key, _)| key);
+            let prefix =
+                ["KAFKA_CFG_", "KAFKA_"].into_iter().find(|start| variable.starts_with(start));
+            let rest = &variable[prefix.map_or(0, str::len)..];
+            let other = image.map(|image| image.prefix).filter(|own| Some(*own) != prefix);
+            if key == Some(Key::Acks) {
+                sources.add_named(&Scope::Producer(self.name.to_owned()), &variable, stated);
+            } else if variable == "KAFKA_CREATE_TOPICS" {
+                self.add_topics(sources, &stated);
+            } else if let Some(other) = other.filter(|_| key.is_some()) {
+                sources.ignore(&stated.place, Some(&format!("{other}{}", shown(rest))));
+            } else if prefix.is_none() {
+                unread::pair(sources, &variable, &stated);
+            } else if stated.value.as_deref() != Ok("ignored") {
+                // By convention, `ignored` is the broker id of a service that uses a broker's image
+                // only to run a tool.
+                settings.insert(rest.to_lowercase().replace('_', "."), stated);
+            }
+        }
+        settings
+    }
+
+    /// Adds the topics that wurstmeister's image creates, as in `orders:8:3,audit:1:1:compact`.
+    fn add_topics(&self, sources: &mut Sources, Stated { value, place }: &Stated) {
+        let list = value.as_deref().unwrap_or("?");
+        for item in list.split([',', ' ', '\n']).filter(|item| !item.is_empty()) {
+            let fields: Vec<&str> = item.trim_matches(['"', '\'']).split(':').collect();
+            let ([name, _, replicas] | [name, _, replicas, _]) = fields[..] else {
+                return self.warn_of_topics(sources, place);
+            };
+            let scope = Scope::Topic(name.to_owned());
+            sources.add(&scope, Key::Replicas, Rank::FirstName, Stated::new(replicas, place));
+        }
+    }
+
+    fn warn_of_command(&self, sources: &mut Sources, command: &Node, is_broker: bool) {
+        let place = &command.place;
+        let sets =
+            ["--override", ".properties", "KAFKA_"].iter().any(|part| command.mentions(part));
+        if command.mentions("kafka-topics") && command.mentions("--create") {
+            self.warn_of_topics(sources, &place.to_string());
+        } else if is_broker && (sets || command.is_unknown()) {
+            sources
+                .warn(format!("{place}: settings from this command are not read; pass them too"));
+        } else {
+            unread::node(sources, command);
+        }
+    }
+
+    fn warn_of_topics(&self, sources: &mut Sources, place: &str) {
+        let name = shown(self.name);
+        sources.warn(format!(
+            "{place}: the topics that {name} creates are not read; add kafka-topics --describe"
+        ));
+    }
+}
+
+/// Whether a broker may read its settings from what is mounted at this path.
+pub fn holds_settings(path: &str) -> bool {
+    let path = path.trim_end_matches('/');
+    let file = path.rsplit('/').next().unwrap_or(path);
+    let is_of_others = ["log4j", "client", "tools", "meta"].iter().any(|word| file.contains(word));
+    SETTINGS_FOLDERS.iter().any(|folder| path.ends_with(folder))
+        || file.contains(".properties") && !is_of_others
+}
+
+pub fn is_image_of_broker(reference: &str) -> bool {
+    image(reference).is_some()
+}
+
+fn image(reference: &str) -> Option<Image> {
+    let mut path = reference.split('@').next()?.rsplit('/');
+    let (last, owner) = (path.next()?, path.next()?);
+    let (name, tag) = last.split_once(':').unwrap_or((last, ""));
+    let after = |part| tag.split_once(part).and_then(|(_, version)| release(version));
+    let release = match (owner, name) {
+        ("apache", "kafka" | "kafka-native") | ("bitnami" | "bitnamilegacy", "kafka") => {
+            release(tag)
+        }
+        // The tag starts with the Scala version.
+        ("wurstmeister", "kafka") => after("-"),
+        ("strimzi", "kafka") => after("-kafka-"),
+        ("confluentinc", "cp-kafka" | "cp-server" | "cp-enterprise-kafka" | "confluent-local") => {
+            release_of_confluent(tag)
+        }
+        _ => return None,
+    };
+    let prefix = if owner.starts_with("bitnami") { "KAFKA_CFG_" } else { "KAFKA_" };
+    let is_for_one_broker =
+        owner.starts_with("bitnami") || owner == "wurstmeister" || name == "confluent-local";
+    Some(Image { prefix, release, is_for_one_broker })
+}
+
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+    let mut parts = version.split(['.', '-']).map(|part| part.parse().ok());
+    parts.next()?.zip(parts.next()?)
+}
+
+fn release(version: &str) -> Option<String> {
+    major_and_minor(version).map(|(major, minor)| format!("{major}.{minor}"))
+}
+
+/// Returns the release of Kafka in a version of Confluent Platform.
+pub fn release_of_confluent(version: &str) -> Option<String> {
+    let (major, minor) = match major_and_minor(version)? {
+        (3, minor) => (0, if minor < 3 { 10 } else { 11 }),
+        (major @ (4 | 5), minor) => (major - 3, minor),
+        (6, minor @ ..=2) => (2, minor + 6),
+        (major @ (7 | 8), minor) => (major - 4, minor),
+        _ => return None,
+    };
+    Some(format!("{major}.{minor}"))
+}

@@ -1,0 +1,66 @@
+//! Warns of input that is skipped, if it mentions a setting that could change the answer.
+
+use std::fmt::Write as _;
+
+use super::tree::{Node, Value};
+use crate::config::sources::{Sources, Stated};
+
+/// Parts of the names of settings, without punctuation, and the name to show for each.
+const TELLING: [(&str, &str); 5] = [
+    ("mininsyncreplicas", "min.insync.replicas"),
+    ("uncleanleaderelectionenable", "unclean.leader.election.enable"),
+    ("defaultreplicationfactor", "default.replication.factor"),
+    ("offsetstopicreplicationfactor", "offsets.topic.replication.factor"),
+    ("flushmessages", "flush.messages"),
+];
+
+pub fn text(sources: &mut Sources, place: &str, text: &str) {
+    let Some(setting) = mentioned(text) else { return };
+    sources.warn(format!(
+        "{place}: this mentions {setting}, but is not read; if it applies, pass it as a flag or in \
+         a properties file"
+    ));
+}
+
+pub fn pair(sources: &mut Sources, name: &str, Stated { value, place }: &Stated) {
+    text(sources, place, &format!("{name} {}", value.as_deref().unwrap_or("0")));
+}
+
+pub fn node(sources: &mut Sources, node: &Node) {
+    let mut words = String::new();
+    flatten(node, &mut words);
+    text(sources, &node.place.to_string(), &words);
+}
+
+fn flatten(node: &Node, words: &mut String) {
+    match node.value() {
+        Value::Text(text) => {
+            let _ = write!(words, "{text} ");
+        }
+        Value::List(items) => items.iter().for_each(|item| flatten(item, words)),
+        Value::Map(map) => {
+            for (name, child) in map {
+                let _ = write!(words, "{name} ");
+                flatten(child, words);
+            }
+        }
+        Value::Null | Value::Unknown(_) => {}
+    }
+}
+
+fn mentioned(text: &str) -> Option<&'static str> {
+    let text = text.replace("Acks", " acks").replace("-1", " all").to_lowercase();
+    // Kubernetes writes a variable as `name: ACKS` and `value: 1`.
+    let is_word = |word: &&str| !word.is_empty() && *word != "value";
+    let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(is_word).collect();
+    if words.windows(2).any(|pair| matches!(pair, ["acks", "0" | "1"])) {
+        return Some("acks");
+    }
+    let is_of_connect =
+        words.windows(4).any(|four| four == ["storage", "replication", "factor", "1"]);
+    if is_of_connect || text.contains("--replication-factor") {
+        return Some("replication.factor");
+    }
+    let letters = words.concat();
+    TELLING.iter().find(|(part, _)| letters.contains(part)).map(|(_, name)| *name)
+}

@@ -1,0 +1,159 @@
+//! Passes each Kubernetes resource to its reader, and warns of those that are skipped.
+
+use std::collections::BTreeSet;
+
+use super::operators::{CONFLUENT, Cluster, STRIMZI, add_acks};
+use super::stateful_set::{self, ConfigMaps};
+use super::tree::Node;
+use super::{properties, refusal, unread};
+use crate::config::sources::Sources;
+use crate::names::shown;
+
+/// What the resources of one file need to know of the other files.
+#[derive(Default)]
+pub struct Resources {
+    config_maps: ConfigMaps,
+    /// The names of the `ConfigMap`s that a `StatefulSet` uses.
+    used: BTreeSet<String>,
+    cluster: Cluster,
+    /// The error to report if no file has a setting.
+    why_empty: Option<String>,
+}
+
+/// Returns the resources of a document, which may be a `List`.
+pub fn resources(document: &Node) -> Vec<&Node> {
+    match document.text_at(&["kind"]) {
+        Some(kind) if kind.ends_with("List") => {
+            document.list("items").flat_map(resources).collect()
+        }
+        _ => vec![document],
+    }
+}
+
+fn is(kind: &str, node: &Node) -> bool {
+    node.text_at(&["kind"]) == Some(kind)
+}
+
+fn name(node: &Node) -> &str {
+    node.text_at(&["metadata", "name"]).unwrap_or_default()
+}
+
+impl Resources {
+    pub fn new<'a>(documents: impl Iterator<Item = &'a Node>) -> Self {
+        let mut all = Self::default();
+        for node in documents.flat_map(resources) {
+            if is("ConfigMap", node) {
+                all.config_maps.insert(name(node).to_owned(), node.clone());
+            } else if is("StatefulSet", node) {
+                all.used.extend(stateful_set::config_maps_of(node).into_iter().map(str::to_owned));
+            }
+        }
+        all
+    }
+
+    /// Reads the resources of one file.
+    pub fn read(&mut self, sources: &mut Sources, nodes: &[&Node]) -> Result<(), String> {
+        let (before, mut others) = (sources.understood, Vec::new());
+        for &node in nodes {
+            if !self.resource(sources, node)? {
+                others.push(node);
+            }
+        }
+        // Beside Kafka's own resources, a ConfigMap probably belongs to another program.
+        let is_alone = sources.understood == before;
+        for other in &others {
+            let (earlier, place) = (sources.understood, &other.place);
+            match other.at(&["data"]).filter(|_| is_alone && is("ConfigMap", other)) {
+                Some(data) => config_map(sources, data)?,
+                None if stateful_set::may_run_broker(other) => sources.warn(format!(
+                    "{place}: this may run a broker, but only a StatefulSet is read; add \
+                     kafka-configs --describe"
+                )),
+                None => unread::node(sources, other),
+            }
+            if before < earlier && earlier < sources.understood {
+                return Err(format!(
+                    "{place}: a second ConfigMap has settings; put each in a file"
+                ));
+            }
+        }
+        let likeliest =
+            nodes.iter().min_by_key(|node| !is("StatefulSet", node) && !is("Deployment", node));
+        self.why_empty = self.why_empty.take().or(likeliest.map(|node| refused(node)));
+        Ok(())
+    }
+
+    /// Reads a resource, or returns false if it is of a kind that is skipped.
+    fn resource(&mut self, sources: &mut Sources, node: &Node) -> Result<bool, String> {
+        let api = node.text_at(&["apiVersion"]).unwrap_or(STRIMZI);
+        let group = api.split('/').next().unwrap_or(api);
+        match (group, node.text_at(&["kind"]).unwrap_or("?")) {
+            (STRIMZI, "Kafka") => self.cluster.kafka(sources, node)?,
+            (STRIMZI, "KafkaNodePool") => self.cluster.pool(sources, node)?,
+            (STRIMZI | CONFLUENT, "KafkaTopic") => self.cluster.topic(sources, node, group)?,
+            (CONFLUENT, "Kafka") => sources.warn(format!(
+                "{}: Confluent's Kafka is not read; add the output of kafka-configs --describe",
+                node.place
+            )),
+            (STRIMZI, kind) if kind.starts_with("Kafka") && !resembles_ours(kind) => {
+                node.at(&["spec"]).into_iter().for_each(|spec| add_acks(sources, spec));
+            }
+            (_, "StatefulSet") => return self.stateful_set(sources, node),
+            (_, "ConfigMap") if self.used.contains(name(node)) => sources.understood += 1,
+            (_, kind)
+                if kind.bytes().all(|c| c.is_ascii_alphanumeric()) && !resembles_ours(kind) =>
+            {
+                return Ok(false);
+            }
+            _ => return Err(refused(node)),
+        }
+        Ok(true)
+    }
+
+    fn stateful_set(&self, sources: &mut Sources, node: &Node) -> Result<bool, String> {
+        let before = sources.understood;
+        let has_broker = stateful_set::read(sources, node, &self.config_maps)?;
+        let used = stateful_set::config_maps_of(node).into_iter().filter(|_| !has_broker);
+        for config_map in used.filter_map(|name| self.config_maps.get(name)) {
+            unread::node(sources, config_map);
+        }
+        Ok(sources.understood > before)
+    }
+
+    /// Checks that the resources of all files fit together.
+    pub fn finish(&self, sources: &mut Sources) -> Result<(), String> {
+        match &self.why_empty {
+            Some(refusal) if sources.understood == 0 => Err(refusal.clone()),
+            _ => self.cluster.finish(sources),
+        }
+    }
+}
+
+/// Whether a kind may be a misspelling of one that is read, or another operator's topic.
+fn resembles_ours(kind: &str) -> bool {
+    let ours = ["kafka", "kafkatopic", "kafkanodepool", "topic", "statefulset"];
+    ours.iter().any(|name| strsim::osa_distance(name, &kind.to_lowercase()) <= 1)
+}
+
+fn refused(node: &Node) -> String {
+    let kind = shown(node.text_at(&["kind"]).unwrap_or("?"));
+    let api = shown(node.text_at(&["apiVersion"]).unwrap_or("Kubernetes"));
+    let what = if is("StatefulSet", node) { ", in which no broker was recognised," } else { "" };
+    refusal(&node.place.to_string(), &format!("this `{kind}` of {api}{what}"))
+}
+
+fn config_map(sources: &mut Sources, data: &Node) -> Result<(), String> {
+    let file = &data.place.file;
+    let mut pairs = Vec::new();
+    for (name, node) in data.map()?.iter().filter(|(_, node)| !node.is_null()) {
+        if name.ends_with(".properties") {
+            // A block scalar starts on the line after its `|`.
+            properties::read(sources, file, node.place.line + 1, node.text()?)?;
+        } else if name.starts_with("KAFKA_") || name.contains('.') {
+            pairs.push((name.clone(), node.stated()));
+        } else {
+            unread::pair(sources, name, &node.stated());
+        }
+    }
+    properties::add(sources, file, pairs)
+}

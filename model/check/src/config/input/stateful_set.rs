@@ -1,0 +1,206 @@
+//! Reads the brokers of a Kubernetes `StatefulSet`, with the `ConfigMap`s that they use.
+
+use std::collections::BTreeMap;
+
+use super::container::{Container, Named, OF_BROKERS, holds_settings, is_image_of_broker};
+use super::tree::Node;
+use super::{properties, unread};
+use crate::config::sources::{Sources, Stated};
+use crate::names::shown;
+
+/// The `ConfigMap`s of all files, by name.
+pub type ConfigMaps = BTreeMap<String, Node>;
+
+const POD: [&str; 3] = ["spec", "template", "spec"];
+
+struct StatefulSet<'a> {
+    node: &'a Node,
+    pod: &'a Node,
+    config_maps: &'a ConfigMaps,
+}
+
+/// Returns the names of the `ConfigMap`s that the pods use as volumes or for their variables.
+pub fn config_maps_of(node: &Node) -> Vec<&str> {
+    let Some(pod) = node.at(&POD) else { return Vec::new() };
+    let mounted = pod.list("volumes").filter_map(|volume| volume.text_at(&["configMap", "name"]));
+    let all = pod.list("containers").flat_map(|container| container.list("envFrom"));
+    mounted.chain(all.filter_map(|from| from.text_at(&["configMapRef", "name"]))).collect()
+}
+
+/// Reads the set, and returns whether it runs a broker or a controller.
+pub fn read(sources: &mut Sources, node: &Node, config_maps: &ConfigMaps) -> Result<bool, String> {
+    let Some(pod) = node.at(&POD) else { return Ok(false) };
+    let set = StatefulSet { node, pod, config_maps };
+    let name = node.text_at(&["metadata", "name"]).unwrap_or("the StatefulSet");
+    // A pod has one broker. Any container after it is a sidecar.
+    let mut containers = pod.list("containers");
+    while let Some(container) = containers.next() {
+        let mounted = if is_sidecar(container) { Named::new() } else { set.mounted_settings()? };
+        let has_file = !mounted.is_empty();
+        let described = Container {
+            name,
+            place: &container.place,
+            image: container.at(&["image"]).map(Node::stated),
+            commands: ["command", "args"]
+                .iter()
+                .filter_map(|field| container.at(&[field]))
+                .collect(),
+            variables: set.variables(container)?,
+            mounted,
+        };
+        let Some(settings) = described.read(sources)? else { continue };
+        set.warn_of_unread(sources, container, has_file);
+        set.add_storage(sources, container, &settings);
+        for other in containers.chain(pod.list("initContainers")) {
+            unread::node(sources, other);
+        }
+        return Ok(true);
+    }
+    Ok(false)
+}
+
+/// Whether a resource of another kind, such as a `Deployment`, seems to run a broker.
+pub fn may_run_broker(node: &Node) -> bool {
+    let mut containers =
+        node.at(&POD).or(node.at(&["spec"])).into_iter().flat_map(|pod| pod.list("containers"));
+    containers.any(|container| container.text_at(&["image"]).is_some_and(is_image_of_broker))
+}
+
+fn is_sidecar(container: &Node) -> bool {
+    let image = container.text_at(&["image"]).unwrap_or_default();
+    ["exporter", "proxy", "jmx"].iter().any(|word| image.contains(word))
+}
+
+impl StatefulSet<'_> {
+    fn data(&self, name: Option<&str>) -> Option<&Node> {
+        self.config_maps.get(name?)?.at(&["data"])
+    }
+
+    fn volumes_of_config_maps(&self) -> impl Iterator<Item = &Node> {
+        self.pod.list("volumes").filter_map(|volume| volume.at(&["configMap", "name"]))
+    }
+
+    /// Returns the settings of each broker's properties file in the pod's `ConfigMap`s.
+    fn mounted_settings(&self) -> Result<Named, String> {
+        let mut settings = Named::new();
+        for data in self.volumes_of_config_maps().filter_map(|name| self.data(name.text().ok())) {
+            for (_, file) in data.map()?.iter().filter(|(name, _)| name.ends_with(".properties")) {
+                // A block scalar starts on the line after its `|`.
+                let pairs = properties::pairs(&file.place.file, file.place.line + 1, file.text()?);
+                if pairs.iter().any(|(name, _)| OF_BROKERS.contains(&name.as_str())) {
+                    settings.extend(pairs);
+                }
+            }
+        }
+        Ok(settings)
+    }
+
+    /// Returns the container's variables. A later one overrides an earlier one.
+    fn variables(&self, container: &Node) -> Result<Vec<(String, Stated)>, String> {
+        let mut variables = Vec::new();
+        for from in container.list("envFrom") {
+            let Some(data) = self.data(from.text_at(&["configMapRef", "name"])) else { continue };
+            let prefix = from.text_at(&["prefix"]).unwrap_or_default();
+            let pairs = data.pairs()?.into_iter();
+            variables.extend(pairs.map(|(name, stated)| (format!("{prefix}{name}"), stated)));
+        }
+        for variable in container.list("env") {
+            let place = &variable.place;
+            let nameless = || format!("{place}: a variable needs `name` and `value`; write both");
+            let name = variable.text_at(&["name"]).ok_or_else(nameless)?;
+            let value = variable.at(&["value"]).or_else(|| self.referred_to(variable));
+            let unknown = || Stated {
+                value: Err(format!(
+                    "{place}: {} has no value in these files; write one",
+                    shown(name)
+                )),
+                place: place.to_string(),
+            };
+            variables.push((name.to_owned(), value.map_or_else(unknown, Node::stated)));
+        }
+        Ok(variables)
+    }
+
+    fn referred_to(&self, variable: &Node) -> Option<&Node> {
+        let reference = variable.at(&["valueFrom", "configMapKeyRef"])?;
+        self.data(reference.text_at(&["name"]))?.at(&[reference.text_at(&["key"])?])
+    }
+
+    fn warn_of_unread(&self, sources: &mut Sources, container: &Node, has_file: bool) {
+        let is_absent =
+            |name: Option<&str>| name.is_none_or(|name| !self.config_maps.contains_key(name));
+        let variables = container
+            .list("envFrom")
+            .filter(|from| is_absent(from.text_at(&["configMapRef", "name"])));
+        let volumes = self.volumes_of_config_maps().filter(|name| is_absent(name.text().ok()));
+        let is_of_settings =
+            |mount: &&Node| mount.text_at(&["mountPath"]).is_some_and(holds_settings);
+        let mounts = container.list("volumeMounts").filter(is_of_settings).filter(|_| !has_file);
+        for Node { place, .. } in variables.chain(volumes).chain(mounts) {
+            sources.warn(format!(
+                "{place}: settings may come from here, but are not in these files; pass them too"
+            ));
+        }
+        for data in self.volumes_of_config_maps().filter_map(|name| self.data(name.text().ok())) {
+            let files = data.map().into_iter().flatten();
+            for (_, file) in files.filter(|(name, _)| !has_file || !name.ends_with(".properties")) {
+                unread::node(sources, file);
+            }
+        }
+    }
+
+    fn add_storage(&self, sources: &mut Sources, container: &Node, settings: &Named) {
+        let mounts: Vec<&Node> = container.list("volumeMounts").collect();
+        let folders = settings.get("log.dirs").or(settings.get("log.dir"));
+        let folders = folders.and_then(|stated| stated.value.as_deref().ok());
+        let lasts = match folders.filter(|list| !list.contains('$')) {
+            Some(list) => list.split(',').all(|folder| {
+                let holds =
+                    |mount: &&&Node| std::path::Path::new(folder.trim()).starts_with(path(mount));
+                let nearest = mounts.iter().filter(holds).max_by_key(|mount| path(mount).len());
+                nearest.is_some_and(|mount| self.is_persistent(mount))
+            }),
+            None => mounts.iter().any(|mount| self.is_persistent(mount)),
+        };
+        let place = &container.place;
+        let is_apache =
+            container.text_at(&["image"]).is_some_and(|name| name.contains("apache/kafka"));
+        if !lasts {
+            let roles = settings.get("process.roles").and_then(|roles| roles.value.as_deref().ok());
+            sources.add_ephemeral(
+                &format!("{place}, no persistent volume has the logs"),
+                roles.unwrap_or("broker"),
+            );
+        } else if folders.is_none()
+            && is_apache
+            && !mounts.iter().any(|mount| path(mount).starts_with("/tmp"))
+        {
+            sources.warn(format!(
+                "{place}: without log.dirs this image keeps its logs in /tmp, and not on the \
+                 volume; set it, or pass --storage ephemeral"
+            ));
+        }
+    }
+
+    /// Whether the volume outlives its pod.
+    fn is_persistent(&self, mount: &Node) -> bool {
+        let name = mount.text_at(&["name"]);
+        let mut claims =
+            self.node.at(&["spec"]).into_iter().flat_map(|spec| spec.list("volumeClaimTemplates"));
+        let lasts = |volume: &Node| {
+            let kinds =
+                ["emptyDir", "ephemeral", "configMap", "secret", "projected", "downwardAPI"];
+            let fields = volume.map().into_iter().flatten().map(|(field, _)| field.as_str());
+            fields.filter(|field| *field != "name").any(|field| !kinds.contains(&field))
+        };
+        claims.any(|claim| claim.text_at(&["metadata", "name"]) == name)
+            || self
+                .pod
+                .list("volumes")
+                .any(|volume| volume.text_at(&["name"]) == name && lasts(volume))
+    }
+}
+
+fn path(mount: &Node) -> &str {
+    mount.text_at(&["mountPath"]).unwrap_or("?")
+}

@@ -114,7 +114,9 @@ impl Context<'_> {
     pub fn eval(&self, expression: &Expression) -> Node {
         let (place, depth) = (self.file.place(expression), &self.module.depth);
         depth.set(depth.get() + 1);
-        let node = self.spend(4, &place).and_then(|()| self.compute(expression, &place));
+        // A long name takes longer to copy and to look up.
+        let cost = 4 + expression.span().map_or(0, |span| span.len()) / 256;
+        let node = self.spend(cost, &place).and_then(|()| self.compute(expression, &place));
         depth.set(depth.get() - 1);
         node.unwrap_or_else(|why| Node::unknown(why, place))
     }

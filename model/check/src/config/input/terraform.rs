@@ -5,11 +5,12 @@ mod msk;
 
 use std::collections::BTreeSet;
 
+use hcl_edit::Span as _;
 use hcl_edit::structure::Block;
 
-use super::File;
 use super::hcl::{Context, Module, ONE_DEFINITION, parsed, unknown};
 use super::tree::{Map, Node, Place, Value};
+use super::{File, unread};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 use crate::names::shown;
@@ -33,16 +34,20 @@ const TOPICS: [Kind; 6] = [
 /// module to 40,000 instances.
 const INSTANCE: usize = 100;
 
+/// A large block counts for more: one unit of work for this many bytes.
+const BYTES_OF_A_UNIT: usize = 8;
+
 const DESCRIBE: &str = "use kafka-topics --describe";
 
 /// The resources that have been read so far.
 #[derive(Default)]
-struct Seen {
+struct Seen<'a> {
     /// The names of topics, and the addresses of their resources.
     names: BTreeSet<String>,
-    has_configuration: bool,
-    /// Where an MSK cluster refers to its configuration.
-    configured_at: Option<Place>,
+    clusters: Vec<msk::Instance<'a>>,
+    configurations: Vec<msk::Instance<'a>>,
+    /// Where other modules are called.
+    calls: Vec<Place>,
     /// The error to report if the module turns out to create no topic.
     why_empty: Option<String>,
 }
@@ -50,19 +55,15 @@ struct Seen {
 pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
     let Some(first) = files.first() else { return Ok(()) };
     let files = files::parse(sources, files)?;
-    let (module, mut seen) = (Module::new(&files)?, Seen::default());
+    let module = Module::new(&files)?;
+    let mut seen = Seen::default();
     for file in &files {
         let context = Context { module: &module, file, bound: Map::new() };
         for block in file.body.blocks() {
             let place = file.place(block);
             match block.ident.as_str() {
                 "resource" => resource(sources, &context, block, &mut seen)?,
-                "module" => {
-                    let warning =
-                        format!("{place}: topics in this module are not read; {DESCRIBE}");
-                    sources.warnings.insert(warning.clone());
-                    seen.why_empty.get_or_insert(warning);
-                }
+                "module" => seen.calls.push(place),
                 "variable" | "locals" | "terraform" | "provider" | "data" | "output" | "moved"
                 | "import" | "removed" | "check" | "ephemeral" | "action" => {}
                 other => {
@@ -72,52 +73,52 @@ pub fn read(sources: &mut Sources, files: &[&File]) -> Result<(), String> {
             }
         }
     }
-    if let Some(place) = seen.configured_at.filter(|_| !seen.has_configuration) {
-        let remedy = "add the output of kafka-configs --describe";
-        sources
-            .warnings
-            .insert(format!("{place}: this configuration is not in the files; {remedy}"));
-    }
+    msk::read(sources, &seen.clusters, &seen.configurations)?;
+    let of_calls = warning_of_calls(&seen.calls);
+    sources.warnings.extend(of_calls.clone());
     if !seen.names.is_empty() {
         return Ok(());
     }
-    if seen.has_configuration {
+    if !seen.clusters.is_empty() || !seen.configurations.is_empty() {
         sources.warnings.extend(seen.why_empty);
         return Ok(());
     }
-    Err(seen.why_empty.unwrap_or_else(|| {
-        let (name, known) = (&first.name, TOPICS.map(|it| it[0]).join(", "));
-        format!("{name}: it creates no topic; name a file that creates one of {known}")
+    Err(seen.why_empty.or(of_calls).unwrap_or_else(|| {
+        let (name, known) = (&first.name, TOPICS.map(|kind| kind[0]).join(", "));
+        format!(
+            "{name}: it creates no topic; {DESCRIBE}, or name a file that creates one of {known}"
+        )
     }))
 }
 
-fn resource(
+fn warning_of_calls(calls: &[Place]) -> Option<String> {
+    let (first, more) = calls.split_first()?;
+    let others = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+    Some(format!("{first}: topics in this module{others} are not read; {DESCRIBE}"))
+}
+
+fn resource<'a>(
     sources: &mut Sources,
-    context: &Context<'_>,
-    block: &Block,
-    seen: &mut Seen,
+    context: &Context<'a>,
+    block: &'a Block,
+    seen: &mut Seen<'a>,
 ) -> Result<(), String> {
     let place = context.file.place(block);
-    let unread = |what: &str| format!("{place}: {what} is not read; {DESCRIBE}");
+    let refused = |what: &str| format!("{place}: {what} is not read; {DESCRIBE}");
     match block.labels.first().map_or("", |it| it.as_str()) {
-        "aws_msk_configuration" => {
-            for inner in likely_instances(sources, context, block) {
-                if std::mem::replace(&mut seen.has_configuration, true) {
-                    return Err(format!("{place}: a second cluster; check one at a time"));
-                }
-                msk::configuration(sources, &inner, block)?;
-            }
-        }
-        "aws_msk_cluster" => {
-            for inner in likely_instances(sources, context, block) {
-                msk::cluster(sources, &inner, block);
-                let reference = block.body.get_blocks("configuration_info").next();
-                seen.configured_at = reference.map(|it| context.file.place(it));
-            }
+        label @ (msk::CONFIGURATION | "aws_msk_cluster") => {
+            let all = if label == msk::CONFIGURATION {
+                &mut seen.configurations
+            } else {
+                &mut seen.clusters
+            };
+            all.extend(
+                likely_instances(sources, context, block).into_iter().map(|inner| (inner, block)),
+            );
         }
         label if label.ends_with("kafka_topic") || label == "aws_msk_topic" => {
             let kind = TOPICS.iter().find(|it| it[0] == label);
-            let kind = kind.ok_or_else(|| unread(&shown(label)))?;
+            let kind = kind.ok_or_else(|| refused(&shown(label)))?;
             seen.why_empty = Some(format!(
                 "{place}: this resource creates no topic; name the .tfvars file that sets its \
                  count or for_each, and check the spelling there"
@@ -129,7 +130,7 @@ fn resource(
         }
         label @ ("aiven_kafka" | "yandex_mdb_kafka_cluster") => {
             if block.body.blocks().any(|it| it.has_ident("topic") || it.has_labels(&["topic"])) {
-                return Err(unread("a topic inside a cluster resource"));
+                return Err(refused("a topic inside a cluster resource"));
             }
             sources.warnings.insert(format!(
                 "{place}: {label} is not read; pass its release with --protocol, and its \
@@ -141,7 +142,7 @@ fn resource(
                 manifest(sources, &inner, block)?;
             }
         }
-        _ => {}
+        _ => unread::text(sources, &place.to_string(), &block.body.to_string()),
     }
     Ok(())
 }
@@ -156,7 +157,7 @@ fn manifest(sources: &mut Sources, context: &Context<'_>, block: &Block) -> Resu
             let remedy = "if it is Strimzi's, name it as a YAML file";
             sources.warnings.insert(format!("{place}: this manifest is not read; {remedy}"));
         }
-        Some(_) => {}
+        Some(_) => unread::text(sources, &place.to_string(), &block.body.to_string()),
     }
     Ok(())
 }
@@ -181,9 +182,11 @@ fn instances<'a>(
     block: &Block,
 ) -> Result<Vec<(String, Context<'a>)>, String> {
     let place = context.file.place(block);
+    // Reading an instance takes time for each byte of the block, even where nothing is evaluated.
+    let cost = INSTANCE.max(block.span().map_or(0, |span| span.len()) / BYTES_OF_A_UNIT);
     if let Some(each) = block.body.get_attribute("for_each") {
         let elements = context.elements(&each.value)?;
-        context.spend(elements.len() * INSTANCE, &place)?;
+        context.spend(elements.len().saturating_mul(cost), &place)?;
         let instance = |(key, value): (Node, Node)| {
             Ok((
                 format!("[{}]", key.text()?),
@@ -198,7 +201,7 @@ fn instances<'a>(
     let count = context.eval(&count.value);
     let count = usize::try_from(parsed::<i64>(&count)?)
         .map_err(|_| format!("{}: the count is negative; correct it", count.place))?;
-    context.spend(count.saturating_mul(INSTANCE), &place)?;
+    context.spend(count.saturating_mul(cost), &place)?;
     let instance = |index: usize| {
         let node = Node::new(Value::Text(index.to_string()), place.clone())?;
         Ok((format!("[{index}]"), context.with([("count.index", node)])))
@@ -251,6 +254,18 @@ fn topic(sources: &mut Sources, scope: &Scope, context: &Context<'_>, block: &Bl
     // -1 asks for the broker's default.
     if let Some(node) = value(replicas).filter(|it| it.text() != Ok("-1")) {
         sources.add(scope, Key::Replicas, Rank::FirstName, node.stated());
+    }
+    let ignored = block
+        .body
+        .get_blocks("lifecycle")
+        .filter_map(|rules| rules.body.get_attribute("ignore_changes"));
+    for attribute in ignored {
+        let text = attribute.value.to_string();
+        if [replicas, config, "all"].iter().any(|name| text.contains(name)) {
+            let place = context.file.place(attribute);
+            sources
+                .warn(format!("{place}: with ignore_changes, the cluster may differ; {DESCRIBE}"));
+        }
     }
     for it in block.body.attributes().filter(|it| ![replicas, config].contains(&it.key.as_str())) {
         let is_near = |name: &&str| strsim::osa_distance(name, it.key.as_str()) <= 2;

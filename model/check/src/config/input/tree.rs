@@ -80,6 +80,20 @@ impl Node {
         matches!(self.value(), Value::Null)
     }
 
+    pub fn is_unknown(&self) -> bool {
+        matches!(self.value(), Value::Unknown(_))
+    }
+
+    /// Whether this text, or a text in this list, contains `part`.
+    pub fn mentions(&self, part: &str) -> bool {
+        self.items().iter().any(|item| item.text().is_ok_and(|text| text.contains(part)))
+    }
+
+    /// Returns the items under this key, or none if the key is absent.
+    pub fn list(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
+        self.at(&[key]).into_iter().flat_map(Self::items)
+    }
+
     /// Returns the value under these keys, unless it is null.
     pub fn at(&self, path: &[&str]) -> Option<&Self> {
         let found = path.iter().try_fold(self, |node, key| node.map().ok()?.get(*key));

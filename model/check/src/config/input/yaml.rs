@@ -17,7 +17,8 @@ pub fn parse(file: &File) -> Result<Vec<Node>, String> {
     let at = |line| Place { file: Rc::clone(&name), line };
     let (mut anchors, mut weight) = (BTreeMap::<usize, Node>::new(), 0);
     // For each unfinished list or map, `open` holds its anchor, tag, place and preceding siblings.
-    let (mut open, mut nodes) = (Vec::new(), Vec::new());
+    let (mut open, mut nodes) = (Vec::new(), Vec::<Node>::new());
+    let mut late_merge = None;
     for event in Parser::new_from_str(&file.text) {
         let (event, span) = event.map_err(|error| {
             let template =
@@ -40,7 +41,11 @@ pub fn parse(file: &File) -> Result<Vec<Node>, String> {
                     open.pop().expect("the parser ends what it began");
                 let items = std::mem::replace(&mut nodes, before);
                 let is_map = event == Event::MappingEnd;
-                let value = if is_map { Value::Map(map(&items)?) } else { Value::List(items) };
+                let value = if is_map {
+                    Value::Map(map(&items, &mut late_merge)?)
+                } else {
+                    Value::List(items)
+                };
                 // Treat a value with a custom tag as unknown. For example, Docker Compose's
                 // `!override` and `!reset` change what other files have set.
                 let custom = tag.filter(|it| !it.is_yaml_core_schema());
@@ -62,6 +67,13 @@ pub fn parse(file: &File) -> Result<Vec<Node>, String> {
                 weight += node.weight;
                 (0, node.clone())
             }
+            Event::DocumentEnd => {
+                let is_for_kubectl = nodes.last().is_some_and(|root| root.at(&["kind"]).is_some());
+                match late_merge.take().filter(|_| is_for_kubectl) {
+                    Some(error) => return Err(error),
+                    None => continue,
+                }
+            }
             _ => continue,
         };
         weight += 1;
@@ -78,9 +90,10 @@ fn tagged(place: &Place, tag: &Tag) -> String {
     format!("{place}: !{} is not evaluated; write a value", shown(&tag.suffix))
 }
 
-/// Builds a map from alternating keys and values.
-fn map(items: &[Node]) -> Result<Map, String> {
-    let (mut map, mut merged) = (Map::new(), Vec::new());
+/// Builds a map from alternating keys and values. In YAML a merge never replaces a key, but kubectl
+/// lets it replace those above it. If that makes a difference, `late_merge` gets an error.
+fn map(items: &[Node], late_merge: &mut Option<String>) -> Result<Map, String> {
+    let (mut map, mut merged) = (Map::new(), Map::new());
     for [key, value] in items.as_chunks().0 {
         let place = &key.place;
         if key.map().is_ok() {
@@ -90,7 +103,21 @@ fn map(items: &[Node]) -> Result<Map, String> {
         if name.starts_with(char::is_whitespace) {
             return Err(format!("{place}: the name begins with a blank; indent with plain spaces"));
         } else if name == "<<" {
-            merged.extend(value.items());
+            let mut own = Map::new();
+            for other in value.items().iter().rev() {
+                own.extend(other.map()?.clone());
+            }
+            if let Some(name) =
+                own.keys().find(|name| map.contains_key(*name) || merged.contains_key(*name))
+            {
+                late_merge.get_or_insert(format!(
+                    "{place}: kubectl lets this `<<` replace the `{}` above it, but YAML does not; \
+                     put one `<<` first",
+                    shown(name)
+                ));
+            }
+            own.append(&mut merged);
+            merged = own;
         } else if map.insert(name.to_owned(), value.clone()).is_some() {
             return Err(format!(
                 "{place}: `{}` appears twice; remove one, or put --- between documents",
@@ -98,10 +125,6 @@ fn map(items: &[Node]) -> Result<Map, String> {
             ));
         }
     }
-    for other in merged {
-        for (name, value) in other.map()? {
-            map.entry(name.clone()).or_insert_with(|| value.clone());
-        }
-    }
-    Ok(map)
+    merged.append(&mut map);
+    Ok(merged)
 }

@@ -167,12 +167,16 @@ fn msk_resources_are_expanded_like_topics() {
     let used = msk("for_each = { a = 2 }", "\"min.insync.replicas=${each.value}\"");
     assert_eq!(rows(&of(&(used + &unused))), ["3 2 all true 1 none"]);
     assert_refused(&msk("count = 2", "\"\""), "a second cluster");
-    assert!(of(&msk("count = data.a.b", "\"\"")).warnings.first().unwrap().ends_with("is assumed"));
+    let warnings = of(&msk("count = data.a.b", "\"\"")).warnings;
+    assert!(warnings.iter().any(|warning| warning.ends_with("one is assumed")));
     let cluster = "resource \"aws_msk_cluster\" \"a\" {\nconfiguration_info {}\n}\n";
-    assert_refused(cluster, "creates no topic");
     let plan = of(&format!("{cluster}{}", MAIN.1));
     assert!(plan.groups[0].settings.unclean);
-    assert!(plan.warnings.first().unwrap().contains("line 2: this configuration is not in"));
+    assert!(
+        plan.warnings
+            .iter()
+            .any(|warning| warning.contains("line 2: this configuration is not in"))
+    );
     let unknown = msk("", "file(\"a\")");
     assert_refused(&unknown, "this call of file()");
     let flags =
@@ -182,7 +186,7 @@ fn msk_resources_are_expanded_like_topics() {
 
 #[test]
 fn a_variable_in_another_kind_of_file_is_not_ignored_silently() {
-    for (name, text) in [("a.vars", "replicas = 1"), ("a.json", "{\"replicas\": 1}")] {
+    for (name, text) in [("a.vars", "replicas = 2"), ("a.json", "{\"replicas\": 2}")] {
         let warning = format!("{name}: line 1 does not set var.replicas; only a .tfvars file does");
         assert_eq!(replicas(&[MAIN, (name, text)]), Ok((3, warning)));
     }

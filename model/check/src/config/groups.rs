@@ -8,21 +8,25 @@ use klog_model::open::protocol::{KAFKA, Protocol};
 use klog_trace::open::Acks;
 use serde::Serialize;
 
-use super::has_elr;
-use super::settings::{Key, MAX_REPLICAS, OUT_OF_SYNC, RACKS, Settings, numbered};
-use super::sources::{Partition, Sources, Stated, safety};
+use super::internal;
+use super::settings::{
+    Key, MAX_REPLICAS, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr, numbered,
+};
+use super::sources::{Features, Partition, Sources, Stated, Zones, safety};
 use crate::names::{self, shown};
 
 pub const PROTOCOL: &str = "protocol";
+pub const ASSUMED: &str = "ASSUMED";
 
 /// Settings from the command line or the form. They override the files.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Flags<'a> {
     /// The origin to report for these settings, such as "command line".
     pub place: &'a str,
     pub values: BTreeMap<Key, &'a str>,
     pub racks: Option<&'a str>,
     pub out_of_sync: Option<&'a str>,
+    pub storage: Option<&'a str>,
     pub protocol: Option<&'a str>,
     pub topic: Option<&'a str>,
 }
@@ -65,10 +69,12 @@ pub struct Plan {
 
 struct Resolver<'a> {
     sources: &'a Sources,
-    flags: &'a Flags<'a>,
+    flags: Flags<'a>,
     protocol: Protocol,
     release: Option<Stated>,
-    of_cluster: BTreeMap<Key, (Option<&'a Stated>, Option<String>)>,
+    of_cluster: BTreeMap<Key, (Option<&'a Stated>, Vec<String>)>,
+    /// See [`zones`].
+    zones: Option<Vec<Vec<&'a Stated>>>,
     /// Whether there are several topics. If so, a topic with unsupported settings must not prevent
     /// the others from being checked.
     has_many: bool,
@@ -77,25 +83,79 @@ struct Resolver<'a> {
 
 pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
     let (topics, (protocol, release)) = (chosen(sources, flags.topic)?, protocol(sources, flags)?);
-    let of_cluster = Key::all().map(|key| (key, sources.of_cluster(key))).into();
-    let (has_many, warnings) = (topics.len() > 1, sources.warnings.clone());
-    let mut resolver =
-        Resolver { sources, flags, protocol, release, of_cluster, has_many, warnings };
-    let mut groups = BTreeMap::new();
+    let features = features(sources, flags, &protocol, release.as_ref());
+    let of_cluster = Key::all().map(|key| (key, sources.of_cluster(key, features))).into();
+    let (has_many, mut warnings) = (topics.len() > 1, sources.warnings.clone());
+    let unknown = sources.unknown_release.iter().filter(|_| flags.protocol.is_none());
+    warnings
+        .extend(unknown.map(|why| format!("{why}, so its release is not read; pass --protocol")));
+    let mut resolver = Resolver {
+        sources,
+        flags: flags.clone(),
+        zones: zones(sources),
+        protocol,
+        release,
+        of_cluster,
+        has_many,
+        warnings,
+    };
+    let mut groups = Groups::new();
     for topic in topics {
         let listed = topic.map_or(&[][..], |it| &sources.topics[it].partitions);
         for partition in listed.iter().map(Some).chain(listed.is_empty().then_some(None)) {
-            let group = resolver.group(topic, partition)?;
-            let key = (group.condition, group.settings.canonical().to_string());
-            let group = groups.entry(key).or_insert(group);
-            if let Some(topic) = topic {
-                let numbers = group.topics.entry(topic.to_owned()).or_default();
-                numbers.extend(partition.and_then(|it| it.number));
-            }
+            join(&mut groups, resolver.group(topic, partition)?, topic, partition);
         }
+    }
+    if flags.topic.is_none() {
+        resolver.warn_of_new_topics(&groups);
+        resolver.add_internal_topics(&mut groups)?;
     }
     let Resolver { protocol, warnings, .. } = resolver;
     Ok(Plan { protocol, groups: groups.into_values().collect(), warnings })
+}
+
+/// Returns the racks of the brokers in each zone, if every broker has one. The largest zone is
+/// first, because the worst case is a leader with which most followers fail.
+fn zones(sources: &Sources) -> Option<Vec<Vec<&Stated>>> {
+    let mut by_zone = BTreeMap::<_, Vec<&Stated>>::new();
+    for rack in sources.racks.values() {
+        by_zone.entry(&rack.value).or_default().push(rack);
+    }
+    let mut zones: Vec<_> = by_zone.into_values().collect();
+    zones.sort_by_key(|zone| std::cmp::Reverse(zone.len()));
+    (sources.racks.len() >= sources.brokers()).then_some(zones)
+}
+
+type Groups = BTreeMap<(Condition, String), Group>;
+
+fn join(groups: &mut Groups, group: Group, topic: Option<&str>, partition: Option<&Partition>) {
+    let key = (group.condition, group.settings.canonical().to_string());
+    let group = groups.entry(key).or_insert(group);
+    if let Some(topic) = topic {
+        let numbers = group.topics.entry(topic.to_owned()).or_default();
+        numbers.extend(partition.and_then(|partition| partition.number));
+    }
+}
+
+fn is_elr_the_default(protocol: &Protocol, release: Option<&Stated>) -> bool {
+    has_elr(protocol) && release.is_none_or(|release| major_and_minor(release) != [4, 0])
+}
+
+fn features(
+    sources: &Sources,
+    flags: &Flags<'_>,
+    protocol: &Protocol,
+    release: Option<&Stated>,
+) -> Features {
+    let is_before_4_3 = |release: &Stated| matches!(major_and_minor(release)[..], [4, ..3]);
+    let brokers_impose_default = !has_elr(protocol) || release.is_some_and(is_before_4_3);
+    let usual = Features { has_elr: is_elr_the_default(protocol, release), brokers_impose_default };
+    let flag = flags.values.get(&Key::Elr).map(|typed| Stated::new(typed, flags.place));
+    let stated = flag.as_ref().or(sources.of_cluster(Key::Elr, usual).0);
+    Features {
+        has_elr: stated.map_or(usual.has_elr, |_| safety(Key::Elr, stated) == Some(1)),
+        ..usual
+    }
 }
 
 /// Returns the topics to check. `None` stands for a topic with the cluster's defaults.
@@ -107,7 +167,7 @@ fn chosen<'a>(
     match topic {
         None if all.is_empty() => Ok(vec![None]),
         None => Ok(all.keys().map(|it| Some(it.as_str())).collect()),
-        Some(name) if all.contains_key(name) => Ok(vec![topic]),
+        Some(name) if all.contains_key(name) || internal::is_internal(name) => Ok(vec![topic]),
         Some(_) if all.is_empty() => Err("no topic is described; remove --topic".to_owned()),
         Some(name) => Err(format!(
             "there is no topic {}; pass --topic one of the described topics, such as {}",
@@ -133,7 +193,9 @@ fn protocol(sources: &Sources, flags: &Flags<'_>) -> Result<(Protocol, Option<St
         return Ok((protocol, Some(Stated::new(typed, flags.place))));
     }
     let Some(oldest) = sources.releases.iter().min_by_key(|it| major_and_minor(it)) else {
-        return Ok((names::protocol(KAFKA)?, None));
+        let Some(place) = &sources.zookeeper else { return Ok((names::protocol(KAFKA)?, None)) };
+        let place = format!("{ASSUMED} to be 3.9, the last release with ZooKeeper ({place})");
+        return Ok((names::protocol("3.9")?, Some(Stated::new("3.9", &place))));
     };
     let release = oldest.value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?;
     let (place, release) = (&oldest.place, shown(release));
@@ -143,6 +205,61 @@ fn protocol(sources: &Sources, flags: &Flags<'_>) -> Result<(Protocol, Option<St
 }
 
 impl Resolver<'_> {
+    /// Warns if every topic has several replicas, but one that a client creates would not.
+    fn warn_of_new_topics(&mut self, groups: &Groups) {
+        let is_replicated = |group: &Group| group.settings.replicas > 1 && !group.topics.is_empty();
+        let is_hidden = groups.values().all(is_replicated) && !self.sources.creates_no_topics;
+        let default =
+            self.of_cluster[&Key::Replicas].0.filter(|stated| stated.value.as_deref() == Ok("1"));
+        if let Some(Stated { place, .. }) = default.filter(|_| is_hidden) {
+            self.warnings.insert(format!(
+                "{place}: a topic that is created automatically gets one replica, and is not \
+                 checked; set default.replication.factor, or auto.create.topics.enable=false"
+            ));
+        }
+    }
+
+    /// Adds each internal topic that the brokers configure, if it is less safe than another topic.
+    fn add_internal_topics(&mut self, groups: &mut Groups) -> Result<(), String> {
+        let sources = self.sources;
+        // These flags describe only the user's own topic and producer.
+        (self.flags.racks, self.flags.out_of_sync, self.has_many) = (None, None, true);
+        self.flags.values.retain(|key, _| ![Key::Replicas, Key::Acks].contains(key));
+        let others: Vec<Settings> = groups.values().map(|group| group.settings).collect();
+        for &topic in sources.internal.keys().filter(|topic| !sources.topics.contains_key(**topic))
+        {
+            let warnings = self.warnings.clone();
+            let group = self.group(Some(topic), None)?;
+            let own = group.settings;
+            let is_safer = |other: &Settings| {
+                other.replicas > own.replicas
+                    || other.min_isr > own.min_isr
+                    || own.unclean && !other.unclean
+            };
+            if others.iter().any(is_safer) {
+                join(groups, group, Some(topic), None);
+            } else {
+                self.warnings = warnings;
+            }
+        }
+        Ok(())
+    }
+
+    fn set_storage(&mut self, group: &mut Group) -> Result<(), String> {
+        let Sources { ephemeral, unknown_storage, .. } = self.sources;
+        if let Some(typed) = self.flags.storage {
+            group.settings.set_storage(typed)?;
+            group.places.insert(STORAGE, self.flags.place.to_owned());
+        } else if let Some(place) = ephemeral {
+            group.settings.ephemeral = true;
+            group.places.insert(STORAGE, place.clone());
+        } else if let Some(why) = unknown_storage {
+            self.warnings
+                .insert(format!("{why}, so persistent storage is assumed; pass --storage"));
+        }
+        Ok(())
+    }
+
     fn group(
         &mut self,
         topic: Option<&str>,
@@ -163,6 +280,14 @@ impl Resolver<'_> {
         }
         let mut group =
             Group { settings, places, condition: Condition::Online, topics: BTreeMap::new() };
+        if self.sources.understood > 0 && !group.places.contains_key(Key::Replicas.name()) {
+            self.warnings.insert(
+                "no file has the replication factor, so 3 is assumed although Kafka's default is \
+                 1; pass --replication-factor"
+                    .to_owned(),
+            );
+        }
+        self.set_storage(&mut group)?;
         self.fit_to_release(&mut group)?;
         if settings.replicas > MAX_REPLICAS {
             group.condition = Condition::TooManyReplicas;
@@ -200,7 +325,7 @@ impl Resolver<'_> {
         topic: Option<&str>,
         partition: Option<&Partition>,
     ) -> Option<Stated> {
-        let flags = self.flags;
+        let flags = &self.flags;
         let count = |count: usize, place| {
             (key == Key::Replicas).then(|| Stated::new(&count.to_string(), place))
         };
@@ -218,24 +343,26 @@ impl Resolver<'_> {
         flag.or_else(|| count(partition?.replicas.len(), &partition?.place))
             .or_else(|| self.sources.of_topic(topic?, key).cloned())
             .or_else(|| {
+                Some(Stated::new(internal::default(topic?, key)?, "Kafka's default for this topic"))
+            })
+            .or_else(|| {
                 count(flags.racks?.split(',').take(MAX_REPLICAS.into()).count(), flags.place)
             })
             .or_else(|| {
-                let (stated, warning) = &self.of_cluster[&key];
-                self.warnings.extend(warning.clone());
+                let (stated, warnings) = &self.of_cluster[&key];
+                self.warnings.extend(warnings.clone());
                 stated.cloned()
             })
     }
 
     fn fit_to_release(&self, group: &mut Group) -> Result<(), String> {
         let (Group { settings, places, .. }, protocol) = (&mut *group, &self.protocol);
-        let is_4_0 = self.release.as_ref().is_some_and(|it| major_and_minor(it) == [4, 0]);
         match places.get(Key::Elr.name()) {
             Some(place) if settings.elr && !has_elr(protocol) => {
                 return Err(format!("{place}: {} has no ELR; use --elr 0", protocol.name));
             }
             Some(_) => {}
-            None => settings.elr = has_elr(protocol) && !is_4_0,
+            None => settings.elr = is_elr_the_default(protocol, self.release.as_ref()),
         }
         // Unclean elections are off by default since 0.11.
         let is_0_10 = protocol.name == "kafka-0.10" && self.flags.protocol.is_none();
@@ -295,24 +422,22 @@ impl Resolver<'_> {
     ) -> Result<Vec<&Stated>, String> {
         let all = &self.sources.racks;
         if all.is_empty() {
-            return self.sources.unknown_racks.clone().map_or(Ok(Vec::new()), Err);
+            // If each replica has its own zone, the failure of a zone is that of a broker.
+            let is_shared = |zones: &&Zones| replicas > zones.count.unwrap_or(1);
+            let zones = self.sources.zones.as_ref().filter(is_shared);
+            let unknown = |zones: &Zones| {
+                format!("{}: the replicas' zones are not in this file", zones.place)
+            };
+            return zones.map(unknown).map_or(Ok(Vec::new()), Err);
         }
         if let Some(partition) = partition {
             let rack =
                 |id| all.get(id).ok_or_else(|| format!("no file has the rack of broker {id}"));
             return partition.replicas.iter().map(|it| rack(&it.0)).collect();
         }
-        if all.len() < self.sources.brokers() {
+        let Some(zones) = &self.zones else {
             return Err("not every broker has a broker.rack".to_owned());
-        }
-        let mut by_zone = BTreeMap::<_, Vec<&Stated>>::new();
-        for rack in all.values() {
-            by_zone.entry(&rack.value).or_default().push(rack);
-        }
-        let mut zones: Vec<_> = by_zone.into_values().collect();
-        // Assume the worst case: the leader is in the largest zone, where most followers fail with
-        // it.
-        zones.sort_by_key(|it| std::cmp::Reverse(it.len()));
+        };
         if all.len() == replicas {
             Ok(zones.concat())
         } else if zones.len() >= replicas {

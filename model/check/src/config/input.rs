@@ -1,15 +1,19 @@
 //! Detects the format of each input file and passes the file to the matching reader.
 
 mod compose;
+mod container;
 mod describe;
 mod documents;
 mod hcl;
+mod kubernetes;
+mod operators;
 mod properties;
-mod strimzi;
+mod stateful_set;
 mod terraform;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod unread;
 mod yaml;
 
 pub use terraform::files::remedy_if_omitted;
@@ -22,8 +26,8 @@ pub const MAX_MIB: usize = 16;
 /// The size limit for Terraform files, whose parser needs far more time and memory per byte.
 const MAX_HCL_MIB: usize = 2;
 
-const REMEDY: &str = "name a properties, Strimzi, Compose or Terraform file, or the output of \
-                      kafka-topics --describe or kafka-configs --describe";
+const REMEDY: &str = "pass the running cluster's `kafka-topics --describe`, which is best, or the \
+                      output of `helm template`, or flags such as --min.insync.replicas 2";
 
 #[derive(Debug)]
 pub struct File {
@@ -43,12 +47,19 @@ enum Syntax {
 /// Reads files that describe one cluster. All Terraform files are treated as one module.
 pub fn read(files: &[File]) -> Result<Sources, String> {
     let (mut sources, mut module) = (Sources::default(), Vec::new());
-    let mut cluster = strimzi::Cluster::default();
-    for file @ File { name, text } in files {
+    let syntaxes: Vec<Syntax> = files.iter().map(syntax).collect();
+    let parse = |(file, syntax): (&File, &Syntax)| match syntax {
+        Syntax::Yaml => yaml::parse(file),
+        _ => Ok(Vec::new()),
+    };
+    let parsed = files.iter().zip(&syntaxes).map(parse).collect::<Result<Vec<_>, _>>()?;
+    let mut resources = kubernetes::Resources::new(parsed.iter().flatten());
+    for ((file @ File { name, text }, syntax), documents) in files.iter().zip(syntaxes).zip(&parsed)
+    {
         let before = sources.understood;
-        match syntax(file) {
+        match syntax {
             Syntax::Lines => properties::read(&mut sources, name, 1, text)?,
-            Syntax::Yaml => documents::read(&mut sources, &mut cluster, &yaml::parse(file)?)?,
+            Syntax::Yaml => documents::read(&mut sources, &mut resources, documents)?,
             Syntax::Hcl if text.len() >= MAX_HCL_MIB << 20 => {
                 return Err(format!("{name}: the file is {MAX_HCL_MIB} MiB or more; split it"));
             }
@@ -58,15 +69,17 @@ pub fn read(files: &[File]) -> Result<Sources, String> {
             }
             Syntax::Other(kind) => return Err(refusal(name, kind)),
         }
-        if sources.understood == before {
+        // A folder of Kubernetes resources has files that do not concern Kafka.
+        let has_resource = documents.iter().any(|document| document.at(&["kind"]).is_some());
+        if sources.understood == before && !has_resource {
             return Err(format!(
                 "{name}: it has no setting such as min.insync.replicas=2; {REMEDY}"
             ));
         }
     }
-    cluster.check()?;
     describe::check_counts(&mut sources);
     terraform::read(&mut sources, &module)?;
+    resources.finish(&mut sources)?;
     Ok(sources)
 }
 

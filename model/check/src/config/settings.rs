@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
 use klog_trace::open::Acks;
 use serde::{Serialize, Serializer};
 
@@ -11,8 +13,10 @@ pub const MAX_REPLICAS: u8 = 5;
 
 pub const RACKS: &str = "racks";
 pub const OUT_OF_SYNC: &str = "out-of-sync";
+pub const STORAGE: &str = "storage";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Settings {
     pub replicas: u8,
     pub min_isr: u8,
@@ -21,6 +25,8 @@ pub struct Settings {
     pub elr: bool,
     /// Whether every append is flushed immediately, so that a power loss is no worse than a crash.
     pub flushes: bool,
+    /// Whether a broker that is shut down comes back with an empty disk, as a replaced pod can.
+    pub ephemeral: bool,
     /// The zone of each replica, the leader first, numbered from 1 by first appearance. All are 0
     /// if no zones are known.
     #[serde(serialize_with = "serialize_racks")]
@@ -29,6 +35,11 @@ pub struct Settings {
     /// from 1, and replica 1 is the leader.
     #[serde(serialize_with = "serialize_out_of_sync")]
     pub out_of_sync: u8,
+}
+
+/// Whether a protocol has eligible leader replicas (KIP-966).
+pub fn has_elr(protocol: &Protocol) -> bool {
+    !protocol.faults.contains(&Fault::LastReplicaStanding)
 }
 
 fn zone_letters(racks: &[u8]) -> impl Iterator<Item = char> {
@@ -138,6 +149,7 @@ impl Settings {
         unclean: false,
         elr: true,
         flushes: false,
+        ephemeral: false,
         racks: [0; MAX_REPLICAS as usize],
         out_of_sync: 0,
     };
@@ -217,6 +229,49 @@ impl Settings {
         Ok(())
     }
 
+    pub fn set_storage(&mut self, typed: &str) -> Result<(), String> {
+        self.ephemeral = match typed.trim().to_lowercase().as_str() {
+            "ephemeral" => true,
+            "persistent" => false,
+            _ => {
+                return Err(format!(
+                    "storage is `{}`; expected persistent or ephemeral",
+                    shown(typed)
+                ));
+            }
+        };
+        Ok(())
+    }
+
+    /// Returns the zones with further replicas, each in the smallest of at least three zones.
+    pub(super) fn racks_for(self, replicas: u8) -> [u8; MAX_REPLICAS as usize] {
+        let mut racks = self.racks;
+        let zones = racks.into_iter().max().unwrap_or(0);
+        for at in (self.replicas..replicas).filter(|_| zones > 0) {
+            let size = |zone: &u8| racks.iter().filter(|other| *other == zone).count();
+            racks[usize::from(at)] = (1..=zones.max(3)).min_by_key(size).unwrap_or(1);
+        }
+        racks
+    }
+
+    /// Spreads the replicas over three zones, if they are known to be in fewer.
+    pub(super) fn spread(self) -> Self {
+        let racks = std::array::from_fn(|at| self.racks[at].min(1) * (at as u8 % 3 + 1));
+        if self.racks.contains(&3) { self } else { Self { racks, ..self } }
+    }
+
+    /// Returns each value that differs from `old`, as in `acks=all`.
+    pub(super) fn changes_from(self, old: Self) -> Vec<String> {
+        let keys = Key::all().into_iter().filter(|key| self.show(*key) != old.show(*key));
+        let others = [
+            (self.racks != old.racks, format!("{RACKS}={}", self.racks_value())),
+            (self.out_of_sync != old.out_of_sync, format!("{OUT_OF_SYNC}=none")),
+            (self.ephemeral != old.ephemeral, format!("{STORAGE}=persistent")),
+        ];
+        let others = others.into_iter().filter_map(|(differs, change)| differs.then_some(change));
+        keys.map(|key| self.show(key)).chain(others).collect()
+    }
+
     /// Returns a normal form that ignores the order of followers and the names of zones.
     #[must_use]
     pub fn canonical(mut self) -> Self {
@@ -244,9 +299,14 @@ impl Settings {
         members(self.out_of_sync).map(|it| it.to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Formats any zones and out-of-sync replicas, as in `racks=a,a,b` and `out-of-sync=3`.
+    /// Formats any zones, out-of-sync replicas and ephemeral storage, as in `racks=a,a,b`.
     pub fn show_placement(self) -> impl Iterator<Item = String> {
-        let lists = [(RACKS, self.racks_value()), (OUT_OF_SYNC, self.out_of_sync_value())];
+        let storage = if self.ephemeral { "ephemeral" } else { "" }.to_owned();
+        let lists = [
+            (RACKS, self.racks_value()),
+            (OUT_OF_SYNC, self.out_of_sync_value()),
+            (STORAGE, storage),
+        ];
         lists.into_iter().filter(|it| !it.1.is_empty()).map(|(name, list)| format!("{name}={list}"))
     }
 

@@ -1,10 +1,12 @@
 //! Collects the settings from all input files, and decides which value takes effect.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use klog_trace::open::Acks;
 
-use super::settings::{Key, Settings};
+use super::internal;
+use super::settings::{Key, Settings, letters};
 use crate::names::shown;
 
 /// The part of the cluster to which a setting applies.
@@ -14,8 +16,9 @@ pub enum Scope {
     All,
     /// One broker. It uses the default for any setting that it omits.
     Broker(String),
-    /// A controller or a producer. No default is assumed for a setting that it omits.
-    Process(String),
+    /// A controller that is not also a broker.
+    Controller(String),
+    Producer(String),
     Topic(String),
 }
 
@@ -72,6 +75,22 @@ pub struct Topic {
     pub heading: Option<Stated>,
 }
 
+/// The zones of a cluster whose files do not say which broker is in which.
+#[derive(Debug)]
+pub struct Zones {
+    pub count: Option<usize>,
+    pub place: String,
+}
+
+/// What decides whose value of a setting takes effect, a broker's or a controller's.
+#[derive(Clone, Copy, Debug)]
+pub struct Features {
+    pub has_elr: bool,
+    /// Before Kafka 4.3 (KIP-1211), a broker creates a topic automatically with its own default
+    /// replication factor, even if it does not set one.
+    pub brokers_impose_default: bool,
+}
+
 #[derive(Debug)]
 struct Entry {
     rank: Rank,
@@ -88,8 +107,21 @@ pub struct Sources {
     pub(super) topics: BTreeMap<String, Topic>,
     /// The `broker.rack` of each broker id.
     pub(super) racks: BTreeMap<u32, Stated>,
-    /// A warning that the files enable rack awareness without naming the racks.
-    pub(super) unknown_racks: Option<String>,
+    pub(super) zones: Option<Zones>,
+    /// The brokers that are not controllers, and where each says so.
+    mere_brokers: BTreeMap<Scope, String>,
+    /// What the brokers set for the topics that Kafka creates for itself.
+    pub(super) internal: BTreeMap<&'static str, BTreeMap<Key, Stated>>,
+    /// Where the files say that a broker's logs do not outlive its pod.
+    pub(super) ephemeral: Option<String>,
+    /// Why it is not known whether the logs outlive a pod.
+    pub(super) unknown_storage: Option<String>,
+    /// Why the release is not known, although the files seem to have it.
+    pub(super) unknown_release: Option<String>,
+    /// Whether some file turns `auto.create.topics.enable` off.
+    pub(super) creates_no_topics: bool,
+    /// Where the files say that the cluster uses ZooKeeper.
+    pub(super) zookeeper: Option<String>,
     /// The releases of Kafka that the brokers run.
     pub(super) releases: Vec<Stated>,
     /// Where properties files use a name without dots, which may be meant as a Terraform variable.
@@ -99,6 +131,10 @@ pub struct Sources {
 }
 
 impl Sources {
+    pub(super) fn warn(&mut self, warning: String) {
+        self.warnings.insert(warning);
+    }
+
     /// Notes that a broker or topic exists, even if it sets nothing.
     pub(super) fn declare(&mut self, scope: &Scope) {
         self.understood += 1;
@@ -110,7 +146,8 @@ impl Sources {
 
     pub(super) fn add(&mut self, scope: &Scope, key: Key, rank: Rank, stated: Stated) {
         self.declare(scope);
-        let is_shared = matches!((scope, key), (Scope::Broker(_), Key::Acks | Key::Elr));
+        let is_shared =
+            matches!((scope, key), (Scope::Broker(_) | Scope::Controller(_), Key::Acks | Key::Elr));
         let scope = if is_shared { Scope::All } else { scope.clone() };
         let is_ignored = key == Key::Replicas && self.is_described_elsewhere(&scope, &stated.place);
         let entries = self.entries.entry(scope).or_default();
@@ -139,7 +176,26 @@ impl Sources {
         match Key::of(name) {
             Some((key, true)) => self.add(scope, key, Rank::FirstName, stated),
             Some((key, false)) => self.add(scope, key, Rank::OtherName, stated),
-            None => self.ignore(&stated.place, Key::nearly(name)),
+            None => self.add_other(scope, name, stated),
+        }
+    }
+
+    /// Adds a setting of an internal topic. Any broker may create that topic, so the least safe
+    /// value counts.
+    fn add_other(&mut self, scope: &Scope, name: &str, stated: Stated) {
+        let is_off = stated.value.as_ref().is_ok_and(|value| value.eq_ignore_ascii_case("false"));
+        self.creates_no_topics |= is_off && letters(name) == "autocreatetopicsenable";
+        let Some((topic, key)) = internal::setting(name) else {
+            return self.ignore(&stated.place, Key::nearly(name));
+        };
+        if !matches!(scope, Scope::All | Scope::Broker(_)) {
+            return;
+        }
+        self.understood += 1;
+        let count = |stated: &Stated| stated.value.as_ref().ok()?.parse::<u32>().ok();
+        let known = self.internal.entry(topic).or_default();
+        if known.get(&key).is_none_or(|other| count(&stated) < count(other)) {
+            known.insert(key, stated);
         }
     }
 
@@ -174,10 +230,31 @@ impl Sources {
         self.add(&Scope::All, Key::Replicas, Rank::Implied, stated);
     }
 
+    pub(super) fn add_controller_defaults(&mut self, scope: &Scope, file: &str) {
+        let stated = Stated::new("1", &format!("{file}: a controller's default"));
+        self.add(scope, Key::Replicas, Rank::Implied, stated.clone());
+        self.add(scope, Key::MinIsr, Rank::Implied, stated);
+    }
+
+    pub(super) fn add_mere_broker(&mut self, scope: &Scope, place: &str) {
+        self.mere_brokers.insert(scope.clone(), place.to_owned());
+    }
+
+    /// Records that a node with these `roles` has no persistent volume.
+    pub(super) fn add_ephemeral(&mut self, place: &str, roles: &str) {
+        if roles.contains("controller") {
+            let remedy = "give the controllers persistent volumes";
+            self.warn(format!("{place}: the loss of the metadata is not checked; {remedy}"));
+        }
+        if roles.contains("broker") {
+            self.ephemeral.get_or_insert_with(|| place.to_owned());
+        }
+    }
+
     /// Records that the cluster uses ZooKeeper, so it has no ELR and runs Kafka 3.9 at most.
     pub(super) fn add_zookeeper(&mut self, place: &str) {
         self.imply_no_elr(place);
-        self.releases.push(Stated::new("3.9", place));
+        self.zookeeper.get_or_insert_with(|| place.to_owned());
     }
 
     /// Assumes that ELR is off if the metadata version is older than 4.1. That is the first version
@@ -223,31 +300,108 @@ impl Sources {
     }
 
     pub(super) fn of_topic(&self, topic: &str, key: Key) -> Option<&Stated> {
-        self.entry(&Scope::Topic(topic.to_owned()), key).map(|it| &it.stated)
+        let own = self.entry(&Scope::Topic(topic.to_owned()), key).map(|entry| &entry.stated);
+        own.or_else(|| self.internal.get(topic)?.get(&key))
     }
 
-    /// Returns the value for topics that do not set `key`. If brokers or producers disagree,
-    /// returns the least safe value and a warning.
-    pub(super) fn of_cluster(&self, key: Key) -> (Option<&Stated>, Option<String>) {
+    /// Returns the value for topics that do not set `key`, and warnings about it. If the brokers,
+    /// controllers or producers that decide it disagree, returns the least safe value.
+    pub(super) fn of_cluster(
+        &self,
+        key: Key,
+        features: Features,
+    ) -> (Option<&Stated>, Vec<String>) {
         let shared = self.entry(&Scope::All, key);
-        let values = self.entries.iter().filter_map(|(scope, own)| {
-            let name = match scope {
-                Scope::Broker(name) if !matches!(key, Key::Acks | Key::Elr) => name,
-                Scope::Process(name) if own.contains_key(&key) => name,
-                _ => return None,
+        let value = |scope: &Scope| {
+            let entries = shared.into_iter().chain(self.entry(scope, key));
+            // Among defaults, a controller's own one names the better place.
+            let order = |entry: &&Entry| {
+                (entry.rank, if entry.rank == Rank::Implied { 0 } else { entry.serial })
             };
-            let entry =
-                own.get(&key).into_iter().chain(shared).max_by_key(|it| (it.rank, it.serial));
-            let stated = entry.map(|it| &it.stated);
-            Some((safety(key, stated), name, stated))
-        });
-        let least = values.clone().min_by_key(|it| (it.0, it.2.is_none()));
-        let Some((least, most)) = least.zip(values.max_by_key(|it| it.0)) else {
-            return (shared.map(|it| &it.stated), None);
+            entries.max_by_key(order).map(|entry| &entry.stated)
         };
-        let (name, weak, strong) = (key.broker_name(), shown(least.1), shown(most.1));
-        let warning = format!("{weak} has a less safe {name} than {strong}, so its value is used");
-        (least.2, Some(warning).filter(|_| least.0 < most.0))
+        let (mut deciding, overruled): (Vec<&Scope>, Vec<&Scope>) = self
+            .entries
+            .keys()
+            .filter(|scope| self.may_set(scope, key))
+            .partition(|scope| self.decides(scope, key, features));
+        let (name, mut warnings) = (key.broker_name(), Vec::new());
+        let has_controller = self.entries.keys().any(|scope| self.is_controller(scope));
+        let place = overruled.iter().find_map(|scope| self.mere_brokers.get(scope));
+        if let Some(place) = place.filter(|_| !has_controller) {
+            warnings.push(format!(
+                "{place}: a controller's defaults override this broker's; add its settings"
+            ));
+            deciding.extend(&overruled);
+        }
+        let rank = |scope: &&&Scope| (safety(key, value(scope)), value(scope).is_none());
+        let Some((weak, strong)) =
+            deciding.iter().min_by_key(rank).zip(deciding.iter().max_by_key(rank))
+        else {
+            return (shared.map(|entry| &entry.stated), warnings);
+        };
+        let least = safety(key, value(weak));
+        let differs = |entry: &&Entry| {
+            entry.rank > Rank::Implied && safety(key, Some(&entry.stated)) != least
+        };
+        let ignored = overruled
+            .iter()
+            .filter(|_| has_controller)
+            .filter_map(|scope| self.entry(scope, key))
+            .find(differs);
+        if let Some(Entry { stated, .. }) = ignored {
+            warnings.push(format!("{} is ignored; set {name} on {weak}", stated.place));
+        } else if least < safety(key, value(strong)) {
+            warnings
+                .push(format!("{weak} has a less safe {name} than {strong}, so its value is used"));
+        }
+        (value(weak), warnings)
+    }
+
+    fn is_controller(&self, scope: &Scope) -> bool {
+        match scope {
+            Scope::Broker(_) => !self.mere_brokers.contains_key(scope),
+            _ => matches!(scope, Scope::Controller(_)),
+        }
+    }
+
+    fn may_set(&self, scope: &Scope, key: Key) -> bool {
+        match scope {
+            Scope::Broker(_) | Scope::Controller(_) => !matches!(key, Key::Acks | Key::Elr),
+            Scope::Producer(_) => self.entry(scope, key).is_some(),
+            Scope::All | Scope::Topic(_) => false,
+        }
+    }
+
+    /// Whether the value of this broker, controller or producer can take effect.
+    fn decides(&self, scope: &Scope, key: Key, features: Features) -> bool {
+        let is_broker = matches!(scope, Scope::Broker(_));
+        let rank = self.entry(scope, key).map(|entry| entry.rank);
+        match key {
+            Key::Acks | Key::Elr => true,
+            Key::Flush => is_broker,
+            Key::Unclean => self.is_controller(scope),
+            // With the ELR, the controller writes its own min ISR as the cluster's default.
+            Key::MinIsr if features.has_elr => {
+                self.is_controller(scope) || rank == Some(Rank::Dynamic)
+            }
+            Key::MinIsr => is_broker,
+            Key::Replicas => {
+                self.is_controller(scope) || rank.is_some() || features.brokers_impose_default
+            }
+        }
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All => f.write_str("the cluster"),
+            Self::Broker(name)
+            | Self::Controller(name)
+            | Self::Producer(name)
+            | Self::Topic(name) => f.write_str(&shown(name)),
+        }
     }
 }
 

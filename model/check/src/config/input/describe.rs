@@ -1,4 +1,5 @@
-//! Reads topics and partitions from the output of `kafka-topics --describe`.
+//! Reads topics and partitions from the output of `kafka-topics --describe`, or of
+//! `klog topic describe`.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,44 @@ const REMEDY: &str = "use the output of kafka-topics --describe as it was printe
 
 /// Whether this line of a Kafka tool's output introduces the settings of a topic or broker.
 pub fn is_heading(line: &str) -> bool {
-    line.starts_with("Topic:") || line.starts_with("Configs for ") || line.contains(" configs for ")
+    let is_of_settings = line.starts_with("Configs for ") || line.contains(" configs for ");
+    line.starts_with("Topic:") || is_of_settings || heading_of_klog(line).is_some()
+}
+
+/// Returns the name and the rest of a line such as `topic orders, id X, min.insync.replicas=2`.
+fn heading_of_klog(line: &str) -> Option<(&str, &str)> {
+    line.strip_prefix("topic ")?.split_once(", id ")
+}
+
+/// Rewrites the lines of `klog topic describe` as Kafka's tool prints them.
+pub fn as_kafka_prints(lines: &mut Vec<(usize, String)>) {
+    let mut topic = None;
+    lines.retain_mut(|(_, line)| {
+        if let Some((name, rest)) = heading_of_klog(line.trim()) {
+            topic = Some(name.to_owned());
+            *line = format!("Topic: {name} Configs: {rest}");
+            return true;
+        }
+        let Some(name) = &topic else { return true };
+        let ids = |cell: &str| if cell == "-" { String::new() } else { cell.to_owned() };
+        *line = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["partition", "leader", ..] => return false,
+            [number, leader, _, replicas, isr, elr, _] => {
+                let (leader, isr, elr) =
+                    (if leader == "-" { "none" } else { leader }, ids(isr), ids(elr));
+                format!(
+                    "Topic: {name} Partition: {number} Leader: {leader} Replicas: {replicas} \
+                     Isr: {isr} Elr: {elr}"
+                )
+            }
+            // A row that is cut off gets the error of a partition without replicas.
+            [number, ..] if number.parse::<u32>().is_ok() => {
+                format!("Topic: {name} Partition: {number}")
+            }
+            _ => return true,
+        };
+        true
+    });
 }
 
 /// Returns the words between a label and the next one.
@@ -30,7 +68,7 @@ pub fn topic(sources: &mut Sources, line: &str, place: &str) -> Result<Scope, St
             sources.imply_no_elr(place);
         }
         if !line.contains("Isr:") {
-            sources.warnings.insert(wrong("no `Isr:`, so a full ISR is assumed".to_owned()));
+            sources.warn(wrong("no `Isr:`, so a full ISR is assumed".to_owned()));
         }
     } else if let Some(other) = topic.heading.replace(Stated::new(line, place))
         && other.value.as_deref() != Ok(line)

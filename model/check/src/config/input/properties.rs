@@ -1,6 +1,7 @@
 //! Reads properties files, environment files, and the lists of settings that Kafka's tools print.
 
-use super::describe;
+use super::{container, describe, unread};
+use crate::config::internal;
 use crate::config::settings::{Key, letters};
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 
@@ -9,6 +10,8 @@ struct Section {
     scope: Scope,
     /// The broker's id, if the heading names it.
     id: Option<String>,
+    /// The name of the container that has these settings.
+    container: Option<String>,
     is_default: bool,
     pairs: Vec<(String, Stated)>,
 }
@@ -16,7 +19,10 @@ struct Section {
 /// Reads a text that begins in line `first` of a file.
 pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Result<(), String> {
     let mut section = Section::new(Scope::All);
-    for (number, line) in logical_lines(text, first) {
+    let mut lines = logical_lines(text, first);
+    describe::as_kafka_prints(&mut lines);
+    sources.releases.extend(logged_release(file, &lines));
+    for (number, line) in lines {
         let (line, place) = (line.trim(), format!("{file}: line {number}"));
         let mut begin = |next, sources: &mut Sources| {
             std::mem::replace(&mut section, next).finish(sources, file)
@@ -53,38 +59,93 @@ pub fn add(sources: &mut Sources, file: &str, pairs: Vec<(String, Stated)>) -> R
     Section { pairs, ..Section::new(Scope::All) }.finish(sources, file)
 }
 
+/// Reads the settings of the broker or controller in a container.
+pub fn add_node(
+    sources: &mut Sources,
+    name: &str,
+    file: &str,
+    pairs: Vec<(String, Stated)>,
+) -> Result<(), String> {
+    Section { pairs, container: Some(name.to_owned()), ..Section::new(Scope::All) }
+        .finish(sources, file)
+}
+
+/// Returns the names and values of a properties file that begins in line `first`.
+pub fn pairs(file: &str, first: usize, text: &str) -> Vec<(String, Stated)> {
+    let stated = |(number, line): (usize, String)| {
+        let (name, value) = pair(line.trim());
+        (name.to_owned(), Stated::new(value, &format!("{file}: line {number}")))
+    };
+    logical_lines(text, first).into_iter().map(stated).collect()
+}
+
+/// Returns the release that a broker has logged at its last start. A client logs its own release
+/// in the same words.
+fn logged_release(file: &str, lines: &[(usize, String)]) -> Option<Stated> {
+    lines.iter().find(|(_, line)| line.contains("KafkaConfig values"))?;
+    lines.iter().rev().find_map(|(number, line)| {
+        let rest = line.split_once("Kafka version")?.1.trim_start().strip_prefix(':')?;
+        Some(Stated::new(
+            &release(rest.split_whitespace().next()?),
+            &format!("{file}: line {number}"),
+        ))
+    })
+}
+
+/// Returns the release of Kafka in a version such as `3.8.0`, or Confluent's `7.8.0-ccs`.
+fn release(version: &str) -> String {
+    let of_confluent = version.strip_suffix("-ccs").or(version.strip_suffix("-ce"));
+    let plain = || version.split('-').next().unwrap_or(version).to_owned();
+    of_confluent.and_then(container::release_of_confluent).unwrap_or_else(plain)
+}
+
+/// Whether `process.roles` has only this role. A broker logs the list in brackets.
+fn has_only(role: &str, roles: Option<&Stated>) -> bool {
+    let roles = roles.and_then(|stated| stated.value.as_deref().ok());
+    roles.is_some_and(|roles| roles.trim_matches(['[', ']', ' ']) == role)
+}
+
+pub fn is_controller(roles: Option<&Stated>) -> bool {
+    has_only("controller", roles)
+}
+
 impl Section {
     fn new(scope: Scope) -> Self {
-        Self { scope, id: None, is_default: false, pairs: Vec::new() }
+        Self { scope, id: None, container: None, is_default: false, pairs: Vec::new() }
     }
 
     fn finish(self, sources: &mut Sources, file: &str) -> Result<(), String> {
-        let names: Vec<String> = self.pairs.iter().map(|it| letters(&it.0)).collect();
+        let names: Vec<String> = self.pairs.iter().map(|(name, _)| letters(name)).collect();
         let all = |wanted: &'static [&str]| {
-            names.iter().zip(&self.pairs).filter(|it| wanted.contains(&&**it.0)).map(|it| &it.1.1)
+            let pairs = names.iter().zip(&self.pairs);
+            pairs.filter(|(name, _)| wanted.contains(&name.as_str())).map(|(_, (_, stated))| stated)
         };
         let mut id = self.id.as_deref();
         for stated in all(&["nodeid", "brokerid"]) {
-            let Some(own) = stated.value.as_deref().ok().filter(|it| *it != "-1") else { continue };
+            let Some(own) = stated.value.as_deref().ok().filter(|id| *id != "-1") else { continue };
             let is_second = id.replace(own).is_some_and(|other| other != own);
             if is_second && all(&["brokerrack"]).next().is_some() {
                 let place = &stated.place;
                 return Err(format!("{place}: a second broker id; name one file for each broker"));
             }
         }
-        let is_controller =
-            all(&["processroles"]).any(|it| it.value.as_deref() == Ok("controller"));
-        let scope = match id {
-            Some(id) if is_controller => Scope::Process(format!("controller {id}")),
-            Some(id) => Scope::Broker(format!("broker {id}")),
-            None => self.scope.clone(),
-        };
+        let roles = all(&["processroles"]).next_back();
+        let scope = self.scope_of_node(id, roles, file).unwrap_or_else(|| self.scope.clone());
+        let is_node = self.container.is_some()
+            || all(&["nodeid", "brokerid", "logdirs", "processroles"]).next().is_some();
         if scope != Scope::All {
             sources.declare(&scope);
         }
-        let is_of_broker = all(&["nodeid", "brokerid", "logdirs"]).next().is_some();
-        if is_of_broker {
+        if is_node {
             sources.add_broker_default(file);
+        }
+        if is_controller(roles) {
+            sources.add_controller_defaults(&scope, file);
+        } else if let Some(rack) = all(&["brokerrack"]).next_back() {
+            sources.add_rack(id, rack.clone())?;
+        }
+        if let Some(roles) = roles.filter(|_| has_only("broker", roles)) {
+            sources.add_mere_broker(&scope, &roles.place);
         }
         if let Some(stated) = all(&["zookeeperconnect"]).next() {
             sources.add_zookeeper(&stated.place);
@@ -92,28 +153,50 @@ impl Section {
         for stated in all(&["metadataversion"]) {
             sources.add_metadata_version(stated);
         }
-        if let Some(rack) = all(&["brokerrack"]).next_back().filter(|_| !is_controller) {
-            sources.add_rack(id, rack.clone())?;
-        }
-        for (name, stated) in self.pairs {
-            if !name.contains('.') {
-                sources.plain_names.insert(name.clone(), stated.place.clone());
-            }
-            let is_variable = name == name.to_uppercase();
-            match Key::of(&name).map(|it| it.0) {
-                // Treat each `acks` property of each file as belonging to a separate producer.
-                Some(Key::Acks) => {
-                    sources.add_named(&Scope::Process(format!("{name} in {file}")), &name, stated);
-                }
-                Some(key) if self.is_default => {
-                    sources.add(&scope, key, Rank::ClusterDefault, stated);
-                }
-                Some(key) if self.id.is_some() => sources.add(&scope, key, Rank::Dynamic, stated),
-                Some(_) if is_of_broker && !is_variable => sources.add_exact(&scope, &name, stated),
-                _ => sources.add_named(&scope, &name, stated),
-            }
+        for (name, stated) in &self.pairs {
+            self.add_pair(sources, &scope, file, is_node, (name, stated.clone()));
         }
         Ok(())
+    }
+
+    /// Returns the scope of the one broker or controller that has these settings, if there is one.
+    fn scope_of_node(&self, id: Option<&str>, roles: Option<&Stated>, file: &str) -> Option<Scope> {
+        let kind = if is_controller(roles) { "controller" } else { "broker" };
+        let by_id = id.map(|id| format!("{kind} {id}"));
+        let by_file = has_only(kind, roles).then(|| format!("the {kind} in {file}"));
+        let name = self.container.clone().or(by_id).or(by_file)?;
+        Some(if is_controller(roles) { Scope::Controller(name) } else { Scope::Broker(name) })
+    }
+
+    fn add_pair(
+        &self,
+        sources: &mut Sources,
+        scope: &Scope,
+        file: &str,
+        is_node: bool,
+        (name, stated): (&str, Stated),
+    ) {
+        if !name.contains('.') && self.container.is_none() {
+            sources.plain_names.insert(name.to_owned(), stated.place.clone());
+        }
+        let is_variable = name == name.to_uppercase();
+        match Key::of(name).map(|(key, _)| key) {
+            // Treat each `acks` property of each file as belonging to a separate producer.
+            Some(Key::Acks) => {
+                sources.add_named(&Scope::Producer(format!("{name} in {file}")), name, stated);
+            }
+            Some(key) if self.is_default => sources.add(scope, key, Rank::ClusterDefault, stated),
+            Some(key) if self.id.is_some() => sources.add(scope, key, Rank::Dynamic, stated),
+            Some(_) if is_node && !is_variable => sources.add_exact(scope, name, stated),
+            Some(_) => sources.add_named(scope, name, stated),
+            None if internal::setting(name).is_some() => sources.add_named(scope, name, stated),
+            None => {
+                if Key::nearly(name).is_none() {
+                    unread::pair(sources, name, &stated);
+                }
+                sources.add_named(scope, name, stated);
+            }
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests how files are resolved into groups of settings. No search runs here.
 
+mod gate;
 mod terraform;
 
 use super::{File, read};
@@ -47,7 +48,7 @@ fn settings_are_read_as_kafka_and_its_tools_write_them() {
     let expected = Settings { replicas: 4, min_isr: 2, flushes: true, ..Settings::DEFAULT };
     for text in [
         "#acks=0\ndefault.replication.factor : 4\nmin.insync.replicas \\\n 2\nflush.messages=1\n\
-         log.flush.interval.messages=9\noffsets.topic.replication.factor=1\nacks=-1",
+         log.flush.interval.messages=9\nconfluent.license.replication.factor=1\nacks=-1",
         "Topic: a\tTopicId: x\tPartitionCount: 1\tReplicationFactor: 4\tConfigs: \
          cleanup.policy=compact,delete,min.insync.replicas=2,flush.messages=1\n\
          \tTopic: a\tPartition: 0\tLeader: 1\tReplicas: 1,2,3,4,5\tIsr: 1,2,3,4\t\
@@ -89,7 +90,10 @@ fn what_a_file_implies_is_not_assumed_to_be_safer() {
     let both = "Dynamic configs for broker 1 are:\nmin.insync.replicas=1\n\
                 Default configs for brokers in the cluster are:\nmin.insync.replicas=2";
     assert_eq!(read(both).min_isr, 1);
-    assert_eq!(of("acks=1\nacks=0\nunclean.leader.election.enabled=true").warnings.len(), 2);
+    assert_eq!(
+        of("replicas=3\nacks=1\nacks=0\nunclean.leader.election.enabled=true").warnings.len(),
+        2
+    );
 }
 
 #[test]
@@ -108,7 +112,7 @@ fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster()
         ("3.9.0", "{{ .Values.version }}", "line 7: a template"),
         ("cluster: shop", "cluster: other", "line 22: the topic belongs to other"),
         ("topicName: audit", "topicName: orders", "line 18 has the topic orders too"),
-        ("  flush.messages", "flush.messages", "line 31: Strimzi has no `flush.messages`"),
+        ("  flush.messages", "flush.messages", "line 31: the operator has no `flush.messages`"),
         ("  default.replication", "default.replication", "line 10: Strimzi ignores"),
         ("---\n", "", "line 11: `apiVersion` appears twice"),
         ("KafkaTopic", "Kafkatopic", "line 18: this `Kafkatopic`"),
@@ -214,7 +218,7 @@ fn partitions_get_the_racks_of_their_brokers_and_are_grouped() {
     ];
     assert_eq!(rows(&plan), expected);
     assert_eq!(plan.groups[0].condition, Condition::Leaderless);
-    assert!(plan.warnings.first().unwrap().contains("the rack of broker 4"));
+    assert!(plan.warnings.iter().any(|warning| warning.contains("the rack of broker 4")));
     assert_refused(&described.replace("Isr: 2,3", "Isr: 3"), "line 1: the leader is missing");
     assert_refused(&described.replace("3,2,1", "3;2;1"), "line 2: `Replicas: 3;2;1`");
 }

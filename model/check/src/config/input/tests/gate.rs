@@ -1,0 +1,287 @@
+//! Tests that whatever could change the answer is read, refused, or named in a warning.
+
+use super::{assert_refused, of, planned, rows};
+use crate::config::groups::{Condition, Flags, Plan};
+
+const CONTROLLER: &str = "process.roles=controller\nnode.id=9\n";
+const BROKER: &str = "process.roles=broker\nnode.id=1\n";
+const SAFE: &str = "default.replication.factor=3\nmin.insync.replicas=2\n";
+
+const KAFKA: &str = "apiVersion: kafka.strimzi.io/v1\nkind: Kafka\nmetadata: {name: a}\n\
+    spec: {kafka: {config: {default.replication.factor: 3, min.insync.replicas: 2}}}\n";
+
+const STATEFUL_SET: &str = "\
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: kafka}
+spec:
+  volumeClaimTemplates: [{metadata: {name: data}}]
+  template:
+    spec:
+      volumes: [{name: scratch, emptyDir: {}}]
+      containers:
+        - {name: metrics, image: bitnami/jmx-exporter}
+        - name: kafka
+          image: apache/kafka:4.1.0
+          volumeMounts: [{name: data, mountPath: /data}, {name: scratch, mountPath: /data/tmp}]
+          env:
+            - {name: KAFKA_LOG_DIRS, value: /data/logs}
+            - {name: KAFKA_DEFAULT_REPLICATION_FACTOR, value: '3'}
+            - {name: KAFKA_MIN_INSYNC_REPLICAS, value: '2'}
+";
+
+fn pool(roles: &str, storage: &str) -> String {
+    format!("---\nkind: KafkaNodePool\nspec: {{roles: [{roles}], storage: {storage}}}\n")
+}
+
+#[track_caller]
+fn assert_warns(plan: &Plan, parts: &[&str]) {
+    let has = |part: &&str| plan.warnings.iter().any(|warning| warning.contains(part));
+    assert!(parts.iter().all(has) && plan.warnings.len() == parts.len(), "{:#?}", plan.warnings);
+}
+
+#[test]
+fn a_dedicated_controller_decides_the_defaults() {
+    let cluster = |controller: &str, broker: &str, protocol| {
+        let files = [CONTROLLER.to_owned() + controller, BROKER.to_owned() + broker];
+        let flags = Flags { protocol, ..Flags::default() };
+        let (one, other) =
+            (planned(&[&files[0], &files[1]], &flags), planned(&[&files[1], &files[0]], &flags));
+        assert_eq!(rows(one.as_ref().unwrap()), rows(&other.unwrap()));
+        one.unwrap()
+    };
+    let overruled = cluster("", SAFE, None);
+    assert_eq!(rows(&overruled), ["1 1 all false 1 none"]);
+    assert_warns(
+        &overruled,
+        &["set min.insync.replicas on controller 9", "less safe default.replication"],
+    );
+    assert_eq!(rows(&cluster(SAFE, "", None)), ["3 2 all false 1 none"]);
+    assert_warns(&cluster(SAFE, SAFE, None), &[]);
+    // Without the ELR a leader uses its own min ISR, and it created topics with its own default.
+    assert_eq!(rows(&cluster(SAFE, "", Some("3.9"))), ["1 1 all false 0 none"]);
+    let unclean = "unclean.leader.election.enable=true";
+    assert!(cluster(unclean, "", None).groups[0].settings.unclean);
+    assert!(!cluster("", unclean, None).groups[0].settings.unclean);
+    assert_warns(&of(&(BROKER.to_owned() + SAFE)), &["a controller's defaults override"]);
+}
+
+#[test]
+fn ephemeral_storage_is_found_wherever_strimzi_has_it() {
+    let (claim, ephemeral) = ("{type: persistent-claim}", "{type: ephemeral}");
+    let jbod = format!("{{type: jbod, volumes: [{claim}, {ephemeral}]}}");
+    for (pools, is_ephemeral, warnings) in [
+        (pool("broker, controller", ephemeral), true, &["loss of the metadata"][..]),
+        (pool("broker", claim) + &pool("broker", &jbod), true, &[]),
+        (pool("broker", claim), false, &[]),
+        (pool("broker", claim) + &pool("controller", ephemeral), false, &["loss of the metadata"]),
+        (String::new(), false, &["no file has the brokers' KafkaNodePool"]),
+    ] {
+        let plan = of(&(KAFKA.to_owned() + &pools));
+        assert_eq!(plan.groups[0].settings.ephemeral, is_ephemeral, "{pools}");
+        assert_warns(&plan, warnings);
+    }
+    assert!(
+        of(&KAFKA.replace("{config", "{storage: {type: ephemeral}, config")).groups[0]
+            .settings
+            .ephemeral
+    );
+    assert_refused(&pool("broker", "{type: Ephemeral}"), "no such storage");
+}
+
+#[test]
+fn an_internal_topic_counts_if_it_is_less_safe() {
+    let with = |more: &str| of(&format!("node.id=1\n{SAFE}{more}"));
+    let expected = ["__consumer_offsets 1 1 all false 1 none", "3 2 all false 1 none"];
+    assert_eq!(rows(&with("offsets.topic.replication.factor=1")), expected);
+    assert_eq!(rows(&with("offsets.topic.replication.factor=3\nacks=1")), ["3 2 1 false 1 none"]);
+    assert_eq!(
+        rows(&with("transaction.state.log.min.isr=1"))[0],
+        "__transaction_state 3 1 all false 1 none"
+    );
+    let old = with(
+        "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1\nINFO KafkaConfig values:\nKafka version: 3.4",
+    );
+    assert_eq!(old.groups[0].condition, Condition::RejectsProduces);
+}
+
+#[test]
+fn some_images_give_the_offsets_topic_one_replica() {
+    let compose = "services: {a: {image: bitnami/kafka, environment: \
+     [KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3]}}";
+    assert_eq!(rows(&of(compose))[0], "__consumer_offsets 1 1 all false 1 none");
+    let raised = compose.replace(']', ", KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=3]");
+    assert_eq!(rows(&of(&raised)), ["3 1 all false 1 none"]);
+}
+
+#[test]
+fn a_resource_that_does_not_concern_kafka_is_refused_only_if_it_is_alone() {
+    let service = "apiVersion: v1\nkind: Service";
+    assert_warns(&planned(&[service, STATEFUL_SET], &Flags::default()).unwrap(), &[]);
+    assert_refused(service, "`Service`");
+}
+
+#[test]
+fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
+    let plan = of(STATEFUL_SET);
+    assert_eq!(rows(&plan), ["3 2 all false 1 none"]);
+    assert_warns(&plan, &[]);
+    for folder in ["/data/tmp/logs", "/database", "/data/a,/b"] {
+        let text = STATEFUL_SET.replace("/data/logs", &format!("'{folder}'"));
+        assert!(of(&text).groups[0].settings.ephemeral, "{folder}");
+    }
+    let without = STATEFUL_SET.replace("KAFKA_MIN_INSYNC_REPLICAS", "OTHER");
+    let mounted = without.replace("volumes: [", "volumes: [{name: c, configMap: {name: more}}, ");
+    let imported =
+        without.replace("  env:", "  envFrom: [{configMapRef: {name: more}}]\n          env:");
+    for (set, data) in [
+        (mounted, "server.properties: 'min.insync.replicas=3'"),
+        (imported, "KAFKA_MIN_INSYNC_REPLICAS: '3'"),
+    ] {
+        assert_warns(&of(&set), &["are not in these files"]);
+        let map = format!("kind: ConfigMap\nmetadata: {{name: more}}\ndata: {{{data}}}");
+        let plan = planned(&[&map, &set], &Flags::default()).unwrap();
+        assert_eq!(rows(&plan), ["3 3 all false 1 none"]);
+        assert_warns(&plan, &[]);
+    }
+    assert_refused(
+        &STATEFUL_SET.replace("value: '2'", "valueFrom: {}"),
+        "has no value in these files",
+    );
+}
+
+#[test]
+fn the_topic_of_confluents_operator_is_read() {
+    let topic = "apiVersion: platform.confluent.io/v1beta1\nkind: KafkaTopic\nmetadata: {name: a}\n\
+                 spec: {name: b, replicas: 4, configs: {min.insync.replicas: '2'}}";
+    assert_eq!(rows(&of(topic)), ["b 4 2 all false 1 none"]);
+    assert_refused(&topic.replace("configs", "config"), "has no `config` at this level");
+}
+
+#[test]
+fn a_merge_that_kubectl_reads_differently_is_refused() {
+    let topic = |spec| format!("kind: KafkaTopic\nmetadata: {{name: a}}\nspec: {{{spec}}}");
+    assert_refused(&topic("replicas: 3, <<: {replicas: 1}"), "replace the `replicas` above it");
+    assert_refused(&topic("<<: {replicas: 3}, <<: {replicas: 1}"), "put one `<<` first");
+    for spec in [
+        "<<: {replicas: 1}, replicas: 3",
+        "<<: [{replicas: 3}, {replicas: 1}]",
+        "replicas: 3, <<: {partitions: 1}",
+    ] {
+        assert_eq!(rows(&of(&topic(spec))), ["a 3 1 all false 1 none"], "{spec}");
+    }
+}
+
+#[test]
+fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
+    let persistent = pool("broker", "{type: persistent-claim}");
+    let strimzi = |more: &str| format!("{KAFKA}{persistent}---\n{more}");
+    let topic = |more: &str| strimzi(&format!("kind: KafkaTopic\nmetadata:\n  name: t\n{more}"));
+    let compose = |more: &str| format!("services:\n  one:\n    image: apache/kafka\n    {more}");
+    let terraform = |inner: &str, more: &str| {
+        format!("resource \"kafka_topic\" \"a\" {{\nreplication_factor = 3\n{inner}\n}}\n{more}")
+    };
+    let (weak, min_isr) = ("min.insync.replicas=1", "mentions min.insync.replicas");
+    for (text, warning) in [
+        (topic("  annotations: {strimzi.io/managed: 'false'}"), "does not apply"),
+        (topic("status: {conditions: [{type: Ready, status: 'False'}]}"), "does not apply"),
+        (strimzi("kind: Deployment\nspec: {env: [{name: APP_ACKS, value: '1'}]}"), "mentions acks"),
+        (strimzi(&format!("kind: ConfigMap\ndata: {{a.properties: {weak}}}")), min_isr),
+        (compose("volumes: ['./a:/mnt/shared/config:ro']"), "`volumes`"),
+        (compose("volumes: [{source: a, target: /etc/kafka/kafka.properties}]"), "`volumes`"),
+        (strimzi("kind: Pod\nspec: {containers: [{image: apache/kafka}]}"), "may run a broker"),
+        (strimzi("kind: KafkaMirrorMaker2\nspec: {a: {replication.factor: 1}}"), "this creates"),
+        (strimzi("kind: KafkaConnect\nspec: {offset.storage.replication.factor: 1}"), "mentions"),
+        (topic("spec: {replicas: 3}").replace("factor: 3", "factor: 1"), "created automatically"),
+        (compose("environment: [KAFKA_NODE_ID=1]").replace("apache/kafka", "a:3.4"), "its release"),
+        (compose("tmpfs: /var/lib/kafka"), "a tmpfs may have the logs"),
+        (compose("build: ."), "`build`"),
+        (compose("command: kafka-server-start.sh my.properties"), "from this command"),
+        (compose(&format!("tty: true\n  two: {{command: kafka-configs --add {weak}}}")), min_isr),
+        (format!("{SAFE}mp.messaging.outgoing.orders.acks=1"), "mentions acks"),
+        (format!("default.replication.factor: 3\nextraConfig: |\n  {weak}"), min_isr),
+        ("acks=all".to_owned(), "no file has the replication factor"),
+        (terraform("lifecycle { ignore_changes = [config] }", ""), "ignore_changes"),
+        (terraform("", &format!("resource \"helm_release\" \"a\" {{ a = \"{weak}\" }}")), min_isr),
+        (terraform("", &"module \"a\" {}\n".repeat(3)), "this module and 2 more"),
+    ] {
+        assert_warns(&of(&text), &[warning]);
+    }
+    for harmless in [
+        strimzi("kind: Deployment\nspec: {racks: 1, env: [{name: APP_ACKS, value: '-1'}]}"),
+        compose(
+            "volumes: ['data:/var/lib/kafka/data', './a:/etc/kafka/secrets', \
+             './b:/log4j.properties']",
+        ),
+    ] {
+        assert_warns(&of(&harmless), &[]);
+    }
+    let bridge = strimzi("kind: KafkaBridge\nspec: {producer: {config: {acks: 1}}}");
+    assert_eq!(rows(&of(&bridge)), ["3 2 1 false 1 none"]);
+}
+
+#[test]
+fn an_msk_cluster_has_the_defaults_of_its_zones_and_only_the_configuration_that_it_names() {
+    let module = |subnets: &str, arn: &str| {
+        of(&format!(
+            "resource \"aws_msk_configuration\" \"c\" {{ server_properties = \
+             \"min.insync.replicas=1\" }}\n\
+             resource \"aws_msk_cluster\" \"k\" {{\nbroker_node_group_info {{ client_subnets = \
+             {subnets} }}\n\
+             configuration_info {{\narn = {arn}.arn\nrevision = {arn}.latest_revision\n}}\n}}"
+        ))
+    };
+    let (three, own) = ("[a.id, b.id, c.id]", "aws_msk_configuration.c");
+    assert_eq!(rows(&module(three, own)), ["3 1 all true 1 none"]);
+    assert_warns(&module(three, own), &[]);
+    let unused = module(three, "aws_msk_configuration.c2");
+    assert_eq!(rows(&unused), ["3 2 all true 1 none"]);
+    assert_warns(&unused, &["does not name it", "not in the files"]);
+    assert_eq!(rows(&module("[a, b]", "other")), ["2 1 all true 1 none"]);
+}
+
+#[test]
+fn a_release_is_read_from_a_brokers_log_and_is_otherwise_assumed() {
+    let log = |config, version| {
+        let text = format!(
+            "[1] INFO {config} values:\n\tmin.insync.replicas = 2\n[2] INFO Kafka version: \
+             {version} (a)"
+        );
+        of(&text).protocol.name
+    };
+    assert_eq!(
+        [log("KafkaConfig", "3.8.0"), log("KafkaConfig", "7.4.0-ccs")],
+        ["kafka-3.7", "kafka-2.7"]
+    );
+    assert_eq!(log("ProducerConfig", "3.8.0"), "kafka-4.x");
+    assert!(of("zookeeper.connect=z").groups[0].places["protocol"].starts_with("ASSUMED"));
+}
+
+#[test]
+fn a_built_image_is_a_broker_with_the_topics_that_it_creates() {
+    let plan = of("services: {a: {build: ., environment: \
+                   {KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_CREATE_TOPICS: 'a:8:1,b:1:2:compact'}}}");
+    assert_eq!(rows(&plan), ["a 1 1 all false 0 none", "b 2 1 all false 0 none"]);
+}
+
+#[test]
+fn klogs_description_of_a_topic_reads_like_kafkas() {
+    let klog = "topic a, id X, min.insync.replicas=2\n\
+                  partition  leader  leader epoch  replicas  ISR  ELR  offline\n\
+                  0          2       1             1,2,3     2,3  -    1\n\
+                  1          -       4             1,2,3     -    1,2  -\n";
+    let kafka = "Topic: a Configs: min.insync.replicas=2\n\
+                 Topic: a Partition: 0 Leader: 2 Replicas: 1,2,3 Isr: 2,3 Elr:\n\
+                 Topic: a Partition: 1 Leader: none Replicas: 1,2,3 Isr: Elr: 1,2";
+    assert_eq!(rows(&of(klog)), rows(&of(kafka)));
+    assert_eq!(of(klog).groups[0].condition, Condition::Leaderless);
+    assert_refused(&klog.replace("1,2  -\n", ""), "line 4");
+}
+
+#[test]
+fn a_large_block_with_many_instances_is_refused() {
+    let attributes: Vec<String> = (0..5000).map(|number| format!("a{number} = 1\n")).collect();
+    let topic =
+        format!("resource \"kafka_topic\" \"t\" {{\ncount = 30000\n{}}}", attributes.concat());
+    assert_refused(&topic, "it expands");
+}

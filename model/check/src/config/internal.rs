@@ -1,0 +1,35 @@
+//! The topics that Kafka creates for itself, which have their own settings in a broker's file.
+
+use super::settings::{Key, letters};
+
+const OFFSETS: &str = "__consumer_offsets";
+const TRANSACTIONS: &str = "__transaction_state";
+
+const SETTINGS: [(&str, &str, Key); 3] = [
+    ("offsets.topic.replication.factor", OFFSETS, Key::Replicas),
+    ("transaction.state.log.replication.factor", TRANSACTIONS, Key::Replicas),
+    ("transaction.state.log.min.isr", TRANSACTIONS, Key::MinIsr),
+];
+
+/// Returns the topic and the key that a broker's setting or variable decides.
+pub fn setting(typed: &str) -> Option<(&'static str, Key)> {
+    let typed = letters(typed);
+    let is_typed = |name: &str| name.bytes().filter(|byte| *byte != b'.').eq(typed.bytes());
+    SETTINGS.iter().find(|(name, ..)| is_typed(name)).map(|&(_, topic, key)| (topic, key))
+}
+
+/// Returns the value that an internal topic has whatever the cluster's defaults are, unless a
+/// broker sets one for that topic.
+pub fn default(topic: &str, key: Key) -> Option<&'static str> {
+    match (topic, key) {
+        (OFFSETS | TRANSACTIONS, Key::Replicas) => Some("3"),
+        (OFFSETS | TRANSACTIONS, Key::Acks) => Some("all"),
+        (TRANSACTIONS, Key::MinIsr) => Some("2"),
+        (TRANSACTIONS, Key::Unclean) => Some("false"),
+        _ => None,
+    }
+}
+
+pub fn is_internal(topic: &str) -> bool {
+    [OFFSETS, TRANSACTIONS].contains(&topic)
+}

@@ -1,13 +1,14 @@
 //! The two front ends of the model checker: the command line ([`cli`]) and the page in the browser
 //! ([`explorer`]). Both use the same parsers for [`names`] and for a one-line [`rule`]. [`config`]
-//! combines searches into a verdict on a topic's settings.
+//! combines searches into a verdict on a topic's settings, and [`account`] narrates a loss for
+//! all of them.
 //!
 //! The protocol's rules and the searches are in `klog-model`. The descriptions and drawings of
 //! states are in `klog-show`.
 
 #![expect(missing_docs, reason = "an inner crate")]
 
-pub mod cause;
+pub mod account;
 pub mod cli;
 pub mod config;
 pub mod explorer;
@@ -20,6 +21,7 @@ pub mod question;
 pub mod refusal;
 pub mod rule;
 pub mod screen;
+pub mod stories;
 pub mod sweep;
 
 // Keep these paths stable, because users of `klog_conform::open::explore::WithCode` import them.

@@ -10,6 +10,7 @@ use klog_trace::open::{Action, ClusterView, Step, World as _};
 
 use crate::harm::Harm;
 use crate::in_flight::{Unapplied, node_of};
+use crate::producer::Producer;
 
 /// The facts about earlier steps that a drawing shows in addition to the current state.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +18,7 @@ pub struct History {
     /// The number of the last step, and the node at which it happened.
     pub last: Option<(usize, Node)>,
     pub unapplied: Unapplied,
+    pub producer: Producer,
     appended: Appended,
     /// The fate of each record, in the order of `appended`.
     fates: Vec<Fate>,
@@ -78,6 +80,9 @@ impl History {
                 copies: Vec::new(),
             });
         }
+        next.producer.advance(step, next.fates.get(self.fates.len()).map(|fate| fate.value));
+        let waiting = || after.brokers.iter().flat_map(|broker| &broker.waiting);
+        next.producer.give_up(|value| waiting().any(|produce| produce.value == value));
         for (fate, record) in next.fates.iter_mut().zip(next.appended.records()) {
             fate.committed = fate.committed.or(fate.is_committed(step, after).then_some(step.step));
             fate.acknowledged = fate.acknowledged.or(record.acknowledged.then_some(step.step));

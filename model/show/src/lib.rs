@@ -5,6 +5,7 @@
 
 #![allow(missing_docs, reason = "an internal crate")]
 
+pub mod account;
 pub mod export;
 pub mod frames;
 pub mod gist;
@@ -14,6 +15,7 @@ mod in_flight;
 pub mod lanes;
 pub mod palette;
 pub mod predicate;
+pub mod producer;
 pub mod scene;
 pub mod sequence;
 pub mod table;

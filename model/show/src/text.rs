@@ -36,7 +36,7 @@ pub fn trace(trace: &Trace) -> String {
         "{} under {} (faults: {faults})\n{}: {}, {} steps\n\n",
         h.scenario, h.protocol, h.property, h.verdict, h.steps
     );
-    let mut view = ClusterView::at(&trace.start, h.bounds.policy());
+    let mut view = crate::scene::start(trace);
     for step in &trace.steps {
         let _ = writeln!(text, "{:>4}  {}", step.step, step.action);
         text += &indented(&changes(&view, step));
@@ -85,6 +85,18 @@ pub fn differences(one: &ClusterView, other: &ClusterView) -> Vec<String> {
     lines
 }
 
+/// Capitalizes the first word of a phrase, unless that word is an identifier.
+pub fn capitalized(phrase: &str) -> String {
+    let first = phrase.split(' ').next().unwrap_or_default().trim_end_matches('.');
+    let is_name = first.starts_with("klog")
+        || first.contains(|c: char| c.is_ascii_digit() || "._=".contains(c));
+    let mut text = phrase.to_owned();
+    if let Some(letter) = text.get_mut(..1).filter(|_| !is_name) {
+        letter.make_ascii_uppercase();
+    }
+    text
+}
+
 /// Indents lines to go under their step.
 pub fn indented(lines: &[String]) -> String {
     lines.iter().flat_map(|line| ["        ", line, "\n"]).collect()
@@ -107,21 +119,22 @@ pub(crate) fn session(state: Session) -> &'static str {
 pub fn message(message: &Message) -> String {
     match message {
         Message::Fetch { epoch, offset, last_epoch, .. } => {
-            let last = last_epoch.map_or("none".into(), |e| format!("e{e}"));
-            format!("fetch @{offset} in e{epoch}, last {last}")
+            let last = last_epoch.map(|last| format!(", after e{last}")).unwrap_or_default();
+            format!("fetch from offset {offset} in e{epoch}{last}")
         }
         Message::FetchAnswer { error, hw, records, diverging, .. } => match (error, diverging) {
             (0, Some(d)) => format!("diverging: e{} ends at {}", d.epoch, d.offset),
-            (0, None) => format!("{} hw {hw}", log(records)),
+            (0, None) if records.is_empty() => format!("no records, HW {hw}"),
+            (0, None) => format!("records {}, HW {hw}", log(records)),
             (error, _) => format!("error {error}"),
         },
         Message::EpochEnd { epoch, asked } => format!("where does e{asked} end? in e{epoch}"),
         Message::EpochEndAnswer { error: 0, end: Some(end), .. } => {
             format!("e{} ends at {}", end.epoch, end.offset)
         }
-        Message::EpochEndAnswer { error: 0, end: None, .. } => "unknown".into(),
+        Message::EpochEndAnswer { error: 0, end: None, .. } => "unknown epoch".into(),
         Message::AlterPartition { isr, .. } => {
-            format!("ISR := {:?}?", isr.iter().map(|m| m.0).collect::<Vec<_>>())
+            format!("propose ISR {:?}", isr.iter().map(|m| m.0).collect::<Vec<_>>())
         }
         Message::AlterPartitionAnswer { error: 0, isr, .. } => format!("ISR is {isr:?}"),
         Message::EpochEndAnswer { error, .. } | Message::AlterPartitionAnswer { error, .. } => {

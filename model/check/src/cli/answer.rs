@@ -11,16 +11,16 @@ use klog_model::open::search::text::{self, counted};
 use klog_model::open::system::System;
 use klog_model::open::system::scope::Scope;
 use klog_trace::open::acks::{Loss, weak_acks};
-use klog_trace::open::bounds::Elr;
 use klog_trace::open::ghost::Exemption;
 use klog_trace::open::progress::PROGRESS;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::{Kind, Property};
 use klog_trace::open::{Acks, Action};
 
-use crate::cause::{Cause, ending, needed, violation_after};
+use crate::account::CAUSE;
+use crate::account::blame::Blame;
+use crate::account::cause::{Cause, ending, violation_after};
 use crate::names;
-use crate::rule::forms::Form;
 use crate::sweep::{is_vacuous, new_loss};
 
 /// The failures that replication promises to survive.
@@ -93,18 +93,12 @@ pub fn changes(run: &Report) -> &[String] {
 fn violation(run: &Report, row: &Row) -> Vec<String> {
     let length = |row: &Row| row.steps.map_or("?".into(), |steps| counted(steps as u64, "steps"));
     let mut lines = vec![format!("VIOLATED {} in {}{}.", row.id, length(row), meaning(run, row))];
-    let culprits = culprits(run, row);
-    let has_elr = matches!(&run.bounds, RunBounds::Scenario(bounds) if bounds.elr == Elr::On);
-    let is_loss = row.id == CommittedSurvives.id();
-    let is_of_last_copy = [Property::OneCopySuffices, Property::NoStaleTruncation]
+    let blame = blame(run, row);
+    let is_of_record = [CommittedSurvives, Property::OneCopySuffices, Property::NoStaleTruncation]
         .map(Property::id)
         .contains(&row.id);
-    if culprits.is_empty() && is_loss && !has_elr {
-        lines.extend(cause_of(run, row).map(explain));
-    } else if culprits.is_empty() && (is_loss || is_of_last_copy) {
-        lines.push("klog's own rules allow this; see the corner cases in docs/recovery.md.".into());
-    }
-    lines.extend(blame(run, &culprits));
+    lines.extend(blame.as_ref().filter(|blame| is_of_record || **blame != Blame::Klog).map(cause));
+    let culprits = blame.map(|blame| blame.needed()).unwrap_or_default();
     let changed = changes(run);
     if !changed.is_empty()
         && !culprits.is_empty()
@@ -138,66 +132,27 @@ fn meaning(run: &Report, row: &Row) -> String {
     reason().or(demand.map(|demand| format!(". It requires that {demand}"))).unwrap_or_default()
 }
 
-/// Returns the faults and custom rules that are needed to replay this row's violation or loss.
-fn culprits(run: &Report, row: &Row) -> Vec<String> {
-    let (Some(system), Some(path)) = (system(run), &row.path) else { return Vec::new() };
+/// Finds the cause of this row's violation or loss.
+pub fn blame(run: &Report, row: &Row) -> Option<Blame> {
+    let (system, path) = (system(run)?, row.path.as_ref()?);
     match (Property::by_id(row.id), row.result) {
-        (Some(property), Outcome::Violated) => {
-            needed(&system, &|fewer| violation_after(fewer, path, property).is_some()).fault_names()
-        }
+        (Some(property), Outcome::Violated) => Some(Blame::of_violation(&system, path, property)),
         (_, Outcome::Witnessed) => {
-            let Some(&(_, harm)) = ending(&system, path).1.harms().first() else {
-                return Vec::new();
-            };
-            needed(&system, &|it| ending(it, path).1.shows(harm)).fault_names()
+            let &(_, harm) = ending(&system, path).1.harms().first()?;
+            Some(Blame::of(&system, path, harm))
         }
         // A replay cannot show a progress violation, so assign blame only if the run has exactly
         // one fault or custom rule.
-        _ if run.faults.len() == 1 => run.faults.clone(),
-        _ => Vec::new(),
+        _ => (run.faults.len() == 1).then(|| Blame::of_protocol(&system.protocol)),
     }
 }
 
-/// Like [`culprits`], but blames no rule for a loss that acks=0 or acks=1 explains.
-pub fn loss_culprits(run: &Report, row: &Row) -> Vec<String> {
-    match cause_of(run, row) {
-        Some(Cause::Acks0 | Cause::Acks1) => Vec::new(),
-        _ => culprits(run, row),
-    }
-}
-
-fn explain(cause: Cause) -> String {
-    format!("Cause: {}. {} {}", cause.name(), cause.why(), cause.remedy())
-}
-
-fn blame(run: &Report, culprits: &[String]) -> Vec<String> {
-    match culprits {
-        [] => Vec::new(),
-        [one] => vec![format!("Cause: {}", describe(run, one))],
-        _ => {
-            let each = culprits.iter().map(|name| format!("- {}", describe(run, name)));
-            [format!("Cause: these {} together.", culprits.len())].into_iter().chain(each).collect()
-        }
-    }
-}
-
-/// Describes a fault with its source and effect, or shows a custom rule beside the correct one.
-fn describe(run: &Report, name: &str) -> String {
-    if let Some((report, sentence)) = names::described(name) {
-        let source = report.split(" (").next().filter(|source| *source != "derived");
-        let source = source.map(|source| format!(" ({source})")).unwrap_or_default();
-        return format!("the fault {name}{source}: {sentence}.");
-    }
-    let line = names::line_of(name).unwrap_or(name);
-    let whose = if run.added.iter().any(|added| added == name) { "your" } else { "the" };
-    match line.split_once(':').and_then(|(rule, _)| Form::of(rule)) {
-        Some(_) if crate::rule::is_correct_line(line) => {
-            format!("{whose} rule `{line}`. It is klog's rule, but fixes only part of a fault.")
-        }
-        Some(form) => {
-            format!("{whose} rule `{line}`. klog's is `{}: {}`.", form.name, form.correct)
-        }
-        None => format!("{whose} rule `{line}`."),
+/// Names the cause. If it is a failure and not a rule, also names the setting that guards against
+/// it.
+fn cause(blame: &Blame) -> String {
+    match blame {
+        Blame::Beyond(_) => format!("{CAUSE}: {} {}", blame.why(), blame.fix()),
+        _ => format!("{CAUSE}: {}", blame.why()),
     }
 }
 
@@ -214,24 +169,7 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     };
     let cause = cause_of(run, row);
     let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
-    match (cause, loss_culprits(run, row)) {
-        (Some(cause), culprits) if culprits.is_empty() => lines.push(explain(cause)),
-        // Report the failure, such as a power loss, as the cause. List the faults separately,
-        // because the same failure may lose a record in another trace that needs no fault.
-        (Some(cause), culprits) if row.as_expected() => {
-            lines.push(format!("Cause: {}. {}", cause.name(), cause.why()));
-            lines.extend(
-                culprits
-                    .iter()
-                    .map(|name| format!("These steps also need {}", describe(run, name))),
-            );
-        }
-        (cause, culprits) => {
-            lines.extend(blame(run, &culprits));
-            let leads = |it: Cause| format!("That leads beyond the guarantee: {}.", it.name());
-            lines.extend(cause.map(leads));
-        }
-    }
+    lines.extend(blame(run, row).as_ref().map(self::cause));
     let mut path = row.path.iter().flatten();
     if cause.is_some() && path.any(|action| matches!(action, Action::Reassign { .. })) {
         lines.push("A reassignment can leave fewer replicas than the configured min ISR.".into());

@@ -146,15 +146,6 @@ pub fn describe_steps(start: &ClusterView, steps: &[Step], quiet: QuietSteps) ->
     text + &fold(&mut folded)
 }
 
-/// Formats a line for each record that a path loses.
-pub fn describe_losses(start: &ClusterView, steps: &[Step]) -> String {
-    let mut text = String::new();
-    for loss in losses(start, steps) {
-        let _ = writeln!(text, "LOST in step {}: {loss}", loss.step);
-    }
-    text
-}
-
 /// Summarizes `steps` in one line, and empties the vector.
 fn fold(steps: &mut Vec<&Step>) -> String {
     let line = match steps[..] {

@@ -129,8 +129,8 @@ mod tests {
     use klog_model::open::search::scenario::by_name;
 
     use super::*;
-    use crate::cause::Cause;
-    use crate::explorer::blame::Blame;
+    use crate::account::blame::Blame;
+    use crate::account::cause::Cause;
     use crate::explorer::models::ModelSide;
     use crate::explorer::navigator::{CachingNavigator, Navigator};
 
@@ -166,7 +166,8 @@ mod tests {
             assert!(lost(&navigator.follow(&path, 0).scene.view) && path.len() == other.len());
             let Blame::Rules(culprits) = blame(&navigator, &path) else { panic!("{rules}") };
             assert_eq!([culprits.faults, culprits.enablers].concat(), faults);
-            assert_eq!(culprits.lines, lines);
+            let own: Vec<String> = lines.iter().map(|line| format!("own:({line})")).collect();
+            assert_eq!(culprits.lines, own);
         }
     }
 

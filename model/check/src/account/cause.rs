@@ -1,9 +1,8 @@
-//! Finds why a record was lost. The cause is either a fault (a known bug in the rules), or a
-//! failure that replication is not guaranteed to survive.
+//! The failures and settings that lose a record although every rule is followed, and the replays
+//! that tell them from a fault.
 
 use std::sync::Arc;
 
-use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::Goal;
 use klog_model::open::search::record::{split_enabled, start_of, step_of};
@@ -116,6 +115,7 @@ impl Cause {
 pub fn ending(system: &System, script: &[Action]) -> (ClusterView, History) {
     let (mut state, mut history) = (system.initial(), History::default());
     let mut view = ClusterView::within(&start_of(system, &state), &system.bounds);
+    view.policy = system.protocol.policy(&system.bounds);
     for (number, action) in (1..).zip(split_enabled(system, script).0) {
         let outcome = system.step(&state, action);
         let step = step_of(system, number, &state, action, &outcome);
@@ -135,31 +135,6 @@ pub fn violation_after(system: &System, script: &[Action], property: Property) -
         state = system.step(&state, action).row;
     }
     property.check(&system.view(&state))
-}
-
-/// Reduces the system's faults and custom rules to a minimal set for which `harms` still returns
-/// true. Returns the `klog` protocol with that set added.
-pub fn needed(system: &System, harms: &dyn Fn(&System) -> bool) -> Protocol {
-    let harms = |protocol: &Protocol| harms(&System::new(protocol.clone(), system.scope()));
-    if harms(&Protocol::klog()) {
-        return Protocol::klog();
-    }
-    let mut needed = system.protocol.based_on_klog();
-    let mut faults = needed.faults.clone();
-    // Try to remove the faults of today's Kafka (docs/findings.md) first. They then get the blame
-    // only if the remaining faults cannot cause the outcome.
-    faults.sort_by_key(|fault| gap(*fault).is_none());
-    for fault in faults {
-        let mut fewer = needed.clone();
-        fewer.faults.retain(|it| *it != fault);
-        needed = if harms(&fewer) { fewer } else { needed };
-    }
-    for at in (0..needed.own.len()).rev() {
-        let mut fewer = needed.clone();
-        fewer.own.remove(at);
-        needed = if harms(&fewer) { fewer } else { needed };
-    }
-    needed
 }
 
 /// Returns the fault's id in docs/findings.md, if it has one. That page lists the weaknesses of

@@ -6,6 +6,7 @@
 //!
 //! [`analyse`] does no I/O, and gives the same result for any number of threads.
 
+pub mod advice;
 mod allowance;
 #[cfg(test)]
 mod counting;
@@ -13,16 +14,19 @@ pub mod failures;
 pub mod finding;
 pub mod groups;
 pub mod input;
+mod internal;
 mod link;
 pub mod orderly;
 pub mod overview;
 mod proof;
 mod rejoining;
+mod row;
 mod run;
 mod search;
 pub mod settings;
 pub mod sources;
 mod stage;
+pub mod summary;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -31,19 +35,22 @@ mod trial;
 use std::cell::LazyCell;
 
 use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::{Limits, Observer};
+use klog_model::open::system::System;
 use klog_trace::open::Acks;
 use klog_trace::open::property::Property;
 use serde::Serialize;
 
+use crate::account::blame::Blame;
 use crate::parallel::parallel_map;
+use advice::{Advice, Adviser, ENOUGH};
 use failures::Failures;
-use finding::{Finding, Path};
+use finding::{Finding, Path, is_race};
 pub use link::{PREFIX, scenario, scenario_name};
 use orderly::{Orderly, Producers, Seen};
+pub use row::Row;
 use search::{search, skips_last_failure};
-use settings::{Key, Settings};
+use settings::{Settings, has_elr};
 use trial::Trial;
 
 /// The default of `--max-states`, from which the state limit of each search is derived.
@@ -73,27 +80,15 @@ pub struct Question {
 pub struct Analysis {
     pub settings: Settings,
     pub protocol: String,
+    #[serde(skip)]
+    pub rules: Protocol,
     /// Every set of up to this many failures was tried, or has a subset that loses a record.
     pub failures: usize,
     /// The results, fewest failures first. If a set of failures loses a record, a superset has a
     /// row only if its loss is worse, or does not depend on a gap in Kafka (docs/findings.md).
     pub rows: Vec<Row>,
     pub alternatives: Vec<Alternative>,
-}
-
-/// The result for one set of failures.
-#[derive(Debug, Serialize)]
-pub struct Row {
-    pub failures: Failures,
-    /// The loss of a record that was acknowledged or, with acks=0, appended.
-    pub lost: Finding,
-    /// The result of searching for the loss of a record that consumers could read.
-    pub vanishes: Finding,
-    pub producers: Producers,
-    /// The result of the same failures under `klog`. `None` if the analysed protocol has no loss.
-    pub klog: Option<Finding>,
-    /// The gaps or faults that are needed to replay the loss.
-    pub causes: Vec<&'static str>,
+    pub advice: Option<Advice>,
 }
 
 /// The results of stricter settings for each set of failures that loses a record.
@@ -109,44 +104,25 @@ pub struct Alternative {
     pub stands_still: bool,
 }
 
-impl Row {
-    /// Returns a path that loses a record. Prefers `lost` to `vanishes`.
-    pub fn loss(&self) -> Option<&Path> {
-        self.lost.path.as_ref().or(self.vanishes.path.as_ref())
+impl Analysis {
+    /// Returns the rows that lose a record without a gap in Kafka: the smallest sets first, and
+    /// among them the most common.
+    pub fn ordinary_losses(&self) -> Vec<&Row> {
+        let mut rows: Vec<&Row> = self.rows.iter().filter(|row| row.is_ordinary_loss()).collect();
+        rows.sort_by_key(|row| {
+            (row.failures.size(), row.failures.is_blackout(self.settings), row.failures.rarity())
+        });
+        rows
     }
 
-    /// Replaces the shortest path to a loss, which may need a race or lose an unacknowledged
-    /// record. Tries the path found under `klog` and then `orderly`, and takes the first in which
-    /// the producer considers the record written. If neither qualifies, the shortest path is kept
-    /// if it meets that condition itself, and is removed otherwise.
-    fn prefer_plain_loss(&mut self, trial: &Trial, orderly: Option<Path>) {
-        let of_klog = self.klog.iter().filter_map(|it| Path::of(trial, it.path.as_ref()?.script()));
-        let plain = of_klog.chain(orderly).find(Path::is_relied_on);
-        if plain.is_some() || !self.lost.path.as_ref().is_some_and(Path::is_relied_on) {
-            (self.lost.path, self.lost.complete) = (plain, false);
-        }
+    /// Returns the model in which this row's paths run.
+    pub fn system(&self, row: &Row) -> System {
+        System::new(self.rules.clone(), row.failures.bounds(self.settings))
     }
 
-    fn needs_race(&self) -> bool {
-        self.causes.iter().any(|it| is_race(it))
+    pub fn blame(&self, row: &Row) -> Option<Blame> {
+        row.loss().map(|path| path.blame(&self.system(row)))
     }
-
-    /// Whether `lost`, `vanishes` and `klog` each have a path to a loss. If so, adding failures
-    /// cannot make the result worse.
-    fn is_worst(&self) -> bool {
-        let all = [Some(&self.lost), Some(&self.vanishes), self.klog.as_ref()];
-        all.iter().all(|finding| finding.is_some_and(|it| it.path.is_some()))
-    }
-}
-
-/// Whether a cause is one of the race conditions that docs/findings.md describes.
-fn is_race(cause: &str) -> bool {
-    cause.starts_with('X')
-}
-
-/// Whether a protocol has eligible leader replicas (KIP-966).
-pub fn has_elr(protocol: &Protocol) -> bool {
-    !protocol.faults.contains(&Fault::LastReplicaStanding)
 }
 
 /// Analyses a configuration. `watch` returns the progress callback for each set of failures.
@@ -155,9 +131,12 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
     let (mut rows, threads) = (Vec::<Row>::new(), question.limits.threads.max(1));
     let any = Trial::new(&question.protocol, settings, &Failures::plenty());
     let mut orderly = Orderly::new(&any);
-    for size in 1..=failures.max(settings.replicas.into()) {
+    for size in 1..=failures.max(settings.replicas.into()).max(ENOUGH) {
         let mut sets = Failures::all(size, settings);
-        sets.retain(|set| size <= failures || set.only_destroys(settings));
+        // The advice needs every ordinary loss of a small set, whatever the limit is.
+        let mut is_small_loss =
+            |set: &Failures| size <= ENOUGH && orderly.explore(set).loss.is_some();
+        sets.retain(|set| size <= failures || set.only_destroys(settings) || is_small_loss(set));
         sets.retain(|set| {
             !rows.iter().any(|it| it.is_worst() && it.failures.is_proper_subset(set))
         });
@@ -178,7 +157,14 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
     let order: Vec<usize> = (0..others.len()).collect();
     let alternatives =
         parallel_map(threads, "config", &order, |at| Some(question.alternative(others[at], &rows)));
-    Analysis { settings, protocol: question.protocol.name.clone(), failures, rows, alternatives }
+    let (protocol, rules) = (question.protocol.name.clone(), question.protocol.clone());
+    let analysis =
+        Analysis { settings, protocol, rules, failures, rows, alternatives, advice: None };
+    let limits =
+        Limits { states: Some(question.max_states().div_ceil(20)), ..question.limits.clone() };
+    let losses = analysis.ordinary_losses();
+    let adviser = Adviser { now: settings, protocol: &question.protocol, limits, losses };
+    Analysis { advice: adviser.advise(failures), ..analysis }
 }
 
 fn orderly_loss(trial: &Trial) -> Option<Path> {
@@ -261,12 +247,13 @@ impl Question {
         };
         // If the loss found needs one of Kafka's race conditions, prefer the loss in `orderly`,
         // where the cluster becomes idle after each failure.
-        let needs_race = |it: &Path| it.causes(&trial.system).iter().any(|it| is_race(it));
+        let needs_race = |path: &Path| path.causes(&trial.system).into_iter().any(is_race);
         let is_hiding = orderly.is_some() && lost.path.as_ref().is_some_and(needs_race);
         let lost = if is_hiding { Finding { path: None, complete: false, ..lost } } else { lost };
         let lost = lost.or(orderly.clone());
         let (failures, producers, vanishes) = (set.clone(), seen.producers, lost.clone());
-        let mut row = Row { failures, lost, vanishes, producers, klog: None, causes: Vec::new() };
+        let (klog, causes, without_gaps) = (None, Vec::new(), None);
+        let mut row = Row { failures, lost, vanishes, producers, klog, causes, without_gaps };
         let Some(path) = row.lost.path.clone() else { return Some(row) };
         if !path.loss.readable {
             row.vanishes = search(&trial, Property::ReadDataLoss).or(orderly.clone());
@@ -285,6 +272,14 @@ impl Question {
         if needs_fault {
             row.causes = row.lost.path.as_ref().unwrap_or(&path).causes(&trial.system);
         }
+        if row.needs_race() {
+            // With a zone among many replicas, this search would reach its limit too.
+            let is_large = set.has_zone() && self.settings.replicas > 3;
+            let closed = Trial::new(&advice::without_gaps(&self.protocol), self.settings, set);
+            let found =
+                if is_large { Finding::default() } else { search(&closed, Property::DataLoss) };
+            row.add_search_without_gaps(&trial, found);
+        }
         Some(row)
     }
 
@@ -293,12 +288,11 @@ impl Question {
         let now = self.settings;
         let (acks, elr) = (Acks::All, has_elr(&self.protocol));
         let replicas = now.replicas + u8::from(now.replicas < 3 && now.racks[0] == 0);
-        let spread = std::array::from_fn(|at| now.racks[at].min(1) * (at as u8 % 3 + 1));
-        let racks = if now.racks.contains(&3) { now.racks } else { spread };
         let min_isr = |replicas| now.min_isr + u8::from(now.min_isr < replicas);
         let mut all = vec![
             Settings { out_of_sync: 0, ..now },
-            Settings { racks, ..now },
+            Settings { ephemeral: false, ..now },
+            now.spread(),
             Settings { acks, ..now },
             Settings { unclean: false, ..now },
             Settings { elr, ..now },
@@ -356,16 +350,7 @@ impl Question {
         let mut singles = rows.iter().filter(|row| row.failures.size() == 1);
         let stands_still =
             singles.any(|row| orderly.explore(&row.failures).producers != Producers::GoOn);
-        let keys =
-            Key::all().into_iter().filter(|key| other.show(*key) != self.settings.show(*key));
-        let mut changes: Vec<_> = keys.map(|key| other.show(key)).collect();
-        if other.racks != self.settings.racks {
-            changes.push(format!("racks={}", other.racks_value()));
-        }
-        if other.out_of_sync != self.settings.out_of_sync {
-            changes.push("out-of-sync=none".to_owned());
-        }
-        let change = changes.join(" ");
+        let change = other.changes_from(self.settings).join(" ");
         Alternative { change, survives, bounded, loses, stands_still }
     }
 }

@@ -41,10 +41,25 @@ fn topics_with_equal_settings_share_a_row_and_the_worst_is_first() {
 fn the_gate_fails_on_a_loss_and_on_what_it_cannot_judge() {
     assert_eq!(config(TOPICS, "--fail-on loss").0, 14);
     let (code, out) = config(TOPICS, "--fail-on loss --topic a");
-    assert!(code == 0 && out.starts_with("--fail-on loss passes"), "{out}");
+    assert!(code == 0 && out.contains("\n--fail-on loss passes"), "{out}");
     let offline = format!("{TOPICS}Topic: a Partition: 3 Leader: -1 Replicas: 1,2 Isr: 1");
     let (code, out) = config(&offline, "--fail-on loss --topic a");
-    assert!(code == 3 && out.contains("checked.\na (partition 3) has NO LEADER"), "{out}");
+    assert!(code == 3 && out.starts_with("a (partition 3) has NO LEADER"), "{out}");
+}
+
+#[test]
+fn a_warning_stands_beside_the_verdict_and_fails_a_strict_gate() {
+    let topic = "kind: KafkaTopic\nspec: {replicas: 3, config: {min.insync.replicas: 2}}\n\
+                 metadata: {name: a";
+    assert_eq!(config(&format!("{topic}}}"), "--fail-on loss --strict").0, 0);
+    let unmanaged = format!("{topic}, annotations: {{strimzi.io/managed: 'false'}}}}");
+    let (code, out) = config(&unmanaged, "--fail-on loss");
+    assert!(
+        code == 0 && out.contains("could change that (--strict).\nWARNING: file: line 3"),
+        "{out}"
+    );
+    assert_eq!(config(&unmanaged, "--fail-on loss --strict").0, 3);
+    assert_eq!(config(&unmanaged, "--fail-on loss --strict --acks 1").0, 14);
 }
 
 #[test]

@@ -25,19 +25,18 @@ use super::saving::{prepare, write_new};
 use crate::config::finding::SCENARIO;
 use crate::config::groups::{Condition, Flags, Plan, plan};
 use crate::config::input::{self, MAX_MIB};
-use crate::config::overview::{Judged, counted, judge};
+use crate::config::overview::{Judged, judge};
 use crate::config::settings::Key;
 use crate::config::{Analysis, DEFAULT_FAILURES, MAX_STATES, Question, analyse};
 use crate::parallel::threads;
+use crate::screen::counted;
 use output::Output;
-
-const MAX_WARNINGS: usize = 10;
 
 const EXAMPLES: &str = "\
 Examples:
   check config --replication-factor 3 --min.insync.replicas 2 --acks all
   check config --racks a,a,b,b --min.insync.replicas 2 --paths
-  check config kafka.yaml topics.yaml --failures 1 --fail-on loss
+  check config kafka.yaml topics.yaml --failures 1 --fail-on loss --strict
   kafka-topics.sh --bootstrap-server HOST:9092 --describe | check config - broker-*.properties
 ";
 
@@ -48,9 +47,10 @@ enum FailOn {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Args {
-    /// Properties, Strimzi, Compose or Terraform files, or the output of `kafka-topics --describe`
-    /// or `kafka-configs --describe`; `-` for standard input. Flags override them.
+    /// Properties, Kubernetes, Compose or Terraform files, or the output of `kafka-topics
+    /// --describe` or `kafka-configs --describe`; `-` for standard input. Flags override them.
     files: Vec<PathBuf>,
     /// Check only this topic.
     #[arg(long)]
@@ -89,6 +89,9 @@ pub struct Args {
     /// The replicas that are out of the ISR now, as in 2,3, or none. Replica 1 is the leader.
     #[arg(long, value_name = "REPLICAS")]
     out_of_sync: Option<String>,
+    /// With ephemeral storage, a shutdown replaces the pod and its disk [default: persistent].
+    #[arg(long, value_name = "persistent|ephemeral", help_heading = "More settings")]
+    storage: Option<String>,
     /// The Kafka version (`check list protocols`) [default: the release in the files, or else
     /// kafka-4.x].
     #[arg(long)]
@@ -104,6 +107,12 @@ pub struct Args {
     /// Exit with 14 if a record can be lost within the --failures limit.
     #[arg(long, value_name = "WHAT", value_enum)]
     fail_on: Option<FailOn>,
+    /// Exit with 3 if there is a warning, such as about input that was not read.
+    #[arg(long)]
+    strict: bool,
+    /// Print a table with each set of failures that loses a record.
+    #[arg(long)]
+    table: bool,
     /// Print the steps that lead to each loss.
     #[arg(long)]
     paths: bool,
@@ -128,12 +137,6 @@ pub struct Args {
 
 pub fn config(args: &Args) -> CommandResult {
     let Plan { protocol, groups, warnings } = read_plan(args)?;
-    for warning in warnings.iter().take(MAX_WARNINGS) {
-        print_error(&format!("check: {warning}"));
-    }
-    if warnings.len() > MAX_WARNINGS {
-        print_error(&format!("check: --format json lists all {} warnings", warnings.len()));
-    }
     args.record.as_deref().map(prepare).transpose()?;
     let limits = Limits {
         states: Some(args.max_states),
@@ -147,7 +150,7 @@ pub fn config(args: &Args) -> CommandResult {
         analyse(&question, &|set| reporter.watch(&set.to_string()))
     });
     drop(reporter);
-    let gate = args.fail_on.map(|FailOn::Loss| gate(&groups, failures));
+    let gate = gate(args, &groups, warnings.len());
     let (mut traces, mut exit) = (Vec::new(), gate.as_ref().map_or(exit::OK, |it| it.0));
     if let Some(folder) = &args.record
         && let Err(error) = record_groups(&groups, &protocol, folder, &mut traces)
@@ -155,34 +158,60 @@ pub fn config(args: &Args) -> CommandResult {
         print_error(&format!("check: {error}"));
         exit = exit::INTERNAL;
     }
-    let &Args { all, paths, .. } = args;
-    let output = Output { groups: &groups, protocol: &protocol.name, failures, all, paths };
+    let &Args { all, paths, table, .. } = args;
+    let (verdict, protocol) = (gate.map(|(_, verdict)| verdict), &protocol.name);
+    let output =
+        Output { groups: &groups, protocol, failures, verdict, warnings, all, table, paths };
     if args.format == Format::Human {
-        let verdict = gate.map(|it| format!("--fail-on loss {}.\n", it.1));
-        let mut out = verdict.unwrap_or_default() + &output.human();
+        let mut out = output.human();
         for file in traces {
             let _ = writeln!(out, "recorded to {file}");
         }
         return Ok((exit, colourize(out)));
     }
+    for warning in output.warning_lines() {
+        print_error(&format!("check: {warning}"));
+    }
     let mut document = output.json();
     document["traces"] = json!(traces);
-    document["warnings"] = json!(warnings);
     document["exit"] = json!(exit);
     Ok((exit, format!("{document:#}\n")))
 }
 
-/// Returns the exit code for `--fail-on loss`, and an explanation. A loss counts only if it takes
-/// at most `failures` failures, because no settings survive an unlimited number.
-fn gate(groups: &[Judged], failures: usize) -> (u8, String) {
+/// Returns the exit code and the verdict of `--fail-on loss` and `--strict`. A loss counts only if
+/// it takes at most `--failures` failures, because no settings survive an unlimited number.
+fn gate(args: &Args, groups: &[Judged], warnings: usize) -> Option<(u8, String)> {
+    let failures = usize::from(args.failures);
     let within = format!("with up to {}", counted(failures, "failure"));
-    if groups.iter().filter_map(Judged::fewest_failures).any(|fewest| fewest <= failures) {
-        (exit::LOSS, format!("fails: a record can be lost {within}"))
-    } else if groups.iter().any(|it| it.group.condition != Condition::Online) {
-        (exit::INCOMPLETE, "fails: a partition's current state could not be checked".to_owned())
+    let (is_gate, open) = (args.fail_on.is_some(), counted(warnings, "warning"));
+    let loses =
+        |judged: &&Judged| judged.fewest_failures().is_some_and(|fewest| fewest <= failures);
+    let losing = groups.iter().find(loses).filter(|_| is_gate);
+    let unchecked =
+        groups.iter().find(|judged| is_gate && judged.group.condition != Condition::Online);
+    Some(if let Some(judged) = losing {
+        let (topic, how) = (
+            judged.example(),
+            if judged.loses_ordinarily(failures) { "" } else { ", by a gap in Kafka" },
+        );
+        (exit::LOSS, format!("--fail-on loss fails: {topic} can lose a record {within}{how}."))
+    } else if let Some(judged) = unchecked {
+        (
+            exit::INCOMPLETE,
+            format!("--fail-on loss fails: {} could not be checked as it is.", judged.example()),
+        )
+    } else if args.strict && warnings > 0 {
+        (exit::INCOMPLETE, format!("--strict fails: {open} could change the answer."))
+    } else if !is_gate {
+        return None;
+    } else if warnings > 0 {
+        (
+            exit::OK,
+            format!("--fail-on loss passes {within}, but {open} could change that (--strict)."),
+        )
     } else {
-        (exit::OK, format!("passes: these searches found no loss {within}"))
-    }
+        (exit::OK, format!("--fail-on loss passes: these searches found no loss {within}."))
+    })
 }
 
 fn read_plan(args: &Args) -> Result<Plan, UsageError> {
@@ -205,6 +234,7 @@ fn read_plan(args: &Args) -> Result<Plan, UsageError> {
         values: values.iter().filter_map(|it| Some((it.0, it.1.as_deref()?))).collect(),
         racks: args.racks.as_deref(),
         out_of_sync: args.out_of_sync.as_deref(),
+        storage: args.storage.as_deref(),
         protocol: args.protocol.as_deref(),
         topic: args.topic.as_deref(),
     };

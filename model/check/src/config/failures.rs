@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use klog_trace::open::Acks;
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Elr, Unclean};
 use serde::Serialize;
 
 use super::settings::Settings;
+use crate::screen::listed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -52,6 +54,12 @@ impl Settings {
 
     pub(super) fn largest_zone(self) -> u8 {
         (1..=self.replicas).map(|n| self.zone_of(n).count() as u8).max().unwrap_or(1)
+    }
+
+    /// Returns how many brokers must be down before producers are blocked.
+    pub(super) fn outages_to_block(self) -> u8 {
+        let needed = if self.acks == Acks::All { self.min_isr } else { 1 };
+        (self.in_sync() + 1).saturating_sub(needed)
     }
 
     pub(super) fn in_sync(self) -> u8 {
@@ -109,6 +117,58 @@ impl Failures {
         self.to_string().to_lowercase().replace(" +", "").replace(' ', "-")
     }
 
+    /// Describes the set for a sentence, as in `lagging followers and 2 crashes`.
+    pub fn in_words(&self) -> String {
+        let parts =
+            FAILURES.iter().filter_map(|&(kind, one, many, _)| match (kind, self.count(kind)) {
+                (_, 0) => None,
+                (Failure::Lag, 1) => Some("lagging followers".to_owned()),
+                (Failure::CutOff, 1) => Some("a broker that is cut off".to_owned()),
+                (Failure::ZonePowerLoss, 1) => Some("a zone's power loss".to_owned()),
+                (_, 1) => Some(format!("a {one}")),
+                (_, count) => Some(format!("{count} {many}")),
+            });
+        listed(&parts.collect::<Vec<_>>())
+    }
+
+    /// Ranks sets of one size, the most common first.
+    pub(super) fn rarity(&self) -> u8 {
+        let of = |kind: &Failure| match kind {
+            Failure::Shutdown => 0,
+            Failure::Lag | Failure::LeaderChange | Failure::Crash => 1,
+            Failure::CutOff => 2,
+            Failure::PowerLoss | Failure::LostDisk | Failure::ZoneCutOff => 4,
+            Failure::ZonePowerLoss | Failure::MinIsrChange => 8,
+        };
+        self.0.iter().map(of).sum()
+    }
+
+    /// Whether the set has several failures, one of them in a zone, that can take the power or the
+    /// disk of every one of three or more replicas.
+    pub(super) fn is_blackout(&self, settings: Settings) -> bool {
+        let mut sizes: Vec<usize> = (1..=settings.replicas)
+            .filter(|replica| settings.zone_of(*replica).next() == Some(*replica))
+            .map(|replica| settings.zone_of(replica).count())
+            .collect();
+        sizes.sort_unstable();
+        let in_zones: usize =
+            sizes.iter().rev().take(self.count(Failure::ZonePowerLoss).into()).sum();
+        let singly = self.count(Failure::PowerLoss) + self.count(Failure::LostDisk);
+        let is_all = in_zones + usize::from(singly) >= settings.replicas.max(3).into();
+        in_zones > 0 && self.size() > 1 && is_all && !settings.flushes
+    }
+
+    /// Replaces each shutdown with a lost disk if the storage is ephemeral.
+    pub(super) fn as_modelled(&self, settings: Settings) -> Self {
+        let modelled = |kind: &Failure| match kind {
+            Failure::Shutdown if settings.ephemeral => Failure::LostDisk,
+            _ => *kind,
+        };
+        let mut kinds: Vec<Failure> = self.0.iter().map(modelled).collect();
+        kinds.sort_unstable();
+        Self(kinds)
+    }
+
     pub(super) fn count(&self, kind: Failure) -> u8 {
         self.0.iter().filter(|it| **it == kind).count() as u8
     }
@@ -148,6 +208,9 @@ impl Failures {
     /// Returns bounds with one record, and with budgets for these failures and for removing the
     /// out-of-sync replicas from the ISR.
     pub fn bounds(&self, settings: Settings) -> Bounds {
+        if settings.ephemeral && self.count(Failure::Shutdown) > 0 {
+            return self.as_modelled(settings).bounds(settings);
+        }
         let brokers = |one, zone| self.count(one) + self.count(zone) * settings.largest_zone();
         let power = brokers(Failure::PowerLoss, Failure::ZonePowerLoss);
         let cut_off = brokers(Failure::CutOff, Failure::ZoneCutOff);

@@ -1,14 +1,16 @@
 //! The result of searching one set of failures for a loss, with the path to that loss.
 
-use klog_model::open::search::record::{split_enabled, start_of, step_of};
+use klog_model::open::search::record::{start_of, step_of};
 use klog_model::open::system::System;
+use klog_show::harm::Harm;
 use klog_trace::open::acks::{Loss, losses};
 use klog_trace::open::{Acks, Action, ClusterView};
 use serde::Serialize;
 
 use super::failures::Failure;
 use super::trial::Trial;
-use crate::cause::{gap, needed};
+use crate::account::blame::Blame;
+use crate::account::cause::ending;
 
 /// The scenario's name in a recorded trace.
 pub const SCENARIO: &str = "config";
@@ -115,14 +117,21 @@ impl Path {
     /// Returns the gaps in Kafka (docs/findings.md) that this loss depends on. If it depends on no
     /// gap, returns the other faults that it depends on.
     pub(super) fn causes(&self, system: &System) -> Vec<&'static str> {
-        let needed =
-            needed(system, &|it| loss_in(it, &split_enabled(it, &self.actions).0).is_some());
-        let mut gaps: Vec<_> = needed.faults.iter().copied().filter_map(gap).collect();
-        gaps.sort_unstable();
-        gaps.dedup();
-        let others = needed.faults.iter().map(|it| it.info().name);
-        if gaps.is_empty() { others.collect() } else { gaps }
+        self.blame(system).gaps_or_faults()
     }
+
+    pub(super) fn blame(&self, system: &System) -> Blame {
+        let mut harms = ending(system, &self.actions).1.harms().into_iter();
+        let (_, harm) = harms
+            .find(|(_, harm)| matches!(harm, Harm::Lost { .. }))
+            .expect("the path loses a record");
+        Blame::of(system, &self.actions, harm)
+    }
+}
+
+/// Whether a cause is one of the gaps that docs/findings.md describes.
+pub fn is_race(cause: &str) -> bool {
+    cause.starts_with('X')
 }
 
 /// Replays the actions, which must all be enabled, and returns the last loss.

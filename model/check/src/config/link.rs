@@ -9,6 +9,7 @@ pub const PREFIX: &str = "config.";
 
 const RACKS: &str = "racks-";
 const OUT_OF_SYNC: &str = "out-";
+const EPHEMERAL: &str = "ephemeral";
 
 /// Returns a name such as `config.3.2.all.false.1.none.2-crashes`. Zones and out-of-sync replicas
 /// precede the failures, as in `racks-a-a-b.out-3.crash`.
@@ -17,6 +18,7 @@ pub fn scenario_name(settings: Settings, failures: &Failures) -> String {
     let lists = [(RACKS, settings.racks_value()), (OUT_OF_SYNC, settings.out_of_sync_value())];
     let lists = lists.into_iter().filter(|it| !it.1.is_empty());
     parts.extend(lists.map(|(label, list)| format!("{label}{}", list.replace(',', "-"))));
+    parts.extend(settings.ephemeral.then(|| EPHEMERAL.to_owned()));
     format!("{PREFIX}{}.{}", parts.join("."), failures.slug())
 }
 
@@ -30,6 +32,7 @@ pub fn scenario(name: &str) -> Option<(Settings, Failures)> {
     for part in parts {
         let list = |label| part.strip_prefix(label).map(|it| it.replace('-', ","));
         match list(RACKS) {
+            _ if part == EPHEMERAL => settings.ephemeral = true,
             Some(racks) => settings.set_racks(&racks).ok()?,
             None => settings.set_out_of_sync(&list(OUT_OF_SYNC)?).ok()?,
         }

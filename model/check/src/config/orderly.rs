@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use klog_trace::open::Action;
 
 use super::failures::{FAILURES, Failure, Failures};
+use super::settings::Settings;
 pub use super::stage::Producers;
 use super::stage::{Event, Outline, Stage};
 use super::trial::Trial;
@@ -19,6 +20,7 @@ use super::trial::Trial;
 /// The idle states of the cluster found so far, with equivalent ones stored once. They are reused
 /// for all sets of failures.
 pub(super) struct Orderly<'a> {
+    settings: Settings,
     starts: Vec<Stage<'a>>,
     stages: Vec<Known<'a>>,
     numbers: BTreeMap<Outline, usize>,
@@ -44,10 +46,16 @@ impl<'a> Orderly<'a> {
     /// Prepares to explore runs with the trial's protocol and settings. `trial` must be built with
     /// [`Failures::plenty`], because its model is reused for every set of failures.
     pub fn new(trial: &'a Trial) -> Self {
-        Self { starts: Stage::starts(trial), stages: Vec::new(), numbers: BTreeMap::new() }
+        Self {
+            settings: trial.settings,
+            starts: Stage::starts(trial),
+            stages: Vec::new(),
+            numbers: BTreeMap::new(),
+        }
     }
 
     pub fn explore(&mut self, set: &Failures) -> Seen {
+        let set = &set.as_modelled(self.settings);
         let (starts, all) = (self.starts.clone(), FAILURES.map(|row| set.count(row.0)));
         let start = |stage| (self.number(stage), all, Vec::new());
         let mut queue: VecDeque<_> = starts.into_iter().map(start).collect();

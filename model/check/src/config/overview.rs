@@ -6,17 +6,20 @@ use std::collections::BTreeSet;
 use klog_model::open::search::text::thousands;
 use klog_trace::open::Acks;
 
-use super::groups::{Condition, Group, PROTOCOL};
+use super::advice::falls_short;
+use super::groups::{ASSUMED, Condition, Group, PROTOCOL};
+use super::internal::is_internal;
 use super::settings::{Key, MAX_REPLICAS, Settings};
-use super::{Analysis, Row, text};
+use super::summary::Summary;
+use super::{Analysis, Row};
 use crate::names::shown;
+use crate::screen::counted;
 
 pub const HEADER: [&str; 4] = ["loses a record with", "settings", "topics", "for example"];
 
 /// The note that is printed under the table to explain the limits of the analysis.
-pub const CAVEAT: &str = "Larger sets of failures that destroy copies were tried too. Each row \
-    shows a smallest set that was found to lose a record. A bounded search can miss a loss; the \
-    report for a single topic says what was not tried.";
+pub const CAVEAT: &str = "Each row shows a smallest set of ordinary failures that was found to \
+    lose a record. A bounded search can miss a loss.";
 
 #[derive(Debug)]
 pub struct Judged {
@@ -24,6 +27,7 @@ pub struct Judged {
     /// The result for the group, or `None` if the group cannot be searched, for example because it
     /// has too many replicas.
     pub analysis: Option<Analysis>,
+    pub summary: Option<Summary>,
 }
 
 /// Analyses each group of partitions, and sorts the groups worst first: by `Group::condition`, then
@@ -31,23 +35,45 @@ pub struct Judged {
 pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<Judged> {
     let judged = groups.into_iter().map(|group| {
         let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
-        Judged { analysis: is_searched.then(|| analyse(group.settings)), group }
+        let analysis = is_searched.then(|| analyse(group.settings));
+        Judged { summary: analysis.as_ref().map(Summary::of), analysis, group }
     });
     let mut all: Vec<Judged> = judged.collect();
-    all.sort_by_cached_key(|it| {
-        let fewest = it.fewest_failures().unwrap_or(usize::MAX);
-        (it.group.condition, fewest, Reverse(it.smallest_losses().count()))
+    all.sort_by_cached_key(|judged| {
+        let ordinary = judged
+            .ordinary_losses()
+            .first()
+            .map(|row| (row.failures.size(), row.failures.rarity()));
+        let fewest = judged.fewest_failures().unwrap_or(usize::MAX);
+        let ordinary = ordinary.unwrap_or((usize::MAX, 0));
+        (
+            judged.group.condition,
+            !judged.falls_short(),
+            ordinary,
+            fewest,
+            Reverse(judged.smallest_losses().count()),
+        )
     });
     all
 }
 
-/// Returns the number of topics that have a partition in any of these groups.
+/// Returns the number of topics that have a partition in any of these groups. A new topic with the
+/// cluster's defaults counts as one.
 pub fn topics<'a>(groups: impl IntoIterator<Item = &'a Judged>) -> usize {
-    groups.into_iter().flat_map(|it| it.group.topics.keys()).collect::<BTreeSet<_>>().len()
+    let names = groups.into_iter().flat_map(|judged| {
+        let topics = &judged.group.topics;
+        topics.keys().map(Some).chain(topics.is_empty().then_some(None))
+    });
+    names.collect::<BTreeSet<_>>().len()
 }
 
-pub fn counted(count: usize, noun: &str) -> String {
-    klog_model::open::search::text::counted(count as u64, &format!("{noun}s"))
+/// Returns the answer for the least safe partitions, one sentence on a line.
+pub fn lines(all: &[Judged]) -> Vec<String> {
+    let mut lines = all[0].lines();
+    if topics(all) > 1 && all[0].group.condition != Condition::Leaderless {
+        lines[0] = format!("{}: {}", all[0].example(), lines[0]);
+    }
+    lines
 }
 
 /// Summarizes the results of all topics. With only one topic, describes its worst partitions.
@@ -56,15 +82,17 @@ pub fn answer(all: &[Judged]) -> String {
         return all[0].answer();
     }
     let total = counted(topics(all), "topic");
-    let mut sentences = vec![match all.iter().filter_map(Judged::fewest_failures).min() {
-        Some(fewest) => {
-            let harmed = topics(all.iter().filter(|it| it.fewest_failures() == Some(fewest)));
-            let (failures, harmed) = (counted(fewest, "failure"), thousands(harmed as u64));
+    let fewest = |judged: &Judged| judged.ordinary_losses().first().map(|row| row.failures.size());
+    let weak = || all.iter().filter(|judged| judged.falls_short());
+    let mut sentences = vec![match weak().filter_map(fewest).min() {
+        Some(least) => {
+            let harmed = topics(weak().filter(|judged| fewest(judged) == Some(least)));
+            let (failures, harmed) = (counted(least, "failure"), thousands(harmed as u64));
             format!("A record CAN BE LOST with {failures} in {harmed} of {total}.")
         }
-        None => {
-            format!("No loss was found in {total}, with the failures and bounds that were tried.")
-        }
+        None => format!(
+            "No two ordinary failures were found to lose a record in {total}, short of a blackout."
+        ),
     }];
     let mut add = |what: &str, is_so: &dyn Fn(&Group) -> bool| {
         let count = topics(all.iter().filter(|it| is_so(&it.group)));
@@ -84,13 +112,27 @@ pub fn assumptions(all: &[Judged]) -> Option<String> {
     let assumed = |key| all.iter().find(|it| it.assumed().any(|other| other == key));
     let values =
         Key::all().into_iter().filter_map(|key| Some(assumed(key)?.group.settings.show(key)));
-    let values = values.collect::<Vec<_>>().join(", ");
+    let release =
+        all.first().filter(|judged| judged.assumes_release()).map(|_| "the release".to_owned());
+    let values = values.chain(release).collect::<Vec<_>>().join(", ");
     (!values.is_empty()).then(|| format!("ASSUMED where nothing is set: {values}."))
 }
 
 impl Judged {
     fn losses(&self) -> impl Iterator<Item = &Row> {
         self.analysis.iter().flat_map(|it| &it.rows).filter(|row| row.loss().is_some())
+    }
+
+    fn ordinary_losses(&self) -> Vec<&Row> {
+        self.analysis.as_ref().map(Analysis::ordinary_losses).unwrap_or_default()
+    }
+
+    pub fn loses_ordinarily(&self, failures: usize) -> bool {
+        self.ordinary_losses().first().is_some_and(|row| row.failures.size() <= failures)
+    }
+
+    pub fn falls_short(&self) -> bool {
+        falls_short(self.group.settings, &self.ordinary_losses())
     }
 
     /// Returns the smallest number of failures that was found to lose a record.
@@ -107,31 +149,48 @@ impl Judged {
         Key::all().into_iter().filter(|key| !self.group.places.contains_key(key.name()))
     }
 
+    /// Whether the release is assumed, because neither a file nor a flag names it.
+    pub fn assumes_release(&self) -> bool {
+        self.group.places.get(PROTOCOL).is_none_or(|place| place.starts_with(ASSUMED))
+    }
+
+    /// Returns the answer and its notes as one paragraph.
     pub fn answer(&self) -> String {
-        let found = self.analysis.as_ref().map(text::answer).unwrap_or_default();
+        let notes = self.summary.iter().flat_map(|summary| summary.notes.clone());
+        self.lines().into_iter().chain(notes).collect::<Vec<_>>().join(" ")
+    }
+
+    fn lines(&self) -> Vec<String> {
+        self.obstacle().into_iter().chain(self.summary.iter().flat_map(Summary::lines)).collect()
+    }
+
+    /// Says why the partitions cannot be checked as they are.
+    fn obstacle(&self) -> Option<String> {
         let Settings { min_isr, replicas, .. } = self.group.settings;
-        match self.group.condition {
-            Condition::Online => found,
+        let is_internal = self.group.topics.keys().next().is_some_and(|name| is_internal(name));
+        let write = if is_internal { "commit" } else { "acks=all produce" };
+        Some(match self.group.condition {
+            Condition::Online => return None,
             Condition::Leaderless => format!(
                 "{} has NO LEADER, so it accepts no records and may have lost some. What follows \
-                 holds once all its replicas are back in sync. {found}",
+                 holds once all its replicas are back in sync.",
                 self.example()
             ),
             Condition::RejectsProduces => format!(
-                "Every acks=all produce is REJECTED: min.insync.replicas={min_isr} exceeds \
+                "Every {write} is REJECTED: min.insync.replicas={min_isr} exceeds \
                  replication.factor={replicas}, and Kafka caps it only since 3.7. Lower it, or add \
                  replicas."
             ),
             Condition::TooManyReplicas => {
                 format!("Nothing was searched: the model has at most {MAX_REPLICAS} replicas.")
             }
-        }
+        })
     }
 
     /// Returns the first topic, with its first partition if the files list any.
     pub fn example(&self) -> String {
         let Some((topic, numbers)) = self.group.topics.first_key_value() else {
-            return String::new();
+            return "a new topic".to_owned();
         };
         let partition = numbers.first().map(|it| format!(" (partition {it})"));
         shown(topic) + &partition.unwrap_or_default()
@@ -148,7 +207,7 @@ impl Judged {
                 None if settings.elr && setting.starts_with(Key::Elr.name()) => {
                     "ASSUMED; a cluster upgraded from before 4.1 may have 0"
                 }
-                None => "ASSUMED",
+                None => ASSUMED,
             };
             [setting, place.to_owned()]
         };
@@ -158,14 +217,12 @@ impl Judged {
     /// Returns the group's table row, with the columns of [`HEADER`].
     pub fn cells(&self) -> [String; 4] {
         let Group { settings, condition, topics, .. } = &self.group;
-        let is_by_gap = |row: &Row| row.klog.as_ref().is_some_and(|it| it.path.is_none());
-        let verdict = match (condition, self.smallest_losses().min_by_key(|it| is_by_gap(it))) {
+        let verdict = match (condition, self.ordinary_losses().first()) {
             (Condition::Leaderless, _) => "NO LEADER now".to_owned(),
             (Condition::RejectsProduces, _) => "acks=all is REJECTED".to_owned(),
             (Condition::TooManyReplicas, _) => "not searched".to_owned(),
             (Condition::Online, None) => "none found".to_owned(),
-            (Condition::Online, Some(row)) if !is_by_gap(row) => row.failures.to_string(),
-            (Condition::Online, Some(row)) => format!("{}, by a Kafka gap", row.failures),
+            (Condition::Online, Some(row)) => row.failures.to_string(),
         };
         let parts = [
             (true, counted(settings.replicas.into(), "replica")),
@@ -173,10 +230,11 @@ impl Judged {
             (settings.acks != Acks::All, settings.show(Key::Acks)),
             (settings.unclean, "unclean".to_owned()),
             (settings.flushes, "flushes".to_owned()),
+            (settings.ephemeral, "ephemeral".to_owned()),
             (settings.racks[0] != 0, format!("racks {}", settings.racks_value())),
             (settings.out_of_sync != 0, format!("out of sync: {}", settings.out_of_sync_value())),
         ];
         let parts: Vec<String> = parts.into_iter().filter(|it| it.0).map(|it| it.1).collect();
-        [verdict, parts.join(", "), thousands(topics.len() as u64), self.example()]
+        [verdict, parts.join(", "), thousands(topics.len().max(1) as u64), self.example()]
     }
 }

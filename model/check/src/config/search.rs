@@ -65,8 +65,8 @@ impl Confinement for Trial {
     }
 }
 
-/// Whether to use the reduction "A min ISR of all replicas" in docs/reductions.md. When only one
-/// failure remains, that reduction skips the states that are known to survive it.
+/// Whether to use the reduction "A min ISR of all replicas" in docs/contributing/reductions.md.
+/// When only one failure remains, that reduction skips the states that are known to survive it.
 pub(super) fn skips_last_failure(settings: Settings, set: &Failures) -> bool {
     settings.replicas > 3 && settings.min_isr >= settings.replicas && set.has_zone()
 }

@@ -9,6 +9,7 @@ use super::failures::Failures;
 use super::run::Run;
 use super::search::interleavings;
 use super::settings::Settings;
+use super::summary::Summary;
 use super::trial::Trial;
 use super::{Analysis, Question, analyse, proof, rejoining, text};
 
@@ -120,31 +121,83 @@ fn analysed(settings: Settings, protocol: &str, failures: usize) -> Analysis {
     analyse(&Question { settings, protocol, failures, limits }, &|_| Observer::default())
 }
 
+fn summary(settings: Settings, protocol: &str, failures: usize) -> Summary {
+    Summary::of(&analysed(settings, protocol, failures))
+}
+
 #[test]
 fn one_zone_lags_and_the_other_loses_power() {
     for protocol in [KAFKA, "klog"] {
-        let answer = text::answer(&analysed(placed("a,a,b,b", 2), protocol, 2));
-        assert!(answer.starts_with("A record CAN BE LOST with lag + zone power loss"), "{answer}");
-        assert_eq!(answer.contains("(proved)"), protocol == "klog", "{answer}");
+        let summary = summary(placed("a,a,b,b", 2), protocol, 2);
+        assert!(
+            summary.loses.ends_with("lagging followers and a zone's power loss."),
+            "{summary:?}"
+        );
+        assert_eq!(
+            summary.change,
+            "Set min.insync.replicas=3; then the failure of a zone blocks writes."
+        );
+        assert_eq!(summary.survives.contains("(proved)"), protocol == "klog", "{summary:?}");
+    }
+}
+
+#[test]
+fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
+    let standard = Settings { min_isr: 2, ..Settings::DEFAULT };
+    let old = Settings { elr: false, ..standard };
+    for (settings, protocol, change) in [
+        (standard, KAFKA, "Change nothing."),
+        (
+            Settings { unclean: true, ..Settings::DEFAULT },
+            KAFKA,
+            "Set min.insync.replicas=2 and unclean.leader.election.enable=false; then 2 failures",
+        ),
+        (
+            Settings { replicas: 1, ..Settings::DEFAULT },
+            KAFKA,
+            "Set replication.factor=3 and min.insync.replicas=2;",
+        ),
+        (Settings { ephemeral: true, ..standard }, KAFKA, "Use persistent storage;"),
+        (placed("a,a,b", 2), "klog", "Put the replicas in the zones a,b,c;"),
+        (old, KAFKA, "Set eligible.leader.replicas.version=1;"),
+        (old, "kafka-3.7", "Upgrade to Kafka 4.1 with the ELR on;"),
+    ] {
+        let limits = Limits { states: Some(400_000), ..Limits::default() };
+        let protocol = Protocol::by_name(protocol).unwrap();
+        let question = Question { settings, protocol, failures: 1, limits };
+        let summary = Summary::of(&analyse(&question, &|_| Observer::default()));
+        assert!(summary.change.starts_with(change), "{settings}: {summary:?}");
     }
 }
 
 #[test]
 fn flushing_does_not_save_the_only_disk() {
     let analysis = analysed(Settings { flushes: true, ..placed("a", 1) }, KAFKA, 1);
-    assert!(text::answer(&analysis).starts_with("A record CAN BE LOST with lost disk."));
+    assert_eq!(Summary::of(&analysis).loses, "A record CAN BE LOST with 1 failure: a lost disk.");
     assert!(text::stories(&analysis).contains("b1 loses its disk"));
+}
+
+#[test]
+fn a_shutdown_empties_ephemeral_storage_even_if_it_is_flushed() {
+    for flushes in [false, true] {
+        let summary = summary(Settings { ephemeral: true, flushes, ..placed("a", 1) }, KAFKA, 1);
+        assert!(
+            summary.loses.ends_with("1 failure: a shutdown (ephemeral storage)."),
+            "{summary:?}"
+        );
+    }
 }
 
 #[test]
 fn a_degraded_partition_can_lose_what_it_has_committed_before() {
     let settings = Settings { min_isr: 2, out_of_sync: 0b1100, ..Settings::DEFAULT };
-    for (protocol, elr, loss) in
-        [(KAFKA, true, "2 power losses"), ("kafka-3.7", false, "power loss")]
-    {
-        let answer = text::answer(&analysed(Settings { elr, ..settings }, protocol, 1));
-        assert!(answer.contains(&format!("CAN BE LOST with {loss}")), "{answer}");
-        assert!(answer.contains("only 1 of 3 replicas now, so producers"), "{answer}");
+    for (protocol, elr, count) in [(KAFKA, true, "2 failures"), ("kafka-3.7", false, "1 failure")] {
+        let summary = summary(Settings { elr, ..settings }, protocol, 1);
+        assert!(summary.loses.contains(&format!("CAN BE LOST with {count}")), "{summary:?}");
+        assert!(
+            summary.notes.concat().contains("only 1 of 3 replicas now, so producers"),
+            "{summary:?}"
+        );
     }
 }
 
@@ -158,6 +211,9 @@ fn a_degraded_partition_may_have_had_a_record_under_way() {
 
 #[test]
 fn a_race_is_not_blamed_for_the_last_replica_standing() {
-    let answer = text::answer(&analysed(Settings { elr: false, ..placed("a,b,c", 2) }, KAFKA, 2));
-    assert!(answer.starts_with("A record CAN BE LOST with lag + power loss"), "{answer}");
+    let summary = summary(Settings { elr: false, ..placed("a,b,c", 2) }, KAFKA, 2);
+    assert!(
+        summary.loses.ends_with("2 failures: lagging followers and a power loss."),
+        "{summary:?}"
+    );
 }

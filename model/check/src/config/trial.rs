@@ -29,7 +29,12 @@ impl Trial {
         let earlier = lasts.flat_map(|last| [(last, true), (last, false)]);
         let starts = [(0, false)].into_iter().chain(earlier);
         let starts = starts.map(|(last, copy)| degraded(&system, settings, last, copy));
-        Self { starts: starts.collect(), system, settings, failures: failures.clone() }
+        Self {
+            starts: starts.collect(),
+            system,
+            settings,
+            failures: failures.as_modelled(settings),
+        }
     }
 
     /// Runs `start` and then `script`, and returns the steps taken if they lose the record. Skips a

@@ -1,14 +1,19 @@
 //! Formats the result of `check config` for a terminal or as JSON.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use crate::config::overview::{self, CAVEAT, HEADER, Judged, counted};
+use crate::config::groups::PROTOCOL;
+use crate::config::overview::{self, CAVEAT, HEADER, Judged};
 use crate::config::settings::Key;
 use crate::config::text;
-use crate::screen::{LINES, WIDTH, column, wrap};
+use crate::screen::{LINES, WIDTH, column, counted, wrap};
 
-/// Screen lines reserved for the prompt, the `--fail-on` verdict and the count of omitted rows.
-const MARGIN: usize = 4;
+/// Screen lines reserved for the prompt and the count of omitted rows.
+const MARGIN: usize = 3;
+
+const MAX_WARNINGS: usize = 8;
 
 /// The number of lines allowed for the table of one topic's partition groups. Other tables are
 /// allowed at least as many.
@@ -19,17 +24,22 @@ pub struct Output<'a> {
     pub groups: &'a [Judged],
     pub protocol: &'a str,
     pub failures: usize,
+    /// The verdict of the gate, if one was asked for.
+    pub verdict: Option<String>,
+    pub warnings: BTreeSet<String>,
     pub all: bool,
+    pub table: bool,
     pub paths: bool,
 }
 
 impl Output<'_> {
     pub fn human(&self) -> String {
-        let answer = overview::answer(self.groups);
-        let answer: String = answer.split_inclusive(". ").map(|it| wrap("", it.trim())).collect();
-        let room = LINES.saturating_sub(MARGIN + height(std::slice::from_ref(&answer)));
+        let answer = overview::lines(self.groups).iter().map(|line| wrap("", line)).collect();
+        let verdict = self.verdict.iter().map(|verdict| wrap("", verdict));
+        let warnings = self.warning_lines().into_iter().map(|line| wrap("WARNING: ", &line));
+        let mut parts = vec![answer, verdict.chain(warnings).collect()];
+        let room = LINES.saturating_sub(MARGIN + height(&parts));
         let is_one = overview::topics(self.groups) < 2;
-        let mut parts = vec![answer];
         parts.extend(if is_one { self.one_topic(room) } else { self.many_topics(room) });
         for judged in self.groups.iter().filter(|_| self.paths) {
             let stories = judged.analysis.as_ref().map(text::stories).unwrap_or_default();
@@ -41,6 +51,13 @@ impl Output<'_> {
         parts.extend((self.all && is_one).then(text::legend));
         let parts = parts.iter().filter(|it| !it.is_empty());
         parts.map(|it| it.trim_end()).collect::<Vec<_>>().join("\n\n") + "\n"
+    }
+
+    pub fn warning_lines(&self) -> Vec<String> {
+        let count = if self.all { usize::MAX } else { MAX_WARNINGS };
+        let more = self.warnings.len().saturating_sub(count);
+        let more = (more > 0).then(|| format!("and {more} more (--all)"));
+        self.warnings.iter().take(count).cloned().chain(more).collect()
     }
 
     fn scope(&self) -> String {
@@ -57,12 +74,14 @@ impl Output<'_> {
             let groups = self.group_table(GROUP_LINES);
             parts.push(format!("The partitions differ. This report is for the worst:\n{groups}"));
         }
-        let Some(analysis) = &worst.analysis else { return parts };
+        let (Some(analysis), Some(summary)) = (&worst.analysis, &worst.summary) else {
+            return parts;
+        };
         parts[0].insert_str(0, &format!("{}, with\n", self.scope()));
-        if !self.all && !self.paths {
-            let hint =
-                "--paths prints each loss; --all adds every set, stricter settings and a glossary.";
-            parts.push(hint.to_owned());
+        parts.push(wrap("", &summary.notes.join(" ")));
+        if !self.all && !self.table {
+            parts.push("--table lists the losses, and --paths explains each.".to_owned());
+            return parts;
         }
         let table = text::table(analysis, self.all);
         let rows = table.split_inclusive('\n').map(str::to_owned).collect::<Vec<_>>();
@@ -76,9 +95,13 @@ impl Output<'_> {
     fn many_topics(&self, room: usize) -> Vec<String> {
         let scope = format!("{}, under {}. {CAVEAT}", self.scope(), self.protocol);
         let hint = "--topic NAME prints that report; --format json lists the topics of each row.";
-        let notes = [scope, hint.to_owned()].into_iter().chain(overview::assumptions(self.groups));
-        let mut parts = vec![notes.map(|it| wrap("", &it)).collect()];
-        parts.insert(0, self.group_table(room.saturating_sub(height(&parts))));
+        let notes =
+            [scope].into_iter().chain(overview::assumptions(self.groups)).chain([hint.to_owned()]);
+        let mut parts = vec![
+            wrap("", &format!("That is the least safe topic. {}", overview::answer(self.groups))),
+            notes.map(|note| wrap("", &note)).collect(),
+        ];
+        parts.insert(1, self.group_table(room.saturating_sub(height(&parts))));
         parts
     }
 
@@ -126,19 +149,27 @@ impl Output<'_> {
     /// Builds the JSON document. The top-level `analysis` and `assumed` describe the worst group
     /// that was searched.
     pub fn json(&self) -> Value {
-        let assumed = |it: &Judged| it.assumed().map(Key::name).collect::<Vec<_>>();
+        let assumed = |judged: &Judged| {
+            judged
+                .assumed()
+                .map(Key::name)
+                .chain(judged.assumes_release().then_some(PROTOCOL))
+                .collect::<Vec<_>>()
+        };
         let group = |it: &Judged| {
             let losses: Vec<_> = it.smallest_losses().map(|row| &row.failures).collect();
             json!({
                 "answer": it.answer(), "analysis": it.analysis, "assumed": assumed(it),
                 "condition": it.group.condition, "settings": it.group.settings,
                 "places": it.group.places, "topics": it.group.topics, "smallest_losses": losses,
+                "summary": it.summary,
             })
         };
         let worst = self.groups.iter().find(|it| it.analysis.is_some()).unwrap_or(&self.groups[0]);
         json!({
             "schema": "klog-config/1", "answer": overview::answer(self.groups),
-            "analysis": worst.analysis, "assumed": assumed(worst),
+            "analysis": worst.analysis, "assumed": assumed(worst), "summary": worst.summary,
+            "warnings": self.warnings,
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
         })
     }

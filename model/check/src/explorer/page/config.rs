@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::{menus, shell};
 use crate::config::groups::{PROTOCOL, Plan};
-use crate::config::overview::{self, CAVEAT, HEADER, Judged, counted, judge};
+use crate::config::overview::{self, CAVEAT, HEADER, Judged, judge};
 use crate::config::settings::{Key, Settings};
 use crate::config::{Analysis, DEFAULT_FAILURES, Question, Row, analyse, scenario_name, text};
 use crate::explorer::library::Library;
@@ -16,6 +16,7 @@ use crate::explorer::link::StepCode;
 use crate::explorer::query::percent_encode;
 use crate::explorer::search::cancellation;
 use crate::parallel::threads;
+use crate::screen::counted;
 use form::{FAILURES, Fields};
 
 const TITLE: &str = "What can my configuration lose?";
@@ -30,14 +31,17 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
         let question = Question { settings, protocol, failures: failures.into(), limits };
         analyse(&question, &|_| Observer::default())
     });
-    let (answer, version) = (overview::answer(&groups), &protocol.name);
+    let version = &protocol.name;
     let (worst, is_one) = (&groups[0], overview::topics(&groups) < 2);
     let settings = worst.group.settings;
     let scope = format!("Scope: one record and up to {}", counted(failures.into(), "failure"));
     let content = html! {
         @if is_one { p.quiet { (settings) } }
+        ul.answer { @for line in overview::lines(&groups) { li { (line) } } }
         @for warning in warnings.iter().take(10) { p.warning { (warning) } }
-        ul.answer { @for part in answer.split_inclusive(". ") { li { (part) } } }
+        @if warnings.len() > 10 { p.warning { "And " (warnings.len() - 10) " more warnings." } }
+        @if !is_one { p { (overview::answer(&groups)) } }
+        @else if let Some(summary) = &worst.summary { p.quiet { (summary.notes.join(" ")) } }
         @if !is_one || groups.len() > 1 {
             (group_table(&groups, version, failures))
             p.quiet { (scope) ", under " (version) ". " (CAVEAT) }

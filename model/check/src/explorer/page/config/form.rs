@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use klog_model::open::protocol::LADDER;
 use maud::{Markup, html};
 
+use crate::config::DEFAULT_FAILURES;
 use crate::config::groups::{Flags, PROTOCOL, Plan, plan};
 use crate::config::input::{self, File};
-use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, Settings};
-use crate::config::{DEFAULT_FAILURES, has_elr};
+use crate::config::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr};
 use crate::names;
 
 pub type Fields = BTreeMap<String, String>;
@@ -42,6 +42,7 @@ pub fn read(fields: &Fields) -> Result<(Plan, u8), String> {
             TOPIC => flags.topic = given,
             RACKS => flags.racks = given,
             OUT_OF_SYNC => flags.out_of_sync = given,
+            STORAGE => flags.storage = given,
             PROTOCOL => flags.protocol = given,
             FAILURES => {}
             _ => {
@@ -108,6 +109,9 @@ pub fn forms(settings: Settings, version: &str, fields: &Fields) -> Markup {
             }
             (zones(&racks))
             (line("Replicas out of sync; 1 is the leader", OUT_OF_SYNC, &out_of_sync, "as in 2,3"))
+            label { "Storage" select name=(STORAGE) {
+                option { "persistent" } option selected[settings.ephemeral] { "ephemeral" }
+            } }
             label { "Kafka version" select name=(PROTOCOL) { (versions(version)) } }
             (end)
         }
@@ -115,7 +119,7 @@ pub fn forms(settings: Settings, version: &str, fields: &Fields) -> Markup {
             summary { "Or paste a file" }
             form.fields action="/config" method="post" {
                 label.wide {
-                    "Properties, Strimzi, Compose, Terraform, or kafka-topics --describe"
+                    "Properties, Kubernetes, Compose, Terraform, or kafka-topics --describe"
                     // Browsers drop a leading newline, which would shift the line numbers.
                     textarea name=(TEXT) rows="10" required spellcheck="false" { "\n" (sent(TEXT)) }
                 }

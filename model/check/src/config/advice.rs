@@ -1,0 +1,174 @@
+//! Finds the smallest change of settings that helps against ordinary failures, which are those that
+//! lose a record without a gap in Kafka.
+//!
+//! A change is tried in orderly runs, and in a bounded search of each set that loses a record now.
+//! `check config` with the new settings searches every interleaving.
+
+use klog_model::open::protocol::{KAFKA, Protocol};
+use klog_model::open::search::Limits;
+use klog_trace::open::Acks;
+use klog_trace::open::property::Property;
+use serde::Serialize;
+
+use super::failures::{Failure, Failures};
+use super::finding::{Path, is_race};
+use super::orderly::Orderly;
+use super::row::Row;
+use super::search::search;
+use super::settings::{MAX_REPLICAS, Settings, has_elr};
+use super::trial::Trial;
+use crate::account::cause::gap;
+
+/// A topic should survive this many ordinary failures, as one with three replicas and min ISR 2
+/// does.
+pub const ENOUGH: usize = 2;
+
+#[derive(Debug, Serialize)]
+pub struct Advice {
+    /// The new values, as in `min.insync.replicas=2`.
+    pub changes: Vec<String>,
+    /// Whether the change needs a release of Kafka with the ELR.
+    pub upgrades: bool,
+    pub settings: Settings,
+    /// Whether the topic falls short without the change. If not, the change is for those who must
+    /// survive more than [`ENOUGH`] failures, or the loss of every zone.
+    pub is_needed: bool,
+    /// The number of ordinary failures that the changed topic survives.
+    pub survives: usize,
+    /// A set of that size that still loses a record, because it destroys every copy.
+    pub except: Option<Failures>,
+}
+
+/// What a changed topic must survive.
+#[derive(Clone, Copy)]
+struct Goal {
+    failures: usize,
+    /// Whether to excuse two failures that take the power of every zone. No min ISR helps there.
+    excuses_blackout: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Candidate {
+    settings: Settings,
+    upgrades: bool,
+}
+
+pub(super) struct Adviser<'a> {
+    pub now: Settings,
+    pub protocol: &'a Protocol,
+    /// The limits of each search.
+    pub limits: Limits,
+    /// The ordinary losses, smallest first.
+    pub losses: Vec<&'a Row>,
+}
+
+impl Adviser<'_> {
+    /// Returns `None` if nothing that was tried helps, or if every loss takes more than `failures`
+    /// failures and the topic needs no change.
+    pub fn advise(&self, failures: usize) -> Option<Advice> {
+        let fewest = self.losses.first().map_or(usize::MAX, |row| row.failures.size());
+        let is_needed = falls_short(self.now, &self.losses) || prudent(self.now) != self.now;
+        let goal = match is_needed {
+            true => Goal { failures: ENOUGH, excuses_blackout: true },
+            false if fewest <= failures.max(ENOUGH) => {
+                Goal { failures: fewest, excuses_blackout: false }
+            }
+            false => return None,
+        };
+        let mut candidates = self.candidates();
+        candidates.retain(|candidate| candidate.settings != self.now || candidate.upgrades);
+        candidates.sort_by_key(|candidate| self.effort(*candidate));
+        let Candidate { settings, upgrades } =
+            candidates.into_iter().find(|candidate| self.meets(*candidate, goal))?;
+        let mut sets = Failures::all(goal.failures, settings).into_iter();
+        let except = sets.rfind(|set| goal.excuses_blackout && set.is_blackout(settings));
+        let changes = settings.changes_from(self.now);
+        Some(Advice { changes, upgrades, settings, is_needed, survives: goal.failures, except })
+    }
+
+    fn candidates(&self) -> Vec<Candidate> {
+        let start = prudent(self.now);
+        let mut all = Vec::new();
+        for replicas in start.replicas..=MAX_REPLICAS {
+            let grown = Settings { replicas, racks: start.racks_for(replicas), ..start };
+            // A min ISR of all replicas blocks producers in every restart, so it is not advised.
+            for min_isr in start.min_isr..replicas.max(start.min_isr + 1) {
+                all.extend([grown, grown.spread()].map(|placed| Settings { min_isr, ..placed }));
+            }
+        }
+        all.dedup();
+        if !start.flushes {
+            all.extend(all.clone().into_iter().map(|other| Settings { flushes: true, ..other }));
+        }
+        let upgrades = !has_elr(self.protocol);
+        let can_get_elr = !start.elr && (!upgrades || self.protocol.name.starts_with("kafka"));
+        let with_elr =
+            |other: &Settings| Candidate { settings: Settings { elr: true, ..*other }, upgrades };
+        let as_is = all.iter().map(|&settings| Candidate { settings, upgrades: false });
+        as_is.chain(all.iter().filter(|_| can_get_elr).map(with_elr)).collect()
+    }
+
+    /// Ranks a change. A setting is cheaper than a broker, a zone or an upgrade, and a flush of
+    /// every record costs most.
+    fn effort(&self, Candidate { settings, upgrades }: Candidate) -> u8 {
+        let now = self.now;
+        let is_moved = settings.racks != now.racks_for(settings.replicas);
+        let parts = [
+            (1, u8::from(settings.elr != now.elr)),
+            (2, settings.min_isr - now.min_isr),
+            (3, u8::from(is_moved)),
+            (3, u8::from(upgrades)),
+            (4, settings.replicas - now.replicas),
+            (9, u8::from(settings.flushes != now.flushes)),
+        ];
+        parts.iter().map(|(weight, count)| weight * count).sum()
+    }
+
+    fn meets(&self, Candidate { settings, upgrades }: Candidate, goal: Goal) -> bool {
+        let latest = Protocol::by_name(KAFKA).expect("it is modelled");
+        let protocol = if upgrades { &latest } else { self.protocol };
+        // No setting helps against an operator who lowers the min ISR.
+        let counts = |set: &Failures| {
+            let is_excused = goal.excuses_blackout && set.is_blackout(settings);
+            set.size() <= goal.failures && !is_excused && set.count(Failure::MinIsrChange) == 0
+        };
+        let loses = |set: &Failures, script: &[_]| {
+            let trial = Trial::new(protocol, settings, set);
+            Path::of(&trial, script)
+                .is_some_and(|path| !path.causes(&trial.system).into_iter().any(is_race))
+        };
+        let known = || self.losses.iter().filter(|row| counts(&row.failures));
+        if known().any(|row| row.loss().is_some_and(|path| loses(&row.failures, path.script()))) {
+            return false;
+        }
+        let any = Trial::new(protocol, settings, &Failures::plenty());
+        let mut orderly = Orderly::new(&any);
+        let sets =
+            (1..=goal.failures).flat_map(|size| Failures::all(size, settings).into_iter().rev());
+        if sets
+            .filter(counts)
+            .any(|set| orderly.explore(&set).loss.is_some_and(|script| loses(&set, &script)))
+        {
+            return false;
+        }
+        let (closed, states) = (without_gaps(protocol), self.limits.states.unwrap_or(0));
+        known().filter(|row| row.failures.size() <= ENOUGH).all(|row| {
+            let trial = Trial::new(&closed, settings, &row.failures);
+            search(&trial, Property::DataLoss, states, &self.limits).path.is_none()
+        })
+    }
+}
+
+pub(super) fn without_gaps(protocol: &Protocol) -> Protocol {
+    protocol.keeping(|fault| gap(*fault).is_none())
+}
+
+/// Whether too few ordinary failures lose a record.
+pub fn falls_short(settings: Settings, losses: &[&Row]) -> bool {
+    losses.iter().any(|row| row.failures.size() <= ENOUGH && !row.failures.is_blackout(settings))
+}
+
+/// Changes the settings that let a record be lost although no disk has failed.
+fn prudent(settings: Settings) -> Settings {
+    Settings { acks: Acks::All, unclean: false, ephemeral: false, out_of_sync: 0, ..settings }
+}

@@ -1,0 +1,275 @@
+//! Puts an analysis into sentences: what the topic survives, how it loses a record, what to change,
+//! and what Kafka's gaps add. Notes then say what the search has left open.
+
+use std::collections::BTreeMap;
+
+use klog_show::text::capitalized;
+use klog_trace::open::Acks;
+use serde::Serialize;
+
+use super::Analysis;
+use super::advice::{Advice, falls_short};
+use super::failures::{Failure, Failures};
+use super::finding::{Finding, is_race};
+use super::orderly::Producers;
+use super::row::Row;
+use super::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings};
+use crate::account::cause::{Cause, gap};
+use crate::screen::{counted, listed};
+
+#[derive(Debug, Serialize)]
+pub struct Summary {
+    pub survives: String,
+    pub loses: String,
+    pub change: String,
+    /// `None` if the protocol has none of Kafka's gaps.
+    pub gaps: Option<String>,
+    pub notes: Vec<String>,
+}
+
+impl Summary {
+    pub fn of(analysis: &Analysis) -> Self {
+        let mut notes = Vec::from_iter(
+            analysis.advice.as_ref().map(|advice| effect(advice, analysis.settings)),
+        );
+        notes.extend(availability(analysis));
+        notes.extend(left_open(analysis));
+        Self {
+            survives: survives(analysis),
+            loses: loses(analysis),
+            change: change(analysis),
+            gaps: gaps(analysis),
+            notes,
+        }
+    }
+
+    /// Returns the answer, one sentence on a line.
+    pub fn lines(&self) -> Vec<String> {
+        [&self.survives, &self.loses, &self.change].into_iter().chain(&self.gaps).cloned().collect()
+    }
+}
+
+fn number(count: usize) -> &'static str {
+    ["no", "one", "two", "three", "four"][count]
+}
+
+/// Returns how many failures of any kinds were shown to keep the record, and how that was shown.
+fn kept(analysis: &Analysis, finding: fn(&Row) -> &Finding) -> (usize, &'static str) {
+    let of_size = |size| analysis.rows.iter().filter(move |row| row.failures.size() == size);
+    let is_kept = |size: &usize| {
+        of_size(*size).filter(|row| finding(row).is_safe()).count()
+            == Failures::all(*size, analysis.settings).len()
+    };
+    let count = (1..=analysis.failures).take_while(is_kept).count();
+    let is_proved = (1..=count).flat_map(of_size).all(|row| finding(row).proved);
+    (count, if is_proved { "proved" } else { "exhausted" })
+}
+
+fn survives(analysis: &Analysis) -> String {
+    let (any, how) = kept(analysis, |row| &row.lost);
+    let (ordinary, _) = kept(analysis, Row::without_gaps);
+    let plural =
+        |count: usize| format!("{} failure{}", number(count), if count == 1 { "" } else { "s" });
+    let zone = if analysis.settings.largest_zone() > 1 { ", even of a zone" } else { "" };
+    match (any, ordinary > any) {
+        (0, false) => some_single_failures(analysis),
+        (0, true) => format!(
+            "Survives any {}{zone}, unless it meets a gap in Kafka (exhausted).",
+            plural(ordinary)
+        ),
+        (_, false) => format!("Survives any {}{zone} ({how}).", plural(any)),
+        (_, true) => format!(
+            "Survives any {}{zone}, and any {} unless they meet a gap in Kafka (exhausted).",
+            plural(any),
+            number(ordinary)
+        ),
+    }
+}
+
+fn some_single_failures(analysis: &Analysis) -> String {
+    let singles = || analysis.rows.iter().filter(|row| row.failures.size() == 1);
+    if singles().all(|row| row.loss().is_none()) {
+        return "A bounded search found no loss with one failure; raise --max-states.".to_owned();
+    }
+    match singles().filter(|row| row.lost.is_safe()).min_by_key(|row| row.failures.rarity()) {
+        Some(row) => format!(
+            "Survives only some single failures, such as {} (exhausted).",
+            row.failures.in_words()
+        ),
+        None => "Was not shown to survive any failure.".to_owned(),
+    }
+}
+
+fn loses(analysis: &Analysis) -> String {
+    let losses = analysis.ordinary_losses();
+    let Some(row) = losses.first() else {
+        return "No ordinary failures that were tried lose a record.".to_owned();
+    };
+    let (count, words) = (counted(row.failures.size(), "failure"), row.failures.in_words());
+    let because = match analysis.blame(row).and_then(|blame| blame.failure()) {
+        Some(cause @ (Cause::Acks0 | Cause::Acks1 | Cause::UncleanElection)) => {
+            format!(" ({})", cause.name())
+        }
+        _ if analysis.settings.ephemeral && row.failures.count(Failure::Shutdown) > 0 => {
+            " (ephemeral storage)".to_owned()
+        }
+        _ => String::new(),
+    };
+    if falls_short(analysis.settings, &losses) {
+        format!("A record CAN BE LOST with {count}: {words}{because}.")
+    } else {
+        format!("Apart from races, the smallest loss found takes {count}: {words}{because}.")
+    }
+}
+
+fn change(analysis: &Analysis) -> String {
+    let Some(advice) = &analysis.advice else {
+        if falls_short(analysis.settings, &analysis.ordinary_losses()) {
+            return "No change of settings that was tried prevents that; --paths names the cause."
+                .to_owned();
+        }
+        return "Change nothing.".to_owned();
+    };
+    if !advice.is_needed {
+        let upgrade = advice.upgrades.then(|| "Kafka 4.1".to_owned());
+        let parts: Vec<String> = upgrade.into_iter().chain(advice.changes.clone()).collect();
+        return format!("Change nothing, unless it must survive that: {}.", listed(&parts));
+    }
+    let steps = capitalized(&steps(advice).join(", and "));
+    format!("{steps}; {}.", cost(analysis.settings, advice.settings))
+}
+
+/// Returns the change as instructions.
+fn steps(advice: &Advice) -> Vec<String> {
+    let (mut values, mut steps) = (Vec::new(), Vec::new());
+    for change in &advice.changes {
+        match change.split_once('=') {
+            Some((RACKS, zones)) => steps.push(format!("put the replicas in the zones {zones}")),
+            Some((OUT_OF_SYNC, _)) => steps.push("bring every replica back in sync".to_owned()),
+            Some((STORAGE, _)) => steps.push("use persistent storage".to_owned()),
+            Some((name, _)) if name == Key::Elr.name() && advice.upgrades => {
+                steps.push("upgrade to Kafka 4.1 with the ELR on".to_owned());
+            }
+            _ => values.push(change.clone()),
+        }
+    }
+    let set = (!values.is_empty()).then(|| format!("set {}", listed(&values)));
+    set.into_iter().chain(steps).collect()
+}
+
+/// Says what a change costs, in availability if it costs any.
+fn cost(old: Settings, new: Settings) -> String {
+    let (before, after) = (old.outages_to_block(), new.outages_to_block());
+    let blocks_zone =
+        |settings: Settings| settings.largest_zone() >= settings.outages_to_block().max(2);
+    if blocks_zone(new) && !blocks_zone(old) {
+        "then the failure of a zone blocks writes".to_owned()
+    } else if after < before {
+        let verb = if after == 1 { "blocks" } else { "block" };
+        format!("then {} {verb} writes", counted(after.into(), "failure"))
+    } else if old.unclean {
+        "then a partition may wait longer for a leader".to_owned()
+    } else if new.flushes != old.flushes {
+        "then each write waits for the disk".to_owned()
+    } else if old.acks != Acks::All {
+        "then each write waits for the followers".to_owned()
+    } else {
+        "that costs no availability".to_owned()
+    }
+}
+
+fn effect(advice: &Advice, now: Settings) -> String {
+    let except = advice.except.as_ref().map(|set| format!(", except {}", set.in_words()));
+    let cost = (!advice.is_needed).then(|| format!("; {}", cost(now, advice.settings)));
+    format!(
+        "With the advised change, a bounded search finds no ordinary loss with {} failures{}{}.",
+        advice.survives,
+        except.unwrap_or_default(),
+        cost.unwrap_or_default()
+    )
+}
+
+fn gaps(analysis: &Analysis) -> Option<String> {
+    analysis.rules.faults.iter().copied().find_map(gap)?;
+    let mut fewest = BTreeMap::new();
+    for row in &analysis.rows {
+        for cause in row.causes.iter().filter(|cause| is_race(cause)) {
+            fewest.entry(*cause).or_insert(row.failures.size());
+        }
+    }
+    let mut fewest = Vec::from_iter(fewest);
+    fewest.sort_by_key(|(_, size)| *size);
+    let start = "Kafka's gaps are narrow races (docs/findings.md)";
+    let Some(((first, size), others)) = fewest.split_first() else {
+        let most = counted(analysis.failures, "failure");
+        return Some(format!("{start}; none was found to add a loss with {most}."));
+    };
+    let others: Vec<String> =
+        others.iter().map(|(gap, size)| format!(", {gap} with {size}")).collect();
+    Some(format!(
+        "{start}: {first} loses a record with {}{}.",
+        counted(*size, "failure"),
+        others.concat()
+    ))
+}
+
+fn availability(Analysis { settings, rows, .. }: &Analysis) -> Vec<String> {
+    let (in_sync, all) = (settings.in_sync(), settings.replicas);
+    let degraded = format!("The ISR has only {in_sync} of {all} replicas now");
+    let blocks = |row: &&Row| row.failures.size() == 1 && row.producers != Producers::GoOn;
+    let mut notes = Vec::new();
+    if in_sync < settings.min_isr {
+        notes.push(format!("{degraded}, so producers with acks=all are blocked."));
+    } else {
+        notes.extend((in_sync < all).then(|| format!("{degraded}.")));
+        notes.extend(
+            rows.iter().find(blocks).map(|_| "One failure can block producers.".to_owned()),
+        );
+    }
+    let stuck = rows.iter().find(|row| row.producers == Producers::Stuck);
+    notes.extend(stuck.map(|row| {
+        format!(
+            "After {} there may be no leader until an operator elects one.",
+            row.failures.in_words()
+        )
+    }));
+    notes
+}
+
+fn left_open(Analysis { settings, rows, failures, .. }: &Analysis) -> Vec<String> {
+    let chosen = |parts: &[(bool, &str)]| {
+        listed(
+            &parts
+                .iter()
+                .filter(|(applies, _)| *applies)
+                .map(|(_, text)| *text)
+                .collect::<Vec<_>>(),
+        )
+    };
+    let equivalences = chosen(&[
+        (!settings.flushes, "a lost disk counts as a power loss"),
+        (settings.flushes, "a power loss is no worse than a crash"),
+        (settings.ephemeral, "a shutdown loses the disk"),
+        (settings.racks[0] > 0 && settings.largest_zone() == 1, "a zone is one broker"),
+    ]);
+    let is_open = |row: &&Row| !row.without_gaps().complete && row.without_gaps().path.is_none();
+    let bounded = rows.iter().find(is_open).map(|first| {
+        let count = counted(rows.iter().filter(is_open).count(), "set");
+        format!("The search was bounded for {count} of {} or more failures.", first.failures.size())
+    });
+    let larger = format!("most sets of {} or more failures", failures + 1);
+    let untried = chosen(&[
+        (true, &larger),
+        (settings.racks[0] == 0 && settings.replicas > 1, "whole zones (--racks)"),
+        (settings.out_of_sync != 0, "replicas that catch up"),
+        (true, "reassignments"),
+        (true, "deletions"),
+        (true, "connection resets"),
+        (true, "clock faults"),
+        (true, "controller failovers"),
+        (true, "damaged files"),
+    ]);
+    let all =
+        [Some(format!("Here {equivalences}.")), bounded, Some(format!("Not tried: {untried}."))];
+    all.into_iter().flatten().collect()
+}

@@ -83,7 +83,7 @@ pub fn frames(trace: &Trace) -> String {
 }
 
 /// Picks up to [`FRAMES`] key steps, in order, each with a short label.
-fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
+pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
     let last = scenes.len() - 1;
     let history = &scenes[last].history;
     let mut candidates = history.milestones();
@@ -103,7 +103,7 @@ fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
 }
 
 /// Describes a step and its effects.
-fn sentence(trace: &Trace, scenes: &[Scene], step: usize) -> String {
+pub(crate) fn sentence(trace: &Trace, scenes: &[Scene], step: usize) -> String {
     let Some(before) = step.checked_sub(1) else { return "The initial state.".to_owned() };
     let (taken, scene) = (&trace.steps[before], &scenes[step]);
     let lost =

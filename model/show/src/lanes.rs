@@ -3,6 +3,7 @@
 //!
 //! This file has the text form and the labels. The SVG uses the same labels, so the two agree.
 
+pub mod legend;
 pub mod svg;
 
 use std::fmt::{self, Write as _};
@@ -19,6 +20,9 @@ pub fn lanes_text(cluster: &ClusterView) -> String {
     let mut text = String::new();
     for (property, reason) in violations(cluster) {
         let _ = writeln!(text, "✗ {reason} ({property})");
+    }
+    if let Some(alarm) = without_copy(cluster) {
+        let _ = writeln!(text, "✗ {alarm}");
     }
     if text.is_empty() {
         let _ = writeln!(text, "{}", no_violation(cluster));
@@ -60,6 +64,16 @@ pub fn lanes_text(cluster: &ClusterView) -> String {
         let _ = writeln!(text, "{name}:\n  {}", lines.join("\n  "));
     }
     text
+}
+
+/// Says so if no log has a committed record any more. That can be steps before a leader lacks it,
+/// and so before any property is violated.
+pub fn without_copy(cluster: &ClusterView) -> Option<String> {
+    let is_gone = |offset: &usize| {
+        cluster.nodes().all(|node| missing_value(cluster, node, *offset).is_some())
+    };
+    let offset = (0..cluster.ghost.committed.len()).find(is_gone)?;
+    Some(format!("no copy of committed value {} is left", cluster.ghost.committed[offset]?))
 }
 
 /// The headline of a state that violates no property.
@@ -315,7 +329,7 @@ mod tests {
             count += 1;
         });
         assert!(count > 1000, "{count} states");
-        assert!(largest < 6000, "a small state takes {largest} bytes");
+        assert!(largest < 7500, "a small state takes {largest} bytes");
     }
 
     #[test]
@@ -332,7 +346,7 @@ mod tests {
                     missing += 1;
                 }
             }
-            assert_eq!(scene.text().matches("✗ no ").count(), missing, "{file}");
+            assert_eq!(scene.text().matches(", committed here").count(), missing, "{file}");
             let mut offsets: Vec<u8> = scene.history.losses().map(|it| it.0.offset).collect();
             offsets.sort_unstable();
             offsets.dedup();

@@ -3,12 +3,14 @@
 use std::fmt::Write as _;
 
 use klog_trace::open::action::{CONTROLLER, Node};
+use klog_trace::open::bounds::Elr;
 use klog_trace::open::{ClusterView, Connection, Envelope, Trace, World as _};
 
 use crate::history::History;
 use crate::in_flight::InFlight;
 pub use crate::in_flight::node_of;
 use crate::lanes::lanes_text;
+use crate::lanes::legend::explain;
 use crate::text;
 
 #[derive(Clone, Debug)]
@@ -25,7 +27,19 @@ pub(crate) struct Underway {
     pub from: Node,
     pub to: Node,
     pub label: String,
+    /// The label in a sentence.
+    pub meaning: String,
     pub is_broken: bool,
+}
+
+/// Returns the first state of a trace. A protocol without the ELR is judged as if the ELR were off,
+/// because it keeps the last member in the ISR on purpose.
+pub fn start(trace: &Trace) -> ClusterView {
+    let mut policy = trace.header.bounds.policy();
+    if trace.header.faults.iter().any(|name| name == "last-replica-standing-without-elr") {
+        policy.elr = Elr::Off;
+    }
+    ClusterView::at(&trace.start, policy)
 }
 
 impl Scene {
@@ -35,8 +49,8 @@ impl Scene {
         let messages = |network: &InFlight| {
             network.messages.iter().map(|it| (it.connection, it.envelope.clone())).collect()
         };
-        let view = ClusterView::at(&trace.start, trace.header.bounds.policy());
-        let start = Self { view, in_flight: messages(&network), history: History::default() };
+        let start =
+            Self { view: start(trace), in_flight: messages(&network), history: History::default() };
         let mut steps = trace.steps.iter();
         std::iter::successors(Some(start), move |before| {
             let step = steps.next()?;
@@ -54,12 +68,14 @@ impl Scene {
                 1 => "metadata".to_owned(),
                 count => format!("metadata ×{count}"),
             };
-            Some(Underway { from: CONTROLLER, to, label, is_broken: false })
+            let meaning = format!("b{to} has yet to apply the controller's latest changes.");
+            Some(Underway { from: CONTROLLER, to, label, meaning, is_broken: false })
         });
         let messages = self.in_flight.iter().map(|(connection, envelope)| Underway {
             from: envelope.from,
             to: envelope.to,
             label: text::message(&envelope.message),
+            meaning: explain(envelope),
             is_broken: *connection == Connection::Broken,
         });
         metadata.chain(messages).collect()
@@ -68,10 +84,14 @@ impl Scene {
     /// Formats the picture as plain text, with the rest of each node's state.
     pub fn text(&self) -> String {
         let mut text = lanes_text(&self.view);
-        for Underway { from, to, label, is_broken } in self.underway() {
+        for Underway { from, to, label, is_broken, .. } in self.underway() {
             let (from, to) = (text::node(from), text::node(to));
             let broken = if is_broken { " (its connection broke)" } else { "" };
             let _ = writeln!(text, "in flight {from}→{to}: {label}{broken}");
+        }
+        let _ = writeln!(text, "producer: {}", self.history.producer.status());
+        for (broker, _, label) in &self.history.producer.last {
+            let _ = writeln!(text, "in this step, between the producer and b{broker}: {label}");
         }
         for fate in self.history.fates() {
             for copy in &fate.copies {

@@ -11,7 +11,7 @@ use klog_trace::open::property::violations;
 use klog_trace::open::view::Session;
 use klog_trace::open::{ClusterView, ControllerView, ProcessState, Record, Role, World as _};
 
-use super::{eligible, hw, leader_of, missing_value, no_violation, role, status};
+use super::{eligible, hw, leader_of, missing_value, no_violation, role, status, without_copy};
 use crate::palette::EPOCHS;
 use crate::scene::{Scene, Underway};
 use crate::sequence::escape;
@@ -61,6 +61,9 @@ const MESSAGE_LINE: usize = 20;
 /// The horizontal distance between the arrows of different brokers.
 const WIRE_SPACING: usize = 11;
 
+/// The height of the producer's row, with one line of message labels above it.
+const PRODUCER_HEIGHT: usize = 52;
+
 /// The elements of a drawing, without the `<svg>` around them.
 pub struct Picture {
     pub body: String,
@@ -89,9 +92,9 @@ pub struct Drawing {
 impl Drawing {
     pub fn of(scene: &Scene) -> Self {
         let Picture { body, width, height, usual_height, rows } = Picture::of(scene, 400);
-        let first = violations(&scene.view).next();
-        let verdict =
-            first.map_or(no_violation(&scene.view).to_owned(), |it| format!("✗ {}", it.1));
+        let first = violations(&scene.view).next().map(|(_, reason)| reason.to_string());
+        let first = first.or_else(|| without_copy(&scene.view));
+        let verdict = first.map_or(no_violation(&scene.view).to_owned(), |why| format!("✗ {why}"));
         let shape = format!("{width}/{usual_height}");
         let svg = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \
@@ -100,7 +103,9 @@ impl Drawing {
             escape(&verdict),
         );
         let percent = |y: usize| 100.0 * f64::from(y as u32) / f64::from(height as u32);
-        let rows = rows[1..].iter().map(|(top, bottom)| (percent(*top), percent(bottom - top)));
+        let rows = rows[1..=scene.view.brokers.len()]
+            .iter()
+            .map(|(top, bottom)| (percent(*top), percent(bottom - top)));
         Self { svg, shape, rows: rows.collect() }
     }
 }
@@ -116,7 +121,8 @@ impl Picture {
         let mut canvas =
             Canvas { scene, width, body: String::with_capacity(6000), rows: Vec::new() };
         let mut y = canvas.controller();
-        let usual_height = y + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14) + 54;
+        let usual_height =
+            y + view.brokers.len() * (ROW_HEIGHT + MESSAGE_LINE + 14) + 54 + PRODUCER_HEIGHT;
         let mut underway = scene.underway();
         // Place the longest arrows first, on the right, so that they do not cross the labels above.
         underway.sort_by_key(|it| Reverse(it.from.abs_diff(it.to)));
@@ -127,11 +133,15 @@ impl Picture {
             canvas.rows.push((y, y + ROW_HEIGHT));
             y += ROW_HEIGHT;
         }
+        let (exchanged, mut height) = (canvas.with_producer(), y + 54 + PRODUCER_HEIGHT);
+        height = height.max(canvas.place(exchanged.iter(), y + 46, &mut messages) + 26);
+        canvas.rows.push((height - 26, height - 2));
         for placed in &messages {
             canvas.wire(placed);
         }
         view.nodes().for_each(|node| canvas.row(node));
-        let height = canvas.committed(canvas.rows[1].0 - 6, y + 9, columns);
+        canvas.committed(canvas.rows[1].0 - 6, y + 9, columns);
+        canvas.producer();
         view.nodes().for_each(|node| canvas.broker(node));
         for placed in &messages {
             canvas.message(placed);
@@ -216,6 +226,32 @@ impl Canvas<'_> {
         self.rows[0].1
     }
 
+    /// The producer has the row below the last broker's.
+    fn producer_node(&self) -> Node {
+        self.scene.view.brokers.len() as Node + 1
+    }
+
+    /// Returns the produce and the responses of the last step.
+    fn with_producer(&self) -> Vec<Underway> {
+        let producer = self.producer_node();
+        let message = |(broker, is_request, label): &(Node, bool, String)| {
+            let (from, to) = if *is_request { (producer, *broker) } else { (*broker, producer) };
+            let what = if *is_request { "produce request to" } else { "response from" };
+            let meaning = format!("The producer's {what} b{broker}, which arrived in this step.");
+            Underway { from, to, label: label.clone(), meaning, is_broken: false }
+        };
+        self.scene.history.producer.last.iter().map(message).collect()
+    }
+
+    fn producer(&mut self) {
+        let node = self.producer_node();
+        let y = self.rows[usize::from(node)].0 + 16;
+        self.row(node);
+        self.text("fact strong", 11, y, "producer");
+        let status = self.scene.history.producer.status();
+        self.text("fact", 81, y, &wrap(&status, self.width - 90, 11)[0]);
+    }
+
     /// Lays out the messages between a broker and the nodes above it, from right to left. Returns
     /// the y coordinate at which the broker's row begins.
     fn place<'m>(
@@ -224,7 +260,7 @@ impl Canvas<'_> {
         top: usize,
         placed: &mut Vec<Placed<'m>>,
     ) -> usize {
-        let below = self.scene.view.brokers.len() - self.rows.len();
+        let below = self.scene.view.brokers.len() + 1 - self.rows.len();
         let edge = self.width - 8 - WIRE_SPACING * below;
         let (mut right, mut y, mut lines) = (edge, top + 9, 1);
         for message in messages {
@@ -257,13 +293,14 @@ impl Canvas<'_> {
     }
 
     fn message(&mut self, &Placed { message, x, y, width }: &Placed<'_>) {
-        let Underway { from, to, label, is_broken } = message;
+        let Underway { from, to, label, meaning, is_broken } = message;
         let _ = write!(
             self.body,
             "<g class=\"message{}\" data-key=\"{from}{to}{}\" \
-             data-from=\"{from}\" data-to=\"{to}\">",
+             data-from=\"{from}\" data-to=\"{to}\"><title>{}</title>",
             if *is_broken { " broken" } else { "" },
             escape(label),
+            escape(meaning),
         );
         self.rect("", (x, y), (width, 16), 8);
         self.text("", x + 7, y + 12, &wrap(label, width - 22, 10)[0]);
@@ -274,7 +311,8 @@ impl Canvas<'_> {
     /// Draws the background of a node's row.
     fn row(&mut self, node: Node) {
         let (top, bottom) = self.rows[usize::from(node)];
-        let down = if node != CONTROLLER && !self.scene.view.is_up(node) { " down" } else { "" };
+        let is_broker = node != CONTROLLER && node != self.producer_node();
+        let down = if is_broker && !self.scene.view.is_up(node) { " down" } else { "" };
         let acts =
             if self.scene.history.last.is_some_and(|it| it.1 == node) { " acts" } else { "" };
         let (width, height) = (self.width - 4, bottom - top);
@@ -286,8 +324,8 @@ impl Canvas<'_> {
     }
 
     /// Draws the committed records at `y`, and a vertical line through all logs after the last
-    /// committed offset. Returns the picture's height.
-    fn committed(&mut self, top: usize, y: usize, columns: usize) -> usize {
+    /// committed offset.
+    fn committed(&mut self, top: usize, y: usize, columns: usize) {
         let committed = &self.scene.view.ghost.committed;
         let (end, bottom) = (column(committed.len()), y + 30);
         self.rect("band", (COLUMNS, top), (end - COLUMNS, bottom - top), 0);
@@ -308,7 +346,6 @@ impl Canvas<'_> {
         for offset in 0..columns {
             self.text("soft mid", column(offset) + PITCH / 2, bottom + 11, &offset.to_string());
         }
-        bottom + 15
     }
 
     fn broker(&mut self, node: Node) {

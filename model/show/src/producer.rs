@@ -1,0 +1,94 @@
+//! What the producer knows of its records.
+
+use std::collections::BTreeMap;
+
+use klog_trace::open::action::Node;
+use klog_trace::open::{Acks, Action, Step};
+
+use crate::in_flight::node_of;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Acknowledged,
+    Waiting,
+    Failed,
+    /// The broker has dropped the request, as it does in a crash.
+    Dropped,
+    /// The producer expects no response.
+    Sent,
+}
+
+const WORDS: [(Status, &str); 5] = [
+    (Status::Acknowledged, "acknowledged"),
+    (Status::Waiting, "waiting"),
+    (Status::Failed, "failed"),
+    (Status::Dropped, "got no response"),
+    (Status::Sent, "sent"),
+];
+
+#[derive(Clone, Debug, Default)]
+pub struct Producer {
+    values: BTreeMap<u8, Status>,
+    /// The messages of the last step: the broker, whether the message goes to it, and a label.
+    pub last: Vec<(Node, bool, String)>,
+}
+
+impl Producer {
+    /// Applies a step. `appended` is the value that a leader has appended in it, if any.
+    pub(crate) fn advance(&mut self, step: &Step, appended: Option<u8>) {
+        let broker = node_of(step.action);
+        let sent = match step.action {
+            Action::Produce { acks, .. } => {
+                appended.or(step.answers.first().map(|response| response.value)).zip(Some(acks))
+            }
+            Action::Send { value, .. } => Some((value, Acks::All)),
+            _ => None,
+        };
+        self.last.clear();
+        if let Some((value, acks)) = sent {
+            self.set(value, if acks == Acks::None { Status::Sent } else { Status::Waiting });
+            self.last.push((broker, true, format!("produce {value}")));
+        }
+        for response in &step.answers {
+            let status = if response.error == 0 { Status::Acknowledged } else { Status::Failed };
+            self.set(response.value, status);
+            self.last.push((
+                broker,
+                false,
+                format!("{} {}", response.value, WORDS[status as usize].1),
+            ));
+        }
+    }
+
+    /// An acknowledgement stands, whatever happens to a retry.
+    fn set(&mut self, value: u8, status: Status) {
+        let known = self.values.entry(value).or_insert(status);
+        if *known != Status::Acknowledged {
+            *known = status;
+        }
+    }
+
+    /// Stops waiting for each value for which no broker holds a request any more.
+    pub(crate) fn give_up(&mut self, is_held: impl Fn(u8) -> bool) {
+        for (value, status) in &mut self.values {
+            if *status == Status::Waiting && !is_held(*value) {
+                *status = Status::Dropped;
+            }
+        }
+    }
+
+    /// Lists the values by their status, as in `value 1, 2 acknowledged; 3 waiting`.
+    pub fn status(&self) -> String {
+        let part = |(wanted, word): &(Status, &str)| {
+            let values = self.values.iter().filter(|(_, status)| *status == wanted);
+            let values: Vec<String> = values.map(|(value, _)| value.to_string()).collect();
+            (!values.is_empty()).then(|| format!("{} {word}", values.join(", ")))
+        };
+        let parts: Vec<String> = WORDS.iter().filter_map(part).collect();
+        if parts.is_empty() {
+            "none sent".to_owned()
+        } else {
+            format!("value {}", parts.join("; "))
+        }
+    }
+}

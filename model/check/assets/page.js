@@ -9,9 +9,12 @@ const KEYS = {
   p: "play", " ": "play", ".": "failing", n: "recoverable", m: "map", c: "compare",
 };
 
+const FREE_STEP_MS = 700;
+
 /** @param {string} selector */
 const one = (selector) => /** @type {HTMLInputElement} */ (document.querySelector(selector));
 const stage = () => /** @type {HTMLFormElement} */ (document.querySelector("form.stage"));
+const isFree = () => one(".free") !== null;
 
 /** The pending request. A newer one cancels it, which also stops the server's search. */
 let pending = new AbortController();
@@ -88,17 +91,19 @@ function begin() {
   if (one("main").hasAttribute("data-play")) play();
 }
 
-/** Schedules the next step, leaving time to read the current caption. */
+/** Schedules the next step. A story leaves time to read the current caption. */
 function play() {
   const { valueAsNumber: at, max } = one("[name=to]");
   clearTimeout(timer);
-  if (at >= Number(max)) return pause();
+  if (!isFree() && at >= Number(max)) return pause();
   document.body.classList.add("playing");
   const letters = at === 0 ? 20 : (one(".caption").textContent ?? "").length;
   const mine = setTimeout(async () => {
-    const isShown = await show(fields({ go: String(at + 1) }), "replaceState");
+    // An idle cluster stays in play, so that it goes on after the user's next move.
+    if (one("[data-idle]")) return;
+    const isShown = await show(fields(isFree() ? { run: "on" } : { go: String(at + 1) }), "replaceState");
     if (timer === mine) isShown ? play() : pause();
-  }, Math.min(800 + 28 * letters, 5000));
+  }, isFree() ? FREE_STEP_MS : Math.min(800 + 28 * letters, 5000));
   timer = mine;
 }
 
@@ -141,8 +146,9 @@ function reveal(element) {
 addEventListener("submit", async (event) => {
   if (event.target !== stage()) return say("Searching…");
   event.preventDefault();
-  pause();
   const button = /** @type {HTMLButtonElement | null} */ (event.submitter);
+  const goesOn = timer !== 0 && button?.closest(".free");
+  pause();
   one(":popover-open")?.hidePopover();
   const more = button?.name ? { [button.name]: button.value } : {};
   const by = { back: -1, forward: 1 }[button?.dataset.key ?? ""];
@@ -153,6 +159,7 @@ addEventListener("submit", async (event) => {
   }
   if (button?.dataset.key === "loss") more.play = "on";
   if (!(await show(fields(more), "pushState"))) return;
+  if (goesOn) play();
   const result = one(".map") ?? one("pre.warning") ?? (more.play || more.compare ? one(".cluster") : null);
   if (result) reveal(result);
 });
@@ -163,6 +170,7 @@ addEventListener("click", (event) => {
   if (event.target !== one("[data-key=play]")) return;
   const { value: at, max } = one("[name=to]");
   if (timer) pause();
+  else if (isFree()) play();
   else show(fields(at === max ? { play: "on" } : { go: String(Number(at) + 1) }), "pushState").then((isShown) => isShown && play());
 });
 
@@ -199,7 +207,7 @@ addEventListener("keydown", (event) => {
     reveal(one("[name=find]"));
     one("[name=find]").focus();
   } else if (key === "y") navigator.clipboard?.writeText(location.href);
-  else if (KEYS[key]) one(`button[data-key=${KEYS[key]}]`).click();
+  else if (KEYS[key]) one(`button[data-key=${KEYS[key]}]`)?.click();
   else return;
   event.preventDefault();
 });
@@ -210,3 +218,4 @@ addEventListener("popstate", () => {
 });
 addEventListener("pageshow", () => say(""));
 if (stage()) begin();
+if (isFree() && one("[name=to]").max === "0") play();

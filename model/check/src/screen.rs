@@ -38,6 +38,20 @@ fn options<'a>(width: usize) -> Options<'a> {
     Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation)
 }
 
+/// Formats a count with its noun, as in `1 topic` or `1,000 topics`.
+pub fn counted(count: usize, noun: &str) -> String {
+    klog_model::open::search::text::counted(count as u64, &format!("{noun}s"))
+}
+
+/// Joins items as in `a, b and c`.
+pub fn listed(items: &[impl AsRef<str>]) -> String {
+    let items: Vec<&str> = items.iter().map(AsRef::as_ref).collect();
+    match items.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        _ => items.concat(),
+    }
+}
+
 /// Writes to standard output at once. Unlike `print!`, it does not panic on an error.
 pub fn write_out(text: &str) -> std::io::Result<()> {
     use std::io::Write as _;

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use klog_check::explorer::blame::Blame;
+use klog_check::account::blame::Blame;
 use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::navigator_for;
 use klog_check::explorer::navigator::Navigator as _;
@@ -311,7 +311,7 @@ fn each_loss_has_a_link(query: &str) {
     let command = between(&page, "<code>check ", "</code>");
     let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
     let answer = between(&page, "<ul class=\"answer\">", "</ul>");
-    let answer = answer.replace("<li>", "").replace("</li>", "");
+    let answer = answer.replace("<li>", "").replace("</li>", " ");
     assert!(unwrapped(&printed).starts_with(&unwrapped(&answer)), "{printed}");
     // The links also work on another server.
     let other = Explorer::start("check");
@@ -341,7 +341,7 @@ fn a_configuration_is_judged_under_the_chosen_version() {
     let command = between(&page, "<code>check ", "</code>");
     let printed = run("check", &command.split(' ').collect::<Vec<_>>()).out;
     let answer = between(&page, "<ul class=\"answer\">", "</ul>");
-    let answer = answer.replace("<li>", "").replace("</li>", "");
+    let answer = answer.replace("<li>", "").replace("</li>", " ");
     assert!(command.ends_with("--protocol kafka-0.10"), "{command}");
     assert!(unwrapped(&printed).starts_with(&unwrapped(&answer)), "{printed}");
     assert_eq!(explorer.get("/config?protocol=kafka-9").0, 404);

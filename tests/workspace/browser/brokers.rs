@@ -26,7 +26,10 @@ fn a_broker_is_crashed_and_restarted_from_its_menu() {
     chromium.resize(1280, 800);
     let offers = click_broker(&mut chromium, 2);
     assert!(offers.contains("Crash: b2's process dies") && !offers.contains("b1's"), "{offers}");
-    assert!(offers.contains("No power loss: this scenario allows none."), "{offers}");
+    assert!(
+        offers.contains("No power loss: this scenario allows none, but free play does."),
+        "{offers}"
+    );
     chromium.screenshot(&screenshot_path("broker.png"), 1280, 800);
     chromium.screenshot(&screenshot_path("broker-390.png"), 390, 844);
     chromium.resize(1280, 800);

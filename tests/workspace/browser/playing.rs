@@ -34,7 +34,7 @@ fn each_question_of_the_first_page_ends_in_a_loss_that_plays_by_itself() {
     chromium.call("Page.addScriptToEvaluateOnNewDocument", &json!({"source": HURRY}));
     follow(&mut chromium, ".hero a.primary");
     let account = watch(&mut chromium);
-    assert!(account.contains("(truncate-to-hw)"), "{account}");
+    assert!(account.contains("The fault truncate-to-hw"), "{account}");
     assert!(account.contains("Truncation by leader epoch"), "{account}");
     click(&mut chromium, ".account [name=compare]");
     chromium.wait("document.querySelector('.sides')?.innerText.includes('value 1 survives')");
@@ -50,6 +50,33 @@ fn each_question_of_the_first_page_ends_in_a_loss_that_plays_by_itself() {
     follow(&mut chromium, "[action=\"/config\"] button");
     follow(&mut chromium, "table a");
     assert!(watch(&mut chromium).contains("acks=all"));
+    assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
+}
+
+#[test]
+fn free_play_runs_by_itself_and_goes_on_after_each_move() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page("");
+    chromium.call("Page.addScriptToEvaluateOnNewDocument", &json!({"source": HURRY}));
+    follow(&mut chromium, "a[href*=free-play]");
+    let shows = |chromium: &mut Chromium, text: &str| {
+        let picture = "document.querySelector('.lanes').textContent";
+        chromium.wait(&format!(
+            "document.querySelector('[data-idle]') && {picture}.includes('{text}')"
+        ));
+    };
+    shows(&mut chromium, "5, 6 acknowledged");
+    for (button, text) in
+        [("Kill b3", "ISR b1 b2,"), ("Cut power b2", "ISR b1,"), ("Pause b1", "leader none")]
+    {
+        click(&mut chromium, &format!("[aria-label=\"{button}\"]"));
+        shows(&mut chromium, text);
+    }
+    for (width, height) in [(1280, 800), (390, 844)] {
+        chromium.screenshot(&screenshot_path(&format!("free-play-{width}.png")), width, height);
+    }
+    click(&mut chromium, "[aria-label=\"Resume b1\"]");
+    shows(&mut chromium, "leader b1");
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
 }
 
@@ -117,7 +144,8 @@ fn the_picture_follows_the_timeline_while_it_is_dragged() {
 #[test]
 fn messages_move_unless_motion_is_reduced() {
     let explorer = Explorer::start();
-    for (preference, moving) in [("no-preference", json!(["1→2", "2→1"])), ("reduce", json!([]))]
+    for (preference, moving) in
+        [("no-preference", json!(["1→2", "2→1", "3→1"])), ("reduce", json!([]))]
     {
         let mut chromium = explorer.page(&format!("{STORY}&at=1"));
         let features = json!([{"name": "prefers-reduced-motion", "value": preference}]);
@@ -178,9 +206,12 @@ fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
     let mut losses = 0;
     for page in stories.map(|it| format!("{it}&at=99")).chain([format!("{SCENARIO}&go=loss")]) {
         chromium.open(&format!("http://{}/{page}", explorer.host));
-        let answers = chromium.eval("document.querySelectorAll('.account dd:not(:empty)').length");
+        let answers = chromium.eval(
+            "[...document.querySelectorAll('.account dt')].filter(label => \
+         label.innerText != 'Also').length",
+        );
         let heading = chromium.text("document.querySelector('.account h2')?.innerText ?? ''");
-        let expected = [("is lost", 5), ("diverge", 4), ("is still not committed", 2)];
+        let expected = [("is lost", 5), ("diverge", 3), ("is still not committed", 2)];
         let expected = expected.iter().find(|it| heading.contains(it.0)).map_or(0, |it| it.1);
         assert_eq!(answers, expected, "{page}: {heading}");
         losses += usize::from(expected == 5);

@@ -4,17 +4,20 @@
 //! A *side* is the replay under one protocol. A *harm* is a lost record, diverged logs or a stalled
 //! commit.
 
+use std::collections::BTreeSet;
+
 use klog_show::gist::parting;
 use klog_show::harm::Harm;
-use klog_show::history::History;
+use klog_show::history::{Fate, History};
+use klog_show::lanes::without_copy;
 use klog_show::scene::Scene;
 use klog_show::text;
 use klog_trace::open::ClusterView;
 use klog_trace::open::property::violations;
 
-use super::blame::Blame;
 use super::link::StepCode;
 use super::navigator::Navigator;
+use crate::account::blame::Blame;
 
 pub struct Comparison {
     pub difference: Difference,
@@ -55,24 +58,28 @@ impl Comparison {
         Self { difference: Difference::of(&ours, &theirs), sides }
     }
 
-    /// Describes each loss or divergence that the protocol at index `side` avoids and the other
-    /// protocol has. If there is nothing to describe, and this protocol has no loss or divergence
-    /// of its own, says that no record is lost.
+    /// Describes what the protocol at index `side` still keeps: each record that the other protocol
+    /// has lost, and each committed record of which it has dropped a copy itself. If there is none,
+    /// and nothing is wrong, says so.
     pub fn spared(&self, side: usize) -> Vec<String> {
         let (ours, theirs) = (&self.sides[side], &self.sides[1 - side]);
         let Scene { view, history, .. } = &ours.scene;
+        let diverges = |(harm, _): &(Harm, Blame)| matches!(harm, Harm::Diverged { .. });
         let mut phrases = Vec::new();
-        for (harm, _) in &theirs.harms {
-            match *harm {
-                Harm::Diverged { .. } if logs_agree(view) => phrases.push("the logs agree".into()),
-                Harm::Lost { value, .. } if history.loss_of(value).is_none() => {
-                    phrases.push(whereabouts(history, value));
-                }
-                _ => {}
-            }
+        if theirs.harms.iter().any(diverges) && logs_agree(view) {
+            phrases.push("the logs agree".to_owned());
         }
-        if phrases.is_empty() && ours.harms.is_empty() {
-            phrases.push("no record is lost".to_owned());
+        let is_reduced = |fate: &&Fate| {
+            fate.committed.is_some() && fate.copies.iter().any(|copy| copy.cut().is_some())
+        };
+        let lost_there = theirs.scene.history.losses().map(|(loss, _)| loss.value);
+        let values: BTreeSet<u8> = lost_there
+            .chain(history.fates().iter().filter(is_reduced).map(|fate| fate.value))
+            .collect();
+        let kept = values.into_iter().filter(|value| history.loss_of(*value).is_none());
+        phrases.extend(kept.filter_map(|value| whereabouts(history, value)));
+        if phrases.is_empty() && ours.harms.is_empty() && ours.alarm().is_none() {
+            phrases.push("no committed record is lost".to_owned());
         }
         phrases
     }
@@ -84,21 +91,22 @@ fn logs_agree(view: &ClusterView) -> bool {
     all().all(|one| all().all(|other| one.first_difference(other, u8::MAX).is_none()))
 }
 
-/// Describes what happened to a record that was not lost.
-fn whereabouts(history: &History, value: u8) -> String {
+/// Describes what happened to a record that no leader lacks. Returns `None` if that is no good
+/// news, because clients rely on the record and no copy is left.
+fn whereabouts(history: &History, value: u8) -> Option<String> {
     let Some(fate) = history.fates().iter().find(|fate| fate.value == value) else {
-        return format!("value {value} is never written");
+        return Some(format!("value {value} is never written"));
     };
     let holders = fate.copies.iter().filter(|copy| copy.gone.is_none());
     let holders: Vec<String> = holders.map(|copy| text::node(copy.broker)).collect();
-    match (fate.committed, holders.join(" and ")) {
+    Some(match (fate.committed, holders.join(" and ")) {
         (None, _) if fate.acknowledged.is_none() => {
             format!("value {value} is not committed or acknowledged")
         }
-        (_, holders) if holders.is_empty() => format!("value {value} is in no log any more"),
+        (_, holders) if holders.is_empty() => return None,
         (None, holders) => format!("value {value} survives on {holders}"),
         (Some(_), holders) => format!("committed value {value} survives on {holders}"),
-    }
+    })
 }
 
 impl Difference {
@@ -133,10 +141,13 @@ impl Ending {
         Self { scene: end.scene, harms, first_skipped: end.first_skipped }
     }
 
-    /// Describes the first violated invariant, unless a divergence or a lost committed record is
-    /// already reported.
-    pub fn other_violation(&self) -> Option<String> {
-        let (id, reason) = violations(&self.scene.view).next()?;
-        (!self.scene.history.has_grave_harm()).then(|| format!("{id} is violated: {reason}"))
+    /// Describes a committed record without a copy, or else the first violated invariant, unless a
+    /// divergence or a lost committed record is already reported.
+    pub fn alarm(&self) -> Option<String> {
+        let view = &self.scene.view;
+        let violation =
+            violations(view).next().map(|(id, reason)| format!("{id} is violated: {reason}"));
+        let worst = without_copy(view).or(violation);
+        worst.filter(|_| !self.scene.history.has_grave_harm())
     }
 }

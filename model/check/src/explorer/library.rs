@@ -6,7 +6,7 @@ use klog_trace::open::Trace;
 
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};
-use super::stories::Gap;
+use crate::stories::Gap;
 
 /// The content that the Explorer serves. Errors are messages for the user.
 pub trait Library: Send + Sync {

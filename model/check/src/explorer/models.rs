@@ -15,12 +15,13 @@ use klog_trace::open::bounds::Bounds;
 use klog_trace::open::trace::{Header, Start};
 use klog_trace::open::{Action, Connection, Envelope, Step, Trace};
 
+use super::free;
 use super::library::{Item, Library, NavigatorCache, Story};
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};
-use super::stories::{StoryBounds, StoryFile, stories};
 use crate::config::{self, finding};
 use crate::names;
+use crate::stories::{StoryBounds, StoryFile, stories};
 
 /// A protocol within the bounds of a scenario.
 pub struct ModelSide {
@@ -140,6 +141,7 @@ impl Models {
         // Override the scenario's bounds only now, so that the stories above copy its original
         // bounds.
         bounds.insert(scenario.to_owned(), first);
+        bounds.insert(free::SCENARIO.to_owned(), free::bounds());
         let mut rules: Vec<Item> =
             LADDER.iter().map(|version| item(version.0, version.1)).collect();
         rules.sort_by_key(|version| version.name != "klog");
@@ -148,6 +150,7 @@ impl Models {
             item(&format!("klog+{}", info.name), info.sentence)
         }));
         let mut scenarios: Vec<_> = all.iter().map(|s| item(s.name, s.sentence)).collect();
+        scenarios.push(item(free::SCENARIO, free::SENTENCE));
         if let Some(total) = failures {
             scenarios[0].sentence = any_failures(total);
         }

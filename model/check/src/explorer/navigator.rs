@@ -15,10 +15,10 @@ use klog_trace::open::trace::Start;
 use klog_trace::open::witness::{Transition, WITNESSES, Witness};
 use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
-use super::blame::Blame;
 use super::link::StepCode;
 use super::loss::shortest_counterexample;
 use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
+use crate::account::blame::Blame;
 
 /// The cache of path nodes is cleared when it grows beyond this.
 const CACHE_SIZE: usize = 1 << 13;
@@ -96,9 +96,7 @@ pub trait Navigator: Send + Sync {
     /// See [`shortest_counterexample`].
     fn counterexample(&self) -> Result<SearchResult, String>;
 
-    /// Finds the cause of a loss, divergence or stall at the end of the path. A loss is analysed at
-    /// the step that completed it. A divergence is analysed at the end, because a correct follower
-    /// would have repaired it by then.
+    /// Finds the cause of a loss, divergence or stall at the end of the path.
     fn blame(&self, path: &[StepCode], harm: Harm) -> Blame;
 
     /// Finds the last state on the path from which the partition can still recover.
@@ -245,7 +243,8 @@ impl<S: Side> CachingNavigator<S> {
         let known = (0..keys.len()).rev().find_map(|at| Some((at, cache.get(&keys[at])?.clone())));
         let (at, mut node) = known.unwrap_or_else(|| {
             let (state, start) = self.side.start();
-            let view = ClusterView::at(&start, self.side.bounds().policy());
+            let view =
+                ClusterView::at(&start, self.side.system().protocol.policy(self.side.bounds()));
             let (left, witnesses) = (Budgets::within(&self.scope()), BTreeSet::new());
             let node = PathNode {
                 state,
@@ -387,11 +386,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
     }
 
     fn blame(&self, path: &[StepCode], harm: Harm) -> Blame {
-        let mut node = self.node(path);
-        let completed = node.history.harms().into_iter().find(|it| it.1 == harm);
-        if let Some((step, Harm::Lost { .. })) = completed {
-            node = self.node(&path[..step]);
-        }
+        let node = self.node(path);
         let mut blames = node.blames.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, known)) = blames.iter().find(|it| it.0 == harm) {
             return known.clone();

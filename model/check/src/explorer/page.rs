@@ -7,6 +7,7 @@
 mod account;
 mod brokers;
 pub mod config;
+mod free;
 pub mod home;
 mod menus;
 mod next;
@@ -15,11 +16,12 @@ mod rule;
 mod sides;
 mod tools;
 
+use klog_show::account::with_code;
 use klog_show::gist::gist;
 use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
-use klog_show::text;
+use klog_show::{lanes, text};
 use klog_trace::open::ClusterView;
 use klog_trace::open::property::{Reason, violations};
 use maud::{DOCTYPE, Markup, html};
@@ -76,18 +78,23 @@ pub fn fragment(page: &PageState) -> Markup {
                 // Pressing Enter in a text field triggers the form's first button.
                 button hidden {}
                 div hidden { (page.hidden()) }
+                @if page.is_free_play() { (free::controls(page, &here.scene.view, &next)) }
                 section.cluster aria-label="cluster" {
                     @if let Some(with) = &page.with {
                         (sides::sides(page, with.as_ref(), &picture))
-                    } @else { (picture) (legend()) }
+                    } @else { (picture) }
+                    (legend(&here.scene))
                 }
                 (player(page, &end.as_ref().unwrap_or(&here.scene).history))
                 div.side {
+                    @if page.is_free_play() { (free::hint(page, &here.scene.view, &next)) }
                     div.told aria-live="polite" {
                         (notices(page, &here))
                         (step(page, &here, &states))
                         // List violations, unless a loss or divergence is explained below.
-                        @if !here.scene.history.has_grave_harm() { (broken(&violated)) }
+                        @if !here.scene.history.has_grave_harm() {
+                            (broken(&here.scene.view, &violated))
+                        }
                         (account::account(page, &here.scene))
                         (evidence(page))
                     }
@@ -120,13 +127,12 @@ fn twin(scene: &Scene) -> Markup {
     html! { details { summary { "As text" } pre { (scene.text()) } } }
 }
 
-fn legend() -> Markup {
+fn legend(scene: &Scene) -> Markup {
     html! {
-        p.legend {
-            "A box is a record with its value and leader epoch (e0); a hatched box is above the "
-            span.hw { "high watermark (HW)" } ". Records left of the " span.good { "green line" }
-            " are committed. Arrows are messages in flight. "
-            b { "Click a broker" } " to see what can happen to it."
+        details.legend {
+            summary { "What the labels mean" }
+            (lanes::legend::legend(std::slice::from_ref(scene)))
+            p { b { "Click a broker" } " to see what can happen to it." }
         }
     }
 }
@@ -146,7 +152,9 @@ fn player(page: &PageState, end: &History) -> Markup {
     let diverges = matches!(end.harms().first(), Some((_, Harm::Diverged { .. })));
     html! {
         nav.player aria-label="path" {
-            @if is_harmless_story {
+            @if page.is_free_play() {
+                button.primary name="run" value="on" data-key="run" { "Next step" }
+            } @else if is_harmless_story {
                 button.primary name="go" value=(all) data-key="loss" { "▶ Play it through" }
             } @else {
                 button.primary name="go" value="loss" data-key="loss" {
@@ -155,7 +163,8 @@ fn player(page: &PageState, end: &History) -> Markup {
             }
             button name="go" value=(at.saturating_sub(1)) data-key="back" aria-label="step back"
                 disabled[at == 0] { "‹" }
-            button type="button" data-key="play" aria-label="play or pause" disabled[all == 0] {}
+            button type="button" data-key="play" aria-label="play or pause"
+                disabled[all == 0 && !page.is_free_play()] {}
             button name="go" value=(at + 1) data-key="forward" aria-label="step forward"
                 disabled[at == all] { "›" }
             div.timeline {
@@ -252,19 +261,17 @@ fn start(view: &ClusterView) -> String {
     )
 }
 
-/// Adds a full stop to a phrase. Capitalizes the first word, unless that word is an identifier.
 fn sentence(phrase: &str) -> String {
-    let first = phrase.split(' ').next().unwrap_or_default();
-    let is_name = first.contains(|c: char| c.is_ascii_digit() || "._=".contains(c));
-    let mut sentence = format!("{phrase}.");
-    if let Some(letter) = sentence.get_mut(..1).filter(|_| !is_name) {
-        letter.make_ascii_uppercase();
-    }
-    sentence
+    text::capitalized(phrase) + "."
 }
 
-fn broken(violated: &[(&str, Reason)]) -> Markup {
-    html! { @for (id, reason) in violated { p.violated { strong { "✗ " (id) } ": " (reason) } } }
+fn broken(view: &ClusterView, violated: &[(&str, Reason)]) -> Markup {
+    html! {
+        @if let Some(alarm) = lanes::without_copy(view) {
+            p.violated { strong { "✗ " (sentence(&alarm)) } }
+        }
+        @for (id, reason) in violated { p.violated { strong { "✗ " (id) } ": " (reason) } }
+    }
 }
 
 /// On the first and last page of a story about a gap in Kafka, shows how the gap was confirmed.
@@ -272,10 +279,7 @@ fn evidence(page: &PageState) -> Markup {
     let gap = page.told().and_then(|story| story.gap.as_ref());
     html! {
         @if let Some(gap) = gap.filter(|_| page.at == 0 || page.at == page.path.len()) {
-            p.evidence {
-                "Confirmed on Kafka 4.4's " (gap.confirmed_on) ", with " (gap.held) ": "
-                code { (gap.command) }
-            }
+            p.evidence { (with_code(&gap.evidence())) }
         }
     }
 }

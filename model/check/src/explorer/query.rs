@@ -7,20 +7,23 @@ use klog_model::open::search::text::thousands;
 use klog_show::harm::Harm;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
+use klog_trace::open::World as _;
+use klog_trace::open::action::Node;
 use klog_trace::open::property::violations;
 use klog_trace::open::usage::spelled;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::CODE;
+use super::free::{self, Paused};
 use super::library::{Library, Story};
 use super::link::StepCode;
 use super::loss::{Swept, in_each_scenario};
 use super::models::IMPORT_PREFIX;
 use super::navigator::Navigator;
 use super::search::SearchResult;
-use super::stories::Gap;
 use crate::rule::{Line, caveat, replaces};
+use crate::stories::Gap;
 use crate::sweep::DEFAULT_SCENARIO;
 use crate::{config, names};
 
@@ -66,6 +69,12 @@ pub struct Query {
     pub to: Option<usize>,
     /// Steps to take from the current position.
     pub take: Option<String>,
+    /// In free play, the brokers that are paused, one digit each.
+    pub paused: Option<String>,
+    /// A broker to pause, or to resume if it is paused.
+    pub pause: Option<Node>,
+    /// If set, take the path's next step or, at its end, the step that the cluster takes by itself.
+    pub run: Option<String>,
     /// Where to jump: to a step number, to the first violation (`failing`), to the last state from
     /// which the partition can recover (`mendable`), or to the end of the shortest counterexample
     /// (`shortest`). `loss` jumps to this path's loss if it has one, and otherwise acts like
@@ -106,6 +115,7 @@ pub struct PageState {
     pub path: Vec<StepCode>,
     /// The current position on the path, in steps.
     pub at: usize,
+    pub paused: Paused,
     /// The text to leave in the search field.
     pub search_text: String,
     /// A rejected custom rule, which stays in the input field for correction.
@@ -191,6 +201,7 @@ impl PageState {
             compare_with,
             path,
             at,
+            paused: Paused::new(),
             search_text: String::new(),
             rule_text: line.filter(|_| note.is_some()).unwrap_or_default().to_owned(),
             note,
@@ -208,6 +219,7 @@ impl PageState {
 
     fn apply(&mut self, query: &Query) -> Result<(), String> {
         self.take(query)?;
+        self.run(query);
         // If the custom rule was rejected, a search without it would be misleading.
         if self.rule_text.is_empty() {
             self.go(query)?;
@@ -229,6 +241,31 @@ impl PageState {
         let Some(take) = non_empty(query.take.as_ref()) else { return Ok(()) };
         self.advance(&StepCode::parse(take)?);
         Ok(())
+    }
+
+    pub fn is_free_play(&self) -> bool {
+        self.of == free::SCENARIO
+    }
+
+    fn run(&mut self, query: &Query) {
+        if !self.is_free_play() {
+            return;
+        }
+        let view = self.navigator.follow(self.here(), 0).scene.view;
+        let was_paused =
+            |node: Node| query.paused.iter().any(|all| all.contains(&node.to_string()));
+        let is_paused =
+            |node: &Node| view.is_up(*node) && was_paused(*node) != (query.pause == Some(*node));
+        self.paused = view.nodes().filter(is_paused).collect();
+        if query.pause.is_some() {
+            self.path.truncate(self.at);
+        }
+        if query.run.is_some() {
+            let automatic =
+                || free::automatic(&view, &self.navigator.next(self.here()), &self.paused);
+            let step = self.path.get(self.at).copied().or_else(|| automatic().map(StepCode::of));
+            self.advance(step.as_slice());
+        }
     }
 
     /// Takes these steps. Discards the rest of the path if they deviate from it.
@@ -431,7 +468,9 @@ impl PageState {
             ("at", self.at.to_string()),
         ];
         let own = (own > 0).then(|| ("own", own.to_string()));
-        fixed.into_iter().chain(own).chain(with).collect()
+        let paused: String = self.paused.iter().map(Node::to_string).collect();
+        let paused = (!paused.is_empty()).then_some(("paused", paused));
+        fixed.into_iter().chain(own).chain(with).chain(paused).collect()
     }
 
     /// Returns the permalink of the current state.

@@ -14,7 +14,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use klog_show::lanes::svg;
-use klog_show::palette;
+use klog_show::{account, palette};
 use klog_trace::open::Trace;
 use levelwise::panic_message;
 use tokio::net::TcpListener;
@@ -95,7 +95,10 @@ fn router(library: Arc<dyn Library>, address: SocketAddr) -> Router {
         .route("/trace", get(trace))
         .route("/sequence.svg", get(sequence))
         .route("/open", post(open).layer(DefaultBodyLimit::max(MAX_UPLOAD_BYTES)))
-        .route("/page.css", asset("text/css; charset=utf-8", palette::css() + svg::STYLE + STYLE))
+        .route(
+            "/page.css",
+            asset("text/css; charset=utf-8", palette::css() + svg::STYLE + account::STYLE + STYLE),
+        )
         .route("/page.js", asset("text/javascript; charset=utf-8", SCRIPT.to_owned()))
         .route("/motion.js", asset("text/javascript; charset=utf-8", MOTION.to_owned()))
         .with_state(library)

@@ -35,7 +35,8 @@ impl StockState {
 
     fn view(&self) -> ClusterView {
         let (system, state) = (&self.system, self.decoded());
-        let mut view = ClusterView::at(&start_of(system, &state), system.bounds.policy());
+        let mut view =
+            ClusterView::at(&start_of(system, &state), system.protocol.policy(&system.bounds));
         view.ghost = state.ghost().clone();
         view
     }

@@ -97,7 +97,7 @@ fn obstacle(
         _ => Budget::PowerLosses,
     };
     match page.navigator.bounds().budget(budget) {
-        0 => "this scenario allows none".to_owned(),
+        0 => "this scenario allows none, but free play does".to_owned(),
         all if !here.left.has(budget) => {
             format!("this scenario allows {all}, and that budget is spent")
         }

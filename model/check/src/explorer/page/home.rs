@@ -6,9 +6,10 @@ use maud::{Markup, html};
 
 use super::config::form::{Fields, forms};
 use super::question::question;
-use super::{RULE_EXAMPLE, menus, rule, shell};
+use super::{RULE_EXAMPLE, free, menus, rule, shell};
 use crate::config::settings::Settings;
 use crate::explorer::library::{Library, Story};
+use crate::question::{with_epochs, without_epochs};
 
 pub fn home(library: &dyn Library) -> Result<Markup, String> {
     let (gaps, others): (Vec<_>, Vec<_>) =
@@ -16,6 +17,15 @@ pub fn home(library: &dyn Library) -> Result<Markup, String> {
     let body = html! {
         main.home {
             (question(library)?)
+            section {
+                h2 { "Break it yourself" }
+                p {
+                    "Three brokers replicate by themselves. Kill one, pause it or cut its power at "
+                    "any moment: "
+                    a href=(free::address(&without_epochs())) { "free play without epochs" }
+                    ", or " a href=(free::address(&with_epochs())) { "with them" } "."
+                }
+            }
             section {
                 h2 { "How replication works, and how it went wrong" }
                 ul.stories { @for story in others { (card(story)) } }

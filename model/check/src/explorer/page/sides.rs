@@ -1,9 +1,11 @@
 //! Two protocols side by side: the outcome of each, their pictures, and where they first differ.
 
+use klog_show::account::{Account, LOST};
+use klog_show::harm::Harm;
 use klog_show::lanes::svg;
 use maud::{Markup, PreEscaped, html};
 
-use super::{sentence, twin};
+use super::twin;
 use crate::explorer::comparison::{Comparison, Difference};
 use crate::explorer::navigator::Navigator;
 use crate::explorer::query::PageState;
@@ -27,7 +29,7 @@ pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Marku
         }
         p.divergence {
             (difference(&comparison.difference, names))
-            (shared_losses(&comparison))
+            (shared_losses(&comparison, names[1]))
             @if let Some(at) = there.first_skipped {
                 "Step " (at) " is not enabled under " (names[1]) " and was skipped there. "
             }
@@ -44,7 +46,7 @@ fn outcome(comparison: &Comparison, side: usize, name: &str) -> Markup {
             span.outcome {
                 @for phrase in comparison.spared(side) { " " span.good { "✓ " (phrase) } }
                 @for (harm, _) in &ending.harms { " " span.violated { "✗ " (harm) } }
-                @if let Some(phrase) = ending.other_violation() {
+                @if let Some(phrase) = ending.alarm() {
                     " " span.violated { "✗ " (phrase) }
                 }
             }
@@ -74,12 +76,17 @@ fn difference(difference: &Difference, names: [&str; 2]) -> Markup {
 }
 
 /// Lists the records that both protocols lose, and how the second protocol lost them.
-fn shared_losses(comparison: &Comparison) -> Markup {
-    let [ours, theirs] = comparison.sides.each_ref().map(|side| &side.scene.history);
+fn shared_losses(comparison: &Comparison, name: &str) -> Markup {
+    let [ours, theirs] = comparison.sides.each_ref().map(|side| &side.scene);
+    let shared = theirs.history.harms().into_iter().filter_map(|(step, harm)| {
+        let Harm::Lost { value, .. } = harm else { return None };
+        ours.history.loss_of(value)?;
+        Some((value, Account::of(&theirs.view, &theirs.history, (step, harm))))
+    });
     html! {
-        @for (loss, fate) in theirs.losses().filter(|it| ours.loss_of(it.0.value).is_some()) {
-            (sentence(&format!("value {} is lost on both sides", loss.value))) " "
-            (fate.absence(loss.leader)) " "
+        @for (value, account) in shared {
+            "Value " (value) " is lost on both sides. Under " (name) ": \
+             " (account.row(LOST).unwrap_or_default()) " "
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The collapsed sections of a page: find, watch, map, history and properties.
 
 use klog_show::gist::gist;
+use klog_show::lanes::without_copy;
 use klog_show::predicate::Watch;
 use klog_show::scene::Scene;
 use klog_trace::open::ClusterView;
@@ -8,7 +9,7 @@ use klog_trace::open::property::{Property, Reason};
 use maud::{Markup, html};
 
 use super::{FIND_EXAMPLE, WATCH_EXAMPLE};
-use crate::cause::Cause;
+use crate::account::cause::Cause;
 use crate::explorer::link::StepCode;
 use crate::explorer::navigator::{Position, ReplayedStep};
 use crate::explorer::query::{MAX_STATES, PageState};
@@ -171,6 +172,9 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
                 @if !violated.is_empty() { (violated.len()) " of " (all) " invariants violated" }
                 @else if let Some(cause) = cause {
                     "No invariant covers this loss (" (cause.name()) ")"
+                }
+                @else if without_copy(view).is_some() {
+                    "No invariant is violated until a leader lacks the record"
                 }
                 @else if is_outside {
                     "Beyond the guarantee: the invariants leave out the excused records"

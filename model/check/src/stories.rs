@@ -3,29 +3,31 @@
 //! Each caption comes with predicates that express what it says about the state. The tests check
 //! those predicates.
 
+use std::sync::LazyLock;
+
 use klog_trace::open::Action;
 use klog_trace::open::bounds::Bounds;
 use serde::Deserialize;
 
 /// The name and content of each story, in menu order.
 const FILES: [(&str, &str); 17] = [
-    ("lag-of-one-round", include_str!("../../stories/lag-of-one-round.json")),
-    ("isr-shrink", include_str!("../../stories/isr-shrink.json")),
-    ("maximal-isr", include_str!("../../stories/maximal-isr.json")),
-    ("under-the-minimum", include_str!("../../stories/under-the-minimum.json")),
-    ("last-replica-standing", include_str!("../../stories/last-replica-standing.json")),
-    ("eligible-leader-replicas", include_str!("../../stories/eligible-leader-replicas.json")),
-    ("kip101-scenario-1", include_str!("../../stories/kip101-scenario-1.json")),
-    ("kip101-scenario-2", include_str!("../../stories/kip101-scenario-2.json")),
-    ("there-and-back", include_str!("../../stories/there-and-back.json")),
-    ("x1-skipped-epoch", include_str!("../../stories/x1-skipped-epoch.json")),
-    ("x2-old-news", include_str!("../../stories/x2-old-news.json")),
-    ("x3-raised-minimum", include_str!("../../stories/x3-raised-minimum.json")),
-    ("x4-rejected-proposal", include_str!("../../stories/x4-rejected-proposal.json")),
-    ("x5-fenced-follower", include_str!("../../stories/x5-fenced-follower.json")),
-    ("x6-delayed-proposal", include_str!("../../stories/x6-delayed-proposal.json")),
-    ("x7-below-the-log-start", include_str!("../../stories/x7-below-the-log-start.json")),
-    ("x8-lowered-minimum", include_str!("../../stories/x8-lowered-minimum.json")),
+    ("lag-of-one-round", include_str!("../stories/lag-of-one-round.json")),
+    ("isr-shrink", include_str!("../stories/isr-shrink.json")),
+    ("maximal-isr", include_str!("../stories/maximal-isr.json")),
+    ("under-the-minimum", include_str!("../stories/under-the-minimum.json")),
+    ("last-replica-standing", include_str!("../stories/last-replica-standing.json")),
+    ("eligible-leader-replicas", include_str!("../stories/eligible-leader-replicas.json")),
+    ("kip101-scenario-1", include_str!("../stories/kip101-scenario-1.json")),
+    ("kip101-scenario-2", include_str!("../stories/kip101-scenario-2.json")),
+    ("there-and-back", include_str!("../stories/there-and-back.json")),
+    ("x1-skipped-epoch", include_str!("../stories/x1-skipped-epoch.json")),
+    ("x2-old-news", include_str!("../stories/x2-old-news.json")),
+    ("x3-raised-minimum", include_str!("../stories/x3-raised-minimum.json")),
+    ("x4-rejected-proposal", include_str!("../stories/x4-rejected-proposal.json")),
+    ("x5-fenced-follower", include_str!("../stories/x5-fenced-follower.json")),
+    ("x6-delayed-proposal", include_str!("../stories/x6-delayed-proposal.json")),
+    ("x7-below-the-log-start", include_str!("../stories/x7-below-the-log-start.json")),
+    ("x8-lowered-minimum", include_str!("../stories/x8-lowered-minimum.json")),
 ];
 
 #[derive(Clone, Debug, Deserialize)]
@@ -63,6 +65,11 @@ pub struct Gap {
 }
 
 impl Gap {
+    pub fn evidence(&self) -> String {
+        let Self { confirmed_on, held, command, .. } = self;
+        format!("Confirmed on Kafka 4.4's {confirmed_on}, with {held}: `{command}`.")
+    }
+
     /// Whether the gap only stalls a produce request, and loses nothing.
     pub fn is_stall(&self) -> bool {
         self.harm == "stall"
@@ -100,6 +107,14 @@ pub fn stories() -> Vec<StoryFile> {
     FILES.map(read).into()
 }
 
+/// Returns the rule that fixes a fault, in the words of the first story about it.
+pub fn saved_by(fault: &str) -> Option<String> {
+    static FIXES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
+        stories().into_iter().filter_map(|story| story.cause.zip(story.saved_by)).collect()
+    });
+    FIXES.iter().find(|(cause, _)| cause == fault).map(|(_, fix)| fix.clone())
+}
+
 #[cfg(test)]
 mod tests {
     use klog_model::open::protocol::Protocol;
@@ -109,7 +124,7 @@ mod tests {
     use klog_trace::open::{Acks, Action, ClusterView};
 
     use super::{StoryFile, stories};
-    use crate::cause::{Cause, ending, gap};
+    use crate::account::cause::{Cause, ending, gap};
     use crate::explorer::library::{Library as _, Story};
     use crate::explorer::models::Models;
     use crate::explorer::navigator::ReplayedStep;
@@ -171,11 +186,11 @@ mod tests {
         let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let html = fragment(&last_step(&models, story).0).into_string();
-            let why = html.split_once("<dd class=\"why\">").and_then(|it| it.1.split_once("</dd>"));
-            let named =
-                why.and_then(|it| it.0.split_once("<span class=\"quiet\">(")?.1.split_once(')'));
-            assert_eq!(named.map(|it| it.0), file.cause.as_deref(), "{}: {why:?}", story.name);
-            assert!(!html.contains("flaw of klog"), "{}", story.name);
+            let why = html
+                .split_once("<dt>Cause</dt><dd>")
+                .map(|(_, rest)| rest.trim_start_matches("The fault "));
+            let named = why.and_then(|why| why.split([' ', ':', '.']).next());
+            assert_eq!(named, file.cause.as_deref(), "{}", story.name);
         }
     }
 

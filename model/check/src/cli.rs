@@ -6,6 +6,7 @@
 // Input.
 mod args;
 mod command;
+mod foreign;
 pub mod model_args;
 pub mod traces;
 
@@ -22,6 +23,7 @@ mod overview;
 mod prove;
 mod record;
 mod run;
+mod site;
 pub mod suite;
 mod twin;
 
@@ -32,6 +34,7 @@ pub mod exit;
 pub mod formats;
 pub mod invocation;
 mod progress;
+mod report;
 mod saving;
 
 use std::process::ExitCode;
@@ -102,6 +105,7 @@ fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
         Some(Command::Record(command)) => record::record_catalogue(&command),
         Some(Command::Show(command)) => inspect::show(&command),
         Some(Command::Export(command)) => inspect::export(&command),
+        Some(Command::Site(command)) => site::site(&command),
         Some(Command::Explain(command)) => inspect::explain(&command),
         Some(Command::Compare(command)) => compare::compare(&command),
         Some(Command::Find(command)) => inspect::find(&command),

@@ -12,6 +12,9 @@ use crate::search::replay;
 pub const PATH: &str = "model/drill/drills.jsonl";
 pub const TEXT: &str = include_str!("../drills.jsonl");
 
+/// What each drill did on real systems, as CSV with a header. docs/results.md has the method.
+pub const OBSERVED: &str = include_str!("../observed.csv");
+
 pub fn stored() -> Vec<Drill> {
     parse(TEXT).expect("a test reads the stored drills")
 }

@@ -33,6 +33,7 @@ mod lineage;
 mod log_validation;
 mod losses;
 mod mutated;
+mod narration;
 mod own_rules;
 mod process;
 mod proof;

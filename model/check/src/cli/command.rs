@@ -93,6 +93,8 @@ pub enum Command {
     Compare(Compare),
     /// Convert a trace to another tool's format, or to an HTML report.
     Export(Export),
+    /// Write every story and the table of drills as web pages that need no server.
+    Site(super::site::Args),
     /// Find the shortest path to a state that satisfies a predicate.
     Find(Find),
     /// Run the checks in a suite file and compare them with its expected results.

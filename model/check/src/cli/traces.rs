@@ -11,6 +11,7 @@ use klog_trace::open::usage::print_error;
 use klog_trace::open::{Header, Trace};
 
 use super::exit::UsageError;
+use super::foreign::of_kafka;
 
 /// The folders that `check record` writes.
 pub const FOLDERS: [&str; 2] = ["conform", "diverge"];
@@ -22,7 +23,9 @@ static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/traces.r
 pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
     let bytes = read(path)
         .map_err(|e| format!("{}: {e}; name a trace file (`check list traces`)", path.display()))?;
-    let trace = Trace::from_bytes(&bytes).map_err(|e| format!("{}: {e}", path.display()))?;
+    let trace = Trace::from_bytes(&bytes).map_err(|error| {
+        format!("{}: {}", path.display(), of_kafka(&bytes).unwrap_or_else(|| error.to_string()))
+    })?;
     let Header { scenario, protocol, property, verdict, faults, .. } = &trace.header;
     let names = [scenario, protocol, property, verdict];
     if names.into_iter().chain(faults).any(|name| name.contains(char::is_control)) {

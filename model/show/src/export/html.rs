@@ -1,34 +1,52 @@
-//! Traces as one self-contained HTML file: the decisive steps of each, then every step.
+//! A trace as one self-contained HTML file: its account, its key steps, and then every step.
 
 use klog_trace::open::property::violations;
 use klog_trace::open::{ClusterView, Step, Trace};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::frames::frames;
+use crate::account::{self, Account, with_code};
+use crate::frames::{decisive_steps, sentence};
 use crate::gist::gist;
-use crate::lanes::svg;
+use crate::lanes::legend::legend;
+use crate::lanes::{svg, without_copy};
 use crate::palette;
 use crate::scene::Scene;
 use crate::sequence::{sequence, title};
+use crate::text::capitalized;
 
 const STYLE: &str = "
 :root{color-scheme:light dark}
-body{max-width:1000px;margin:0 auto;padding:16px;background:var(--klog-page);color:var(--klog-ink);
-font:15px/1.45 system-ui,sans-serif}
-h1{font-size:20px;margin-top:28px}h2{font-size:16px;margin:0}
+body{max-width:1100px;margin:0 auto;padding:16px;background:var(--klog-page);color:var(--klog-ink);
+font:15px/1.45 system-ui,sans-serif;overflow-wrap:anywhere}
+h1{font-size:24px;line-height:1.2;margin:20px 0 12px}h2{font-size:18px;margin:24px 0 8px}
+h3{font-size:16px;margin:0}a{color:var(--klog-hw)}
 section{border-top:1px solid var(--klog-edge);padding:16px 0;
 display:flex;flex-wrap:wrap;gap:8px 24px}
-section>*{flex:1 1 340px;min-width:0}.frames{max-width:100%;height:auto}pre{overflow-x:auto}
-.bad{color:var(--klog-bad);font-weight:600}
-.sequence{overflow-x:auto}summary{cursor:pointer}
+section>*{flex:1 1 340px;min-width:0}pre{overflow-x:auto}.lanes{max-width:520px}
+.key{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(300px,100%),1fr));gap:0 20px}
+.key>div{display:grid;grid-row:span 3;grid-template-rows:subgrid;align-items:start;
+margin-bottom:16px}
+.key p{margin:2px 0 8px;font-size:14px}
+.bad{color:var(--klog-bad);font-weight:600}.terms{padding-left:18px;font-size:14px}
+.source{display:grid;grid-template-columns:auto minmax(0,1fr);gap:4px 12px;font-size:14px}
+.source dt{font-weight:600}.source dd{margin:0}
+.wide{overflow-x:auto}summary{cursor:pointer}
+table{border-collapse:collapse;font-size:14px;white-space:nowrap}
+th,td{text-align:left;padding:5px 16px 5px 0;border-bottom:1px solid var(--klog-edge)}
 small{display:block;color:var(--klog-soft)}
-nav a{margin-right:8px;color:var(--klog-hw)}
+nav{margin:8px 0}nav a{display:inline-block;min-width:24px;min-height:24px;margin-right:8px}
 @media print{section{break-inside:avoid}}
 ";
 
-/// One trace of a report, with annotations that only the model can compute.
+/// A trace with what only the model can tell about it.
 pub struct AnnotatedTrace<'a> {
     pub trace: &'a Trace,
+    pub title: String,
+    pub account: Option<Account>,
+    /// Where the trace comes from, and how to repeat it, as labelled rows.
+    pub source: Vec<(&'static str, String)>,
+    /// A sentence for each step. Empty unless the trace is that of a story.
+    pub captions: Vec<String>,
     /// For each step, the other steps that were enabled. Empty if they are unknown.
     pub others: Vec<Vec<Step>>,
     /// A sentence that says up to which step recovery was still possible.
@@ -37,7 +55,17 @@ pub struct AnnotatedTrace<'a> {
 
 impl<'a> From<&'a Trace> for AnnotatedTrace<'a> {
     fn from(trace: &'a Trace) -> Self {
-        Self { trace, others: Vec::new(), recoverability: None }
+        let end = Scene::along(trace).last().expect("a trace has a start");
+        let harm = end.history.harms().into_iter().next();
+        Self {
+            trace,
+            title: title(trace),
+            account: harm.map(|harm| Account::of(&end.view, &end.history, harm)),
+            source: Vec::new(),
+            captions: Vec::new(),
+            others: Vec::new(),
+            recoverability: None,
+        }
     }
 }
 
@@ -48,29 +76,33 @@ pub fn write(trace: &Trace) -> String {
 
 /// Writes a page with several traces.
 pub fn report(parts: &[AnnotatedTrace<'_>]) -> String {
-    let name = match parts {
-        [part] => title(part.trace),
-        _ => format!("{} traces", parts.len()),
+    if let [part] = parts {
+        return page(&part.title, &article(1, part));
+    }
+    let body = html! {
+        ol {
+            @for (number, part) in (1..).zip(parts) {
+                li { a href=(format!("#{}", id(number, 0))) { (part.title) } }
+            }
+        }
+        @for (number, part) in (1..).zip(parts) { (article(number, part)) }
     };
+    page(&format!("{} traces", parts.len()), &body)
+}
+
+/// Wraps a body in a page that needs no other file.
+pub fn page(title: &str, body: &Markup) -> String {
+    let style = [&palette::css(), svg::STYLE, account::STYLE, STYLE].concat();
     let page = html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (name) }
-                style { (PreEscaped(palette::css())) (PreEscaped(svg::STYLE)) (PreEscaped(STYLE)) }
+                title { (title) }
+                style { (PreEscaped(style)) }
             }
-            body {
-                @if parts.len() > 1 {
-                    ol {
-                        @for (number, part) in (1..).zip(parts) {
-                            li { a href=(format!("#{}", id(number, 0))) { (title(part.trace)) } }
-                        }
-                    }
-                }
-                @for (number, part) in (1..).zip(parts) { (trace_section(number, part)) }
-            }
+            body { main { (body) } }
         }
     };
     page.into_string() + "\n"
@@ -82,42 +114,64 @@ fn id(number: usize, step: usize) -> String {
     format!("{trace}step-{step}")
 }
 
-fn trace_section(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
+/// Renders the trace with this number on its page, counted from 1.
+pub fn article(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
     let trace = part.trace;
     let scenes: Vec<Scene> = Scene::along(trace).collect();
-    let steps = trace.steps.iter().enumerate().map(|(at, step)| {
-        let (view, after) = (&scenes[at].view, &scenes[at + 1]);
-        let violations: Vec<_> = violations(&after.view).collect();
-        let others = part.others.get(at).map_or(&[][..], |others| others);
-        let markup = html! {
-            section id=(id(number, step.step)) {
-                div {
-                    h2 { (step.step) ". " (step.action) }
-                    ul { @for phrase in gist(view, step) { li { (phrase) } } }
-                    @for (id, reason) in &violations { p.bad { "✗ " (id) ": " (reason) } }
-                    details { summary { "as text" } pre { (after.text()) } }
-                    (alternatives(view, others))
-                }
-                div { (PreEscaped(svg::draw(after))) }
-            }
-        };
-        (step.step, !violations.is_empty(), markup)
-    });
-    let steps: Vec<_> = steps.collect();
     html! {
-        h1 id=(id(number, 0)) { (title(trace)) }
-        (PreEscaped(frames(trace)))
-        @if let Some(recoverability) = &part.recoverability { p { (recoverability) } }
-        nav aria-label="steps" {
-            @for (step, is_broken, _) in &steps {
-                a href=(format!("#{}", id(number, *step))) { @if *is_broken { "✗" } (step) }
+        h1 id=(id(number, 0)) { (part.title) }
+        @if let Some(account) = &part.account { (account.html(&html! {})) }
+        h2 { "The key steps" }
+        div.key {
+            @for (step, word) in decisive_steps(&scenes) {
+                @let caption = step.checked_sub(1).and_then(|at| part.captions.get(at));
+                div {
+                    h3 { "Step " (step) ": " (word) }
+                    @if let Some(caption) = caption { p { (caption) } }
+                    @else { p { (capitalized(&sentence(trace, &scenes, step))) } }
+                    (PreEscaped(svg::draw(&scenes[step])))
+                }
+            }
+        }
+        details { summary { "Legend: what the labels mean" } (legend(&scenes)) }
+        @if !part.source.is_empty() {
+            h2 { "Source" }
+            dl.source {
+                @for (label, text) in &part.source { dt { (label) } dd { (with_code(text)) } }
+            }
+        }
+        h2 { "Every step" }
+        @if let Some(sentence) = &part.recoverability { p { (capitalized(sentence)) "." } }
+        nav aria-label={ "steps of trace " (number) } {
+            @for (step, scene) in scenes.iter().enumerate().skip(1) {
+                a href=(format!("#{}", id(number, step))) {
+                    @if violations(&scene.view).next().is_some() { "✗" } (step)
+                }
             }
         }
         details {
             summary { "as a sequence diagram" }
-            div.sequence tabindex="0" { (PreEscaped(sequence(trace))) }
+            div.wide tabindex="0" { (PreEscaped(sequence(trace))) }
         }
-        @for (_, _, markup) in &steps { (markup) }
+        @for at in 0..trace.steps.len() { (step(number, part, &scenes, at)) }
+    }
+}
+
+fn step(number: usize, part: &AnnotatedTrace<'_>, scenes: &[Scene], at: usize) -> Markup {
+    let (step, before, after) = (&part.trace.steps[at], &scenes[at].view, &scenes[at + 1]);
+    html! {
+        section id=(id(number, step.step)) {
+            div {
+                h3 { (step.step) ". " (step.action) }
+                @if let Some(caption) = part.captions.get(at) { p { (caption) } }
+                ul { @for phrase in gist(before, step) { li { (phrase) } } }
+                @if let Some(alarm) = without_copy(&after.view) { p.bad { "✗ " (alarm) } }
+                @for (id, reason) in violations(&after.view) { p.bad { "✗ " (id) ": " (reason) } }
+                details { summary { "as text" } pre { (after.text()) } }
+                (alternatives(before, part.others.get(at).map_or(&[], Vec::as_slice)))
+            }
+            div { (PreEscaped(svg::draw(after))) }
+        }
     }
 }
 

@@ -1,0 +1,190 @@
+//! The Explorer never contradicts itself, and every front end gives the same account of a loss.
+
+use klog_check::account::{self, Account};
+use klog_check::explorer::library::Library as _;
+use klog_check::explorer::link::StepCode;
+use klog_check::explorer::models::Models;
+use klog_check::explorer::page::fragment;
+use klog_check::explorer::query::{PageState, Query};
+use klog_check::question::TRACE_WITHOUT_EPOCHS;
+use klog_model::open::system::System;
+use klog_show::scene::Scene;
+use klog_trace::open::bounds::Bounds;
+use klog_trace::open::{Trace, World as _};
+
+fn models() -> Models {
+    Models::new("one-crash", Bounds::NOTHING)
+}
+
+/// Returns the names of the stories, and of the trace that answers the main question.
+fn names(models: &Models) -> Vec<String> {
+    let trace = klog_check::cli::traces::read_trace(TRACE_WITHOUT_EPOCHS.as_ref()).unwrap();
+    let stories = models.stories().iter().map(|story| story.name.clone());
+    stories.chain([models.import(&trace).unwrap()]).collect()
+}
+
+fn page(models: &Models, of: &str, at: usize, with: Option<&str>) -> (PageState, String) {
+    let (of, with) = (Some(of.to_owned()), with.map(str::to_owned));
+    let page =
+        PageState::resolve(models, &Query { of, at: Some(at), with, ..Query::default() }).unwrap();
+    let html = fragment(&page).into_string();
+    (page, html)
+}
+
+/// Returns the text after each `start`, up to the next tag.
+fn texts<'a>(html: &'a str, start: &str) -> Vec<&'a str> {
+    html.split(start).skip(1).map(|rest| rest.split('<').next().unwrap()).collect()
+}
+
+/// Holds what is said about a state against its logs. It does not use the narrator's history.
+fn assert_true_of(scene: &Scene, html: &str, context: &str) {
+    let view = &scene.view;
+    let holders = |value: u8| -> Vec<String> {
+        let has = |node: &u8| view.broker(*node).records().any(|(_, record)| record.value == value);
+        view.nodes().filter(has).map(|node| format!("b{node}")).collect()
+    };
+    let committed = || view.ghost.committed.iter().skip(view.ghost.deleted.into()).flatten();
+    let is_gone = committed().any(|value| holders(*value).is_empty());
+    let is_marked = |word| html.contains(&format!(">{word}</text>"));
+    if is_gone || is_marked("lost") {
+        assert!(
+            html.contains('✗') && !html.contains("every property holds"),
+            "{context}: no alarm"
+        );
+        assert!(!html.contains("✓ All "), "{context}: all is said to hold");
+    }
+    let heading = html.split("</h2>").next().unwrap();
+    for good in texts(html, "<span class=\"good\">✓ ") {
+        if let Some((record, on)) = good.split_once(" survives on ") {
+            let value = record.rsplit(' ').next().unwrap().parse().unwrap();
+            let mut said: Vec<&str> = on.split(" and ").collect();
+            said.sort_unstable();
+            assert_eq!(said, holders(value), "{context}: {good}");
+        } else if good.contains("is lost") {
+            let is_cut = committed().any(|value| html.contains(&format!("value {value} is gone")));
+            assert!(
+                !is_gone && !is_cut && !is_marked("lost") && !heading.contains('✗'),
+                "{context}: {good}"
+            );
+        }
+    }
+    let keeps_last = view.controller.image.leader.is_none() && view.controller.image.isr.len() == 1;
+    assert!(
+        !(keeps_last && html.contains("✗ isr-sound")),
+        "{context}: the last member stays on purpose"
+    );
+}
+
+#[test]
+fn no_step_of_any_story_contradicts_its_picture() {
+    let (models, mut alarms) = (models(), 0);
+    for name in names(&models) {
+        let story = models.story(&name).unwrap();
+        for at in 0..=story.path.len() {
+            let context = format!("{name}, step {at}");
+            let (alone, html) = page(&models, &name, at, None);
+            assert_true_of(&alone.navigator.follow(alone.here(), 0).scene, &html, &context);
+            let (compared, html) = page(&models, &name, at, Some(&story.compare_with));
+            let sides =
+                html.split("<p class=\"divergence\">").next().unwrap().split("<h2>").skip(1);
+            let navigators = [&compared.navigator, compared.with.as_ref().unwrap()];
+            assert_eq!(sides.clone().count(), 2);
+            for (navigator, side) in navigators.into_iter().zip(sides) {
+                let scene = navigator.follow(compared.here(), 0).scene;
+                assert_true_of(&scene, side, &format!("{context} under {}", navigator.name()));
+                alarms += usize::from(side.contains("✗ no copy of committed value"));
+            }
+        }
+    }
+    assert!(alarms > 0);
+}
+
+fn check(words: &[&str]) -> String {
+    crate::support::run("check", words).out
+}
+
+#[track_caller]
+fn assert_tells(account: &Account, output: &str, context: &str) {
+    let plain = |text: &str| {
+        let text = text.replace("<code>", "`").replace("</code>", "`").replace("&gt;", ">");
+        text.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    for text in account.rows.iter().map(|(_, text)| text).chain([&account.headline]) {
+        assert!(plain(output).contains(&plain(text)), "{context} lacks: {text}");
+    }
+}
+
+#[test]
+fn the_command_line_the_explorer_and_the_exports_give_one_account() {
+    let (models, folder, mut told) = (models(), tempfile::tempdir().unwrap(), 0);
+    let site = folder.path().to_str().unwrap();
+    assert!(check(&["site", site]).starts_with("wrote 20 pages"));
+    for story in models.stories() {
+        let navigator = models.open(&story.name, &story.rules).unwrap();
+        let trace: Trace = navigator.record(&story.path);
+        assert_eq!(StepCode::path(&trace.steps), story.path);
+        let system = System::new(klog_check::names::protocol(&story.rules).unwrap(), &trace);
+        let actions: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
+        let exported =
+            std::fs::read_to_string(folder.path().join(format!("{}.html", story.name))).unwrap();
+        assert!(
+            exported.contains("Legend")
+                && !exported.contains("src=")
+                && !exported.contains("<link")
+        );
+        let Some((account, _)) = account::of_trace(&system, &actions) else { continue };
+        let file = folder.path().join("trace.jsonl");
+        std::fs::write(&file, trace.to_text()).unwrap();
+        let explained = check(&["explain", "--max-states=1", file.to_str().unwrap()]);
+        for (output, place) in [
+            (explained, "explain"),
+            (exported, "site"),
+            (page(&models, &story.name, usize::MAX, None).1, "page"),
+        ] {
+            assert_tells(&account, &output, &format!("{place} of {}", story.name));
+        }
+        told += 1;
+    }
+    assert!(told > 10, "{told}");
+}
+
+#[test]
+fn check_config_gives_the_account_that_explain_gives_of_its_traces() {
+    let folder = tempfile::tempdir().unwrap();
+    let record = folder.path().to_str().unwrap();
+    let paths = check(&["config", "--unclean=true", "--failures=2", "--paths", "--record", record]);
+    let explained = check(&["explain", &format!("{record}/lag-shutdown-kafka-4.x.jsonl")]);
+    let account = explained.split("\n\n").nth(1).unwrap();
+    assert!(account.contains("Cause    Unclean election.") && paths.contains(account), "{account}");
+}
+
+#[test]
+fn an_exported_finding_has_its_title_cause_legend_and_source() {
+    let x1 = concat!(env!("CARGO_MANIFEST_DIR"), "/../traces/kafka/x1.jsonl");
+    let page = check(&["export", "--to=html", x1]);
+    for part in [
+        "<title>X1, in Kafka 4",
+        "keep-follower-leo-on-re-election (X1",
+        "is the high watermark",
+        "conform kafka lose X1",
+        "<dd>x1.jsonl, ",
+    ] {
+        assert!(page.contains(part), "{part}");
+    }
+}
+
+#[test]
+fn the_site_has_the_results_of_the_drills_that_the_manual_has() {
+    let results = include_str!("../../../docs/results.md");
+    let rows: Vec<&str> = klog_drill::catalogue::OBSERVED.lines().skip(1).collect();
+    assert_eq!(rows.len(), klog_drill::catalogue::stored().len());
+    for row in rows {
+        let name = row.split(',').next().unwrap();
+        let line = results.lines().find(|line| line.starts_with(&format!("| `{name}` |"))).unwrap();
+        let cells = line.trim_matches('|').split('|').map(|cell| cell.split(" / ").next().unwrap());
+        assert_eq!(
+            cells.map(|cell| cell.trim_matches([' ', '`', '*'])).collect::<Vec<_>>().join(","),
+            row
+        );
+    }
+}

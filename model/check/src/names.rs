@@ -5,6 +5,7 @@
 
 pub mod arguments;
 
+use std::cmp::Reverse;
 use std::path::Path;
 
 use klog_model::open::protocol::fault::Fault;
@@ -23,6 +24,10 @@ use crate::rule::{Line, replaces};
 /// The scenario that custom bounds start from.
 pub const CUSTOM: &str = "custom";
 
+/// The most names that an error lists in full, and the most that it suggests.
+const MAX_LISTED: usize = 12;
+const MAX_NEAREST: usize = 3;
+
 /// Finds `typed` among the `known` names. The error message tells the user to run `check list` with
 /// `list` as its argument.
 pub fn pick<'a>(
@@ -38,7 +43,8 @@ pub fn pick<'a>(
     })
 }
 
-/// Suggests the names that resemble or contain `typed`. If there are none, lists all names.
+/// Suggests the names that resemble or contain `typed`. If there are none, lists all names, or
+/// the nearest of many.
 pub fn hint(typed: &str, known: &[&str]) -> String {
     let names: Vec<String> = known.iter().map(ToString::to_string).collect();
     let mut near = suggestions(typed, &names);
@@ -46,8 +52,23 @@ pub fn hint(typed: &str, known: &[&str]) -> String {
         let part = typed.to_lowercase().replace([' ', '_'], "-");
         near.extend(names.into_iter().filter(|name| name.replace('_', "-").contains(&part)));
     }
-    if near.is_empty() {
+    if near.is_empty() && known.len() <= MAX_LISTED {
         return format!("expected one of {}", known.join(", "));
+    }
+    let is_far = near.is_empty();
+    if is_far {
+        near.extend(known.iter().map(ToString::to_string));
+    }
+    let typed = shown(typed).to_lowercase();
+    let unlikeness = |name: &String| {
+        let shared =
+            typed.split(['-', '_', ' ']).filter(|word| name.split('-').any(|own| own == *word));
+        (Reverse(shared.count()), strsim::damerau_levenshtein(&typed, name))
+    };
+    near.sort_by_cached_key(unlikeness);
+    near.truncate(MAX_NEAREST);
+    if is_far {
+        return format!("the nearest names are {}", near.join(", "));
     }
     format!("did you mean {}?", any_of(&near))
 }
@@ -345,7 +366,7 @@ mod tests {
         assert_eq!(fault("KIP-101"), Ok(Fault::TruncateToHw));
         assert_eq!(scenario("KIP-101").map(|it| it.name), Ok("fast-failover"));
         assert!(fault("KAFKA-7415").is_err_and(|it| it.contains("several faults")));
-        assert!(fault("KIP-10").is_err());
+        assert!(fault("KIP-10").is_err_and(|error| error.contains("nearest") && error.len() < 160));
         assert!(fault("truncate-to-hwm").is_err_and(|it| it.contains("mean `truncate-to-hw`?")));
     }
 }

@@ -20,7 +20,7 @@ use klog_proof::spec::Spec;
 use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::Property::OneCopySuffices;
 
-use crate::cause::gap;
+use crate::account::cause::gap;
 use crate::names;
 use crate::parallel::parallel_map;
 use crate::rule::Line;

@@ -173,7 +173,11 @@ impl Failure {
                 write!(text, "{at}: {what}; a trace cannot express this: fix the code")
             }
             FailureKind::Broken { property, reason } => {
-                write!(text, "{at}: the code violates {property}: {reason}; fix the code")
+                write!(
+                    text,
+                    "{at}: the code violates {property}: {reason}; fix the code, and the model if \
+                     it does the same"
+                )
             }
             FailureKind::NotEnabled(what) => write!(
                 text,

@@ -44,7 +44,7 @@ fn an_unknown_flag_ends_with_2_and_a_suggestion() {
 }
 
 #[test]
-fn an_unknown_name_ends_with_2_and_names_the_known_ones() {
+fn an_unknown_name_ends_with_2_and_names_the_nearest_ones() {
     let scenarios: Vec<&str> = scenarios().iter().map(|s| s.name).collect();
     let protocols: Vec<&str> = LADDER.iter().map(|r| r.0).collect();
     let faults: Vec<&str> = Fault::ALL.iter().map(|f| f.info().name).collect();
@@ -58,9 +58,8 @@ fn an_unknown_name_ends_with_2_and_names_the_known_ones() {
     ] {
         let err = refused(&["run", flag, "no-such-thing"]);
         assert!(err.contains("`no-such-thing`"), "{err}");
-        for name in known {
-            assert!(err.contains(name), "{flag} does not name {name}: {err}");
-        }
+        let named = known.iter().filter(|name| err.contains(**name)).count();
+        assert!(named > 0 && err.len() < 250 && err.contains("`check list "), "{flag}: {err}");
     }
 }
 

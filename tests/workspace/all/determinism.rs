@@ -110,6 +110,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("impl/src/main.rs", Impurity::Process, "ends the process with a code"),
     ("model/src/search.rs", Impurity::Clock, "hands a search its --max-seconds"),
     ("model/src/search/by_stateright.rs", Impurity::Clock, "ends a search at its --max-seconds"),
+    ("model/check/src/cli/report.rs", Impurity::Environment, "names the version of the program"),
     (
         "model/src/search/identity.rs",
         Impurity::Environment,

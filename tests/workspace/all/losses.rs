@@ -1,10 +1,12 @@
 //! A possible loss of records must be reported even if it violates no invariant. These tests check
 //! that for runs, suites, traces and settings.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
 use klog_conform::open::files;
+use klog_model::open::protocol::fault::Fault;
 use klog_trace::open::acks::losses_in;
 use klog_trace::open::check_header;
 use serde_json::Value;
@@ -121,8 +123,9 @@ fn a_loss_under_a_release_names_the_faults_that_it_needs() {
         let out =
             output(&format!("check run --property committed-survives --protocol {flags}"), 12);
         let verdict = unwrapped(out.split_once("\nCause: ").expect(&out).1);
-        let named = verdict.split("the fault ").skip(1).filter_map(|it| it.split(' ').next());
-        assert_eq!(named.collect::<Vec<_>>(), needed, "{out}");
+        let words = verdict.split([' ', '.', ':']);
+        let named: BTreeSet<_> = words.filter(|word| Fault::by_name(word).is_some()).collect();
+        assert_eq!(named, needed.iter().copied().collect(), "{out}");
     }
 }
 
@@ -157,9 +160,9 @@ fn a_trace_that_loses_an_acks_1_record_says_so() {
     let folder = tempdir().unwrap();
     let lost = "value 1 was acknowledged (acks=1) at offset 0, and the current leader b2 lacks it";
     output_in(&folder, &format!("{ACKS_1} --property truncation --record out"), 0);
-    for line in ["check explain out/one-crash-klog-truncation.jsonl", "conform anomalies out"] {
-        assert_near_end(&output_in(&folder, line, 0), lost);
-    }
+    let explained = output_in(&folder, "check explain out/one-crash-klog-truncation.jsonl", 0);
+    assert!(explained.starts_with("Value 1 is lost under klog: acks=1\n"), "{explained}");
+    assert_near_end(&output_in(&folder, "conform anomalies out", 0), lost);
     // With acks=all the same truncation removes only a record that was not acknowledged.
     let all = ACKS_1.replace("acks 1", "acks all");
     output_in(&folder, &format!("{all} --property truncation --record all"), 0);
@@ -208,13 +211,13 @@ fn a_single_broker_loses_to_power_unless_it_flushes() {
     let config = |flags| output_in(&folder, &format!("check config topic --failures 2 {flags}"), 0);
     let out = config("--threads 1");
     assert!(
-        unwrapped(&out).contains("A record CAN BE LOST with power loss, or lost disk."),
+        unwrapped(&out).contains("A record CAN BE LOST with 1 failure: a power loss."),
         "{out}"
     );
     assert_eq!(out, config("--threads 3"));
-    assert!(config("--flush.messages 1").starts_with("A record CAN BE LOST with lost disk."));
+    assert!(config("--flush.messages 1").contains("CAN BE LOST with 1 failure: a lost disk."));
     let bounded = config("--max-states 1");
-    assert!(!bounded.contains("Survives") && !bounded.contains("would survive"), "{bounded}");
+    assert!(!bounded.contains("Survives"), "{bounded}");
 }
 
 #[test]
@@ -228,7 +231,7 @@ fn the_recorded_losses_of_settings_happen_on_the_real_code() {
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
 }
 
-/// The configurations in docs/configurations.md. Each entry has the flags of `check config`, and
+/// Common configurations. Each entry has the flags of `check config`, and
 /// the names of the stored traces that show a data loss with those flags.
 const TWELVE: [(&str, &[&str]); 12] = [
     ("--replicas 1", &[]),

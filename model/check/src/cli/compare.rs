@@ -16,7 +16,7 @@ use klog_trace::open::trace::Header;
 use super::args::Compare;
 use super::exit::{self, CommandResult};
 use super::traces::read_trace;
-use crate::explorer::blame::Blame;
+use crate::account::blame::Blame;
 use crate::explorer::comparison::{Comparison, Difference};
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, protocol_spec};
@@ -88,7 +88,7 @@ fn difference(difference: &Difference, trace: &Trace, names: [&str; 2]) -> Strin
 fn outcome(comparison: &Comparison, side: usize) -> Vec<String> {
     let ending = &comparison.sides[side];
     let harms = ending.harms.iter().map(|(harm, blame)| format!("{harm} ({})", blame.name()));
-    comparison.spared(side).into_iter().chain(harms).chain(ending.other_violation()).collect()
+    comparison.spared(side).into_iter().chain(harms).chain(ending.alarm()).collect()
 }
 
 /// Reports the steps that the replay skipped because this protocol does not enable them. Skipped

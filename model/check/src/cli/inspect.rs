@@ -1,27 +1,30 @@
 //! The commands that examine one path: `show`, `export`, `explain`, `find`, `explore`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use klog_model::open::search::text::{self, excluded};
 use klog_model::open::system::System;
 use klog_model::open::system::scope::Scope;
-use klog_show::export::html::{AnnotatedTrace, report};
+use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
-use klog_show::sequence;
+use klog_show::{scene, sequence};
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::usage::print_error;
 use klog_trace::open::{ClusterView, Step, Trace};
 use stateright::Model as _;
 
 use super::args::{Explain, Explore, Export, Find, Show, ShowAs};
-use super::counterexample::{QuietSteps, describe_losses, describe_steps, final_view};
+use super::counterexample::{QuietSteps, describe_steps, final_view};
 use super::exit::{self, CommandResult};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, DEFAULT_SCENARIO, ModelArgs};
+use super::report::{Finding, annotate};
 use super::traces::{expand, read_trace};
+use crate::account;
 use crate::explorer::library::Library as _;
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, Models, navigator_for, protocol_spec};
@@ -33,10 +36,6 @@ use crate::explorer::search::SearchResult;
 use crate::explorer::serve::Server;
 use crate::explorer::stock::StockModel;
 use crate::screen::wrap;
-
-/// The most states to explore when looking for the step after which the partition cannot recover.
-/// This many take a few seconds per trace.
-const EXPORT_MAX_STATES: usize = 200_000;
 
 pub fn show(command: &Show) -> CommandResult {
     let trace = read_trace(&command.trace)?;
@@ -53,16 +52,17 @@ pub fn export(command: &Export) -> CommandResult {
     for path in &command.traces {
         files.extend(expand(path)?);
     }
-    let traces = files.iter().map(|file| read_trace(file));
-    let mut traces = traces.collect::<Result<Vec<_>, _>>()?;
+    let traces = files.iter().map(|file| Ok((read_trace(file)?, file)));
+    let mut traces = traces.collect::<Result<Vec<_>, String>>()?;
     // Counterexamples first.
-    traces.sort_by_key(|trace| trace.header.verdict != "violated");
+    traces.sort_by_key(|(trace, _)| trace.header.verdict != "violated");
     let text = match (&traces[..], command.to) {
         ([], _) => return Err("the folder has no traces; `check record` writes some".to_owned()),
         (traces, Format { name: "html", .. }) => {
-            report(&traces.iter().map(report_section).collect::<Vec<_>>())
+            let parts = traces.iter().map(|(trace, file)| annotate(trace, origin(trace, file)));
+            report(&parts.collect::<Vec<_>>())
         }
-        ([trace], to) => export::export(trace, to),
+        ([(trace, _)], to) => export::export(trace, to),
         (_, Format { name, .. }) => {
             return Err(format!(
                 "the {name} format holds a single trace; name one, or use --to html"
@@ -72,36 +72,32 @@ pub fn export(command: &Export) -> CommandResult {
     Ok((exit::OK, text))
 }
 
-/// Annotates each step of a trace with the alternatives that were enabled. Also finds the step
-/// after which the partition cannot recover. A trace that uses custom rules written in Rust cannot
-/// be replayed here, and gets no annotations.
-fn report_section(trace: &Trace) -> AnnotatedTrace<'_> {
-    let Ok(navigator) = navigator_for(trace) else { return trace.into() };
-    let path = StepCode::path(&trace.steps);
-    let others = trace.steps.iter().enumerate().map(|(at, taken)| {
-        let next = navigator.next(&path[..at]).into_iter().map(|next| next.step);
-        next.filter(|step| step.action != taken.action).collect::<Vec<Step>>()
-    });
-    let others = others.collect();
-    AnnotatedTrace {
-        trace,
-        others,
-        recoverability: Some(describe_recoverability(&navigator, &path, EXPORT_MAX_STATES)),
-    }
+/// Names the file of a trace. A page may be sent elsewhere, so it omits the folder.
+fn origin(trace: &Trace, file: &Path) -> Vec<(&'static str, String)> {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let commands = format!(
+        "{name}, with the fingerprint {}. `check explain` and `check explore` open that file, and \
+         `conform replay` runs it on the real code.",
+        trace.fingerprint()
+    );
+    vec![("Trace", commands)]
 }
 
 pub fn explain(command: &Explain) -> CommandResult {
     let trace = read_trace(&command.trace)?;
-    let start = ClusterView::at(&trace.start, trace.header.bounds.policy());
-    let title = sequence::title(&trace);
+    let Finding { title, account, gap } = Finding::of(&trace)?;
+    let mut answer = wrap("", &title);
+    if let Some(account) = &account {
+        answer = format!("{answer}{}\n\n{}", sequence::title(&trace), account::text(account));
+    }
+    answer.extend(gap.map(|gap| wrap("", &gap.evidence())));
     let recoverability = describe_recoverability(
         &navigator_for(&trace)?,
         &StepCode::path(&trace.steps),
         command.max_states,
     );
-    let path = describe_path(&title, &start, &trace.steps);
-    let losses = describe_losses(&start, &trace.steps);
-    Ok((exit::OK, format!("{path}\n{}{losses}", wrap("", &recoverability))))
+    let path = describe_path(answer.trim_end(), &scene::start(&trace), &trace.steps);
+    Ok((exit::OK, format!("{path}\n{}", wrap("", &recoverability))))
 }
 
 pub fn find(command: &Find) -> CommandResult {

@@ -11,18 +11,16 @@ use klog_model::open::search::text::{self, counted, thousands};
 use klog_model::open::search::{Checks, Files, Limits};
 use klog_model::open::system::System;
 use klog_model::open::system::scope::Scope;
-use klog_show::history::Removal;
-use klog_show::scene::Scene;
+use klog_show::account::LOST;
 use klog_show::table::table;
-
-use klog_trace::open::acks::Loss;
 use klog_trace::open::property::Property::CommittedSurvives;
-use klog_trace::open::{Trace, World as _};
+use klog_trace::open::{Action, Trace};
 
 use super::answer::{GUARANTEE, answer, causes};
 use super::exit::{Criterion, RowStatus, has_internal_error};
 use super::formats::{suite, title, verdict};
 use super::invocation::Invocation;
+use crate::account::{self, CAUSE};
 use crate::question::{self, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use crate::screen::wrap;
 
@@ -54,34 +52,13 @@ fn without_epochs(run: &Report, loss: Option<Trace>) -> String {
         "WITHOUT leader epochs, a follower truncates its log to its own high watermark (HW).";
     let Some(trace) = loss else { return wrap("", &format!("{rule} {}", answer(run).join(" "))) };
     let verdict = "A committed record is LOST. The shortest trace (a fenced broker may not lead):";
-    format!("{rule}\n{verdict}\n\n{}\n{}", table(&trace), wrap("", &moral(&trace)))
-}
-
-/// Explains what happened to each copy of the lost record.
-fn moral(trace: &Trace) -> String {
-    let scenes: Vec<Scene> = Scene::along(trace).collect();
-    let Some((loss, fate)) = scenes[scenes.len() - 1].history.losses().next() else {
-        return String::new();
-    };
-    let record = format!("v{}", loss.value);
-    let committed = fate.committed.map(|step| {
-        format!("Step {step} commits the record {record}: the fetch shows the ISR has it.")
-    });
-    let mut gone: Vec<_> =
-        fate.copies.iter().filter_map(|it| Some((it.gone?, it.broker))).collect();
-    gone.sort_by_key(|((step, _), _)| *step);
-    let removals = gone.into_iter().map(|((step, removal), broker)| match removal {
-        Removal::Truncated => format!(
-            "The rule loses it in step {step}: b{broker} has not learned of the commit, so its \
-             HW is still {}, and it truncates its copy.",
-            scenes[step].view.broker(broker).hw
-        ),
-        _ => format!("In step {step} b{broker} loses its unflushed copy, which is survivable."),
-    });
-    let how = if scenes[loss.step].view.ghost.unclean { "uncleanly" } else { "cleanly" };
-    let Loss { step, leader, .. } = loss;
-    let end = format!("The loss shows in step {step}: b{leader}, elected {how}, leads without it.");
-    committed.into_iter().chain(removals).chain([end]).collect::<Vec<_>>().join(" ")
+    let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
+    let account = account::of_path(&System::new(question::without_epochs(), &trace), &actions);
+    // The next paragraph has the fix, and the table shows who held the record.
+    let rows =
+        account.iter().flat_map(|account| [LOST, CAUSE].map(|label| (label, account.row(label))));
+    let rows = rows.filter_map(|(label, text)| Some(wrap("", &format!("{label}: {}", text?))));
+    format!("{rule}\n{verdict}\n\n{}\n{}", table(&trace), rows.collect::<String>())
 }
 
 fn with_epochs(run: &Report) -> String {
@@ -244,7 +221,7 @@ mod tests {
         assert!(screen.contains(&table(&trace)) && screen.contains("SURVIVES"), "{screen}");
         let truncation = screen.lines().find(|line| line.ends_with("< TRUNCATED"));
         assert!(truncation.is_some_and(|line| line.starts_with("  10  b2 ")), "{screen}");
-        assert!(screen.contains("loses it in step 10: b2"), "{screen}");
+        assert!(screen.contains("Lost: In step 10, with its last copy"), "{screen}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use klog_check::screen::wrap;
+use klog_trace::open::Expect;
 
 use super::{Outcome, Replayed, account};
 
@@ -41,6 +42,10 @@ fn account_of(replayed: &Replayed) -> String {
     let Replayed { trace, outcomes } = replayed;
     let mut sentences = trace.as_ref().map_or_else(Vec::new, |it| account::origin(&it.header));
     match (replayed.failure(), trace.as_ref().zip(outcomes[0].parted)) {
+        (Some(failure), _) if is_shared_violation(replayed) => sentences.push(format!(
+            "The code agrees with the model, and both violate the property in step {}.",
+            failure.steps
+        )),
         (Some(failure), _) => sentences.push(format!("FAILED: {}.", what_failed(failure))),
         (None, Some((trace, step))) => sentences.extend(account::divergence(trace, step)),
         (None, None) => sentences.push(match outcomes[0].steps {
@@ -87,6 +92,12 @@ fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
 fn verdict(all: &[Replayed], failed: usize) -> String {
     let traces =
         if all.len() == 1 { "1 trace".to_owned() } else { format!("{} traces", all.len()) };
+    if failed > 0 && all.iter().filter(|replayed| is_shared_violation(replayed)).count() == failed {
+        return format!(
+            "FAILED: the code agrees with the model, and both violate a property in {failed} of \
+             {traces}.\n"
+        );
+    }
     if failed > 0 {
         return format!("FAILED: {failed} of {traces} did not replay as the model predicts.\n");
     }
@@ -97,6 +108,16 @@ fn verdict(all: &[Replayed], failed: usize) -> String {
         "Passed: the real code does what the model predicts in {traces}, with logs {}.\n",
         disks.join(" and ")
     )
+}
+
+/// Whether the code has violated a property in a step in which it equals the model. Any difference
+/// that was not predicted would have ended the replay first.
+fn is_shared_violation(replayed: &Replayed) -> bool {
+    let (Some(failure), Some(trace)) = (replayed.failure(), &replayed.trace) else { return false };
+    let Expect::Diverge(predicted) = &trace.header.expect else {
+        return failure.result == "violates";
+    };
+    failure.result == "violates" && failure.steps < predicted.step
 }
 
 fn what_failed(failure: &Outcome) -> String {

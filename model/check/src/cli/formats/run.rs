@@ -13,9 +13,7 @@ use klog_trace::open::property::Kind;
 use klog_trace::open::property::Property::CommittedSurvives;
 
 use super::suite::table;
-use crate::cli::answer::{
-    GUARANTEE, answer, causes, changes, exempt, loss_culprits, worst_violation,
-};
+use crate::cli::answer::{GUARANTEE, answer, blame, causes, changes, exempt, worst_violation};
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::invocation::Invocation;
 use crate::cli::model_args::protocol_flags;
@@ -96,7 +94,10 @@ pub fn paragraphs(sentences: impl IntoIterator<Item = String>) -> String {
 fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
     let is_model = matches!(run.bounds, RunBounds::Scenario(_));
     let is_caught = run.violated().next().is_some()
-        || run.loss().is_some_and(|row| !loss_culprits(run, row).is_empty());
+        || run
+            .loss()
+            .and_then(|row| blame(run, row))
+            .is_some_and(|blame| !blame.needed().is_empty());
     if !is_model || run.faults.is_empty() || is_caught || cut_short(run).is_some() {
         return None;
     }

@@ -1,0 +1,94 @@
+//! Recognises Kafka's own files, which people bring after an incident, when a trace is expected.
+
+const ADVICE: &str = "to see whether records were lost, copy the partition's folder from each \
+    broker, run `klog compare` on the copies, and see \"Did I just lose data?\" in \
+    docs/running-kafka.md";
+
+/// What Kafka writes when a record may have been lost, the strongest sign first.
+const SIGNS: [(&str, &str); 5] = [
+    ("below high watermark", "a truncation below the high watermark"),
+    ("UNCLEAN partition change", "an unclean election"),
+    ("using an unclean election", "an unclean election"),
+    ("\"leaderRecoveryState\":1", "an unclean election"),
+    ("no clean shutdown file was found", "a start after a crash"),
+];
+
+const LEVELS: [&str; 5] = ["INFO", "WARN", "ERROR", "DEBUG", "TRACE"];
+
+/// Says what the file is and what to do with it, if it is Kafka's.
+pub fn of_kafka(bytes: &[u8]) -> Option<String> {
+    // Without its zeros, UTF-16 reads as ASCII.
+    let text: String =
+        bytes.iter().filter(|byte| **byte != 0).map(|byte| char::from(*byte)).collect();
+    if text.contains("klog-trace") {
+        return None;
+    }
+    let kind = kind(bytes, &text)?;
+    let sign = SIGNS.iter().find_map(|(words, meaning)| {
+        let at = text.lines().position(|line| line.contains(words))?;
+        Some(format!(" Line {} shows {meaning}.", at + 1))
+    });
+    Some(format!("This is {kind}, not a trace; {ADVICE}.{}", sign.unwrap_or_default()))
+}
+
+fn kind(bytes: &[u8], text: &str) -> Option<&'static str> {
+    let is_dump =
+        text.lines().any(|line| line.starts_with("baseOffset:") || line.starts_with("| offset:"));
+    let has_metadata =
+        ["PARTITION_CHANGE_RECORD", "PARTITION_RECORD", "_BROKER_RECORD", "NO_OP_RECORD"]
+            .iter()
+            .any(|name| text.contains(name));
+    let is_logged = |line: &str| {
+        let names_kafka = ["kafka", "Kafka", "state.change", "artition", "[Broker", "Controller"];
+        line.split(|c: char| !c.is_alphabetic()).any(|word| LEVELS.contains(&word))
+            && names_kafka.iter().any(|name| line.contains(name))
+    };
+    // A batch begins with its offset and its length, and has the magic byte 2 after its epoch.
+    let is_segment = bytes.starts_with(&[0, 0]) && bytes.get(16) == Some(&2);
+    match () {
+        () if is_segment => Some("a Kafka segment, which `klog dump-log` prints"),
+        () if has_metadata => Some("a Kafka metadata dump"),
+        () if is_dump => Some("a dump of a Kafka segment"),
+        () => text.lines().any(is_logged).then_some("a Kafka log"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kafkas_files_are_named_and_their_worst_line_is_found() {
+        let log = "[2026-03-01 10:00:01,000] INFO [Partition a-0 broker=1] Shrinking ISR\n\
+                   2026-03-01 10:01:00 WARN Truncating a-0 to offset 1 below high watermark 2";
+        let wide: Vec<u8> = log.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let dump = "| offset: 7 payload: {\"type\":\"PARTITION_CHANGE_RECORD\",\"data\":{}}";
+        for (bytes, start, end) in [
+            (log.as_bytes(), "a Kafka log", "Line 2 shows a truncation below the high watermark."),
+            (&wide, "a Kafka log", "below the high watermark."),
+            (br#"{"level":"INFO","logger":"kafka.server.KafkaRaftServer"}"#, "a Kafka log", ".md."),
+            (dump.as_bytes(), "a Kafka metadata dump", ".md."),
+            (b"baseOffset: 0 lastOffset: 0", "a dump of a Kafka segment", ".md."),
+        ] {
+            let said = of_kafka(bytes).expect(start);
+            assert!(
+                said.starts_with(&format!("This is {start},")) && said.ends_with(end),
+                "{said}"
+            );
+        }
+        assert_eq!(
+            [of_kafka(b"hello"), of_kafka(br#"{"format":"klog-trace" INFO kafka"#)],
+            [None, None]
+        );
+    }
+
+    #[test]
+    fn the_manual_lists_every_sign() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/running-kafka.md");
+        let page = std::fs::read_to_string(path).expect("the page");
+        assert!(page.contains("## Did I just lose data?"));
+        for (words, _) in SIGNS {
+            assert!(page.contains(words), "{words}");
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Runs whole brokers in one thread, on a simulated clock, network and disk.
 //!
-//! A seed determines a run exactly. docs/simulator.md is the user's guide.
+//! A seed determines a run exactly. docs/contributing/simulator.md is the user's guide.
 //!
 //! | file | job |
 //! |---|---|

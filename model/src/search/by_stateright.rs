@@ -2,7 +2,7 @@
 //! function.
 //!
 //! It runs with one goal per search, one thread and no depth bound, the settings under which its
-//! results are reliable (docs/decisions.md).
+//! results are reliable (docs/contributing/decisions.md).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -8,9 +8,9 @@ fn the_page_on_the_lineage_has_each_line_of_the_answer() {
     let ran = run("lineage", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
     assert_eq!(ran.out.lines().count(), 7, "{}", ran.out);
-    let page = read("docs/lineage.md");
+    let page = read("docs/contributing/lineage.md");
     for line in ran.out.lines() {
-        assert!(page.lines().any(|written| written == line), "docs/lineage.md lacks: {line}");
+        assert!(page.lines().any(|written| written == line), "lineage.md lacks: {line}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Checks that the files, items, ids and link targets that the documents mention exist.
 
-use crate::support::{files, read, root};
+use crate::support::{files, read, root, run_in_shell};
 
 /// Returns the inline code spans of a document, with their line numbers.
 fn code_spans(text: &str) -> Vec<(usize, &str)> {
@@ -169,4 +169,47 @@ fn a_dead_link_is_found() {
                 [g](gone.md)\n![h](limits.md#none) [i](#two)\n";
     let dead = ["docs/a.md:6: gone.md", "docs/a.md:7: limits.md#none", "docs/a.md:7: #two"];
     assert_eq!(dead_links("docs/a.md", text), dead);
+}
+
+/// Returns the contents of a document's fenced blocks, each with its language.
+fn blocks(text: &str) -> Vec<(&str, &str)> {
+    text.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect()
+}
+
+/// The pages in the manual's table of guides, and the page for those who run Kafka.
+fn guides() -> Vec<String> {
+    let contents = read("docs/README.md");
+    let table = contents.split("## Guides").nth(1).unwrap().split("\n## ").next().unwrap();
+    let pages = links(table).into_iter().map(|(_, page)| page).chain(["running-kafka.md".into()]);
+    pages.map(|page| format!("docs/{page}")).collect()
+}
+
+#[test]
+fn each_guide_begins_with_a_command_and_its_output() {
+    for guide in guides() {
+        let start = read(&guide).lines().take(20).collect::<Vec<_>>().join("\n");
+        let begins = start.split_once("```\n\n```text\n").map(|(before, _)| blocks(before));
+        let command = begins.and_then(|blocks| blocks.last().map(|(_, command)| *command));
+        let program = command.and_then(|command| command.split(' ').next());
+        assert!(matches!(program, Some("check" | "conform" | "klog")), "{guide}");
+    }
+}
+
+/// A command in an `sh` block needs nothing but the checkout, and the next block is its output.
+#[test]
+#[ignore = "slow"]
+fn the_guides_show_what_their_commands_print() {
+    let mut count = 0;
+    for guide in guides() {
+        for pair in blocks(&read(&guide)).windows(2) {
+            let [("sh", command), (_, output)] = pair else { continue };
+            let (program, arguments) = command.trim().split_once(' ').unwrap();
+            let printed = run_in_shell(program, "", arguments).out;
+            for line in output.lines() {
+                assert!(printed.contains(line), "{guide}: `{command}` lacks `{line}`:\n{printed}");
+            }
+            count += 1;
+        }
+    }
+    assert!(count > 5, "{count}");
 }

@@ -13,10 +13,16 @@ use klog_trace::open::property::violations;
 use klog_trace::open::view::{FollowerState, Outcome};
 use klog_trace::open::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
 
+use crate::harm::Harm;
 use crate::text::session;
 
 /// Formats every node's state as plain text.
 pub fn lanes_text(cluster: &ClusterView) -> String {
+    text_after(cluster, None)
+}
+
+/// As [`lanes_text`], for a state that was reached on a path with this harm.
+pub(crate) fn text_after(cluster: &ClusterView, harm: Option<Harm>) -> String {
     let mut text = String::new();
     for (property, reason) in violations(cluster) {
         let _ = writeln!(text, "✗ {reason} ({property})");
@@ -25,7 +31,7 @@ pub fn lanes_text(cluster: &ClusterView) -> String {
         let _ = writeln!(text, "✗ {alarm}");
     }
     if text.is_empty() {
-        let _ = writeln!(text, "{}", no_violation(cluster));
+        let _ = writeln!(text, "{}", no_violation(cluster, harm));
     }
     let committed = cluster.ghost.committed.iter().enumerate();
     let committed = committed.filter_map(|(at, value)| Some(format!("{at}:{}", (*value)?)));
@@ -76,12 +82,15 @@ pub fn without_copy(cluster: &ClusterView) -> Option<String> {
     Some(format!("no copy of committed value {} is left", cluster.ghost.committed[offset]?))
 }
 
-/// The headline of a state that violates no property.
-fn no_violation(cluster: &ClusterView) -> &'static str {
-    if cluster.ghost.outside_claim() {
-        "outside the guarantee: these failures may lose a committed record"
-    } else {
-        "every property holds"
+/// The headline of a state that violates no property. A record can be lost even so, such as one
+/// that was written with `acks=1`.
+fn no_violation(cluster: &ClusterView, harm: Option<Harm>) -> String {
+    match harm {
+        Some(harm) => format!("✗ {harm}"),
+        None if cluster.ghost.outside_claim() => {
+            "outside the guarantee: these failures may lose a committed record".to_owned()
+        }
+        None => "every property holds".to_owned(),
     }
 }
 

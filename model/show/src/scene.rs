@@ -6,11 +6,12 @@ use klog_trace::open::action::{CONTROLLER, Node};
 use klog_trace::open::bounds::Elr;
 use klog_trace::open::{ClusterView, Connection, Envelope, Trace, World as _};
 
+use crate::harm::Harm;
 use crate::history::History;
 use crate::in_flight::InFlight;
 pub use crate::in_flight::node_of;
-use crate::lanes::lanes_text;
 use crate::lanes::legend::explain;
+use crate::lanes::text_after;
 use crate::text;
 
 #[derive(Clone, Debug)]
@@ -81,9 +82,14 @@ impl Scene {
         metadata.chain(messages).collect()
     }
 
+    /// The most severe loss or divergence so far.
+    pub(crate) fn harm(&self) -> Option<Harm> {
+        self.history.harms().first().map(|(_, harm)| *harm)
+    }
+
     /// Formats the picture as plain text, with the rest of each node's state.
     pub fn text(&self) -> String {
-        let mut text = lanes_text(&self.view);
+        let mut text = text_after(&self.view, self.harm());
         for Underway { from, to, label, is_broken, .. } in self.underway() {
             let (from, to) = (text::node(from), text::node(to));
             let broken = if is_broken { " (its connection broke)" } else { "" };

@@ -94,7 +94,8 @@ impl Drawing {
         let Picture { body, width, height, usual_height, rows } = Picture::of(scene, 400);
         let first = violations(&scene.view).next().map(|(_, reason)| reason.to_string());
         let first = first.or_else(|| without_copy(&scene.view));
-        let verdict = first.map_or(no_violation(&scene.view).to_owned(), |why| format!("✗ {why}"));
+        let verdict =
+            first.map_or(no_violation(&scene.view, scene.harm()), |why| format!("✗ {why}"));
         let shape = format!("{width}/{usual_height}");
         let svg = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lanes\" role=\"img\" \

@@ -248,7 +248,7 @@ impl Settings {
         let mut racks = self.racks;
         let zones = racks.into_iter().max().unwrap_or(0);
         for at in (self.replicas..replicas).filter(|_| zones > 0) {
-            let size = |zone: &u8| racks.iter().filter(|other| *other == zone).count();
+            let size = |zone: &u8| racks.into_iter().filter(|other| other == zone).count();
             racks[usize::from(at)] = (1..=zones.max(3)).min_by_key(size).unwrap_or(1);
         }
         racks

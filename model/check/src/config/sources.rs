@@ -379,13 +379,12 @@ impl Sources {
         let rank = self.entry(scope, key).map(|entry| entry.rank);
         match key {
             Key::Acks | Key::Elr => true,
-            Key::Flush => is_broker,
             Key::Unclean => self.is_controller(scope),
             // With the ELR, the controller writes its own min ISR as the cluster's default.
             Key::MinIsr if features.has_elr => {
                 self.is_controller(scope) || rank == Some(Rank::Dynamic)
             }
-            Key::MinIsr => is_broker,
+            Key::Flush | Key::MinIsr => is_broker,
             Key::Replicas => {
                 self.is_controller(scope) || rank.is_some() || features.brokers_impose_default
             }

@@ -33,7 +33,7 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
             return Err(format!("{place}: `extends` is not followed; {RENDER}"));
         }
         Some(Node { place, .. }) => {
-            sources.warn(format!("{place}: `extends` is not followed; {RENDER}"))
+            sources.warn(format!("{place}: `extends` is not followed; {RENDER}"));
         }
         None => {}
     }

@@ -55,7 +55,7 @@ fn buttons(page: &PageState, view: &ClusterView, next: &[Successor], broker: Nod
         div {
             b { "b" (broker) }
             @for (label, actions) in [first, ("Cut power", power_loss)] {
-                @let codes = Vec::from_iter(actions.into_iter().flatten().map(StepCode::of));
+                @let codes = actions.into_iter().flatten().map(StepCode::of).collect::<Vec<_>>();
                 button name="take" value=(StepCode::encode(&codes)) disabled[codes.is_empty()]
                     aria-label={ (label) " b" (broker) } { (label) }
             }

@@ -78,6 +78,11 @@ impl DiskError {
     }
 }
 
+/// Whether an error says that a disk or a quota has no room.
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// The files of one flat directory.
 ///
 /// A name is a plain file name, without a path. A file's bytes are durable only after

@@ -214,7 +214,7 @@ pub enum LogError {
 
 impl LogError {
     pub(crate) fn is_disk_full(&self) -> bool {
-        matches!(self, Self::Disk(error) if super::reserve::is_full(&error.source))
+        matches!(self, Self::Disk(error) if super::disk::is_full(&error.source))
     }
 
     /// Whether the error is about a malformed or misplaced batch in a segment.

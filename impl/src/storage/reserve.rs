@@ -5,7 +5,7 @@
 //! full, and the broker appends no more records there until it has been able to create that file
 //! again.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use klog_host::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
 
+use super::disk::is_full;
 use super::log::SUMMARY_FILE;
 
 /// The number of files in a reserve. There are several, so that they also hold inodes, and so that
@@ -115,11 +116,6 @@ impl Reserves {
 
 fn piece_bytes(disk_bytes: u64) -> u64 {
     PIECE_BYTES.min(disk_bytes / u64::from(16 * PIECES))
-}
-
-/// Whether an error says that a disk or a quota has no room.
-pub fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 /// Whether a file is a cache or a copy, which must not use up the reserve.

@@ -8,6 +8,7 @@ mod hcl;
 mod kubernetes;
 mod operators;
 mod properties;
+mod release;
 mod stateful_set;
 mod terraform;
 #[cfg(test)]

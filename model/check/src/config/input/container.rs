@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::properties;
 use super::tree::{Node, Place};
-use super::unread;
+use super::{properties, release, unread};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Stated};
 use crate::names::shown;
@@ -173,16 +172,16 @@ fn image(reference: &str) -> Option<Image> {
     let mut path = reference.split('@').next()?.rsplit('/');
     let (last, owner) = (path.next()?, path.next()?);
     let (name, tag) = last.split_once(':').unwrap_or((last, ""));
-    let after = |part| tag.split_once(part).and_then(|(_, version)| release(version));
+    let after = |part| tag.split_once(part).and_then(|(_, version)| release::of_apache(version));
     let release = match (owner, name) {
         ("apache", "kafka" | "kafka-native") | ("bitnami" | "bitnamilegacy", "kafka") => {
-            release(tag)
+            release::of_apache(tag)
         }
         // The tag starts with the Scala version.
         ("wurstmeister", "kafka") => after("-"),
         ("strimzi", "kafka") => after("-kafka-"),
         ("confluentinc", "cp-kafka" | "cp-server" | "cp-enterprise-kafka" | "confluent-local") => {
-            release_of_confluent(tag)
+            release::of_confluent(tag)
         }
         _ => return None,
     };
@@ -190,25 +189,4 @@ fn image(reference: &str) -> Option<Image> {
     let is_for_one_broker =
         owner.starts_with("bitnami") || owner == "wurstmeister" || name == "confluent-local";
     Some(Image { prefix, release, is_for_one_broker })
-}
-
-fn major_and_minor(version: &str) -> Option<(u32, u32)> {
-    let mut parts = version.split(['.', '-']).map(|part| part.parse().ok());
-    parts.next()?.zip(parts.next()?)
-}
-
-fn release(version: &str) -> Option<String> {
-    major_and_minor(version).map(|(major, minor)| format!("{major}.{minor}"))
-}
-
-/// Returns the release of Kafka in a version of Confluent Platform.
-pub fn release_of_confluent(version: &str) -> Option<String> {
-    let (major, minor) = match major_and_minor(version)? {
-        (3, minor) => (0, if minor < 3 { 10 } else { 11 }),
-        (major @ (4 | 5), minor) => (major - 3, minor),
-        (6, minor @ ..=2) => (2, minor + 6),
-        (major @ (7 | 8), minor) => (major - 4, minor),
-        _ => return None,
-    };
-    Some(format!("{major}.{minor}"))
 }

@@ -1,6 +1,6 @@
 //! Reads properties files, environment files, and the lists of settings that Kafka's tools print.
 
-use super::{container, describe, unread};
+use super::{describe, release, unread};
 use crate::config::internal;
 use crate::config::settings::{Key, letters};
 use crate::config::sources::{Rank, Scope, Sources, Stated};
@@ -96,7 +96,7 @@ fn logged_release(file: &str, lines: &[(usize, String)]) -> Option<Stated> {
 fn release(version: &str) -> String {
     let of_confluent = version.strip_suffix("-ccs").or(version.strip_suffix("-ce"));
     let plain = || version.split('-').next().unwrap_or(version).to_owned();
-    of_confluent.and_then(container::release_of_confluent).unwrap_or_else(plain)
+    of_confluent.and_then(release::of_confluent).unwrap_or_else(plain)
 }
 
 /// Whether `process.roles` has only this role. A broker logs the list in brackets.

@@ -36,6 +36,18 @@ fn refused(ran: &CommandResult, code: i32, begins: &str, words: &[&str]) {
 }
 
 #[test]
+fn a_violation_that_code_and_model_share_is_not_called_a_difference() {
+    let folder = TempDir::new().unwrap();
+    let search = ["run", "--scenario=last-replica", "--elr=off", "--record=."];
+    run_in(folder.path(), "check", &search);
+    let text = fs::read_to_string(folder.path().join("last-replica-klog-data-loss.jsonl"));
+    let ran = replay_text(&text.unwrap());
+    assert_eq!(ran.code, Some(17));
+    assert!(ran.out.contains("agrees with the model, and both violate"), "{}", ran.out);
+    assert!(!ran.out.contains("as the model predicts"), "{}", ran.out);
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_committed_traces_replay() {
     let ran = run("conform", &["replay", "--verbose"]);

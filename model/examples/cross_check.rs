@@ -144,6 +144,7 @@ fn in_stateright(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
     let conditions = [holds::<1>, holds::<2>, holds::<3>, holds::<4>, holds::<5>];
     // The model has its own `committed-survives`.
     let mut model = model(protocol, bounds);
+    model.cfg.elr = protocol.policy(bounds).elr;
     for (property, condition) in COMPARED[1..].iter().zip(conditions) {
         model = model.property(Expectation::Always, property.id(), condition);
     }

@@ -33,14 +33,18 @@ pub fn gist(before: &ClusterView, step: &Step) -> Vec<String> {
 }
 
 /// Describes how two replays of the same step differ, with one list of phrases per replay. Compares
-/// only what affects records: logs, high watermarks, commits, waiting produces, leadership and the
-/// ISR. Epochs and proposals affect records only through these.
+/// only what affects records: logs, running brokers, high watermarks, commits, waiting produces,
+/// leadership and the ISR. Epochs and proposals affect records only through these.
 pub fn parting(before: [&ClusterView; 2], after: [&ClusterView; 2]) -> [Vec<String>; 2] {
     let mut rows: Vec<[String; 2]> = Vec::new();
     for id in after[0].nodes() {
         if after[0].log(id) != after[1].log(id) {
             rows.push([0, 1].map(|side| log_change(id, before[side].log(id), after[side].log(id))));
         }
+        rows.push(after.map(|view| match view.is_up(id) {
+            true => format!("b{id} runs"),
+            false => format!("b{id} is down"),
+        }));
         // A broker that is down has no high watermark, and no role.
         if after.iter().all(|view| view.is_up(id)) {
             rows.push(after.map(|view| format!("b{id}'s HW is {}", view.hw(id))));

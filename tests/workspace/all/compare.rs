@@ -11,11 +11,16 @@ fn compare(one: &str, other: &str, trace: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_first_difference_is_the_truncation_and_not_a_broker_epoch() {
+fn a_skipped_restart_and_the_truncation_are_differences_and_a_broker_epoch_is_not() {
     let expected = [
-        "kafka-0.10 and klog diverge at step 7, b2 applies the next metadata record:",
+        "kafka-0.10 and klog diverge at step 6, b2 restarts and registers:",
+        "kafka-0.10: b2 runs",
+        "klog: b2 is down",
+        "their logs differ from step 7, b2 applies the next metadata record:",
         "kafka-0.10: b2 truncates its log to []",
+        "kafka-0.10: b2 runs",
         "klog: b2 keeps its log [e0:1]",
+        "klog: b2 is down",
         "under kafka-0.10:",
         "committed value 1 is lost (truncate-to-hw)",
         "under klog:",

@@ -167,10 +167,12 @@ fn the_real_code_can_be_compared_with_the_model() {
     assert!(page.contains("Both sides agree in every state so far."), "{page}");
     let diverging = "/view?of=kip101-scenario-1&with=replica.rs&go=failing";
     let page = explorer.get(diverging).1;
-    assert!(page.contains("They first differ in step 14"), "{page}");
+    assert!(page.contains("Their logs differ from step 14"), "{page}");
     assert!(page.contains("b2 truncates its log to []"), "{page}");
     let page = explorer.get("/view?of=kip101-scenario-1&with=replica.rs&at=13").1;
-    assert!(page.contains("They differ from step 13 on, but so far in nothing that"), "{page}");
+    assert!(page.contains("Step 13 (b2 restarts and registers) is not enabled"), "{page}");
+    let page = explorer.get("/view?of=eligible-leader-replicas&with=klog&at=18").1;
+    assert!(page.contains("but so far in nothing that affects a record"), "{page}");
 }
 
 #[test]

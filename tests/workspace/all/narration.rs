@@ -57,7 +57,8 @@ fn assert_true_of(scene: &Scene, html: &str, context: &str) {
     for good in texts(html, "<span class=\"good\">✓ ") {
         if let Some((record, on)) = good.split_once(" survives on ") {
             let value = record.rsplit(' ').next().unwrap().parse().unwrap();
-            let mut said: Vec<&str> = on.split(" and ").collect();
+            let mut said: Vec<&str> =
+                on.split([' ', ',']).filter(|word| word.starts_with('b')).collect();
             said.sort_unstable();
             assert_eq!(said, holders(value), "{context}: {good}");
         } else if good.contains("is lost") {
@@ -97,6 +98,36 @@ fn no_step_of_any_story_contradicts_its_picture() {
         }
     }
     assert!(alarms > 0);
+}
+
+#[test]
+fn a_comparison_that_ends_differently_names_the_difference() {
+    let (models, mut stalls) = (models(), 0);
+    for story in models.stories() {
+        for at in 0..=story.path.len() {
+            let (_, html) = page(&models, &story.name, at, Some("klog"));
+            let losses = |side: &str| -> Vec<String> {
+                let alarms = texts(side.split("</h2>").next().unwrap(), "\"violated\">✗ ");
+                alarms
+                    .into_iter()
+                    .filter(|alarm| alarm.ends_with(" is lost"))
+                    .map(str::to_owned)
+                    .collect()
+            };
+            let sides: Vec<_> = html.split("<h2>").skip(1).take(2).map(losses).collect();
+            let differs = sides[0] != sides[1];
+            let is_belittled = html.contains("in nothing that affects a record");
+            assert!(!(differs && is_belittled), "{}, step {at}", story.name);
+            let is_stalled = html.contains("is still not committed</h2>");
+            assert!(
+                !is_stalled || html.contains("is still not committed</span>"),
+                "{}",
+                story.name
+            );
+            stalls += usize::from(is_stalled);
+        }
+    }
+    assert_eq!(stalls, 3);
 }
 
 fn check(words: &[&str]) -> String {

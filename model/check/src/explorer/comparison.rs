@@ -18,6 +18,7 @@ use klog_trace::open::property::violations;
 use super::link::StepCode;
 use super::navigator::Navigator;
 use crate::account::blame::Blame;
+use crate::screen::listed;
 
 pub struct Comparison {
     pub difference: Difference,
@@ -99,7 +100,7 @@ fn whereabouts(history: &History, value: u8) -> Option<String> {
     };
     let holders = fate.copies.iter().filter(|copy| copy.gone.is_none());
     let holders: Vec<String> = holders.map(|copy| text::node(copy.broker)).collect();
-    Some(match (fate.committed, holders.join(" and ")) {
+    Some(match (fate.committed, listed(&holders)) {
         (None, _) if fate.acknowledged.is_none() => {
             format!("value {value} is not committed or acknowledged")
         }

@@ -39,7 +39,8 @@ fn kind(bytes: &[u8], text: &str) -> Option<&'static str> {
             .iter()
             .any(|name| text.contains(name));
     let is_logged = |line: &str| {
-        let names_kafka = ["kafka", "Kafka", "state.change", "artition", "[Broker", "Controller"];
+        let names_kafka =
+            ["kafka", "Kafka", "state.change", "artition", "offset", "[Broker", "Controller"];
         line.split(|c: char| !c.is_alphabetic()).any(|word| LEVELS.contains(&word))
             && names_kafka.iter().any(|name| line.contains(name))
     };

@@ -20,6 +20,8 @@ const isFree = () => one(".free") !== null;
 let pending = new AbortController();
 /** The timer for the next step during playback, or 0 while playback is paused. */
 let timer = 0;
+/** Whether the user has stopped the playback. If not, a move in free play starts it. */
+let isHeld = false;
 
 /** @param {string} text */
 function say(text) {
@@ -96,6 +98,7 @@ function play() {
   const { valueAsNumber: at, max } = one("[name=to]");
   clearTimeout(timer);
   if (!isFree() && at >= Number(max)) return pause();
+  isHeld = false;
   document.body.classList.add("playing");
   const letters = at === 0 ? 20 : (one(".caption").textContent ?? "").length;
   const mine = setTimeout(async () => {
@@ -109,6 +112,7 @@ function play() {
 
 function pause() {
   clearTimeout(timer);
+  isHeld = true;
   timer = 0;
   document.body.classList.remove("playing");
 }
@@ -147,8 +151,9 @@ addEventListener("submit", async (event) => {
   if (event.target !== stage()) return say("Searching…");
   event.preventDefault();
   const button = /** @type {HTMLButtonElement | null} */ (event.submitter);
-  const goesOn = timer !== 0 && button?.closest(".free");
+  const goesOn = !isHeld && button?.closest(".free");
   pause();
+  isHeld = !goesOn;
   one(":popover-open")?.hidePopover();
   const more = button?.name ? { [button.name]: button.value } : {};
   const by = { back: -1, forward: 1 }[button?.dataset.key ?? ""];

@@ -75,6 +75,10 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     for (width, height) in [(1280, 800), (390, 844)] {
         chromium.screenshot(&screenshot_path(&format!("free-play-{width}.png")), width, height);
     }
+    assert_eq!(
+        chromium.eval("document.querySelector('.broker.paused').ariaLabel"),
+        "what can happen to b1 now"
+    );
     click(&mut chromium, "[aria-label=\"Resume b1\"]");
     shows(&mut chromium, "leader b1");
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());

@@ -15,7 +15,9 @@ pub const SCENARIO: &str = "free-play";
 pub const SENTENCE: &str = "the cluster runs by itself, and you break it";
 
 /// The most failures of each kind. It is as many as the command line allows.
-const PLENTY: u8 = 20;
+pub const PLENTY: u8 = 20;
+/// More would not fit on a phone.
+pub const RECORDS: u8 = 6;
 
 pub type Paused = BTreeSet<Node>;
 
@@ -23,8 +25,7 @@ pub fn bounds() -> Bounds {
     Bounds {
         brokers: 3,
         min_isr: 2,
-        // More would not fit on a phone.
-        records: 6,
+        records: RECORDS,
         acks: vec![Acks::All],
         crashes: PLENTY,
         power_losses: PLENTY,

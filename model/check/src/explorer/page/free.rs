@@ -5,7 +5,7 @@ use klog_trace::open::action::Node;
 use klog_trace::open::{Action, ClusterView, World as _};
 use maud::{Markup, html};
 
-use crate::explorer::free::{SCENARIO, automatic};
+use crate::explorer::free::{PLENTY, RECORDS, SCENARIO, automatic};
 use crate::explorer::link::StepCode;
 use crate::explorer::models::protocol_spec;
 use crate::explorer::navigator::Successor;
@@ -25,11 +25,14 @@ pub fn hint(page: &PageState, view: &ClusterView, next: &[Successor]) -> Markup 
     let is_idle = page.at == page.path.len() && automatic(view, next, &page.paused).is_none();
     html! {
         p.hint data-idle[is_idle] {
-            @if is_idle { b { "Nothing more happens by itself. " } }
+            @if is_idle {
+                b { "Nothing more happens by itself. " }
+                "A game has " (RECORDS) " records, and up to " (PLENTY) " failures of each kind. "
+            }
             "Start again " a href=(address(&with_epochs())) { "with epochs" }
             " or " a href=(address(&without_epochs())) { "without epochs" }
-            ". To lose a record without them, kill b3 and then b2, restart b2, and at once pause \
-             b1."
+            ". To lose a record without them, wait for an acknowledgement. Kill b3 and then b2, "
+            "and wait until each is fenced. Restart b2, and at once pause b1."
         }
     }
 }

@@ -41,10 +41,8 @@ pub fn parting(before: [&ClusterView; 2], after: [&ClusterView; 2]) -> [Vec<Stri
         if after[0].log(id) != after[1].log(id) {
             rows.push([0, 1].map(|side| log_change(id, before[side].log(id), after[side].log(id))));
         }
-        rows.push(after.map(|view| match view.is_up(id) {
-            true => format!("b{id} runs"),
-            false => format!("b{id} is down"),
-        }));
+        let state = |view: &ClusterView| if view.is_up(id) { "runs" } else { "is down" };
+        rows.push(after.map(|view| format!("b{id} {}", state(view))));
         // A broker that is down has no high watermark, and no role.
         if after.iter().all(|view| view.is_up(id)) {
             rows.push(after.map(|view| format!("b{id}'s HW is {}", view.hw(id))));

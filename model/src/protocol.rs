@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use klog_trace::open::Trace;
-use klog_trace::open::bounds::{Bounds, Elr};
+use klog_trace::open::bounds::Bounds;
 use klog_trace::open::view::Policy;
 
 use crate::open::protocol::fault::Fault;
@@ -316,14 +316,9 @@ impl Protocol {
         Some(if is_former { protocol.with_former_rules() } else { protocol })
     }
 
-    /// The policy by which the properties judge this protocol. One without the ELR is judged as if
-    /// the ELR were off, because it keeps the last member in the ISR on purpose (rule BR7).
+    /// The policy by which the properties judge this protocol (rule BR7).
     pub fn policy(&self, bounds: &Bounds) -> Policy {
-        let mut policy = bounds.policy();
-        if self.faults.contains(&Fault::LastReplicaStanding) {
-            policy.elr = Elr::Off;
-        }
-        policy
+        bounds.policy_under(self.faults.iter().map(|fault| fault.info().name))
     }
 
     /// Whether no rule of the version of `klog` that the protocol is based on is broken or

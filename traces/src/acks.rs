@@ -121,5 +121,5 @@ pub fn losses(start: &ClusterView, steps: &[Step]) -> Vec<Loss> {
 
 /// The [`losses`] of a whole trace.
 pub fn losses_in(trace: &Trace) -> Vec<Loss> {
-    losses(&ClusterView::at(&trace.start, trace.header.bounds.policy()), &trace.steps)
+    losses(&ClusterView::first(trace), &trace.steps)
 }

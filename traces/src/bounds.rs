@@ -165,6 +165,13 @@ impl Bounds {
         Policy { elr: self.elr, unclean: self.unclean }
     }
 
+    /// The policy by which the properties judge a protocol with these faults. One without the ELR
+    /// is judged as if the ELR were off, because it keeps the last member in the ISR on purpose.
+    pub fn policy_under<'a>(&self, mut faults: impl Iterator<Item = &'a str>) -> Policy {
+        let lacks_elr = faults.any(|fault| fault == "last-replica-standing-without-elr");
+        Policy { elr: if lacks_elr { Elr::Off } else { self.elr }, ..self.policy() }
+    }
+
     /// Returns the non-zero budgets that cannot be used. Clock jumps and setbacks need the exact
     /// clock, and lag checks need the slow clock. With an idempotent producer, deletions need [a
     /// second producer](Self::has_two_producers).

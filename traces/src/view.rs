@@ -10,7 +10,7 @@ use crate::open::checks::{Checks, Dispute, Grounds};
 use crate::open::ghost::Ghost;
 use crate::open::is_default;
 use crate::open::message::{ClientResponse, Image, Member};
-use crate::open::trace::{CommittedRecord, Start, Step};
+use crate::open::trace::{CommittedRecord, Start, Step, Trace};
 
 /// A broker's complete state. A dead broker has role none, HW 0 and partition epoch 0; its log is
 /// what a recovery would find.
@@ -558,6 +558,12 @@ impl ClusterView {
     /// The initial state of a trace, for checking the invariants.
     pub fn at(start: &Start, policy: Policy) -> Self {
         Self::new(start.brokers.values().cloned().collect(), start.controller.clone(), policy)
+    }
+
+    /// The initial state of a trace, judged as its protocol is.
+    pub fn first(trace: &Trace) -> Self {
+        let faults = trace.header.faults.iter().map(String::as_str);
+        Self::at(&trace.start, trace.header.bounds.policy_under(faults))
     }
 
     /// Like [`Self::at`], with the history that any other property needs too.

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 
 use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::bounds::Elr;
 use klog_trace::open::{ClusterView, Connection, Envelope, Trace, World as _};
 
 use crate::harm::Harm;
@@ -33,16 +32,6 @@ pub(crate) struct Underway {
     pub is_broken: bool,
 }
 
-/// Returns the first state of a trace. A protocol without the ELR is judged as if the ELR were off,
-/// because it keeps the last member in the ISR on purpose.
-pub fn start(trace: &Trace) -> ClusterView {
-    let mut policy = trace.header.bounds.policy();
-    if trace.header.faults.iter().any(|name| name == "last-replica-standing-without-elr") {
-        policy.elr = Elr::Off;
-    }
-    ClusterView::at(&trace.start, policy)
-}
-
 impl Scene {
     /// Returns every scene of a trace, the start first.
     pub fn along(trace: &Trace) -> impl Iterator<Item = Self> {
@@ -50,8 +39,11 @@ impl Scene {
         let messages = |network: &InFlight| {
             network.messages.iter().map(|it| (it.connection, it.envelope.clone())).collect()
         };
-        let start =
-            Self { view: start(trace), in_flight: messages(&network), history: History::default() };
+        let start = Self {
+            view: ClusterView::first(trace),
+            in_flight: messages(&network),
+            history: History::default(),
+        };
         let mut steps = trace.steps.iter();
         std::iter::successors(Some(start), move |before| {
             let step = steps.next()?;

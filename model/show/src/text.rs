@@ -36,7 +36,7 @@ pub fn trace(trace: &Trace) -> String {
         "{} under {} (faults: {faults})\n{}: {}, {} steps\n\n",
         h.scenario, h.protocol, h.property, h.verdict, h.steps
     );
-    let mut view = crate::scene::start(trace);
+    let mut view = ClusterView::first(trace);
     for step in &trace.steps {
         let _ = writeln!(text, "{:>4}  {}", step.step, step.action);
         text += &indented(&changes(&view, step));

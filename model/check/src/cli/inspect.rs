@@ -11,7 +11,7 @@ use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
-use klog_show::{scene, sequence};
+use klog_show::sequence;
 use klog_trace::open::bounds::Bounds;
 use klog_trace::open::usage::print_error;
 use klog_trace::open::{ClusterView, Step, Trace};
@@ -96,7 +96,7 @@ pub fn explain(command: &Explain) -> CommandResult {
         &StepCode::path(&trace.steps),
         command.max_states,
     );
-    let path = describe_path(answer.trim_end(), &scene::start(&trace), &trace.steps);
+    let path = describe_path(answer.trim_end(), &ClusterView::first(&trace), &trace.steps);
     Ok((exit::OK, format!("{path}\n{}", wrap("", &recoverability))))
 }
 

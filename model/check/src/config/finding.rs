@@ -137,7 +137,7 @@ pub fn is_race(cause: &str) -> bool {
 /// Replays the actions, which must all be enabled, and returns the last loss.
 fn loss_in(system: &System, actions: &[Action]) -> Option<Loss> {
     let (mut state, mut steps) = (system.initial(), Vec::new());
-    let start = ClusterView::at(&start_of(system, &state), system.bounds.policy());
+    let start = ClusterView::at(&start_of(system, &state), system.protocol.policy(&system.bounds));
     for (number, action) in (1..).zip(actions) {
         let outcome = system.step(&state, *action);
         steps.push(step_of(system, number, &state, *action, &outcome));

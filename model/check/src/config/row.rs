@@ -34,7 +34,8 @@ impl Row {
     /// the producer considers the record written. If neither qualifies, the shortest path is kept
     /// if it meets that condition itself, and is removed otherwise.
     pub(super) fn prefer_plain_loss(&mut self, trial: &Trial, orderly: Option<Path>) {
-        let of_klog = self.klog.iter().filter_map(|it| Path::of(trial, it.path.as_ref()?.script()));
+        let of_klog =
+            self.klog.iter().filter_map(|finding| Path::of(trial, finding.path.as_ref()?.script()));
         let plain = of_klog.chain(orderly).find(Path::is_relied_on);
         if plain.is_some() || !self.lost.path.as_ref().is_some_and(Path::is_relied_on) {
             (self.lost.path, self.lost.complete) = (plain, false);
@@ -71,6 +72,6 @@ impl Row {
     /// cannot make the result worse.
     pub(super) fn is_worst(&self) -> bool {
         let all = [Some(&self.lost), Some(&self.vanishes), self.klog.as_ref()];
-        all.iter().all(|finding| finding.is_some_and(|it| it.path.is_some()))
+        all.iter().all(|finding| finding.and_then(|finding| finding.path.as_ref()).is_some())
     }
 }

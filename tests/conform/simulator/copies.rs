@@ -41,6 +41,9 @@ pub struct Survival {
     pub forced_elections: u64,
     /// Records that forced elections gave up, although a copy had survived.
     pub records_given_up: u64,
+    /// Batches whose loss is excused, because a reassignment dropped a replica while they were
+    /// damaged on another. Most of them survive.
+    pub batches_at_risk_in_a_reassignment: u64,
     /// 1 if most voters have lost the metadata log. The model does not judge such a run.
     pub lost_majorities: u64,
 }
@@ -131,6 +134,8 @@ struct Partition {
     holes: BTreeMap<Place, Batches>,
     /// The batches among those that had no good copy left.
     destroyed: Batches,
+    /// How many of the destroyed batches are only presumed so, because a replica was dropped.
+    presumed_destroyed: usize,
 }
 
 impl Copies {
@@ -294,7 +299,9 @@ impl Copies {
         let lost = |is_forced| {
             lock(&self.losses).iter().filter(|it| it.is_forced == is_forced).map(undeleted).sum()
         };
+        let presumed = self.partitions.values().map(|partition| partition.presumed_destroyed);
         Survival {
+            batches_at_risk_in_a_reassignment: presumed.sum::<usize>() as u64,
             records_with_one_copy: self.partitions.values().map(|it| it.lone.len() as u64).sum(),
             records_with_no_copy: lost(false),
             forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
@@ -322,7 +329,9 @@ impl Partition {
     /// that is damaged on the others, and no broker can know that before it reads the batch.
     fn assign(&mut self, index: u64, replicas: Vec<Place>) {
         if self.replicas.1.iter().any(|broker| !replicas.contains(broker)) {
+            let known = self.destroyed.len();
             self.destroyed.extend(self.holes.values().flatten());
+            self.presumed_destroyed += self.destroyed.len() - known;
         }
         self.replicas = (index, replicas);
     }

@@ -146,6 +146,7 @@ impl<'a> Simulation<'a> {
         let (one, none) = (runs(|it| it.records_with_one_copy), runs(|it| it.records_with_no_copy));
         let (forced, given_up) = (runs(|it| it.forced_elections), runs(|it| it.records_given_up));
         let unjudged = runs(|survival| survival.lost_majorities);
+        let at_risk = runs(|survival| survival.batches_at_risk_in_a_reassignment);
         let written = match self.args.format {
             Format::Human => {
                 let failures = match self.tell(all, first) {
@@ -158,6 +159,7 @@ impl<'a> Simulation<'a> {
                 let copies = format!(
                     "runs in which a record had one copy left: {one}, no copy left: {none}\n\
                      runs with a forced election: {forced}, in which it lost records: {given_up}\n\
+                     runs that excuse a damaged batch, because a replica was dropped: {at_risk}\n\
                      runs that lost most voters, which the model does not judge: {unjudged}\n"
                 );
                 print_text(&[summary(&ran, &total, seconds), copies, time, failures].concat())
@@ -170,6 +172,7 @@ impl<'a> Simulation<'a> {
                 "runs_with_no_copy": none,
                 "runs_with_forced_election": forced,
                 "runs_with_records_given_up": given_up,
+                "runs_with_batches_at_risk": at_risk,
                 "runs_with_lost_majority": unjudged,
                 "runs": all,
                 "seconds": seconds,

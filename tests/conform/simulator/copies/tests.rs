@@ -58,6 +58,20 @@ fn records_with_one_copy_and_with_none_are_counted() {
 }
 
 #[test]
+fn a_damaged_batch_is_counted_when_a_reassignment_drops_a_replica() {
+    let mut copies = after("1133", ["1133", "1133", "1133", ""]);
+    let mut assign = |replicas: &[Place]| {
+        let partition = copies.partitions.get_mut(&OF).unwrap();
+        partition.holes.insert(1, [(1, 2)].into());
+        partition.assign(1, replicas.to_vec());
+        copies.survival().batches_at_risk_in_a_reassignment
+    };
+    assert_eq!(assign(&[1, 2, 3, 4]), 0);
+    assert_eq!(assign(&[1, 2, 4]), 1);
+    assert_eq!(assign(&[1, 4]), 1);
+}
+
+#[test]
 fn a_leader_has_all_that_survived() {
     let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
     partition.deleted = 3;

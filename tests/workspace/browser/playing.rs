@@ -81,6 +81,11 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     );
     click(&mut chromium, "[aria-label=\"Resume b1\"]");
     shows(&mut chromium, "leader b1");
+    // Neither a reload nor a double click stops the cluster.
+    chromium.eval_and_navigate("location.reload()");
+    let restart = r#"document.querySelector('[aria-label="Restart b3"]')"#;
+    chromium.eval(&format!("{restart}.click(); {restart}.click()"));
+    shows(&mut chromium, "ISR b1 b3,");
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
 }
 

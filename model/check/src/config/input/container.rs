@@ -52,6 +52,8 @@ struct Image {
     release: Option<String>,
     /// Whether its own settings give the offsets topic one replica.
     is_for_one_broker: bool,
+    /// Where it keeps the logs if no setting names a folder.
+    log_folder: Option<&'static str>,
 }
 
 impl Container<'_> {
@@ -168,6 +170,10 @@ pub fn is_image_of_broker(reference: &str) -> bool {
     image(reference).is_some()
 }
 
+pub fn log_folder_of(reference: &str) -> Option<&str> {
+    image(reference)?.log_folder
+}
+
 fn image(reference: &str) -> Option<Image> {
     let mut path = reference.split('@').next()?.rsplit('/');
     let (last, owner) = (path.next()?, path.next()?);
@@ -188,5 +194,12 @@ fn image(reference: &str) -> Option<Image> {
     let prefix = if owner.starts_with("bitnami") { "KAFKA_CFG_" } else { "KAFKA_" };
     let is_for_one_broker =
         owner.starts_with("bitnami") || owner == "wurstmeister" || name == "confluent-local";
-    Some(Image { prefix, release, is_for_one_broker })
+    let log_folder = match owner {
+        "apache" => Some("/tmp/kafka-logs"),
+        "bitnami" | "bitnamilegacy" => Some("/bitnami/kafka/data"),
+        "confluentinc" if name.starts_with("cp-") => Some("/var/lib/kafka/data"),
+        "wurstmeister" => Some("/kafka/kafka-logs"),
+        _ => None,
+    };
+    Some(Image { prefix, release, is_for_one_broker, log_folder })
 }

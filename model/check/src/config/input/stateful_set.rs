@@ -1,8 +1,11 @@
 //! Reads the brokers of a Kubernetes `StatefulSet`, with the `ConfigMap`s that they use.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use super::container::{Container, Named, OF_BROKERS, holds_settings, is_image_of_broker};
+use super::container::{
+    Container, Named, OF_BROKERS, holds_settings, is_image_of_broker, log_folder_of,
+};
 use super::tree::Node;
 use super::{properties, unread};
 use crate::config::sources::{Sources, Stated};
@@ -151,35 +154,33 @@ impl StatefulSet<'_> {
 
     fn add_storage(&self, sources: &mut Sources, container: &Node, settings: &Named) {
         let mounts: Vec<&Node> = container.list("volumeMounts").collect();
-        let folders = settings.get("log.dirs").or(settings.get("log.dir"));
-        let folders = folders.and_then(|stated| stated.value.as_deref().ok());
-        let lasts = match folders.filter(|list| !list.contains('$')) {
-            Some(list) => list.split(',').all(|folder| {
-                let holds =
-                    |mount: &&&Node| std::path::Path::new(folder.trim()).starts_with(path(mount));
-                let nearest = mounts.iter().filter(holds).max_by_key(|mount| path(mount).len());
-                nearest.is_some_and(|mount| self.is_persistent(mount))
-            }),
-            None => mounts.iter().any(|mount| self.is_persistent(mount)),
+        let lasts = |folder: &str| {
+            let holds = |mount: &&&Node| Path::new(folder.trim()).starts_with(path(mount));
+            let nearest = mounts.iter().filter(holds).max_by_key(|mount| path(mount).len());
+            nearest.is_some_and(|mount| self.is_persistent(mount))
         };
-        let place = &container.place;
-        let is_apache =
-            container.text_at(&["image"]).is_some_and(|name| name.contains("apache/kafka"));
-        if !lasts {
-            let roles = settings.get("process.roles").and_then(|roles| roles.value.as_deref().ok());
-            sources.add_ephemeral(
-                &format!("{place}, no persistent volume has the logs"),
-                roles.unwrap_or("broker"),
-            );
-        } else if folders.is_none()
-            && is_apache
-            && !mounts.iter().any(|mount| path(mount).starts_with("/tmp"))
-        {
-            sources.warn(format!(
-                "{place}: without log.dirs this image keeps its logs in /tmp, and not on the \
-                 volume; set it, or pass --storage ephemeral"
-            ));
+        let stated = settings.get("log.dirs").or(settings.get("log.dir"));
+        let folders = match stated {
+            Some(stated) => stated.value.as_deref().ok(),
+            None => container.text_at(&["image"]).and_then(log_folder_of),
+        };
+        if folders.is_some_and(|list| list.split(',').all(lasts)) {
+            return;
         }
+        let place = &container.place;
+        let has_command = ["command", "args"].iter().any(|field| container.at(&[field]).is_some());
+        let is_certain =
+            folders.is_some_and(|list| !list.contains('$')) && (stated.is_some() || !has_command);
+        if !is_certain && mounts.iter().any(|mount| self.is_persistent(mount)) {
+            let why = format!("{place}: it is not known whether log.dirs is on the volume");
+            sources.unknown_storage = Some(why);
+            return;
+        }
+        let roles = settings.get("process.roles").and_then(|roles| roles.value.as_deref().ok());
+        sources.add_ephemeral(
+            &format!("{place}, no persistent volume has the logs"),
+            roles.unwrap_or("broker"),
+        );
     }
 
     /// Whether the volume outlives its pod.

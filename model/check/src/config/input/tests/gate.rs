@@ -151,6 +151,30 @@ fn a_stateful_set_is_read_with_its_storage_and_its_config_maps() {
 }
 
 #[test]
+fn a_volume_counts_only_if_the_logs_are_known_to_be_on_it() {
+    let unset = STATEFUL_SET.replace("KAFKA_LOG_DIRS", "OTHER");
+    for (image, folder) in [
+        ("apache/kafka:4.1.0", "/tmp"),
+        ("confluentinc/cp-kafka:8.1.0", "/var/lib/kafka"),
+        ("wurstmeister/kafka", "/kafka"),
+    ] {
+        let elsewhere = unset.replace("apache/kafka:4.1.0", image);
+        assert!(of(&elsewhere).groups[0].settings.ephemeral, "{image}");
+        let plan = of(&elsewhere.replace("/data}", &format!("{folder}}}")));
+        assert!(!plan.groups[0].settings.ephemeral, "{image}");
+        assert_warns(&plan, &[]);
+    }
+    for unknown in [
+        unset.replace("apache/kafka:4.1.0", "own/broker"),
+        unset.replace("  env:", "  command: [start]\n          env:"),
+        STATEFUL_SET.replace("/data/logs", "$(DATA)/logs"),
+    ] {
+        assert_warns(&of(&unknown), &["whether log.dirs is on the volume"]);
+    }
+    assert_warns(&of(&STATEFUL_SET.replace("/data/logs", "/data/$(POD)")), &[]);
+}
+
+#[test]
 fn the_topic_of_confluents_operator_is_read() {
     let topic = "apiVersion: platform.confluent.io/v1beta1\nkind: KafkaTopic\nmetadata: {name: a}\n\
                  spec: {name: b, replicas: 4, configs: {min.insync.replicas: '2'}}";

@@ -286,8 +286,8 @@ fn the_loss_is_searched_for_and_a_search_without_one_says_how_far_it_went() {
     let explorer = Explorer::start("check");
     let loss = |of: &str| explorer.get(&format!("/view?{of}&go=loss")).1;
     let page = loss("of=one-crash&rules=kafka-0.10");
-    assert!(page.contains("step 9 of 9 ") && page.contains("Value 1 is lost"), "{page}");
-    assert!(page.contains("<code>truncation_on_following: leo</code>"), "{page}");
+    assert!(page.contains("step 9 of 9 ") && page.contains("Committed value 1 is lost"), "{page}");
+    assert!(page.contains("<dt>Fix</dt><dd>Truncation by leader epoch"), "{page}");
     let page = loss("of=fast-failover&rules=klog&play=on");
     assert!(page.contains("(exhausted)") && !page.contains("data-play"), "{page}");
     let page = loss("of=unclean&rules=klog");
@@ -323,7 +323,9 @@ fn each_loss_has_a_link(query: &str) {
     for link in links {
         let link = between(link, "/?", "&amp;play=on").replace("&amp;", "&");
         let page = other.get(&format!("/?{link}&at=99")).1;
-        assert!(page.contains("Value 1 is lost") && !page.contains("was skipped"), "{link}");
+        let losses = ["Value 1 is lost", "Committed value 1 is lost"];
+        assert!(losses.iter().any(|loss| page.contains(loss)), "{link}");
+        assert!(!page.contains("was skipped"), "{link}");
     }
     for wrong in ["/config?acks=2", "/config?replication.factor=6", "/config?a=1"] {
         let (status, page) = explorer.get(wrong);
@@ -378,7 +380,7 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
         let link = format!("/?{}", between(button, "/?", "&amp;play=on").replace("&amp;", "&"));
         let end = explorer.get(&format!("{link}&at=99")).1;
         assert!(link.ends_with(&way) && !end.contains("was skipped"), "{link}");
-        end.contains("Value 1 is lost")
+        end.contains("Committed value 1 is lost")
     };
     let buttons = page.split("<a class=\"primary\"").skip(1);
     assert_eq!(buttons.map(loses).collect::<Vec<_>>(), [true, false]);
@@ -390,12 +392,12 @@ fn a_changed_rule_without_a_scenario_is_tried_until_it_loses_a_record() {
     let explorer = Explorer::start("check");
     assert!(explorer.get("/").1.contains("<select name=\"of\"><option value=\"\">"));
     let page = explorer.get("/?rules=klog&go=loss&rule=cut_on_following:+hw&of=&try=on").1;
-    assert!(page.contains("Value 1 is lost"), "{page}");
+    assert!(page.contains("Committed value 1 is lost"), "{page}");
     assert!(page.contains("Your rule <code>cut_on_following: hw</code>"), "{page}");
     // This scenario does not catch the fault, so the page links to one that does.
     let page = explorer.get("/?of=fast-failover&rules=klog%2Belect-outside-isr&go=loss").1;
     let link = between(&page, "rule is safe. <a href=\"", "&amp;play=on").replace("&amp;", "&");
-    assert!(explorer.get(&link).1.contains("(elect-outside-isr)"), "{link}");
+    assert!(explorer.get(&link).1.contains("The fault elect-outside-isr"), "{link}");
 }
 
 #[test]

@@ -125,7 +125,7 @@ fn every_help_fits_a_screen_and_names_every_flag() {
     let (users, maintainers) =
         (listed(&top, "\nCommands:\n"), listed(&top, "\nFor maintainers:\n"));
     assert!(top.starts_with("A model checker") && maintainers.contains(&"mutants"), "{top}");
-    assert_eq!(users.len() + maintainers.len(), 18, "{top}");
+    assert_eq!(users.len() + maintainers.len(), 19, "{top}");
     let commands = users.iter().chain(&maintainers).filter(|name| **name != "help");
     for words in commands.map(|name| vec![*name]).chain([Vec::new()]) {
         let help = run("check", &[&words[..], &["--help"]].concat()).out;

@@ -24,7 +24,8 @@ use crate::open::class::Class;
 use crate::open::files;
 use crate::open::graph::Graph;
 use crate::open::script::{TraceBuilder, with_fingerprint};
-use search::{AvoidFilter, ClassifiedStep, PathFinder, greedy_walk};
+pub(crate) use search::WalkOptions;
+use search::{ClassifiedStep, PathFinder, greedy_walk};
 
 /// The scenario name in the headers of core-set traces, whose bounds belong to no scenario.
 pub const NAME: &str = "core";
@@ -96,17 +97,17 @@ pub fn default_scenarios() -> Vec<Scenario> {
 
 /// Classifies every edge of these scenarios, and finds paths that cover every class.
 pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
-    let set = core_set_of(&Protocol::klog(), scenarios, threads, |_, _| false);
+    let options = WalkOptions { avoids: |_, _| false, max_explored: 120_000 };
+    let set = core_set_of(&Protocol::klog(), scenarios, threads, options);
     CoreSet { untold: undetected_faults(&set.ways, threads), ..set }
 }
 
-/// Like [`core_set`], but for any protocol. Greedy walks do not choose a step for which `avoids`
-/// returns true. Such a step is taken only on a path that was found in a scenario's graph.
+/// Like [`core_set`], but for any protocol.
 pub(crate) fn core_set_of(
     protocol: &Protocol,
     scenarios: &[Scenario],
     threads: usize,
-    avoids: AvoidFilter,
+    options: WalkOptions,
 ) -> CoreSet {
     let (mut uncovered, mut counts, mut finders) = (BTreeMap::new(), Vec::new(), Vec::new());
     for scenario in scenarios {
@@ -120,10 +121,10 @@ pub(crate) fn core_set_of(
         finders.push(PathFinder::new(graph, scenario.bounds.brokers.into()));
     }
     let classes = uncovered.iter().map(|(class, number)| (*class, counts[*number])).collect();
-    let mut paths = greedy_paths(protocol, avoids, scenarios, &mut uncovered);
+    let mut paths = greedy_paths(protocol, options, scenarios, &mut uncovered);
     paths.extend(guided_paths(
         protocol,
-        avoids,
+        options,
         scenarios,
         &mut finders,
         counts.len(),
@@ -137,7 +138,7 @@ pub(crate) fn core_set_of(
 /// Stops when no such step is near.
 fn greedy_paths(
     protocol: &Protocol,
-    avoids: AvoidFilter,
+    options: WalkOptions,
     scenarios: &[Scenario],
     uncovered: &mut BTreeMap<Class, usize>,
 ) -> Vec<ClassifiedPath> {
@@ -145,7 +146,7 @@ fn greedy_paths(
     for bounds in distinct_widened(scenarios) {
         let system = System::new(protocol.clone(), bounds);
         loop {
-            let steps = greedy_walk(&system, &[], avoids, uncovered);
+            let steps = greedy_walk(&system, &[], options, uncovered);
             if steps.is_empty() {
                 break;
             }
@@ -159,7 +160,7 @@ fn greedy_paths(
 /// greedy walk. `classes` is the total number of classes.
 fn guided_paths(
     protocol: &Protocol,
-    avoids: AvoidFilter,
+    options: WalkOptions,
     scenarios: &[Scenario],
     finders: &mut [PathFinder],
     classes: usize,
@@ -180,7 +181,7 @@ fn guided_paths(
                 }
                 let Some(path) = finder.next_path(&mut values, threshold) else { break };
                 let prefix: Vec<Action> = path.iter().map(|edge| edge.action).collect();
-                let steps = greedy_walk(&system, &prefix, avoids, uncovered);
+                let steps = greedy_walk(&system, &prefix, options, uncovered);
                 paths.push(ClassifiedPath { bounds: system.bounds.clone(), steps });
             }
         }

@@ -16,23 +16,27 @@ use klog_trace::open::Action;
 use crate::open::class::Class;
 use crate::open::graph::{Edge, Graph, OUTSIDE};
 
-/// How many edges a greedy walk explores to find the next uncovered class.
-const MAX_EXPLORED: usize = 60_000;
-
 /// A greedy walk stops at this length, so that its trace stays readable.
 const MAX_LENGTH: usize = 100;
 
 pub type ClassifiedStep = (Action, Class);
 
-/// Whether to avoid an action in a state.
-pub type AvoidFilter = fn(&State<'_>, Action) -> bool;
+/// How a greedy walk looks for the next uncovered class.
+#[derive(Clone, Copy)]
+pub(crate) struct WalkOptions {
+    /// Whether to avoid an action in a state. Such a step is taken only on a path that was found in
+    /// a scenario's graph.
+    pub avoids: fn(&State<'_>, Action) -> bool,
+    /// How many edges to explore. More take longer, and give fewer paths.
+    pub max_explored: usize,
+}
 
 /// Takes the steps of `prefix`, then repeatedly moves to the nearest step of an uncovered class.
 /// Removes the classes that it covers from `uncovered`.
-pub fn greedy_walk<T>(
+pub(crate) fn greedy_walk<T>(
     system: &System,
     prefix: &[Action],
-    avoids: AvoidFilter,
+    options: WalkOptions,
     uncovered: &mut BTreeMap<Class, T>,
 ) -> Vec<ClassifiedStep> {
     let (mut path, mut row) = (Vec::new(), system.initial().row());
@@ -47,7 +51,7 @@ pub fn greedy_walk<T>(
             row = outcome.row.row();
             // Once the path has taken a step that should be avoided, end the path as soon as it
             // covers a new class. The remaining classes get paths of their own.
-            is_last |= avoids(&before, action);
+            is_last |= (options.avoids)(&before, action);
             if is_new && is_last {
                 return path;
             }
@@ -55,7 +59,7 @@ pub fn greedy_walk<T>(
         if path.len() >= MAX_LENGTH {
             return path;
         }
-        next = nearest_uncovered(system, &row, avoids, uncovered);
+        next = nearest_uncovered(system, &row, options, uncovered);
         if next.is_empty() {
             return path;
         }
@@ -66,19 +70,19 @@ pub fn greedy_walk<T>(
 fn nearest_uncovered<T>(
     system: &System,
     from: &[u32],
-    avoids: AvoidFilter,
+    options: WalkOptions,
     uncovered: &BTreeMap<Class, T>,
 ) -> Vec<Action> {
     let (mut explored, mut actions) = (0, Vec::new());
     let start = (system.space().fingerprint(from), from.to_vec());
     let path = Bfs::default().explore(start, |row, at| {
-        if explored >= MAX_EXPLORED {
+        if explored >= options.max_explored {
             return Break(Vec::new());
         }
         let before = system.state(&row);
         actions.clear();
         system.enabled(&before, &mut actions);
-        actions.retain(|action| !avoids(&before, *action));
+        actions.retain(|action| !(options.avoids)(&before, *action));
         for &action in &actions {
             explored += 1;
             let outcome = system.step(&before, action);

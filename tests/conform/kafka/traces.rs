@@ -20,7 +20,7 @@ use super::findings::{Finding, findings, is_leaderless};
 use super::limits;
 use crate::open::class::Class;
 use crate::open::core_set::{
-    NAME, classes_along, core_set_of, default_scenarios, widened, with_budgets,
+    NAME, WalkOptions, classes_along, core_set_of, default_scenarios, widened, with_budgets,
 };
 use crate::open::rng::SplitMix64;
 use crate::open::script::TraceBuilder;
@@ -66,8 +66,9 @@ pub fn classes(trace: &Trace) -> Vec<Class> {
 /// Every class of step that `kafka-4.x` reaches in the standard suite, with its number of edges,
 /// and a small set of traces that covers them all.
 pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
-    let set =
-        core_set_of(&Protocol::kafka(), &default_scenarios(), threads, limits::may_reach_limit);
+    // With twice as many edges, one trace meets a known limit of the model before its last step.
+    let options = WalkOptions { avoids: limits::may_reach_limit, max_explored: 60_000 };
+    let set = core_set_of(&Protocol::kafka(), &default_scenarios(), threads, options);
     let traces = set.ways.iter().map(|path| {
         let actions: Vec<Action> = path.steps.iter().map(|(action, _)| *action).collect();
         stored(NAME, &path.bounds, &actions)

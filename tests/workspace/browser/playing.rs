@@ -53,6 +53,14 @@ fn each_question_of_the_first_page_ends_in_a_loss_that_plays_by_itself() {
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
 }
 
+/// A script that lists the texts and records which the label "paused" covers.
+const UNDER_PAUSED: &str = "(() => { \
+    const label = document.querySelector('.broker.paused > b').getBoundingClientRect(); \
+    const isCovered = box => box.left < label.right && label.left < box.right && \
+      box.top < label.bottom && label.top < box.bottom; \
+    return [...document.querySelectorAll('.picture text, .picture .record')] \
+      .filter(part => isCovered(part.getBoundingClientRect())).map(part => part.textContent); })()";
+
 #[test]
 fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     let explorer = Explorer::start();
@@ -72,8 +80,10 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
         click(&mut chromium, &format!("[aria-label=\"{button}\"]"));
         shows(&mut chromium, text);
     }
+    chromium.wait("document.getAnimations().length === 0");
     for (width, height) in [(1280, 800), (390, 844)] {
         chromium.screenshot(&screenshot_path(&format!("free-play-{width}.png")), width, height);
+        assert_eq!(chromium.eval(UNDER_PAUSED), json!([]), "at {width}");
     }
     assert_eq!(
         chromium.eval("document.querySelector('.broker.paused').ariaLabel"),

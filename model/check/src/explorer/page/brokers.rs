@@ -21,9 +21,12 @@ pub fn picture(page: &PageState, here: &Position, next: &[Successor]) -> Markup 
             (PreEscaped(svg))
             @for (node, (top, height)) in (1..).zip(rows) {
                 @let id = format!("broker-{node}");
-                button.broker.paused[page.paused.contains(&node)] type="button" popovertarget=(id)
+                @let is_paused = page.paused.contains(&node);
+                button.broker.paused[is_paused] type="button" popovertarget=(id)
                     aria-label={ "what can happen to b" (node) " now" }
-                    style=(format!("top:{top:.1}%;height:{height:.1}%")) {}
+                    style=(format!("top:{top:.1}%;height:{height:.1}%")) {
+                    @if is_paused { b { "paused" } }
+                }
                 div.offers id=(id) popover { (menu(page, here, next, node)) }
             }
         }

@@ -128,7 +128,8 @@ fn main() -> ExitCode {
     for (what, changes) in &mut groups {
         changes.retain(|(name, _)| is_asked(what) || names.contains(name));
     }
-    let totals = groups.map(|(what, changes)| count(what, &changes));
+    let asked = groups.iter().filter(|(_, changes)| !changes.is_empty());
+    let totals: Vec<String> = asked.map(|(what, changes)| count(what, changes)).collect();
     println!("\n{}", totals.join("\n"));
     ExitCode::SUCCESS
 }

@@ -57,6 +57,20 @@ pub struct Group {
     pub condition: Condition,
     /// The partition numbers in this group, by topic. A set is empty if the files list none.
     pub topics: BTreeMap<String, BTreeSet<u32>>,
+    /// The internal topics that have no row, because they are as safe as this group.
+    unlisted: Vec<&'static str>,
+}
+
+impl Group {
+    /// Returns the settings to edit in order to change `key` for the whole group.
+    pub fn names(&self, key: Key) -> BTreeSet<&'static str> {
+        // A topic whose partitions are listed exists, so a broker's setting comes too late.
+        let listed = self.topics.iter().map(|(topic, partitions)| {
+            internal::name(topic, key).filter(|_| partitions.is_empty()).unwrap_or(key.name())
+        });
+        let unlisted = self.unlisted.iter().filter_map(|topic| internal::name(topic, key));
+        listed.chain(self.topics.is_empty().then(|| key.name())).chain(unlisted).collect()
+    }
 }
 
 #[derive(Debug)]
@@ -238,8 +252,13 @@ impl Resolver<'_> {
             };
             if others.iter().any(is_safer) {
                 join(groups, group, Some(topic), None);
-            } else {
-                self.warnings = warnings;
+                continue;
+            }
+            self.warnings = warnings;
+            for Group { settings, unlisted, .. } in groups.values_mut() {
+                if (settings.replicas, settings.min_isr) == (own.replicas, own.min_isr) {
+                    unlisted.push(topic);
+                }
             }
         }
         Ok(())
@@ -278,8 +297,13 @@ impl Resolver<'_> {
             }
             places.insert(key.name(), stated.place);
         }
-        let mut group =
-            Group { settings, places, condition: Condition::Online, topics: BTreeMap::new() };
+        let mut group = Group {
+            settings,
+            places,
+            condition: Condition::Online,
+            topics: BTreeMap::new(),
+            unlisted: Vec::new(),
+        };
         if self.sources.understood > 0 && !group.places.contains_key(Key::Replicas.name()) {
             self.warnings.insert(
                 "no file has the replication factor, so 3 is assumed although Kafka's default is \

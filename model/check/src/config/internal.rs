@@ -18,6 +18,11 @@ pub fn setting(typed: &str) -> Option<(&'static str, Key)> {
     SETTINGS.iter().find(|(name, ..)| is_typed(name)).map(|&(_, topic, key)| (topic, key))
 }
 
+/// Returns the broker's setting that decides `key` for this topic alone.
+pub fn name(topic: &str, key: Key) -> Option<&'static str> {
+    SETTINGS.iter().find(|&&(_, of, decided)| (of, decided) == (topic, key)).map(|(name, ..)| *name)
+}
+
 /// Returns the value that an internal topic has whatever the cluster's defaults are, unless a
 /// broker sets one for that topic.
 pub fn default(topic: &str, key: Key) -> Option<&'static str> {

@@ -36,7 +36,9 @@ pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<
     let judged = groups.into_iter().map(|group| {
         let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
         let analysis = is_searched.then(|| analyse(group.settings));
-        Judged { summary: analysis.as_ref().map(Summary::of), analysis, group }
+        let names = |key| group.names(key);
+        let summary = analysis.as_ref().map(|analysis| Summary::of(analysis, &names));
+        Judged { group, analysis, summary }
     });
     let mut all: Vec<Judged> = judged.collect();
     all.sort_by_cached_key(|judged| {

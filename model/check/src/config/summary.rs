@@ -1,7 +1,7 @@
 //! Puts an analysis into sentences: what the topic survives, how it loses a record, what to change,
 //! and what Kafka's gaps add. Notes then say what the search has left open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klog_show::text::capitalized;
 use klog_trace::open::Acks;
@@ -17,6 +17,9 @@ use super::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings};
 use crate::account::cause::{Cause, gap};
 use crate::screen::{counted, listed};
 
+/// Returns the settings that the user must edit in order to change a key.
+type Names<'a> = &'a dyn Fn(Key) -> BTreeSet<&'static str>;
+
 #[derive(Debug, Serialize)]
 pub struct Summary {
     pub survives: String,
@@ -28,7 +31,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn of(analysis: &Analysis) -> Self {
+    pub fn of(analysis: &Analysis, names: Names<'_>) -> Self {
         let mut notes = Vec::from_iter(
             analysis.advice.as_ref().map(|advice| effect(advice, analysis.settings)),
         );
@@ -37,7 +40,7 @@ impl Summary {
         Self {
             survives: survives(analysis),
             loses: loses(analysis),
-            change: change(analysis),
+            change: change(analysis, names),
             gaps: gaps(analysis),
             notes,
         }
@@ -122,7 +125,7 @@ fn loses(analysis: &Analysis) -> String {
     }
 }
 
-fn change(analysis: &Analysis) -> String {
+fn change(analysis: &Analysis, names: Names<'_>) -> String {
     let Some(advice) = &analysis.advice else {
         if falls_short(analysis.settings, &analysis.ordinary_losses()) {
             return "No change of settings that was tried prevents that; --paths names the cause."
@@ -135,12 +138,12 @@ fn change(analysis: &Analysis) -> String {
         let parts: Vec<String> = upgrade.into_iter().chain(advice.changes.clone()).collect();
         return format!("Change nothing, unless it must survive that: {}.", listed(&parts));
     }
-    let steps = capitalized(&steps(advice).join(", and "));
+    let steps = capitalized(&steps(advice, names).join(", and "));
     format!("{steps}; {}.", cost(analysis.settings, advice.settings))
 }
 
 /// Returns the change as instructions.
-fn steps(advice: &Advice) -> Vec<String> {
+fn steps(advice: &Advice, names: Names<'_>) -> Vec<String> {
     let (mut values, mut steps) = (Vec::new(), Vec::new());
     for change in &advice.changes {
         match change.split_once('=') {
@@ -150,11 +153,18 @@ fn steps(advice: &Advice) -> Vec<String> {
             Some((name, _)) if name == Key::Elr.name() && advice.upgrades => {
                 steps.push("upgrade to Kafka 4.1 with the ELR on".to_owned());
             }
-            _ => values.push(change.clone()),
+            _ => values.extend(assignments(change, names)),
         }
     }
     let set = (!values.is_empty()).then(|| format!("set {}", listed(&values)));
     set.into_iter().chain(steps).collect()
+}
+
+/// Repeats a change such as `replication.factor=3` under each name that it needs.
+fn assignments(change: &str, names: Names<'_>) -> Vec<String> {
+    let parsed = change.split_once('=').and_then(|(name, value)| Some((Key::of(name)?.0, value)));
+    let Some((key, value)) = parsed else { return vec![change.to_owned()] };
+    names(key).iter().map(|name| format!("{name}={value}")).collect()
 }
 
 /// Says what a change costs, in availability if it costs any.

@@ -6,6 +6,9 @@ use klog_trace::open::property::Property::DataLoss;
 
 use super::allowance::Allowance;
 use super::failures::Failures;
+use super::groups::{Flags, plan};
+use super::input::{File, read};
+use super::overview::{judge, lines};
 use super::run::Run;
 use super::search::interleavings;
 use super::settings::Settings;
@@ -121,8 +124,12 @@ fn analysed(settings: Settings, protocol: &str, failures: usize) -> Analysis {
     analyse(&Question { settings, protocol, failures, limits }, &|_| Observer::default())
 }
 
+fn summarized(analysis: &Analysis) -> Summary {
+    Summary::of(analysis, &|key| [key.name()].into())
+}
+
 fn summary(settings: Settings, protocol: &str, failures: usize) -> Summary {
-    Summary::of(&analysed(settings, protocol, failures))
+    summarized(&analysed(settings, protocol, failures))
 }
 
 #[test]
@@ -165,7 +172,7 @@ fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
         let limits = Limits { states: Some(400_000), ..Limits::default() };
         let protocol = Protocol::by_name(protocol).unwrap();
         let question = Question { settings, protocol, failures: 1, limits };
-        let summary = Summary::of(&analyse(&question, &|_| Observer::default()));
+        let summary = summarized(&analyse(&question, &|_| Observer::default()));
         assert!(summary.change.starts_with(change), "{settings}: {summary:?}");
     }
 }
@@ -173,7 +180,7 @@ fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
 #[test]
 fn flushing_does_not_save_the_only_disk() {
     let analysis = analysed(Settings { flushes: true, ..placed("a", 1) }, KAFKA, 1);
-    assert_eq!(Summary::of(&analysis).loses, "A record CAN BE LOST with 1 failure: a lost disk.");
+    assert_eq!(summarized(&analysis).loses, "A record CAN BE LOST with 1 failure: a lost disk.");
     assert!(text::stories(&analysis).contains("b1 loses its disk"));
 }
 
@@ -216,4 +223,36 @@ fn a_race_is_not_blamed_for_the_last_replica_standing() {
         summary.loses.ends_with("2 failures: lagging followers and a power loss."),
         "{summary:?}"
     );
+}
+
+#[test]
+fn the_advice_names_the_own_settings_of_an_internal_topic() {
+    let safe = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2";
+    for (text, expected) in [
+        (
+            format!("{safe}\noffsets.topic.replication.factor=1"),
+            "Set offsets.topic.replication.factor=3 and min.insync.replicas=2;",
+        ),
+        (
+            format!("{safe}\ntransaction.state.log.min.isr=1"),
+            "Set transaction.state.log.min.isr=2;",
+        ),
+        (
+            "node.id=1\noffsets.topic.replication.factor=1".to_owned(),
+            "Set offsets.topic.replication.factor=3, replication.factor=3 and min.",
+        ),
+        (
+            "node.id=1\noffsets.topic.replication.factor=3".to_owned(),
+            "Set replication.factor=3 and",
+        ),
+        (
+            "Topic: __consumer_offsets Partition: 0 Leader: 1 Replicas: 1 Isr: 1".to_owned(),
+            "Set replication.factor=3 and",
+        ),
+    ] {
+        let sources = read(&[File { name: "file".to_owned(), text }]).unwrap();
+        let groups = plan(&sources, &Flags::default()).unwrap().groups;
+        let answer = lines(&judge(groups, |settings| analysed(settings, "kafka-4.x", 1)));
+        assert!(answer[2].starts_with(expected), "{answer:#?}");
+    }
 }

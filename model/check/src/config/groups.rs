@@ -242,6 +242,10 @@ impl Resolver<'_> {
         let others: Vec<Settings> = groups.values().map(|group| group.settings).collect();
         for &topic in sources.internal.keys().filter(|topic| !sources.topics.contains_key(**topic))
         {
+            // No flag replaces this value, so the refusal must not offer one.
+            if let Some(Stated { value: Err(why), .. }) = sources.of_topic(topic, Key::Replicas) {
+                return Err(why.clone());
+            }
             let warnings = self.warnings.clone();
             let group = self.group(Some(topic), None)?;
             let own = group.settings;

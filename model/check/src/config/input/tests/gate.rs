@@ -106,6 +106,13 @@ fn an_internal_topic_counts_if_it_is_less_safe() {
 }
 
 #[test]
+fn no_flag_is_offered_for_the_replicas_of_an_internal_topic() {
+    let variable = "            - {name: KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR, valueFrom: {}}";
+    let refusal = planned(&[&format!("{STATEFUL_SET}{variable}")], &Flags::default()).unwrap_err();
+    assert!(refusal.ends_with("has no value in these files; write one"), "{refusal}");
+}
+
+#[test]
 fn some_images_give_the_offsets_topic_one_replica() {
     let compose = "services: {a: {image: bitnami/kafka, environment: \
      [KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3]}}";

@@ -115,7 +115,8 @@ pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
     };
     let mut groups = Groups::new();
     for topic in topics {
-        let listed = topic.map_or(&[][..], |it| &sources.topics[it].partitions);
+        let described = topic.and_then(|name| sources.topics.get(name));
+        let listed = described.map_or(&[][..], |described| &described.partitions);
         for partition in listed.iter().map(Some).chain(listed.is_empty().then_some(None)) {
             join(&mut groups, resolver.group(topic, partition)?, topic, partition);
         }

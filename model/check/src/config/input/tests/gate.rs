@@ -106,6 +106,15 @@ fn an_internal_topic_counts_if_it_is_less_safe() {
 }
 
 #[test]
+fn an_internal_topic_can_be_chosen_although_no_file_describes_it() {
+    let text = format!("node.id=1\n{SAFE}offsets.topic.replication.factor=1");
+    for (topic, values) in [("__consumer_offsets", "1 1"), ("__transaction_state", "3 2")] {
+        let plan = planned(&[&text], &Flags { topic: Some(topic), ..Flags::default() }).unwrap();
+        assert_eq!(rows(&plan), [format!("{topic} {values} all false 1 none")]);
+    }
+}
+
+#[test]
 fn no_flag_is_offered_for_the_replicas_of_an_internal_topic() {
     let variable = "            - {name: KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR, valueFrom: {}}";
     let refusal = planned(&[&format!("{STATEFUL_SET}{variable}")], &Flags::default()).unwrap_err();

@@ -62,13 +62,15 @@ pub struct Group {
 }
 
 impl Group {
-    /// Returns the settings to edit in order to change `key` for the whole group.
-    pub fn names(&self, key: Key) -> BTreeSet<&'static str> {
+    /// Returns the settings to edit in order to change `key` for the group. A change that is
+    /// needed also covers the internal topics that have no row, because they fall short too.
+    pub fn names(&self, key: Key, is_needed: bool) -> BTreeSet<&'static str> {
         // A topic whose partitions are listed exists, so a broker's setting comes too late.
         let listed = self.topics.iter().map(|(topic, partitions)| {
             internal::name(topic, key).filter(|_| partitions.is_empty()).unwrap_or(key.name())
         });
-        let unlisted = self.unlisted.iter().filter_map(|topic| internal::name(topic, key));
+        let covered = self.unlisted.iter().filter(|_| is_needed);
+        let unlisted = covered.filter_map(|topic| internal::name(topic, key));
         listed.chain(self.topics.is_empty().then(|| key.name())).chain(unlisted).collect()
     }
 }

@@ -36,7 +36,9 @@ pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<
     let judged = groups.into_iter().map(|group| {
         let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
         let analysis = is_searched.then(|| analyse(group.settings));
-        let names = |key| group.names(key);
+        let advice = analysis.as_ref().and_then(|analysis| analysis.advice.as_ref());
+        let is_needed = advice.is_some_and(|advice| advice.is_needed);
+        let names = |key| group.names(key, is_needed);
         let summary = analysis.as_ref().map(|analysis| Summary::of(analysis, &names));
         Judged { group, analysis, summary }
     });

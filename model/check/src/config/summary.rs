@@ -135,7 +135,8 @@ fn change(analysis: &Analysis, names: Names<'_>) -> String {
     };
     if !advice.is_needed {
         let upgrade = advice.upgrades.then(|| "Kafka 4.1".to_owned());
-        let parts: Vec<String> = upgrade.into_iter().chain(advice.changes.clone()).collect();
+        let values = advice.changes.iter().flat_map(|change| assignments(change, names));
+        let parts: Vec<String> = upgrade.into_iter().chain(values).collect();
         return format!("Change nothing, unless it must survive that: {}.", listed(&parts));
     }
     let steps = capitalized(&steps(advice, names).join(", and "));

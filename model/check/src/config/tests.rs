@@ -256,3 +256,18 @@ fn the_advice_names_the_own_settings_of_an_internal_topic() {
         assert!(answer[2].starts_with(expected), "{answer:#?}");
     }
 }
+
+#[test]
+fn optional_advice_names_the_settings_of_the_topic_that_was_asked_about() {
+    let text = "node.id=1\ndefault.replication.factor=3\nmin.insync.replicas=2\n\
+                offsets.topic.replication.factor=3";
+    let sources = read(&[File { name: "file".to_owned(), text: text.to_owned() }]).unwrap();
+    for (topic, expected) in [
+        (None, "that: replication.factor=4 and min."),
+        (Some("__consumer_offsets"), "that: offsets.topic.replication.factor=4 and min."),
+    ] {
+        let groups = plan(&sources, &Flags { topic, ..Flags::default() }).unwrap().groups;
+        let answer = lines(&judge(groups, |settings| analysed(settings, "kafka-4.x", 3)));
+        assert!(answer[2].contains(expected), "{answer:#?}");
+    }
+}

@@ -54,6 +54,13 @@ impl<'a> Orderly<'a> {
         }
     }
 
+    /// Like [`Self::new`], but each run begins with [`Stage::after_late_lag`]. The sets to explore
+    /// are the failures after that one.
+    pub fn after_late_lag(trial: &'a Trial) -> Self {
+        let plain = Self::new(trial);
+        Self { starts: plain.starts.iter().filter_map(Stage::after_late_lag).collect(), ..plain }
+    }
+
     pub fn explore(&mut self, set: &Failures) -> Seen {
         let set = &set.as_modelled(self.settings);
         let (starts, all) = (self.starts.clone(), FAILURES.map(|row| set.count(row.0)));

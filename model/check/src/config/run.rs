@@ -77,9 +77,15 @@ impl<'a> Run<'a> {
     /// Takes the steps that happen by themselves, such as delivering a message or fencing a dead
     /// broker. Stops when none of them changes the state, or after [`MAX_SETTLING_STEPS`] steps.
     pub fn settle(&mut self) {
+        self.settle_by(|_| true);
+    }
+
+    /// Like [`Self::settle`], but takes only the steps that are allowed.
+    pub fn settle_by(&mut self, is_allowed: impl Fn(&Action) -> bool) {
         for _ in 0..MAX_SETTLING_STEPS {
+            let allowed = self.enabled().into_iter().filter(&is_allowed);
             let mut due: Vec<_> =
-                self.enabled().into_iter().filter_map(|it| Some((self.rank(it)?, it))).collect();
+                allowed.filter_map(|action| Some((self.rank(action)?, action))).collect();
             due.sort_unstable();
             if !due.into_iter().any(|(_, action)| self.take(action)) {
                 break;

@@ -202,6 +202,31 @@ impl<'a> Stage<'a> {
         stages
     }
 
+    /// Returns the state in which the leader is alone in the ISR with a committed record. Its
+    /// followers fetch the record while the proposal to drop them is on its way.
+    pub fn after_late_lag(&self) -> Option<Self> {
+        let (broker, mut next) = (self.run.state.controller().image.leader?, self.clone());
+        let produce = Action::Produce { broker, acks: self.settings.acks };
+        for action in [produce, Action::LagCheck { broker }] {
+            if !next.run.enabled().contains(&action) {
+                return None;
+            }
+            next.run.take(action);
+        }
+        next.run.settle_by(|action| {
+            matches!(
+                action,
+                Action::DeliverFetch { .. }
+                    | Action::DeliverFetchAnswer { .. }
+                    | Action::Verdict { .. }
+            )
+        });
+        let followers = (1..=self.settings.replicas).filter(|replica| *replica != broker);
+        next.run.held = followers.map(|follower| 1 << follower).sum();
+        next.run.settle();
+        Some(next)
+    }
+
     /// Returns one state for each set of followers that can lag. The record is produced while their
     /// fetches are held back, because there is no later record for them to miss.
     fn after_lag(&self) -> Vec<Self> {

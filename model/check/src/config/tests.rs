@@ -178,6 +178,18 @@ fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
 }
 
 #[test]
+fn a_topic_that_follows_the_advice_needs_no_further_change() {
+    for protocol in ["kafka-2.7", "kafka-3.7", KAFKA] {
+        for (replicas, min_isr, unclean) in [(1, 1, false), (3, 1, false), (3, 2, true)] {
+            let now = Settings { replicas, min_isr, unclean, elr: false, ..Settings::DEFAULT };
+            let advice = analysed(now, protocol, 1).advice.unwrap();
+            let then = summary(advice.settings, if advice.upgrades { KAFKA } else { protocol }, 1);
+            assert_eq!(then.change, "Change nothing.", "{now} under {protocol}: {advice:?}");
+        }
+    }
+}
+
+#[test]
 fn flushing_does_not_save_the_only_disk() {
     let analysis = analysed(Settings { flushes: true, ..placed("a", 1) }, KAFKA, 1);
     assert_eq!(summarized(&analysis).loses, "A record CAN BE LOST with 1 failure: a lost disk.");

@@ -1,4 +1,4 @@
-//! The project's main question: do committed records survive with and without epoch-based
+//! The project's main question: do acknowledged records survive with and without epoch-based
 //! truncation?
 //!
 //! `check` without a subcommand and the Explorer's home page both answer it in [`SCENARIO`], under
@@ -6,10 +6,14 @@
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
+use klog_trace::open::property::Property;
 
-/// The smallest standard scenario in which truncating to the high watermark loses a record without
-/// the help of another fault.
-pub const SCENARIO: &str = "shutdown";
+/// A topic with the usual durable settings. Crashes alone, which destroy nothing on disk, lose a
+/// record there if followers truncate to the high watermark.
+pub const SCENARIO: &str = "two-crashes";
+
+/// The promise to the producer, which only truncation by leader epoch keeps.
+pub const PROPERTY: Property = Property::AcknowledgedSurvives;
 
 /// The shortest trace in which truncating without leader epochs loses a record.
 pub const TRACE_WITHOUT_EPOCHS: &str = "traces/diverge/without-epochs.jsonl";

@@ -124,6 +124,11 @@ pub mod catalogue {
             crate::open::search::scenario::wrong_disks_of(entry.scenario).is_none()
         });
         entries.retain(|entry| entry.scenario != crate::open::studies::scripts::OUTAGE);
+        // The released trace of this name loses a committed record on two brokers.
+        for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {
+            entry.scenario = "shutdown";
+            entry.row = "committed-survives";
+        }
         // Under the former rules, two more scenarios show this error.
         let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
         let shown = shown.expect("the catalogue has it");

@@ -96,6 +96,7 @@ pub fn scenarios() -> Vec<Scenario> {
         broker_failures(),
         isr_changes(),
         three_brokers(),
+        vec![two_crashes()],
         reassignments(),
         retries(),
         outages(),
@@ -941,6 +942,25 @@ fn deep_three_brokers_with_lag() -> Vec<Scenario> {
             )
         },
     ]
+}
+
+/// The scenario in which plain `check` compares truncation with and without leader epochs.
+fn two_crashes() -> Scenario {
+    Scenario {
+        name: "two-crashes",
+        sentence: "three brokers, min ISR 2, acks=all, two crashes, no eligible leader replicas",
+        bounds: Bounds {
+            brokers: 3,
+            min_isr: 2,
+            records: 1,
+            acks: vec![Acks::All],
+            crashes: 2,
+            elr: Elr::Off,
+            ..PLAIN
+        },
+        witnesses: shows(&[], &[UNDER_MIN, &[LastMemberStands]].concat()),
+        suite: Suite::None,
+    }
 }
 
 /// Outages in which every broker loses power, so that no replica is known to be complete.

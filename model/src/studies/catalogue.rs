@@ -90,9 +90,9 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
         ),
         (
             "without-epochs",
-            "shutdown",
+            "two-crashes",
             Protocol::klog_with(&[Fault::TruncateToHw]),
-            Goal::Violate(Property::CommittedSurvives),
+            Goal::Violate(Property::AcknowledgedSurvives),
         ),
         (
             "retry-never-committed",

@@ -3,9 +3,11 @@
 
 pub mod blame;
 pub mod cause;
+pub mod copies;
 
 use klog_model::open::system::System;
 pub use klog_show::account::Account;
+use klog_show::account::LOST;
 use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::text::capitalized;
@@ -18,14 +20,19 @@ use cause::ending;
 
 pub const CAUSE: &str = "Cause";
 
-/// Tells the first of `harms`, and mentions the others. `blame` finds the cause of each.
+/// Tells the first of `harms`, and mentions the others. `blame` finds the cause of each, and
+/// `on_return` is [`copies::on_return`] for the same path.
 pub fn tell(
     (view, history): (&ClusterView, &History),
     harms: &[(usize, Harm)],
     blame: &dyn Fn(Harm) -> Blame,
+    on_return: &dyn Fn(Harm) -> Option<String>,
 ) -> Option<Account> {
     let (&worst, others) = harms.split_first()?;
     let mut account = Account::of(view, history, worst);
+    if let Some((_, lost)) = account.rows.iter_mut().find(|(label, _)| *label == LOST) {
+        lost.extend(on_return(worst.1).map(|sentence| format!(" {sentence}")));
+    }
     account.rows.extend(rows(&blame(worst.1)));
     let also = others.iter().map(|&(step, harm)| {
         format!("{} in step {step} ({}).", capitalized(&harm.to_string()), blame(harm).name())
@@ -38,7 +45,9 @@ pub fn tell(
 /// Tells the worst loss or divergence of a path, if it has one.
 pub fn of_path(system: &System, actions: &[Action]) -> Option<Account> {
     let (view, history) = ending(system, actions);
-    tell((&view, &history), &history.harms(), &|harm| Blame::of(system, actions, harm))
+    let blame = |harm| Blame::of(system, actions, harm);
+    let on_return = |harm| copies::on_return(system, actions, harm);
+    tell((&view, &history), &history.harms(), &blame, &on_return)
 }
 
 /// Like [`of_path`], with the cause. If no record is harmed, tells a violation, or a commit that
@@ -60,7 +69,8 @@ pub fn of_trace(system: &System, actions: &[Action]) -> Option<(Account, Blame)>
         let stalls = waiting.map(|fate| (actions.len(), Harm::Stalled { value: fate.value }));
         harms.extend(stalls.filter(|(_, stall)| blame(*stall).needs_gap()));
     }
-    Some((tell((&view, &history), &harms, &blame)?, blame(harms[0].1)))
+    let on_return = |harm| copies::on_return(system, actions, harm);
+    Some((tell((&view, &history), &harms, &blame, &on_return)?, blame(harms[0].1)))
 }
 
 fn rows(blame: &Blame) -> [(&'static str, String); 2] {

@@ -55,6 +55,9 @@ impl Account {
             Some(step) => {
                 format!("In step {step}, with its last copy; visible in step {}.", loss.step)
             }
+            None if fate.acknowledged.is_some_and(|step| step < loss.step) => {
+                format!("In step {}, after it was acknowledged.", loss.step)
+            }
             None => format!("In step {}.", loss.step),
         };
         Self {

@@ -19,6 +19,7 @@ use super::link::StepCode;
 use super::loss::shortest_counterexample;
 use super::search::{Recoverability, Search, SearchResult, StateMap, map, recoverability};
 use crate::account::blame::Blame;
+use crate::account::copies::on_return;
 
 /// The cache of path nodes is cleared when it grows beyond this.
 const CACHE_SIZE: usize = 1 << 13;
@@ -98,6 +99,9 @@ pub trait Navigator: Send + Sync {
 
     /// Finds the cause of a loss, divergence or stall at the end of the path.
     fn blame(&self, path: &[StepCode], harm: Harm) -> Blame;
+
+    /// See [`on_return`].
+    fn on_return(&self, path: &[StepCode], harm: Harm) -> Option<String>;
 
     /// Finds the last state on the path from which the partition can still recover.
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability;
@@ -394,6 +398,10 @@ impl<S: Side> Navigator for CachingNavigator<S> {
         let blame = Blame::of(self.side.system(), &node.actions(), harm);
         blames.push((harm, blame.clone()));
         blame
+    }
+
+    fn on_return(&self, path: &[StepCode], harm: Harm) -> Option<String> {
+        on_return(self.side.system(), &self.node(path).actions(), harm)
     }
 
     fn recoverability(&self, path: &[StepCode], max_states: usize) -> Recoverability {

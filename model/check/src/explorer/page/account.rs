@@ -11,7 +11,8 @@ use crate::explorer::query::PageState;
 /// Renders nothing if the state has no loss, divergence or stall.
 pub fn account(page: &PageState, scene: &Scene) -> Markup {
     let (harms, blame) = (page.harms(scene), |harm| page.navigator.blame(page.here(), harm));
-    let Some(account) = tell((&scene.view, &scene.history), &harms, &blame) else {
+    let on_return = |harm| page.navigator.on_return(page.here(), harm);
+    let Some(account) = tell((&scene.view, &scene.history), &harms, &blame, &on_return) else {
         return html! {};
     };
     let other = match blame(harms[0].1) {

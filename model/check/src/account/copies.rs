@@ -1,0 +1,66 @@
+//! Finds what becomes of the copies of a lost record on brokers that are down, by letting the model
+//! recover without another failure.
+
+use std::collections::BTreeSet;
+
+use klog_model::open::search::record::split_enabled;
+use klog_model::open::system::System;
+use klog_model::open::system::state::{State, StateExt as _};
+use klog_show::harm::Harm;
+use klog_show::text::node;
+use klog_trace::open::action::Node;
+use klog_trace::open::progress::Progress;
+use klog_trace::open::{Action, ProcessState, Role};
+
+use crate::screen::listed;
+
+/// A recovery under a broken rule may never end.
+const MAX_STEPS: usize = 500;
+
+/// Says what the brokers that are down after `actions` do with a lost record when they return.
+/// Returns `None` if none of them has it, or if they do not all follow a leader and do the same.
+pub fn on_return(system: &System, actions: &[Action], harm: Harm) -> Option<String> {
+    let Harm::Lost { value, .. } = harm else { return None };
+    let taken = split_enabled(system, actions).0.into_iter();
+    let end = taken.fold(system.initial(), |state, action| system.step(&state, action).row);
+    let has = |state: &State<'_>, broker: Node| {
+        state.broker(broker).records().any(|(_, record)| record.value == value)
+    };
+    let down = (1..=system.bounds.brokers).filter(|id| end.broker(*id).life != ProcessState::Up);
+    let holders: Vec<Node> = down.filter(|id| has(&end, *id)).collect();
+    let first = *holders.first()?;
+    let later = recovered(system, end)?;
+    let keeps = has(&later, first);
+    let follows = |id| matches!(later.broker(id).role, Role::Follower { leader: Some(_), .. });
+    if !holders.iter().all(|id| follows(*id) && has(&later, *id) == keeps) {
+        return None;
+    }
+    let fate = match (keeps, holders.len()) {
+        (false, 1) => "has it on disk, but truncates it on returning as a follower",
+        (false, _) => "have it on disk, but truncate it when they return as followers",
+        (true, 1) => "keeps it on disk, but returns only as a follower",
+        (true, _) => "keep it on disk, but return only as followers",
+    };
+    let names: Vec<String> = holders.into_iter().map(node).collect();
+    Some(format!("{} {fate}.", listed(&names)))
+}
+
+/// Takes steps of recovery until none leads to a new state.
+fn recovered<'a>(system: &'a System, mut state: State<'a>) -> Option<State<'a>> {
+    let mut seen = BTreeSet::from([state.row()]);
+    while seen.len() < MAX_STEPS && system.admits(&state.row()) {
+        let Some(next) = recovering(system, &state).find(|next| seen.insert(next.row())) else {
+            return Some(state);
+        };
+        state = next;
+    }
+    None
+}
+
+/// Returns the state after each enabled step of recovery.
+fn recovering<'a>(system: &'a System, state: &State<'a>) -> impl Iterator<Item = State<'a>> {
+    let mut actions = Vec::new();
+    system.enabled(state, &mut actions);
+    actions.retain(|action| Progress::CanSettle.action_kinds().contains(&action.kind()));
+    actions.into_iter().map(move |action| system.step(state, action).row)
+}

@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::open::Trace;
+use klog_trace::open::action::Node;
 use klog_trace::open::property::violations;
+use klog_trace::open::{Role, Trace, World as _};
 
 use crate::gist::gist;
 use crate::lanes::svg::{Picture, STYLE, wrap};
@@ -22,7 +23,8 @@ const SIZE: usize = 13;
 const FRAME_STYLE: &str = "\
     .frames>rect{fill:var(--klog-page);stroke:var(--klog-edge)}\
     .frames>text{font:13px system-ui,sans-serif;fill:var(--klog-ink)}\
-    .frames>.head{font-size:18px;font-weight:700}.frames>.committed{fill:var(--klog-good)}\
+    .frames>.head{font-size:18px;font-weight:700}\
+    .frames>.committed,.frames>.acknowledged,.frames>.kept{fill:var(--klog-good)}\
     .frames>.truncated,.frames>.lost,.frames>.violated{fill:var(--klog-bad)}\
     .frames>.by{font-size:12px;fill:var(--klog-soft)}";
 
@@ -90,7 +92,10 @@ pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
     if history.losses().next().is_none() {
         let violated = scenes.iter().position(|it| violations(&it.view).next().is_some());
         let first = violated.map(|step| (step, "violated")).into_iter().chain([(last, "end")]);
-        candidates.splice(0..0, first);
+        let keeps = |step: &usize| {
+            follows_while_behind(&scenes[step - 1], &scenes[*step]).is_some_and(|turn| turn.keeps)
+        };
+        candidates.splice(0..0, first.chain((1..last).find(keeps).map(|step| (step, "kept"))));
     }
     let mut chosen: Vec<(usize, &str)> = Vec::new();
     for (step, word) in candidates.into_iter().chain([(0, "start")]) {
@@ -102,10 +107,43 @@ pub(crate) fn decisive_steps(scenes: &[Scene]) -> Vec<(usize, &'static str)> {
     chosen
 }
 
+/// A broker begins to follow a leader, while it has a committed record above its high watermark.
+struct Turn {
+    follower: Node,
+    leader: Node,
+    hw: u8,
+    value: u8,
+    keeps: bool,
+}
+
+/// Recognises the step in which it matters whether followers truncate to their high watermark.
+fn follows_while_behind(before: &Scene, after: &Scene) -> Option<Turn> {
+    after.view.nodes().find_map(|follower| {
+        let old = before.view.broker(follower);
+        let new = after.view.broker(follower);
+        let Role::Follower { leader: Some(leader), .. } = new.role else { return None };
+        let offset = usize::from(old.hw);
+        let value = old.log.get(offset)?.value;
+        let is_committed = before.view.ghost.committed.get(offset) == Some(&Some(value));
+        let keeps = new.log.len() > offset;
+        let turn = Turn { follower, leader, hw: old.hw, value, keeps };
+        (is_committed && old.role.epoch() != new.role.epoch()).then_some(turn)
+    })
+}
+
 /// Describes a step and its effects.
 pub(crate) fn sentence(trace: &Trace, scenes: &[Scene], step: usize) -> String {
     let Some(before) = step.checked_sub(1) else { return "The initial state.".to_owned() };
     let (taken, scene) = (&trace.steps[before], &scenes[step]);
+    if let Some(Turn { follower, leader, hw, value, keeps }) =
+        follows_while_behind(&scenes[before], scene)
+    {
+        let verb = if keeps { "but it keeps" } else { "and it truncates" };
+        return format!(
+            "b{follower} becomes a follower of b{leader}. Its high watermark is only {hw}, {verb} \
+             value {value}."
+        );
+    }
     let lost =
         scene.history.losses().find(|it| it.0.step == step).map(|(loss, fate)| {
             format!("value {} is lost. {}", loss.value, fate.absence(loss.leader))

@@ -154,10 +154,16 @@ impl History {
         let of_leader = |copy: &&Replica| loss.is_some_and(|it| it.0.leader == copy.broker);
         let gone = copies.clone().find(of_leader).or(copies.next()).and_then(|copy| copy.gone);
         let is_power = gone.is_some_and(|it| it.1 == Removal::PowerLoss);
+        // The acknowledgement of a committed record is the promise that a producer sees.
+        let promised =
+            fate.committed.and(fate.acknowledged).filter(|at| Some(*at) >= fate.committed);
         let steps = [
             (self.diverged.map(|it| it.0), "diverged"),
             (loss.map(|it| it.0.step), "lost"),
-            (fate.committed.filter(before_the_loss), "committed"),
+            match promised.filter(before_the_loss) {
+                Some(step) => (Some(step), "acknowledged"),
+                None => (fate.committed.filter(before_the_loss), "committed"),
+            },
             (gone.map(|it| it.0), if is_power { "power loss" } else { "truncated" }),
             (Some(fate.written), "written"),
             (fate.acknowledged.filter(before_the_loss), "acknowledged"),

@@ -121,6 +121,14 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
+    /// See [`Partition::limits_after`].
+    #[must_use]
+    pub(crate) fn with_limits_after(self, limits: &[(Goal, u64)]) -> Self {
+        let mut partition = self.space.system().clone();
+        partition.limits_after = limits.to_vec();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
     /// Returns a system in which a search can look for this goal. That is this one, unless the goal
     /// is checked only on request. A path is valid in both.
     pub fn with_goal(self: &Arc<Self>, goal: Goal) -> Arc<Self> {

@@ -103,6 +103,8 @@ pub enum StopReason {
     Interruption,
     Memory,
     Time,
+    /// The limit that applies after a goal was hit.
+    Goal,
 }
 
 /// One step backwards along the path to a hit.

@@ -452,6 +452,8 @@ impl Shard {
             Some(StopReason::Memory)
         } else if limits.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             Some(StopReason::Time)
+        } else if self.totals.has_enough_after_a_hit() {
+            Some(StopReason::Goal)
         } else {
             None
         }

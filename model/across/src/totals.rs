@@ -35,6 +35,8 @@ pub struct Totals {
     pub stop: Option<(usize, StopReason)>,
     /// The goals to find, one bit each.
     targets: u64,
+    /// See [`Space::limit_after`].
+    limits_after: Vec<Option<u64>>,
     /// The goals to count, one bit each.
     pub tallies: u64,
     /// Set when the search ends.
@@ -61,6 +63,7 @@ impl Totals {
             last: 0,
             stop: None,
             targets: options.goals & all & !tallies,
+            limits_after: (0..goals.len()).map(|goal| space.limit_after(goal)).collect(),
             tallies: options.goals & tallies,
             verdict: None,
         }
@@ -112,6 +115,7 @@ impl Totals {
             StopReason::Interruption => Bound::Interruption,
             StopReason::Memory => Bound::Memory,
             StopReason::Time => Bound::Time,
+            StopReason::Goal => Bound::Goal,
         });
         let limits = &options.limits;
         let full = limits.states.is_some_and(|limit| self.unique >= limit);
@@ -124,6 +128,12 @@ impl Totals {
             .or(full.then_some(Bound::States))
             .or(stop)
             .or(last.then_some(Bound::Depth))
+    }
+
+    /// Whether a goal is hit whose [limit](Space::limit_after) is reached.
+    pub fn has_enough_after_a_hit(&self) -> bool {
+        let mut limits = self.hits.iter().zip(&self.limits_after);
+        limits.any(|(hit, limit)| hit.is_some() && limit.is_some_and(|limit| self.unique >= limit))
     }
 
     /// Whether the search may stop because all its goals were hit.

@@ -104,7 +104,8 @@ pub enum Bound {
     Memory,
     /// [`crate::Limits::interrupted`] was set.
     Interruption,
-    /// All goals were hit, under [`crate::Until::AllHit`].
+    /// All goals were hit, under [`crate::Until::AllHit`], or one with a
+    /// [limit](crate::Space::limit_after) that is reached.
     Goal,
     /// The model panicked.
     Panic,

@@ -59,6 +59,10 @@ impl<S: Space, F: Fn(&S::Action) -> usize + Sync> Space for RelabeledActions<'_,
         self.space.bytes()
     }
 
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        self.space.limit_after(goal)
+    }
+
     fn is_repeatable(&self) -> bool {
         self.space.is_repeatable()
     }

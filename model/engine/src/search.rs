@@ -339,10 +339,13 @@ impl<'a> Search<'a> {
         if fits.is_ok() { Ok(()) } else { Err(Stop::Bound(Bound::Memory)) }
     }
 
-    /// Stops the search if all goals are hit and the options say so.
+    /// Stops the search if the options or the space say that the hits so far are enough.
     fn check_goals(&self) -> Result<(), Stop> {
         let all_hit = self.options.until == Until::AllHit && self.open() == 0;
-        if all_hit { Err(Stop::Bound(Bound::Goal)) } else { Ok(()) }
+        let hit = (0..self.hits.len()).filter(|goal| self.hits[*goal].is_some());
+        let limit = hit.filter_map(|goal| self.space.limit_after(goal)).min();
+        let is_enough = all_hit || limit.is_some_and(|limit| self.store.unique >= limit);
+        if is_enough { Err(Stop::Bound(Bound::Goal)) } else { Ok(()) }
     }
 
     /// Returns the reason for stopping as a [`Bound`], and records any disk error.

@@ -72,6 +72,13 @@ pub trait Space: Sync {
     /// The goals, at most 64. Hits and bit masks refer to them by index.
     fn goals(&self) -> Vec<Goal>;
 
+    /// The limit on distinct states that applies once this goal is hit. A search that has reached
+    /// it ends with [`crate::Bound::Goal`].
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        let _ = goal;
+        None
+    }
+
     /// Emits every initial state to [`Sink::start`].
     fn initial(&self, worker: &mut Self::Worker, sink: &mut impl Sink<Self::Action>);
 

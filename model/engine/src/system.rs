@@ -111,6 +111,12 @@ pub trait System: Sync + Sized {
         Summary::default()
     }
 
+    /// See [`Space::limit_after`].
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        let _ = goal;
+        None
+    }
+
     /// Bit mask of the goals that read no more of an actor's state than [`Self::goal_summary`].
     fn summarized_goals(&self) -> u64 {
         0
@@ -532,6 +538,10 @@ impl<S: System> Space for Actors<S> {
 
     fn bytes(&self) -> u64 {
         self.store.bytes()
+    }
+
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        self.system().limit_after(goal)
     }
 
     fn is_repeatable(&self) -> bool {

@@ -27,6 +27,7 @@ klog_trace::closed! {
         symmetry: bool,
         expected: Option<Expectation> as open,
     } else {
+        limits_after: Vec::new(),
         failures: None,
         wrong_disks: None,
     }
@@ -166,6 +167,8 @@ klog_trace::closed! {
         levels: Option<u32>,
     } else {
         exempt: Counts::new(),
+        tried: Vec::new(),
+        unreached: Vec::new(),
         added: Vec::new(),
         failures: None,
         wrong_disks: None,

@@ -44,7 +44,7 @@ impl Default for ByKind {
 }
 
 /// The limits that this engine supports.
-const LIMITS: [Bound; 3] = [Bound::States, Bound::Time, Bound::Interruption];
+const LIMITS: [Bound; 4] = [Bound::States, Bound::Time, Bound::Interruption, Bound::Goal];
 
 /// A system with a goal, as a stateright [`Model`].
 #[derive(Clone)]
@@ -163,6 +163,17 @@ impl Search {
         self.counters.hits.fetch_or(hits, Relaxed);
     }
 
+    /// Like every limit on states, the limit after a hit counts generated states here.
+    fn has_enough_after_a_hit(&self, generated: u64) -> bool {
+        if !generated.is_multiple_of(1024) {
+            return false;
+        }
+        let hits = self.counters.hits.load(Relaxed);
+        let hit = (0..64).filter(|goal| hits >> goal & 1 != 0);
+        let mut limits = hit.filter_map(|goal| self.system.space().system().limit_after(goal));
+        limits.any(|limit| generated >= limit)
+    }
+
     /// An enabled action that shows the witness, if there is one.
     fn shows(&self, row: &State<'_>, witness: Witness) -> Option<Action> {
         let mut actions = Vec::new();
@@ -260,7 +271,8 @@ impl Model for Search {
         let generated = self.counters.generated.fetch_add(1, Relaxed) + 1;
         let mut stopped = self.counters.stopped.load(Relaxed);
         if stopped == 0 {
-            stopped = self.limits.reached(generated);
+            let has_enough = self.has_enough_after_a_hit(generated);
+            stopped = if has_enough { 4 } else { self.limits.reached(generated) };
             self.counters.stopped.store(stopped, Relaxed);
         }
         stopped == 0 && self.system.admits(row)

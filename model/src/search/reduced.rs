@@ -327,6 +327,10 @@ impl Space for Reduced<'_> {
         self.space.goals()
     }
 
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        self.space.limit_after(goal)
+    }
+
     fn bytes(&self) -> u64 {
         self.space.bytes()
     }

@@ -42,6 +42,9 @@ pub struct Job {
     pub symmetry: bool,
     /// The expected results, if there are any.
     pub expected: Option<Expectation>,
+    /// For some invariants, the number of states at which the search ends once that invariant is
+    /// violated. Such a search is bounded by `violation`.
+    pub limits_after: Vec<(Goal, u64)>,
 }
 
 impl Job {
@@ -58,6 +61,7 @@ impl Job {
             asked: Checks::Safety,
             symmetry: false,
             expected: None,
+            limits_after: Vec::new(),
         }
     }
 
@@ -304,6 +308,11 @@ pub struct Report {
     pub properties: Vec<Row>,
     /// Transitions by kind of action.
     pub actions: Counts,
+    /// The failures that happened in the search, named as in `actions`. `check` fills this in.
+    pub tried: Vec<&'static str>,
+    /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, and each
+    /// requested failure that never happened. `check` fills this in.
+    pub unreached: Vec<&'static str>,
     /// How often each guard rejected a request or step; empty if the engine does not count this.
     pub refused: Counts,
     /// States discovered but not expanded because a limit was reached; 0 unless the search is
@@ -371,6 +380,8 @@ impl Report {
             peak_rss_bytes: peak_rss_bytes(),
             properties,
             actions: counts(kinds, &figures.actions),
+            tried: Vec::new(),
+            unreached: Vec::new(),
             refused: counts(guards, &figures.refused),
             boundary_cut: figures.left,
             outside_claim: 0,
@@ -496,6 +507,7 @@ fn run_once(
     // Asked for alone, `one-copy-suffices` includes the stale truncation.
     let is_alone = matches!(target, Target::One(Goal::Violate(Property::OneCopySuffices)));
     let system = if is_alone { system } else { system.naming_stale_truncation() };
+    let system = system.with_limits_after(&job.limits_after);
     let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
     let mut goals = target.goals(&system);
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
@@ -519,7 +531,11 @@ fn run_once(
     }
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
     let names = (Action::KINDS, &Partition::guard_names()[..]);
-    let report = Report::new(job.subject(), found.figures, names, properties, started);
+    let ended_at_violation = target.goal().is_none() && found.figures.bound == Some(Bound::Goal);
+    let mut report = Report::new(job.subject(), found.figures, names, properties, started);
+    if ended_at_violation {
+        report.bounded_by = Some("violation");
+    }
     let SearchResult { outside_claim, exempt, .. } = found;
     Ok(Report { outside_claim, exempt, symmetry: job.symmetry, ..report })
 }

@@ -46,6 +46,7 @@ pub fn ending(report: &Report) -> String {
     match report.bounded_by {
         None => "exhausted".into(),
         Some("goal") => "ended at the goal".into(),
+        Some("violation") => "ended after a violation".into(),
         Some(by) => format!("bounded by {by}"),
     }
 }

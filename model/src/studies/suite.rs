@@ -43,6 +43,7 @@ impl SuiteRun {
             wrong_disks: scenario.scope().wrong_disks,
             bounds: scenario.bounds,
             failures: None,
+            limits_after: Vec::new(),
             only: self.only.map(|goal| goal.row().0),
             asked: self.asked,
             symmetry: self.symmetry,

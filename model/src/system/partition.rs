@@ -56,6 +56,8 @@ pub struct Partition {
     keeps_produces: bool,
     /// The goals that a search can look for. The engine numbers them after the tallies.
     goals: Vec<Goal>,
+    /// For some goals, the number of states at which a search ends once that goal is hit.
+    pub(super) limits_after: Vec<(Goal, u64)>,
     /// The goals that are checked on steps rather than states, one bit each.
     step_goals: u64,
     /// The progress properties, one bit each.
@@ -170,6 +172,7 @@ impl Partition {
             memoizes_steps: brokers <= footprint::MAX_BROKERS && !keeps_history,
             keeps_produces: false,
             goals: Vec::new(),
+            limits_after: Vec::new(),
             step_goals: 0,
             progress_goals: 0,
         };
@@ -568,6 +571,11 @@ impl System for Partition {
         let tallies =
             ["outside-claim"].into_iter().chain(Exemption::ALL.iter().map(|reason| reason.id()));
         tallies.map(levelwise::Goal::tally).chain(goals).collect()
+    }
+
+    fn limit_after(&self, number: usize) -> Option<u64> {
+        let hit = self.goals.get(number.checked_sub(Self::TALLIES)?)?;
+        self.limits_after.iter().find(|(goal, _)| goal == hit).map(|(_, states)| *states)
     }
 
     fn step_goals(&self) -> u64 {

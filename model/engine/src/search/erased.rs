@@ -16,6 +16,7 @@ pub trait DynSpace: Sync {
     fn kinds(&self) -> Vec<String>;
     fn guards(&self) -> Vec<String>;
     fn bytes(&self) -> u64;
+    fn limit_after(&self, goal: usize) -> Option<u64>;
     fn is_repeatable(&self) -> bool;
 
     /// Returns zeroed counters that are sized for this space.
@@ -55,6 +56,9 @@ impl<S: Space> DynSpace for Erased<'_, S> {
     }
     fn bytes(&self) -> u64 {
         self.0.bytes()
+    }
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        self.0.limit_after(goal)
     }
     fn is_repeatable(&self) -> bool {
         self.0.is_repeatable()

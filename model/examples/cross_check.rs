@@ -5,14 +5,11 @@
 //! cargo run --example cross_check -- faults [FAULT...]     # its verdicts against our engine's
 //! ```
 
-#[path = "actor_model.rs"]
-#[expect(dead_code, reason = "it has a `main` of its own")]
-mod actor_model;
-
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 
+use klog_model::open::actor_model::{self, Host, Msg, model};
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::node::{Event, node};
@@ -28,7 +25,8 @@ use rayon::prelude::*;
 use stateright::actor::{ActorModel, ActorModelAction, ActorModelState};
 use stateright::{Checker, Expectation, Model};
 
-use actor_model::{Host, Msg, model};
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Returns the actions that a step of the stateright model may stand for. Our system enables at
 /// most one of them, or none for a step that only forwards a message.

@@ -7,16 +7,18 @@
 /// stale leaders, crashes and power losses.
 ///
 /// A protocol is a value, and a known bug replaces one of its rules. A search explores every
-/// interleaving within the budgets of a scenario. The folders, in reading order:
+/// interleaving within the budgets of a scenario. The modules, in reading order:
 ///
-/// | folder | contents |
+/// | module | contents |
 /// |---|---|
 /// | [`protocol`](open::protocol) | the rules, the actors that apply them, and the faults |
+/// | [`actor_model`](open::actor_model) | those actors in stateright's own `ActorModel` |
 /// | [`system`](open::system) | the global state, the network, and the steps between states |
 /// | [`search`](open::search) | the search of a scenario, and its report |
 /// | [`studies`](open::studies) | the suite, bug reports, mutants, and a TLA+ port |
 #[path = ""]
 pub mod open {
+    pub mod actor_model;
     pub mod protocol;
     pub mod search;
     pub mod studies;

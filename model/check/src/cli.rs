@@ -36,6 +36,7 @@ pub mod invocation;
 mod progress;
 mod report;
 mod saving;
+pub mod verdict;
 
 use std::process::ExitCode;
 use std::sync::Arc;

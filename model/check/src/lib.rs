@@ -22,6 +22,7 @@ pub mod refusal;
 pub mod rule;
 pub mod screen;
 pub mod stories;
+pub mod subject;
 pub mod sweep;
 
 // Keep these paths stable, because users of `klog_conform::open::explore::WithCode` import them.

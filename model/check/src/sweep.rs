@@ -2,31 +2,32 @@
 //! record is lost.
 //!
 //! `check run` also searches every combination of failures: any one failure before the scenarios,
-//! and any two after them.
+//! and any two after them. If the user gives sizes or settings, every search has those.
 //!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
 //! no scenario loses a record.
 //!
 //! A bad rule can satisfy every property, for example by rejecting all writes. So writes must still
-//! succeed in every scenario where they did before. The change must also cause no new loss, even
-//! after failures that the durability guarantee does not cover.
+//! succeed in every scenario. The change must also cause no new loss, even after
+//! failures that the durability guarantee does not cover.
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
 use klog_model::open::protocol::rules::{RuleInfo, Rules};
-use klog_model::open::search::report::{self, Job, Outcome, Report, Row, RunBounds};
+use klog_model::open::search::report::{self, Job, Outcome, Report, Row};
 use klog_model::open::search::scenario::{self, Scenario};
 use klog_model::open::search::{Checks, Files, Goal, Limits, Observer};
 use klog_model::open::studies::suite::{self, SuiteRun};
 use klog_model::open::system::scope::Scope;
 use klog_trace::open::Acks;
+use klog_trace::open::bounds::Bounds;
 use klog_trace::open::property::Kind;
 use klog_trace::open::property::Property;
 use klog_trace::open::property::Property::CommittedSurvives;
-use klog_trace::open::witness::Witness::Acknowledged;
 use levelwise::ResumeError;
 
-use crate::refusal;
+use crate::subject::{self, Failure};
+use crate::{question, refusal};
 
 /// The first scenario of every sweep, and the one that `check run` searches if no rule is changed.
 pub const DEFAULT_SCENARIO: &str = "one-crash";
@@ -36,6 +37,9 @@ const STATE_COUNTS: &str = include_str!("../state-counts.csv");
 
 /// The assumed size of a search that `STATE_COUNTS` does not list.
 const UNKNOWN_STATES: u64 = 150_000;
+
+/// The default limit of a search that the user's sizes have made larger than any standard one.
+const GROWN_STATES: u64 = 10_000_000;
 
 /// Runs one search. The caller adds what it needs, such as files or a status line.
 pub type Search<'a> = dyn FnMut(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
@@ -57,16 +61,16 @@ pub struct Sweep {
 pub struct Stage {
     name: String,
     scope: Scope,
-    /// Whether a write with acks=all must succeed.
-    writes: bool,
     /// An estimate of the number of states.
     pub size: u64,
+    /// The limit on states, unless the user gives one.
+    limit: Option<u64>,
 }
 
 impl From<Scenario> for Stage {
     fn from(scenario: Scenario) -> Self {
-        let (name, writes) = (scenario.name, scenario.witnesses.contains(&Acknowledged));
-        Self { name: name.into(), scope: scenario.scope(), writes, size: size(name, "klog") }
+        let name = scenario.name;
+        Self { name: name.into(), scope: scenario.scope(), size: size(name, "klog"), limit: None }
     }
 }
 
@@ -75,7 +79,7 @@ impl From<Scope> for Stage {
         let free = scope.failures.unwrap_or(0).saturating_sub(scope.reserved().len() as u8);
         // Each further failure multiplies the states by about a hundred.
         let size = 200 * 100_u64.saturating_pow(free.into());
-        Self { name: scope.name(), scope, writes: true, size }
+        Self { name: scope.name(), scope, size, limit: None }
     }
 }
 
@@ -86,22 +90,77 @@ impl Stage {
     }
 }
 
+/// Applies the user's sizes and settings to the bounds of a stage.
+pub type Resize<'a> = dyn Fn(Bounds) -> Bounds + 'a;
+
+/// Resizes bounds. A cluster that gains a broker has one record, unless the user asks for more.
+fn resized(bounds: &Bounds, resize: &Resize<'_>) -> Bounds {
+    let gains_a_broker = resize(bounds.clone()).brokers > bounds.brokers;
+    let records = if gains_a_broker { 1 } else { bounds.records };
+    resize(Bounds { records, ..bounds.clone() })
+}
+
+/// Returns the searches for any one failure, and for any two in a cluster that is small enough.
+fn any_failures(resize: &Resize<'_>) -> Vec<Stage> {
+    let mut stages = Vec::new();
+    for (brokers, records, failures) in suite::ANY_FAILURES {
+        for min_isr in [1, 2] {
+            let acks = vec![Acks::All];
+            let usual = Bounds { brokers, min_isr, records, acks, ..Bounds::NOTHING };
+            let cluster = resized(&usual, resize);
+            let grows = cluster.brokers + cluster.records > brokers + records;
+            if grows && failures > 1 {
+                continue;
+            }
+            let most = resize(Scope::each_kind(&cluster, failures));
+            let mut clocks = Scope::CLOCKS.to_vec();
+            clocks.retain(|&clock| resize(Bounds { clock, ..cluster.clone() }).clock == clock);
+            let stage =
+                |scope: Scope| Stage { limit: grows.then_some(GROWN_STATES), ..scope.into() };
+            stages.extend(Scope::any(failures, &most, &clocks).into_iter().map(stage));
+        }
+    }
+    stages
+}
+
 impl Sweep {
     /// Returns the searches for any one failure, the [`Self::scenarios`], and those for any two.
-    pub fn with_any_failures(&self) -> Vec<Stage> {
-        let usual = |(brokers, records, failures)| Scope::usual(brokers, records, failures);
-        let any = suite::ANY_FAILURES.into_iter().flat_map(usual).map(Stage::from);
-        let (large, small): (Vec<_>, Vec<_>) = any.partition(Stage::is_large);
-        small
-            .into_iter()
-            .chain(self.scenarios().into_iter().map(Stage::from))
-            .chain(large)
-            .collect()
+    pub fn stages(&self, resize: &Resize<'_>) -> Vec<Stage> {
+        let (large, small): (Vec<_>, Vec<_>) =
+            any_failures(resize).into_iter().partition(Stage::is_large);
+        let mut stages: Vec<Stage> = Vec::new();
+        for stage in small.into_iter().chain(self.resized_scenarios(resize)).chain(large) {
+            let bounds = &stage.scope.bounds;
+            let can_fail = !Failure::allowed_in(&stage.scope).is_empty();
+            let is_valid = bounds.spares < bounds.brokers && bounds.never_spent().next().is_none();
+            if can_fail && is_valid && stages.iter().all(|known| known.scope != stage.scope) {
+                stages.push(stage);
+            }
+        }
+        stages
     }
 
-    /// Returns the standard scenarios, plus any that catch a known fault in a changed rule. The
-    /// default scenario comes first, then those that catch an injected fault in leader recovery,
-    /// then the rest by state count.
+    /// A further broker or record multiplies the states, so a scenario grows only if it catches a
+    /// known fault of the changed rules.
+    fn resized_scenarios(&self, resize: &Resize<'_>) -> Vec<Stage> {
+        let catching = self.catching();
+        let mut stages = Vec::new();
+        for mut stage in self.scenarios().into_iter().map(Stage::from) {
+            let usual = stage.scope.bounds;
+            let bounds = resize(usual.clone());
+            let grows = bounds.brokers > usual.brokers || bounds.records > usual.records;
+            stage.scope.bounds = bounds;
+            stage.limit = grows.then_some(GROWN_STATES);
+            if !grows || catching.iter().any(|run| run.scenario == stage.name) {
+                stages.push(stage);
+            }
+        }
+        stages
+    }
+
+    /// Returns the standard scenarios, that of the main question, and any that catch a known fault
+    /// in a changed rule. The default scenario comes first, then those that catch an injected fault
+    /// in leader recovery, then the rest by state count.
     pub fn scenarios(&self) -> Vec<Scenario> {
         let catching = self.catching();
         let added = self.protocol.added();
@@ -112,7 +171,9 @@ impl Sweep {
         };
         let mut scenarios = [scenario::scenarios(), scenario::with_wrong_disks()].concat();
         scenarios.retain(|it| {
-            it.suite == scenario::Suite::Ci || catching.iter().any(|run| run.scenario == it.name)
+            it.suite == scenario::Suite::Ci
+                || it.name == question::SCENARIO
+                || catching.iter().any(|run| run.scenario == it.name)
         });
         scenarios.sort_by_key(|it| {
             (it.name != DEFAULT_SCENARIO, !is_for_recovery(it), size(it.name, "klog"))
@@ -159,7 +220,8 @@ impl Sweep {
             if decisive(&runs).is_some() {
                 break;
             }
-            runs[at] = self.search(&stage, &runs, limits, search)?;
+            let limits = Limits { states: limits.states.or(stage.limit), ..limits.clone() };
+            runs[at] = self.search(&stage, &runs, &limits, search)?;
             if self.ends_with(&runs[at]) {
                 return Ok(runs);
             }
@@ -182,17 +244,8 @@ impl Sweep {
         search: &mut Search<'_>,
     ) -> Result<Report, ResumeError> {
         let job = self.job(stage, earlier);
-        let mut report = search(&job, limits)?;
-        let is_explained = hits(&report, CommittedSurvives.id());
-        let writes = self.only.is_none() && stage.writes;
-        for row in &mut report.properties {
-            let is_loss = row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
-            if is_loss && !is_explained && is_unreachable_unchanged(&job, row.id, limits)? {
-                row.expected = Some(Outcome::NotFound);
-            } else if writes && row.id == Acknowledged.id() {
-                row.expected = Some(Outcome::Witnessed);
-            }
-        }
+        let mut report = subject::review(&job, search(&job, limits)?, limits);
+        expect_no_new_loss(&job, &mut report, limits);
         Ok(report)
     }
 
@@ -235,31 +288,40 @@ impl Sweep {
     }
 }
 
-/// Whether `witness` is unreachable once the added faults and rules are removed from the protocol.
-fn is_unreachable_unchanged(
-    job: &Job,
-    witness: &'static str,
-    limits: &Limits,
-) -> Result<bool, ResumeError> {
+/// Marks each loss as unexpected that is unreachable without the added faults and rules.
+pub fn expect_no_new_loss(job: &Job, run: &mut Report, limits: &Limits) {
+    if hits(run, CommittedSurvives.id()) {
+        return;
+    }
+    let mut unfinished = None;
+    let is_loss = |row: &Row| row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
+    for row in run.properties.iter_mut().filter(|row| is_loss(row)) {
+        let unchanged = search_unchanged(job, row.id, limits);
+        if hits(&unchanged, row.id) {
+            continue;
+        }
+        if unchanged.exhausted() {
+            row.expected = Some(Outcome::NotFound);
+        } else {
+            unfinished = Some(unchanged);
+        }
+    }
+    if let Some(unfinished) = unfinished.filter(|_| run.complete()) {
+        subject::cut_short_by(run, unfinished);
+    }
+}
+
+fn search_unchanged(job: &Job, loss: &'static str, limits: &Limits) -> Report {
     let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::klog());
     let symmetry = protocol.asymmetric_rule().is_none();
-    let job = Job::new(&job.scenario, protocol, job.scope()).only(Some(witness)).symmetry(symmetry);
+    let job = Job::new(&job.scenario, protocol, job.scope()).only(Some(loss)).symmetry(symmetry);
     let limits = Limits { watch: Observer::default(), ..limits.clone() };
-    let unchanged = report::run(&job, &limits, &Files::default())?;
-    Ok(unchanged.exhausted() && !hits(&unchanged, witness))
+    report::run(&job, &limits, &Files::default()).expect("only files can fail")
 }
 
 /// Returns a loss that violates no property, but that occurs only with the changed rules.
 pub fn new_loss(run: &Report) -> Option<&Row> {
     run.properties.iter().find(|row| row.result == Outcome::Witnessed && !row.as_expected())
-}
-
-/// Whether the scenario has acks=all produces, and none of them can succeed.
-pub fn is_vacuous(run: &Report) -> bool {
-    let RunBounds::Scenario(bounds) = &run.bounds else { return false };
-    let is_missing = |row: &Row| row.id == Acknowledged.id() && row.result == Outcome::NotFound;
-    let produces = bounds.records > 0 && bounds.acks.contains(&Acks::All);
-    produces && run.exhausted() && run.properties.len() > 1 && run.properties.iter().any(is_missing)
 }
 
 /// Returns the run that decides a sweep's verdict: the first one with the most severe kind of
@@ -270,28 +332,17 @@ pub fn decisive(runs: &[Report]) -> Option<&Report> {
         |run| run.violated().any(|row| row.kind == Kind::Always.name()),
         |run| new_loss(run).is_some(),
         |run| run.violated().next().is_some(),
-        is_vacuous,
+        |run| !run.unreached.is_empty(),
     ];
     kinds.iter().find_map(|is_of_kind| runs.iter().find(|run| is_of_kind(run)))
 }
 
-/// Whether a sweep or a suite has chosen this search for any N failures, and not the user.
-pub fn is_stage(run: &Report) -> bool {
-    run.scope().is_some_and(|scope| scope.name() == run.scenario)
-}
-
-/// Whether these are the searches of one `--failures`, rather than of a sweep.
-pub fn is_one_question(runs: &[Report]) -> bool {
-    runs.iter().all(|run| run.failures.is_some() && !is_stage(run))
-}
-
-/// Returns the index of the run whose trace is shown: the [`decisive`] one, or else the one with
-/// the shortest loss after any N failures.
+/// Returns the index of the search of one question whose trace is shown: the [`decisive`] one, or
+/// else the one with the shortest loss.
 pub fn answering(runs: &[Report]) -> Option<usize> {
-    let of_failures = runs.iter().filter(|_| is_one_question(runs));
-    let losses = of_failures.filter_map(|run| Some((run, run.loss()?.steps?)));
+    let losses = runs.iter().filter_map(|run| Some((run, run.loss()?.steps?)));
     let shortest = losses.min_by_key(|(_, steps)| *steps).map(|(run, _)| run);
-    let shown = decisive(runs).or(shortest)?;
+    let shown = decisive(runs).filter(|run| run.unreached.is_empty()).or(shortest)?;
     runs.iter().position(|run| std::ptr::eq(run, shown))
 }
 

@@ -311,7 +311,7 @@ pub struct Report {
     /// The failures that happened in the search, named as in `actions`. `check` fills this in.
     pub tried: Vec<&'static str>,
     /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, and each
-    /// requested failure that never happened. `check` fills this in.
+    /// requested failure that never happened, or `failure` if none did. `check` fills this in.
     pub unreached: Vec<&'static str>,
     /// How often each guard rejected a request or step; empty if the engine does not count this.
     pub refused: Counts,

@@ -404,8 +404,8 @@ fn a_trace_is_exported_in_each_format() {
 
 /// The keys of the JSON report, of a run in it, and of a result row. docs/check.schema.json
 /// describes them.
-pub const DOCUMENT: [&str; 4] = ["schema", "runs", "answers", "exit"];
-pub const RUN: [&str; 25] = [
+pub const DOCUMENT: [&str; 5] = ["result", "schema", "runs", "answers", "exit"];
+pub const RUN: [&str; 27] = [
     "scenario",
     "protocol",
     "faults",
@@ -419,6 +419,8 @@ pub const RUN: [&str; 25] = [
     "peak_rss_bytes",
     "properties",
     "actions",
+    "tried",
+    "unreached",
     "refused",
     "boundary_cut",
     "outside_claim",

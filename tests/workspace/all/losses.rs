@@ -47,10 +47,12 @@ fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
         ("--acks 0 --acks all --progress", 4, "acks=0"),
     ] {
         let out = output(&format!("{OWN} {flags}"), 14);
-        assert_near_end(&out, &format!("is LOST in {steps} steps. Cause: {cause}."));
+        assert_near_end(
+            &out,
+            &format!("is LOST in {steps} steps, outside the guarantee. Cause: {cause}."),
+        );
         assert_near_end(&out, "The guarantee covers acks=all");
-        let after_holds = out.split_once(" holds").expect(&out).1;
-        assert_eq!(after_holds, " within these bounds.\n", "no loss follows what holds");
+        assert!(out.ends_with("Your bounds allow this loss, so the run fails.\n"), "{out}");
         assert!(out.contains("✗ lost: value 1 was "), "{out}");
     }
     for harmless in ["--lag-checks 1", "--acks 1 --crashes 0 --deletions 1"] {

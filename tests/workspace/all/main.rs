@@ -8,6 +8,7 @@ mod anomalies;
 mod cases;
 mod chaos;
 mod check_cli;
+mod check_controls;
 mod checkpoints;
 mod commands;
 mod compare;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::sync::Arc;
 
-use klog_check::cli::exit::Criterion;
 use klog_check::cli::formats::{Format, Results};
+use klog_check::cli::verdict::Criterion;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::page::document;
 use klog_check::explorer::query::{PageState, Query};
@@ -155,9 +155,10 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
     });
     let report = klog_model::open::search::report::run(&job, &Limits::default(), &Files::default());
     let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
-    let results = Results { runs: &runs, criterion, exit: criterion.exit(&runs), verbose: false };
+    let results =
+        Results { runs: &runs, criterion, verdict: criterion.verdict(&runs), verbose: false };
     let written = |format| Format::by_name(format).expect("a format").write(&results);
-    assert_eq!(results.exit, 70);
+    assert_eq!(results.verdict.exit(), 70);
     assert!(written("human").contains("the model PANICKED: a bug"));
     assert!(written("junit").contains("errors=\"1\"") && written("junit").contains("<error "));
 }

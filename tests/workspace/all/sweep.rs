@@ -50,14 +50,15 @@ fn the_default_scenario_comes_first_and_then_every_standard_one_by_size() {
     let scenarios = sweep(&[Fault::TruncateToHw]).scenarios();
     assert_eq!(
         (scenarios[0].name, scenarios.len()),
-        (DEFAULT_SCENARIO, scenario::standard().len())
+        (DEFAULT_SCENARIO, scenario::standard().len() + 1)
     );
+    assert!(scenarios.iter().any(|scenario| scenario.name == klog_check::question::SCENARIO));
     assert!(scenarios[1..].is_sorted_by_key(|it| size(it.name, "klog")));
     assert!(size("fast-failover", "klog") < 2_000 && size("three-power", "klog") > 2_000_000);
 }
 
 #[test]
-fn a_scenario_a_bound_or_a_checkpoint_means_one_search() {
+fn a_scenario_a_failure_or_a_checkpoint_means_one_search() {
     let folder = tempdir().expect("a folder");
     let checkpoint = folder.path().to_str().expect("UTF-8");
     for flags in [["--scenario", "one-crash"], ["--moves", "1"], ["--checkpoint", checkpoint]] {
@@ -134,10 +135,10 @@ fn a_loss_of_the_release_is_not_blamed_on_the_change() {
 fn a_harmless_rule_exhausts_every_scenario() {
     let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--property", "hw-in-log"]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
-    let all = scenario::standard().len();
+    let all = scenario::standard().len() + 1;
     let verdict = format!(
-        "All {all} scenarios were exhausted, and so were the searches for any 2 failures: within \
-         their bounds hw-in-log holds."
+        "Exhausted: {all} scenarios, and 2 brokers and 2 records with any 2 failures. Within their \
+         bounds hw-in-log holds."
     );
     assert!(unwrapped(&ran.out).ends_with(&verdict), "{}", ran.out);
 }

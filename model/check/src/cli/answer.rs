@@ -1,8 +1,8 @@
 //! Puts the verdict of a run into sentences: which properties hold, and why any violation or loss
 //! occurs.
 //!
-//! A loss is always reported before the properties that hold. The report names the cause of the
-//! loss, and says which failures replication is guaranteed to survive.
+//! A loss outside the guarantee follows the verdict on the guarantee, with its cause. A sentence
+//! that says that something holds names the failures that were tried.
 
 use std::collections::BTreeMap;
 
@@ -17,35 +17,68 @@ use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::property::{Kind, Property};
 use klog_trace::open::{Acks, Action};
 
+use super::verdict::{Criterion, Verdict, is_missing};
 use crate::account::CAUSE;
 use crate::account::blame::Blame;
 use crate::account::cause::{Cause, ending, violation_after};
 use crate::names;
-use crate::sweep::{is_vacuous, new_loss};
+use crate::subject::{is_about_metadata, vacuity, with_failures};
+use crate::sweep::new_loss;
 
 /// The failures that replication promises to survive.
 pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes and leader \
     changes, as long as every later election is clean and fewer than min ISR copies of a record \
     lose power.";
 
-/// Returns the verdict as paragraphs of one or two sentences.
-pub fn answer(run: &Report) -> Vec<String> {
+/// Returns the verdict of one search as paragraphs of one or two sentences.
+pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
+    answer_among(criterion, run, std::slice::from_ref(run))
+}
+
+/// Like [`answer`], for a question that takes several searches. `run` is the one that is shown.
+pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
     if let Some(row) = worst_violation(run) {
         return violation(run, row);
     }
-    let mut lines = new_loss(run).or(run.loss()).map(|row| loss(run, row)).unwrap_or_default();
-    lines.extend(missing_witnesses(run));
-    lines.extend(result(run));
-    if is_vacuous(run) {
-        lines.push("That is VACUOUS: no write with acks=all ever succeeds here.".into());
+    let Some(row) = new_loss(run).or(run.loss()) else { return Vec::from_iter(result(runs)) };
+    let mut lines = loss(run, row);
+    let at = if guarantee_holds(runs) { 0 } else { lines.len() };
+    lines.splice(at..at, result(runs));
+    if criterion != Criterion::Properties || new_loss(run).is_some() {
+        return lines;
+    }
+    match criterion.verdict(runs) {
+        Verdict::Passed => lines.push(why_it_passes(run, row).into()),
+        Verdict::Lost => lines.push("Your bounds allow this loss, so the run fails.".into()),
+        _ => {}
     }
     lines
 }
 
+/// Whether the searches show that the guarantee holds, and that no changed rule adds a loss.
+pub fn guarantee_holds(runs: &[Report]) -> bool {
+    let survives = |row: &Row| row.id == CommittedSurvives.id() && row.result == Outcome::Holds;
+    Criterion::Sweep.verdict(runs) == Verdict::Passed
+        && runs.iter().all(|run| run.properties.iter().any(survives))
+}
+
+fn why_it_passes(run: &Report, loss: &Row) -> &'static str {
+    if blame(run, loss).is_some_and(|blame| !blame.needed().is_empty()) {
+        return "In a named scenario, a loss that violates no checked property is a pass.";
+    }
+    "The scenario provokes this loss on purpose, so the run passes."
+}
+
 /// Summarizes the result of a run for a table cell.
 pub fn findings(run: &Report) -> String {
+    if let Some(reason) = vacuity(run) {
+        return format!("VACUOUS: {reason}");
+    }
     match loss_cause(run) {
         Some((cause, steps)) => format!("LOST in {steps} ({}); no violation", cause.name()),
+        None if run.exhausted() && run.violated().next().is_none() && run.loss().is_none() => {
+            format!("{} {}", text::findings(run), with_failures(std::slice::from_ref(run)))
+        }
         None => text::findings(run),
     }
 }
@@ -112,6 +145,10 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if !others.is_empty() {
         lines.push(format!("Also violated: {}; see --property NAME.", others.join(", ")));
     }
+    if run.bounded_by == Some("violation") {
+        lines
+            .push("The search ended soon after the violation; --verbose searches the rest.".into());
+    }
     lines
 }
 
@@ -168,7 +205,9 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
         None => "A committed record",
     };
     let cause = cause_of(run, row);
-    let mut lines = vec![format!("{record} is LOST in {}.", counted(steps as u64, "steps"))];
+    let outside = if cause.is_some() { ", outside the guarantee" } else { "" };
+    let mut lines =
+        vec![format!("{record} is LOST in {}{outside}.", counted(steps as u64, "steps"))];
     lines.extend(blame(run, row).as_ref().map(self::cause));
     let mut path = row.path.iter().flatten();
     if cause.is_some() && path.any(|action| matches!(action, Action::Reassign { .. })) {
@@ -192,47 +231,76 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
     lines
 }
 
-fn missing_witnesses(run: &Report) -> Option<String> {
-    let is_missing = |row: &&Row| row.result == Outcome::NotFound && !row.as_expected();
-    let ids: Vec<&str> = run.properties.iter().filter(is_missing).map(|row| row.id).collect();
-    (run.exhausted() && !ids.is_empty())
-        .then(|| format!("NOT AS EXPECTED: the search does not show {}.", ids.join(", ")))
+/// States what the searches of one question show, if none has a violation.
+fn result(runs: &[Report]) -> Option<String> {
+    let weakest = runs.iter().min_by_key(|run| Verdict::of_search(run))?;
+    match Verdict::of_search(weakest) {
+        Verdict::Passed => what_holds(runs),
+        _ => Some(shortfall(weakest)),
+    }
 }
 
-/// States which properties hold in a run without a violation.
-fn result(run: &Report) -> Option<String> {
+/// Says why a search does not [pass](Verdict::of_search).
+pub fn shortfall(run: &Report) -> String {
+    if let Some(reason) = vacuity(run) {
+        return format!("No violation was found, but that is VACUOUS: {reason}.");
+    }
+    match Verdict::of_search(run) {
+        Verdict::Vacuous => {
+            let missing = run.properties.iter().filter(|row| is_missing(run, row));
+            let ids: Vec<&str> = missing.map(|row| row.id).collect();
+            format!("NOT AS EXPECTED: the search does not show {}.", ids.join(", "))
+        }
+        _ if !run.complete() => format!("No violation found so far: {}.", text::verdict(run)),
+        Verdict::Error => "The audit FAILED, so this result cannot be trusted.".into(),
+        _ => "No violation found, but some steps exceed the bounds.".into(),
+    }
+}
+
+fn what_holds(runs: &[Report]) -> Option<String> {
+    // A search for a witness ends the question when it finds one.
+    let run = runs.last()?;
+    let has_loss = runs.iter().any(|run| run.loss().is_some());
+    // A TLA+ module has no budgets of failures.
+    let failures = run.scope().map(|_| format!(" {}", with_failures(runs))).unwrap_or_default();
     let is_property = |row: &&Row| row.kind != Kind::Witness.name();
     let properties: Vec<&Row> = run.properties.iter().filter(is_property).collect();
     let holds = match (&properties[..], run.properties.first()) {
-        ([], _) if run.loss().is_some() => return None,
+        ([], _) if has_loss => return None,
         ([], Some(Row { id, steps: Some(steps), .. })) => {
             return Some(format!("{id} is witnessed in {steps} steps; no property was checked."));
         }
-        _ if !run.exhausted() => {
-            return Some(format!("No violation found so far: {}.", text::verdict(run)));
-        }
-        ([], Some(row)) => return Some(format!("{} cannot happen within these bounds.", row.id)),
-        (rows, _) if rows.iter().any(|row| row.is_open()) => {
-            return Some("No violation found, but some steps exceed the bounds.".into());
+        ([], Some(row)) => {
+            return Some(format!("{} cannot happen within these bounds{failures}.", row.id));
         }
         ([row], _) => format!("{} holds", row.id),
         _ => "every property holds".to_owned(),
     };
     if run.wrong_disks > Some(0) && properties.len() > 1 {
         return Some(format!(
-            "Within these bounds the {} properties that apply to a wrong disk hold. The others \
-             were not checked, since a record can be lost before any follower knows that it is \
-             committed.",
+            "Within these bounds the {} properties that apply to a wrong disk hold{failures}. The \
+             others were not checked, since a record can be lost before any follower knows that \
+             it is committed.",
             properties.len()
         ));
     }
+    if is_about_metadata(run) {
+        return Some(format!(
+            "Within these bounds {holds}{failures}. This scenario checks only the metadata; add \
+             --records 1 to look for a loss."
+        ));
+    }
     let sought_loss = run.properties.iter().any(|row| row.id == Property::DataLoss.id());
-    Some(match (run.loss(), sought_loss) {
-        (Some(_), _) => {
-            format!("For records that the guarantee covers, {holds} within these bounds.")
+    Some(match (has_loss, sought_loss) {
+        (true, _) if guarantee_holds(runs) => format!(
+            "The guarantee holds{failures}. For the records that it covers, {holds} within these \
+             bounds."
+        ),
+        (true, _) => {
+            format!("For records that the guarantee covers, {holds} within these bounds{failures}.")
         }
-        (None, true) => format!("Within these bounds {holds}, and no record can be lost."),
-        (None, false) => format!("Within these bounds {holds}."),
+        (_, true) => format!("Within these bounds {holds}, and no record can be lost{failures}."),
+        (_, false) => format!("Within these bounds {holds}{failures}."),
     })
 }
 

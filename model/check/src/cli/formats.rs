@@ -16,10 +16,9 @@ use klog_model::open::search::text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::answer::answer;
+use super::answer::{answer, shortfall};
 use super::counterexample::counterexample;
-use super::exit::{self, Criterion, RowStatus, has_internal_error};
-use crate::sweep::is_one_question;
+use super::verdict::{Criterion, RowStatus, Verdict};
 
 /// The results of `check run`, `check twin` or a suite.
 #[derive(Clone, Copy, Debug)]
@@ -27,9 +26,17 @@ pub struct Results<'a> {
     /// The reports; there is at least one.
     pub runs: &'a [Report],
     pub criterion: Criterion,
-    pub exit: u8,
+    pub verdict: Verdict,
     /// Whether plain text lists every property and counter.
     pub verbose: bool,
+}
+
+impl Results<'_> {
+    /// Whether this search fails the command by how far it came, rather than by what it found.
+    fn falls_short(&self, run: &Report) -> bool {
+        let of_search = self.criterion.verdict_of_search(run);
+        of_search != Verdict::Passed && of_search == self.verdict
+    }
 }
 
 /// A value of `--format`.
@@ -83,16 +90,16 @@ impl fmt::Debug for Format {
 
 fn human(results: &Results<'_>) -> String {
     match results.criterion {
-        Criterion::Properties if is_one_question(results.runs) => {
+        Criterion::Properties if results.runs[0].failures.is_some() => {
             failures::text(results.runs, results.verbose)
         }
-        Criterion::Properties => run::text(results.runs, results.verbose),
-        Criterion::Expectations => suite::text(results.runs, results.exit),
+        Criterion::Properties | Criterion::Sweep => run::text(results),
+        Criterion::Expectations => suite::text(results.runs, results.verdict),
     }
 }
 
 /// The words that are printed in colour. The output must be just as clear without colour.
-const HIGHLIGHTED: [&str; 5] = ["VIOLATED", "LOST", "NOT AS EXPECTED", "PANICKED", "✗"];
+const HIGHLIGHTED: [&str; 6] = ["VIOLATED", "LOST", "VACUOUS", "NOT AS EXPECTED", "PANICKED", "✗"];
 
 /// Highlights failures on a terminal, or if `CLICOLOR_FORCE` is set. Respects `NO_COLOR` and
 /// `TERM=dumb`.
@@ -124,6 +131,8 @@ pub struct Document<'a> {
     pub runs: &'a [Report],
     /// The verdict of each run, in sentences. A loss appears in its run as the witness `data-loss`.
     pub answers: Vec<String>,
+    /// The verdict of the command.
+    pub result: Verdict,
     /// The exit code of the command; see docs/checking.md.
     pub exit: u8,
 }
@@ -162,6 +171,8 @@ pub enum Line<'a> {
         /// What ended a bounded search: `depth`, `states`, `time`, `memory`, `interruption`,
         /// `goal`, `panic`, `rules`, `disk` or `worker`. Null if it was exhausted.
         bounded_by: Option<&'static str>,
+        /// The verdict of this run.
+        result: Verdict,
         /// The verdict in sentences.
         answer: String,
         /// The number of properties and witnesses that failed.
@@ -178,9 +189,10 @@ pub enum Line<'a> {
 }
 
 fn json(results: &Results<'_>) -> String {
-    let &Results { runs, exit, .. } = results;
-    let answers = runs.iter().map(|run| answer(run).join("\n")).collect();
-    let document = Document { schema: "klog-check/1", runs, answers, exit };
+    let &Results { runs, criterion, .. } = results;
+    let answers = runs.iter().map(|run| answer(criterion, run).join("\n")).collect();
+    let result = results.verdict;
+    let document = Document { schema: "klog-check/1", runs, answers, result, exit: result.exit() };
     serde_json::to_string_pretty(&document).expect("a report is plain data") + "\n"
 }
 
@@ -206,7 +218,8 @@ fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Li
         protocol: text::protocol(run),
         verdict: run.verdict,
         bounded_by: run.bounded_by,
-        answer: answer(run).join("\n"),
+        result: criterion.verdict_of(run),
+        answer: answer(criterion, run).join("\n"),
         failed,
         unique: run.unique,
         generated: run.generated,
@@ -216,8 +229,8 @@ fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Li
     lines
 }
 
-/// Emits an error for each failed property, a warning for each loss or bounded search, and a
-/// summary.
+/// Emits an error for each property or search that fails the command, a warning for each other loss
+/// or bounded search, and a summary.
 fn github(results: &Results<'_>) -> String {
     let mut commands = String::new();
     for run in results.runs {
@@ -229,20 +242,25 @@ fn github(results: &Results<'_>) -> String {
             }
         }
         if run.loss().is_some() && run.violated().next().is_none() {
-            commands += &workflow_command("warning", &title(run), &answer(run).join("\n"));
+            let message = answer(results.criterion, run).join("\n");
+            commands += &workflow_command("warning", &title(run), &message);
         }
-        if has_internal_error(run) {
+        if Verdict::of_search(run) == Verdict::Error {
             commands += &workflow_command("error", &title(run), &text::report(run));
+        } else if results.falls_short(run) {
+            commands += &workflow_command("error", &title(run), &shortfall(run));
         } else if !run.as_far_as_asked() {
             commands += &workflow_command("warning", &title(run), &text::brief(run));
         }
     }
-    let summary = match results.runs {
-        [run] => text::brief(run),
-        runs if results.exit == exit::OK => format!("{} runs, all as expected", runs.len()),
-        runs => format!("{} runs, not all as expected and complete", runs.len()),
+    let summary = match (results.runs, results.verdict) {
+        ([run], _) if !run.unreached.is_empty() => shortfall(run),
+        ([run], _) => text::brief(run),
+        (runs, Verdict::Passed) => format!("{} runs, all as expected", runs.len()),
+        (runs, _) => format!("{} runs, not all as expected and complete", runs.len()),
     };
-    commands + &workflow_command("notice", &format!("check (exit {})", results.exit), &summary)
+    let title = format!("check (exit {})", results.verdict.exit());
+    commands + &workflow_command("notice", &title, &summary)
 }
 
 /// Escapes the characters that are special in a workflow command.
@@ -301,8 +319,12 @@ mod tests {
         let mut run = loss();
         run.scenario = "100 %, a:b\r\n::error::".to_owned();
         let runs = [run];
-        let results =
-            Results { runs: &runs, criterion: Criterion::Properties, exit: 12, verbose: false };
+        let results = Results {
+            runs: &runs,
+            criterion: Criterion::Properties,
+            verdict: Verdict::Violated,
+            verbose: false,
+        };
         let text = Format::by_name("github").expect("a format").write(&results);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 2, "{text}");

@@ -109,7 +109,8 @@ pub fn find(command: &Find) -> CommandResult {
     let scopes = command.model.scopes(bounds);
     let (mut found, mut states, mut is_bounded) = (Vec::new(), 0, false);
     for scope in &scopes {
-        let side = ModelSide::new(&rules, scenario.name, scope.clone())?;
+        let scope = scope.clone().with_wrong_disks(scenario.scope().wrong_disks);
+        let side = ModelSide::new(&rules, scenario.name, scope)?;
         let navigator = CachingNavigator::new(side);
         match navigator.find(&[], command.max_states, &|view| predicate.holds(view)) {
             SearchResult::Path(path) => found.push((navigator, path)),

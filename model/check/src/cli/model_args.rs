@@ -1,7 +1,7 @@
 //! The flags that select what to check (scenario, protocol, faults, bounds), parsed and printed.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
@@ -17,6 +17,7 @@ use super::exit::UsageError;
 use crate::names;
 use crate::protocol_file::ProtocolFile;
 use crate::rule::{Line, caveat};
+use crate::subject::Failure;
 
 pub use crate::sweep::DEFAULT_SCENARIO;
 
@@ -60,13 +61,17 @@ pub struct ModelArgs {
     /// The scenario (`check list scenarios`) [default: one-crash].
     ///
     /// If you give bounds but no scenario, the defaults are 2 brokers, min ISR 1, 2 records with
-    /// acks=all, and no failures.
+    /// acks=all, and only the failures that you name. If you change a rule and name no failure,
+    /// `check run` tries one scenario after another in your sizes.
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 0)]
     pub scenario: Option<String>,
     /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL)]
     #[arg(help_heading = WHAT, display_order = 1)]
     pub protocol: String,
+    /// Where the path of a protocol file starts.
+    #[arg(skip)]
+    pub folder: PathBuf,
     /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
     #[arg(long = "fault", value_name = "FAULT", help_heading = WHAT, display_order = 2)]
     pub faults: Vec<String>,
@@ -290,11 +295,8 @@ impl ModelArgs {
 
     /// Like [`Self::resolve`], without the notes on standard error.
     pub fn resolve_quietly(&self) -> Resolved {
-        let default = if self.has_bounds() { names::CUSTOM } else { DEFAULT_SCENARIO };
-        let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
-        let mut protocol = names::protocol_or_file(&self.protocol, Path::new(""))?;
-        let is_file = ProtocolFile::is_path(names::parts(&self.protocol)[0]);
-        let of_file = if is_file { protocol.added() } else { Vec::new() };
+        let mut protocol = names::protocol_or_file(&self.protocol, &self.folder)?;
+        let of_file = if self.has_protocol_file() { protocol.added() } else { Vec::new() };
         for name in &self.faults {
             protocol = names::with_fault(protocol, name)?;
         }
@@ -303,6 +305,9 @@ impl ModelArgs {
             names::remove_line(&mut protocol, line.rule(), &of_file);
             protocol = line.add_to(protocol)?;
         }
+        let is_custom = self.has_bounds() && !self.leaves_failures_open(&protocol);
+        let default = if is_custom { names::CUSTOM } else { DEFAULT_SCENARIO };
+        let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
         let mut bounds = self.apply(scenario.bounds.clone());
         match self.failures {
             Some(total) => bounds = self.apply(Scope::each_kind(&bounds, total)),
@@ -322,19 +327,41 @@ impl ModelArgs {
         Scope::any(total, &bounds, &clocks)
     }
 
-    /// Whether neither a scenario nor a bound is given.
-    pub fn leaves_scenario_open(&self) -> bool {
-        self.scenario.is_none() && !self.has_bounds()
+    /// Whether there is a fault, a rule or a protocol file to check, and neither a scenario nor a
+    /// failure is named. `protocol` is the [resolved](Self::resolve) one.
+    pub fn leaves_failures_open(&self, protocol: &Protocol) -> bool {
+        let is_changed = !protocol.added().is_empty() || !protocol.own.is_empty();
+        let has_subject = is_changed || !self.faults.is_empty() || self.has_protocol_file();
+        let names_failures = self.failures.is_some() || !self.named_failures().is_empty();
+        has_subject && self.scenario.is_none() && !names_failures
+    }
+
+    /// Returns the kinds of failure that must happen in a search within this resolved scope.
+    pub fn requested(&self, scope: &Scope) -> Vec<Failure> {
+        if self.scenario.is_some() && self.failures.is_none() {
+            return Failure::allowed_in(scope);
+        }
+        let wrong_disk = (scope.wrong_disks > Some(0)).then_some(Failure::WrongDisk);
+        self.named_failures().into_iter().chain(wrong_disk).collect()
+    }
+
+    /// The kinds whose own flag allows a failure. `--sends` selects the producer.
+    fn named_failures(&self) -> Vec<Failure> {
+        Failure::allowed_in(&Bounds { sends: 0, ..self.apply(Bounds::NOTHING) }.into())
+    }
+
+    fn has_protocol_file(&self) -> bool {
+        ProtocolFile::is_path(names::parts(&self.protocol)[0])
     }
 
     /// Whether any flag sets a bound.
     fn has_bounds(&self) -> bool {
-        let Self { scenario, protocol, faults, rules, .. } = self.clone();
-        *self != Self { scenario, protocol, faults, rules, ..Self::default() }
+        let Self { scenario, protocol, folder, faults, rules, .. } = self.clone();
+        *self != Self { scenario, protocol, folder, faults, rules, ..Self::default() }
     }
 
     /// Applies the flags to a scenario's bounds.
-    fn apply(&self, mut bounds: Bounds) -> Bounds {
+    pub fn apply(&self, mut bounds: Bounds) -> Bounds {
         let set = |field: &mut u8, flag: Option<u8>| *field = flag.unwrap_or(*field);
         set(&mut bounds.brokers, self.brokers);
         set(&mut bounds.min_isr, self.min_isr);

@@ -17,9 +17,9 @@ use klog_trace::open::property::Property::CommittedSurvives;
 use klog_trace::open::{Action, Trace};
 
 use super::answer::{GUARANTEE, answer, causes};
-use super::exit::{Criterion, RowStatus, has_internal_error};
 use super::formats::{suite, title, verdict};
 use super::invocation::Invocation;
+use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::account::{self, CAUSE};
 use crate::question::{self, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use crate::screen::wrap;
@@ -50,7 +50,9 @@ pub fn question(limits: &Limits) -> String {
 fn without_epochs(run: &Report, loss: Option<Trace>) -> String {
     let rule =
         "WITHOUT leader epochs, a follower truncates its log to its own high watermark (HW).";
-    let Some(trace) = loss else { return wrap("", &format!("{rule} {}", answer(run).join(" "))) };
+    let Some(trace) = loss else {
+        return wrap("", &format!("{rule} {}", answer(Criterion::Expectations, run).join(" ")));
+    };
     let verdict = "A committed record is LOST. The shortest trace (a fenced broker may not lead):";
     let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
     let account = account::of_path(&System::new(question::without_epochs(), &trace), &actions);
@@ -72,13 +74,13 @@ fn with_epochs(run: &Report) -> String {
             thousands(run.unique)
         )
     } else {
-        answer(run).join(" ")
+        answer(Criterion::Expectations, run).join(" ")
     };
     wrap("", rule) + &wrap("", &verdict)
 }
 
 /// Summarizes the suite and suggests further commands. With `verbose`, also lists every search.
-pub fn rest(runs: &[Report], code: u8, verbose: bool) -> String {
+pub fn rest(runs: &[Report], code: Verdict, verbose: bool) -> String {
     let mut text = if verbose { suite::table(runs, true) + "\n" } else { String::new() };
     let hint = if verbose { "" } else { " (--verbose lists them)" };
     let (count, conclusion) = (runs.len(), suite::conclusion(runs, code));
@@ -186,7 +188,7 @@ fn unexpected(run: &Report) -> Option<String> {
     let failed = |row: &&_| Criterion::Expectations.status(run, row) == RowStatus::Failed;
     let rows = run.properties.iter().filter(failed);
     let mut rows: Vec<String> = rows.map(|row| format!("{} {}", row.id, verdict(row))).collect();
-    if has_internal_error(run) {
+    if Verdict::of_search(run) == Verdict::Error {
         rows.push(text::notes(run));
     }
     (!rows.is_empty())

@@ -21,11 +21,13 @@ use super::invocation::{Invocation, quoted};
 use super::model_args::ProtocolArgs;
 use super::progress::Counter;
 use super::run::run_sweep;
+use super::verdict::Verdict;
 use crate::parallel::threads;
 use crate::prove::{Change, KLOG, Prover, changes, loss, spec, spec_of};
 use crate::refusal;
 use crate::screen::wrap;
-use crate::sweep::{Sweep, decisive, is_vacuous};
+use crate::subject::vacuity;
+use crate::sweep::{Sweep, decisive};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -170,9 +172,16 @@ fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover
         let property = run.violated().next()?.id;
         Some(format!("{property} is violated in {}; `check run` shows the trace.", run.scenario))
     });
-    let idle = runs.iter().find(|it| is_vacuous(it));
+    let idle = runs.iter().find_map(|run| Some((&run.scenario, vacuity(run)?)));
+    if let Some((scenario, reason)) = idle.as_ref().filter(|_| why.is_empty()) {
+        let text = format!(
+            "VACUOUS in the scenario {scenario}: {reason}. Every obligation holds, but rules that \
+             acknowledge nothing have nothing to lose."
+        );
+        return Ok((Verdict::Vacuous.exit(), wrap("", &text)));
+    }
     let found =
-        found.or(idle.map(|it| format!("No write succeeds in the scenario {}.", it.scenario)));
+        found.or(idle.map(|(name, _)| format!("No write succeeds in the scenario {name}.")));
     if why.is_empty() {
         let note = found.map_or(String::new(), |it| wrap("Beware: ", &it) + "\n");
         return Ok((exit::OK, note + &proved(spec, &prover.solver)));

@@ -19,13 +19,14 @@ use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 use super::answer::has_unknown_violation;
 use super::args::{self, HostOptions, SearchOptions};
-use super::exit::{self, CommandResult, Criterion, UsageError};
+use super::exit::{self, CommandResult, UsageError};
 use super::formats::{Format, Results, colourize};
 use super::progress::ProgressReporter;
 use super::saving;
+use super::verdict::{Criterion, Verdict, is_named_scenario};
 use crate::parallel::threads;
-use crate::refusal;
-use crate::sweep::{Stage, Sweep, answering, decisive, is_one_question, size};
+use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
+use crate::{refusal, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +41,11 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let mut jobs = Vec::new();
     for scope in command.model.scopes(bounds) {
         let scope = scope.with_wrong_disks(command.wrong_disks.or(scenario.scope().wrong_disks));
+        if scope.wrong_disks > Some(0) && scope.failures.is_none() && scope.bounds.sends > 0 {
+            return Err("the model has no wrong disks with an idempotent producer; use --sends 0 \
+                        or --wrong-disks 0"
+                .into());
+        }
         let is_plain = scope.failures.is_none() && command.wrong_disks.is_none();
         let expected = expected.clone().filter(|_| is_plain);
         let job = Job::new(scenario.name, protocol.clone(), scope);
@@ -65,25 +71,34 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let search = |job: &Job, limits: &Limits| {
         refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
     };
+    let mode = command.options.show_progress;
     if let Some(sweep) = sweep_of(command, job) {
-        let runs = run_sweep(
-            &sweep,
-            sweep.with_any_failures(),
-            command.options.show_progress,
-            &limits,
-            &search,
-        )?;
-        return Ok(conclude(command, &protocol, runs));
+        let stages = sweep.stages(&|bounds| command.model.apply(bounds));
+        if stages.is_empty() {
+            return Err("these flags forbid every failure; allow one, or add --failures 0".into());
+        }
+        let runs = run_sweep(&sweep, stages, mode, &limits, &search)?;
+        return Ok(conclude(command, &protocol, Criterion::Sweep, runs));
     }
+    let search = |job: &Job, limits: &Limits| {
+        let mut report = subject::review(job, search(job, limits)?, limits);
+        if is_named_scenario(&report) && !report.added.is_empty() {
+            expect_no_new_loss(job, &mut report, limits);
+        }
+        Ok(report)
+    };
+    let answer = |mut runs: Vec<Report>| {
+        subject::require(&command.model.requested(&job.scope()), &mut runs);
+        conclude(command, &protocol, Criterion::Properties, runs)
+    };
     if jobs.len() > 1 {
-        let runs = run_each(&jobs, command.options.show_progress, &limits, &search)?;
-        return Ok(conclude(command, &protocol, runs));
+        return run_each(&jobs, mode, &limits, &search).map(answer);
     }
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
-    limits.watch = ProgressReporter::new(command.options.show_progress).watch(&job.scenario);
+    limits.watch = ProgressReporter::new(mode).watch(&job.scenario);
     let result = search(job, &limits);
     drop(limits);
-    finish(result, |report| conclude(command, &protocol, vec![report]))
+    finish(result, |report| answer(vec![report]))
 }
 
 fn needs_single_search(command: &args::Run) -> bool {
@@ -118,11 +133,10 @@ fn run_each(
 }
 
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
-/// for a single search by giving a scenario, bounds, a checkpoint or hosts.
+/// for a single search by giving a scenario, a failure, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
-    let is_changed = !job.protocol.added().is_empty() || !job.protocol.own.is_empty();
-    let is_open = command.model.leaves_scenario_open() && job.wrong_disks.is_none();
-    let is_swept = is_changed && is_open && !needs_single_search(command);
+    let is_open = command.model.leaves_failures_open(&job.protocol) && job.wrong_disks.is_none();
+    let is_swept = is_open && !needs_single_search(command);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
     is_swept.then(|| Sweep {
         protocol: job.protocol.clone(),
@@ -166,23 +180,29 @@ pub fn run_sweep(
 }
 
 /// Renders all runs. With `--record`, also saves the traces of the run that decides the verdict.
-fn conclude(command: &args::Run, protocol: &Protocol, mut runs: Vec<Report>) -> (u8, String) {
-    let (criterion, options) = (Criterion::Properties, &command.options);
-    let mut exit = criterion.exit(&runs);
-    // The first search of `--failures` is the largest. A search for one goal ends at the last.
-    let is_first = is_one_question(&runs) && runs.iter().all(Report::exhausted);
-    let at = answering(&runs).unwrap_or(if is_first { 0 } else { runs.len() - 1 });
+fn conclude(
+    command: &args::Run,
+    protocol: &Protocol,
+    criterion: Criterion,
+    mut runs: Vec<Report>,
+) -> (u8, String) {
+    let at = if criterion == Criterion::Sweep {
+        decisive(&runs).and_then(|shown| runs.iter().position(|run| std::ptr::eq(run, shown)))
+    } else {
+        // The first search of `--failures` is the largest.
+        answering(&runs).or(runs.iter().all(Report::exhausted).then_some(0))
+    };
+    // A search for one goal ends at the last.
+    let at = at.unwrap_or(runs.len() - 1);
+    let record = |folder| saving::record_paths(protocol, &mut runs[at], folder).err();
+    let error = command.record.as_deref().and_then(record);
     // A search may have taken hours, so print its result even if recording fails.
-    if let Some(folder) = &command.record
-        && let Err(error) = saving::record_paths(protocol, &mut runs[at], folder)
-    {
+    if let Some(error) = &error {
         print_error(&format!("check: {error}"));
-        exit = exit::INTERNAL;
     }
-    (
-        exit,
-        render(&Results { runs: &runs, criterion, exit, verbose: options.verbose }, options.format),
-    )
+    let verdict = if error.is_some() { Verdict::Error } else { criterion.verdict(&runs) };
+    let options = &command.options;
+    render(&Results { runs: &runs, criterion, verdict, verbose: options.verbose }, options.format)
 }
 
 /// Looks up a property or witness: its id and kind.
@@ -376,11 +396,11 @@ pub fn finish(
 
 /// Returns the exit code and the output for these runs.
 pub fn evaluate(runs: &[Report], criterion: Criterion, options: &SearchOptions) -> (u8, String) {
-    let exit = criterion.exit(runs);
-    (exit, render(&Results { runs, criterion, exit, verbose: options.verbose }, options.format))
+    let verdict = criterion.verdict(runs);
+    render(&Results { runs, criterion, verdict, verbose: options.verbose }, options.format)
 }
 
-fn render(results: &Results<'_>, format: Format) -> String {
+fn render(results: &Results<'_>, format: Format) -> (u8, String) {
     let text = format.write(results);
-    if format.is_human() { colourize(text) } else { text }
+    (results.verdict.exit(), if format.is_human() { colourize(text) } else { text })
 }

@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -21,18 +21,19 @@ use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::args::{self, SearchOptions, ShowProgress};
-use super::exit::{CommandResult, Criterion, UsageError};
+use super::exit::{CommandResult, UsageError};
 use super::formats::colourize;
 use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
-use crate::explorer::models::protocol_spec;
+use super::verdict::Criterion;
+use crate::names::CUSTOM;
 use crate::names::arguments::respell;
-use crate::names::protocol_or_file;
 use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::read_json;
 use crate::screen::write_out;
+use crate::subject::{self, Failure};
 use crate::{refusal, sweep};
 
 /// Runs the standard suite, as `check` does without a subcommand.
@@ -48,12 +49,13 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     }
     let jobs = suite::standard();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
-    let reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
+    let mut reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
+    reports.iter_mut().for_each(subject::require_all);
     if !options.format.is_human() {
         return evaluate(&reports, Criterion::Expectations, &options);
     }
-    let exit = Criterion::Expectations.exit(&reports);
-    (exit, colourize(overview::rest(&reports, exit, options.verbose)))
+    let verdict = Criterion::Expectations.verdict(&reports);
+    (verdict.exit(), colourize(overview::rest(&reports, verdict, options.verbose)))
 }
 
 /// Estimates the state count of a search in the standard suite. A search for a fault is smaller,
@@ -86,7 +88,9 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
         let depth = [limits.depth, levels].into_iter().flatten().min();
         let task = reporter.start(&job.scenario, 1);
         let limits = Limits { depth, watch: task.watch(), ..limits.clone() };
-        let mut report = run(&job, &limits, &Files::default()).expect("only files can fail");
+        let report = run(&job, &limits, &Files::default()).expect("only files can fail");
+        let mut report = subject::review(&job, report, &limits);
+        subject::require_all(&mut report);
         report.levels = levels;
         reporter.clear_line();
         // The suite takes long, so report each result as it arrives.
@@ -99,22 +103,24 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
 /// Runs the suite in a file, for `check suite`.
 pub fn custom(command: &args::CustomSuite, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let rows = read(&command.file)?;
-    let (mut numbered, mut all) = (Vec::new(), Vec::new());
-    for (number, row) in (1..).zip(&rows) {
-        for job in jobs(row, ModelArgs::resolve_quietly)? {
-            numbered.push((number, row));
-            all.push(job);
-        }
-    }
+    let questions = rows.iter().map(|row| question(row, ModelArgs::resolve_quietly));
+    let questions = questions.collect::<Result<Vec<_>, _>>()?;
+    let all: Vec<&Job> = questions.iter().flat_map(|question| &question.jobs).collect();
     let (options, sizes) = (&command.options, vec![1; all.len()]);
-    let reports = run_all(&|at| all[at].clone(), &sizes, options, &limits(options, interrupted));
-    let reports = numbered.into_iter().zip(reports).map(|((number, row), mut report)| {
-        if let Some(sentence) = refusal::take(&mut report) {
-            print_error(&format!("check: {}: row {number}: {sentence}", command.file.display()));
+    let mut reports =
+        run_all(&|at| all[at].clone(), &sizes, options, &limits(options, interrupted));
+    let mut rest = &mut reports[..];
+    for ((number, row), question) in (1..).zip(&rows).zip(&questions) {
+        let of_row = rest.split_off_mut(..question.jobs.len()).expect("each job has a report");
+        for report in &mut *of_row {
+            if let Some(sentence) = refusal::take(report) {
+                let file = command.file.display();
+                print_error(&format!("check: {file}: row {number}: {sentence}"));
+            }
+            row.set_expectations(report);
         }
-        row.with_expectations(report)
-    });
-    let reports: Vec<Report> = reports.collect();
+        subject::require(&question.requested, of_row);
+    }
     Ok(evaluate(&reports, Criterion::Expectations, options))
 }
 
@@ -133,8 +139,9 @@ fn run_all(
     let run = |job: &Job, size| {
         let task = reporter.start(&job.scenario, size);
         let limits = Limits { threads: 1, watch: task.watch(), ..limits.clone() };
-        refusal::cut_short(job, &limits, &|limits| run(job, limits, &Files::default()))
-            .expect("only files can fail")
+        let report =
+            refusal::cut_short(job, &limits, &|limits| run(job, limits, &Files::default()));
+        subject::review(job, report.expect("only files can fail"), &limits)
     };
     parallel_map(threads(options.threads), "suite", &order, |at| Some(run(&job(at), sizes[at])))
 }
@@ -147,14 +154,20 @@ fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
     let folder = file.parent().unwrap_or(Path::new(""));
     for (row, line) in rows.iter_mut().zip(lines) {
         let at_line = |error| format!("{name}: line {line}: {error}");
-        row.protocol = protocol_spec(&protocol_or_file(&row.protocol, folder).map_err(at_line)?);
-        jobs(row, ModelArgs::resolve).map_err(at_line)?;
+        row.folder = folder.to_owned();
+        question(row, ModelArgs::resolve).map_err(at_line)?;
     }
     Ok(rows)
 }
 
+/// The searches of a row, and the failures that must happen in them.
+struct Question {
+    jobs: Vec<Job>,
+    requested: Vec<Failure>,
+}
+
 /// Parses the row like the flags of `check run`.
-fn jobs(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Vec<Job>, UsageError> {
+fn question(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Question, UsageError> {
     #[derive(Parser)]
     struct Flags {
         #[command(flatten)]
@@ -163,7 +176,12 @@ fn jobs(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Vec<Job>,
     let words = ["run".to_owned()].into_iter().chain(row.flags()).map(Into::into);
     let flags = Flags::try_parse_from(respell(&Flags::command(), words));
     let describe = |error: clap::Error| one_line("check", Some("run"), &error.to_string());
-    let flags = flags.map_err(|error| describe(error).replacen("check: ", "", 1))?;
+    let mut flags = flags.map_err(|error| describe(error).replacen("check: ", "", 1))?;
+    flags.model.folder.clone_from(&row.folder);
+    // Further failures could shorten the path whose length the row expects.
+    if row.steps.is_some() && !row.bounds.is_empty() {
+        flags.model.scenario.get_or_insert_with(|| CUSTOM.to_owned());
+    }
     let (scenario, protocol, bounds) = resolve(&flags.model)?;
     let goal = row.property.as_deref().map(goal).transpose()?;
     row.validate(goal.map(|(_, kind)| kind))?;
@@ -177,8 +195,18 @@ fn jobs(row: &SuiteRow, resolve: fn(&ModelArgs) -> Resolved) -> Result<Vec<Job>,
         let remedy = "select one with `clock`, and 0 for `sends` and `deletions`";
         return Err(format!("`failures` makes several searches, and a path is in one; {remedy}"));
     }
-    let job = |scope| Job::new(scenario.name, protocol.clone(), scope).only(goal.map(|(id, _)| id));
-    Ok(scopes.into_iter().map(|scope| job(scope).symmetry(symmetry)).collect())
+    let job = |scope: Scope| {
+        let scope = scope.with_wrong_disks(scenario.scope().wrong_disks);
+        let job = Job::new(scenario.name, protocol.clone(), scope);
+        job.only(goal.map(|(id, _)| id)).symmetry(symmetry)
+    };
+    let jobs: Vec<Job> = scopes.into_iter().map(job).collect();
+    if row.expect == Expect::LosesNothing && jobs[0].wrong_disks > Some(0) {
+        return Err(
+            "a search with a wrong disk does not look for every loss; expect `holds`".into()
+        );
+    }
+    Ok(Question { requested: flags.model.requested(&jobs[0].scope()), jobs })
 }
 
 /// The input of `check suite FILE`: runs and their expected results. An expected violation passes;
@@ -198,7 +226,9 @@ pub struct SuiteFile {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "Wanted")]
 pub struct SuiteRow {
-    /// The scenario (`check list scenarios`). If omitted, `bounds` start from no failures.
+    /// The scenario (`check list scenarios`). If omitted, `bounds` start from no failures. But if
+    /// the rules are changed and the row has no failure and no `steps`, they start from
+    /// `one-crash`.
     #[serde(default)]
     pub scenario: Option<String>,
     /// The protocol (`check list protocols`), optionally with faults (`check list faults`):
@@ -223,6 +253,9 @@ pub struct SuiteRow {
     /// length passes. Only with `violated` and `witnessed`.
     #[serde(default)]
     pub steps: Option<usize>,
+    /// The folder of the suite.
+    #[serde(skip)]
+    folder: PathBuf,
 }
 
 fn default_protocol() -> String {
@@ -350,7 +383,7 @@ impl SuiteRow {
         }
     }
 
-    fn with_expectations(&self, mut report: Report) -> Report {
+    fn set_expectations(&self, report: &mut Report) {
         let applies = |kind| self.property.is_some() || kind != Kind::Witness.name();
         for row in report.properties.iter_mut().filter(|row| applies(row.kind)) {
             row.expected = Some(self.expect.into());
@@ -362,7 +395,6 @@ impl SuiteRow {
                 row.expected = Some(Outcome::NotFound);
             }
         }
-        report
     }
 }
 

@@ -9,9 +9,10 @@ use klog_model::open::studies::twin::{Constants, MODULES, Module, Property, Twin
 use klog_trace::open::usage::spelled;
 
 use super::args::{self, Engine};
-use super::exit::{CommandResult, Criterion, UsageError};
+use super::exit::{CommandResult, UsageError};
 use super::progress::ProgressReporter;
 use super::run::{connect_hosts, evaluate, finish, limits, search_files};
+use super::verdict::Criterion;
 use crate::names::{hint, shown};
 
 pub fn twin(command: &args::Twin, interrupted: &Arc<AtomicBool>) -> CommandResult {

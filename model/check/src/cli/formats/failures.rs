@@ -7,9 +7,10 @@ use klog_trace::open::bounds::{Budget, Clock};
 use klog_trace::open::property::Kind;
 
 use super::run::{headed, paragraphs, shown_row};
-use crate::cli::answer::{answer, exempt, has_unknown_violation};
+use crate::cli::answer::{answer_among, exempt, guarantee_holds, has_unknown_violation};
 use crate::cli::counterexample::follow_up_commands;
 use crate::cli::invocation::Invocation;
+use crate::cli::verdict::Criterion;
 use crate::screen::wrap;
 use crate::sweep::answering;
 
@@ -24,35 +25,48 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
     let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(&runs[0])))];
     let shown = shown_row(run);
     if let Some(row) = shown {
-        parts.push(headed(run, row));
+        parts.push(headed(run, row, guarantee_holds(runs)));
         parts.push(follow_up_commands(run, row, &Invocation::current()));
     }
     parts.extend(runs.iter().filter(|_| verbose).map(text::details));
     parts.push(table(runs, &scopes));
     let is_violated = failed.is_some();
-    let mut sentences = answer(run);
-    sentences.splice(1..1, shown.and_then(|row| combination(run, row)));
-    if let Some(cut) = unfinished.filter(|cut| run.exhausted() && !is_violated && !cut.complete()) {
+    let mut sentences = answer_among(Criterion::Properties, run, runs);
+    let after_headline = (1 + usize::from(guarantee_holds(runs))).min(sentences.len());
+    sentences.splice(after_headline..after_headline, shown.and_then(|row| combination(run, row)));
+    let has_known_violation = run.violated().next().is_some() && !is_violated;
+    if let Some(cut) = unfinished.filter(|cut| has_known_violation && !cut.complete()) {
         sentences
             .push(format!("That is not the whole verdict: a search is {}.", text::verdict(cut)));
     }
-    if !is_violated && run.bounded_by != Some("goal") {
-        sentences.splice(0..0, text::excluded(&scopes).into_iter().chain(exempt(runs)));
-    }
-    if run.violated().next().is_some() && !is_violated && unfinished.is_none() {
+    if has_known_violation && unfinished.is_none() {
         sentences.push("Every search is exhausted, and no other property is violated.".into());
     }
-    if is_violated && run.properties.len() > 1 {
+    if is_violated && run.properties.len() > 1 && run.bounded_by != Some("violation") {
         let rest = "The command ends with this search. Runs that it did not reach";
         sentences.push(format!("{rest} may violate other properties."));
     }
-    let is_progress = |row: &Row| row.kind == Kind::Progress.name();
-    if !is_violated && run.properties.len() > 1 && !run.properties.iter().any(is_progress) {
+    let mut notes: String = runs.iter().filter(|_| !verbose).map(text::notes).collect();
+    if !is_violated && run.bounded_by != Some("goal") {
+        notes += &paragraphs(left_out(runs, &scopes));
+    }
+    parts.extend([notes, paragraphs(sentences)]);
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+/// Says what the searches did not check.
+fn left_out(runs: &[Report], scopes: &[Scope]) -> Vec<String> {
+    let mut sentences: Vec<String> = text::excluded(scopes).into_iter().collect();
+    if scopes.iter().any(|scope| scope.wrong_disks > Some(0) && scope.bounds.sends > 0) {
+        sentences.push("No disk goes wrong in the searches with a retry.".into());
+    }
+    sentences.extend(exempt(runs));
+    let rows = &runs[0].properties;
+    if rows.len() > 1 && !rows.iter().any(|row| row.kind == Kind::Progress.name()) {
         sentences.push("Progress was not checked; --progress adds it.".into());
     }
-    let notes: String = runs.iter().filter(|_| !verbose).map(text::notes).collect();
-    parts.push(notes + &paragraphs(sentences));
-    parts.join("\n")
+    sentences
 }
 
 /// Lists the failures in a row's path.

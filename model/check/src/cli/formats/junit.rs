@@ -1,16 +1,17 @@
 //! JUnit XML for Jenkins, GitLab and others: a test suite per run, with a test case per property
 //! and one for the search itself.
 
-use klog_model::open::search::report::{Report, Row};
+use klog_model::open::search::report::{Outcome, Report, Row};
 use klog_model::open::search::text;
+use klog_trace::open::property::{Kind, Property};
 use maud::{Markup, PreEscaped, html};
 
 use super::{Results, title, verdict};
-use crate::cli::answer::answer;
+use crate::cli::answer::{answer, shortfall};
 use crate::cli::counterexample::counterexample;
-use crate::cli::exit::{RowStatus, has_internal_error};
+use crate::cli::verdict::{RowStatus, Verdict};
 
-/// The test case that is skipped if the search was incomplete.
+/// The test case that does not pass if the search was incomplete or vacuous.
 const SEARCH: &str = "search";
 
 pub fn write(results: &Results<'_>) -> String {
@@ -37,6 +38,7 @@ fn time(seconds: f64) -> String {
 
 struct Suite<'a> {
     run: &'a Report,
+    answer: String,
     cases: Vec<Case>,
 }
 
@@ -50,13 +52,18 @@ enum CaseResult {
     Passed,
     Skipped(String),
     Failed(String, String),
+    /// The search was incomplete or vacuous, and the command fails for that reason.
+    Inconclusive(String),
     Error(String, String),
 }
 
 fn suite<'a>(results: &Results<'_>, run: &'a Report) -> Suite<'a> {
     let case = |row: &Row| {
         let result = match results.criterion.status(run, row) {
-            RowStatus::Met => CaseResult::Passed,
+            RowStatus::Met => {
+                why_untested(run, row).map_or(CaseResult::Passed, CaseResult::Skipped)
+            }
+            RowStatus::Open if !run.unreached.is_empty() => CaseResult::Skipped(shortfall(run)),
             RowStatus::Open => {
                 CaseResult::Skipped(format!("{}; {}", verdict(row), text::verdict(run)))
             }
@@ -64,16 +71,30 @@ fn suite<'a>(results: &Results<'_>, run: &'a Report) -> Suite<'a> {
         };
         Case { name: row.id, result }
     };
-    let search = if has_internal_error(run) {
-        let message = run.panic.as_ref().map_or("two searches differ", |panic| &panic.message);
-        CaseResult::Error(message.to_owned(), text::report(run))
-    } else if run.as_far_as_asked() {
-        CaseResult::Passed
-    } else {
-        CaseResult::Skipped(text::verdict(run))
+    let search = match results.criterion.verdict_of_search(run) {
+        Verdict::Error => {
+            let message = run.panic.as_ref().map_or("two searches differ", |panic| &panic.message);
+            CaseResult::Error(message.to_owned(), text::report(run))
+        }
+        Verdict::Passed => CaseResult::Passed,
+        _ if results.falls_short(run) => CaseResult::Inconclusive(shortfall(run)),
+        _ => CaseResult::Skipped(text::verdict(run)),
     };
-    let cases = run.properties.iter().map(case);
-    Suite { run, cases: cases.chain([Case { name: SEARCH, result: search }]).collect() }
+    let cases = run.properties.iter().map(case).chain([Case { name: SEARCH, result: search }]);
+    Suite { run, answer: answer(results.criterion, run).join("\n"), cases: cases.collect() }
+}
+
+/// A witness of which nothing was expected cannot fail. It passes only if its result is good news.
+fn why_untested(run: &Report, row: &Row) -> Option<String> {
+    if row.kind != Kind::Witness.name() || row.expected.is_some() {
+        return None;
+    }
+    let is_loss = Property::by_id(row.id).is_some();
+    match (is_loss, row.result) {
+        (true, Outcome::Witnessed) => Some(format!("a record is lost: {}", verdict(row))),
+        (false, Outcome::NotFound) => Some(format!("it cannot happen in {}", run.scenario)),
+        _ => None,
+    }
 }
 
 impl Suite<'_> {
@@ -82,7 +103,7 @@ impl Suite<'_> {
     }
 
     fn failures(&self) -> usize {
-        self.count(|result| matches!(result, CaseResult::Failed(..)))
+        self.count(|result| matches!(result, CaseResult::Failed(..) | CaseResult::Inconclusive(_)))
     }
 
     fn errors(&self) -> usize {
@@ -100,7 +121,7 @@ impl Suite<'_> {
                     testcase name=(case.name) classname=(title) { (case.result.markup()) }
                 }
                 "\n"
-                system-out { (text::brief(self.run)) "\n" (answer(self.run).join("\n")) }
+                system-out { (text::brief(self.run)) "\n" (self.answer) }
                 "\n"
             }
         }
@@ -114,6 +135,7 @@ impl CaseResult {
                 Self::Passed => {},
                 Self::Skipped(why) => { skipped message=(why) {} },
                 Self::Failed(line, path) => { failure type="violation" message=(line) { (path) } },
+                Self::Inconclusive(why) => { failure type="inconclusive" message=(why) {} },
                 Self::Error(line, details) => { error type="error" message=(line) { (details) } },
             }
         }

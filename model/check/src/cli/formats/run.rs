@@ -6,44 +6,50 @@ use std::fmt::Write as _;
 
 use klog_model::open::protocol::fault::{Detection, Fault};
 use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
-use klog_model::open::search::scenario;
 use klog_model::open::search::text::{self, counted};
 use klog_model::open::studies::suite;
 use klog_trace::open::property::Kind;
 use klog_trace::open::property::Property::CommittedSurvives;
 
+use super::Results;
 use super::suite::table;
-use crate::cli::answer::{GUARANTEE, answer, blame, causes, changes, exempt, worst_violation};
+use crate::cli::answer::{
+    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, worst_violation,
+};
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::invocation::Invocation;
 use crate::cli::model_args::protocol_flags;
+use crate::cli::verdict::{Criterion, Verdict};
 use crate::screen::wrap;
+use crate::subject::with_failures;
 use crate::sweep::{decisive, hits, new_loss};
 
 /// Formats one search, or all searches of a sweep.
-pub fn text(runs: &[Report], verbose: bool) -> String {
+pub fn text(results: &Results<'_>) -> String {
+    let runs = results.runs;
     let [.., last] = runs else { return String::new() };
-    let found_goal =
-        last.bounded_by == Some("goal") && last.loss().is_none() || last.panic.is_some();
-    match decisive(runs).or(Some(last).filter(|_| runs.len() == 1 || found_goal)) {
-        Some(run) => of_run(run, runs, verbose),
-        None => of_clean_sweep(runs, verbose),
+    let found_goal = last.bounded_by == Some("goal") && last.loss().is_none();
+    let broken = runs.iter().find(|run| Verdict::of_search(run) == Verdict::Error);
+    match decisive(runs).or(broken).or(Some(last).filter(|_| runs.len() == 1 || found_goal)) {
+        Some(run) => of_run(run, results),
+        None => of_clean_sweep(runs, results.verbose),
     }
 }
 
-/// Formats `run` in detail, and summarizes the other `runs`.
-fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
+/// Formats `run` in detail, and summarizes the other runs.
+fn of_run(run: &Report, results: &Results<'_>) -> String {
+    let &Results { runs, criterion, verbose, .. } = results;
     let title = format!("{} under {}", run.scenario, text::protocol(run));
     let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(run)))];
     let shown = shown_row(run);
-    parts.extend(shown.map(|row| headed(run, row)));
+    parts.extend(shown.map(|row| headed(run, row, guarantee_holds(runs))));
     let programs = Invocation::current();
     let mut next = String::new();
     for file in run.properties.iter().filter_map(|row| row.trace.as_ref()) {
         let _ = writeln!(next, "recorded to {file}");
     }
     next += &shown.map(|row| follow_up_commands(run, row, &programs)).unwrap_or_default();
-    let doubt = untried(run, &programs).filter(|_| runs.len() == 1);
+    let doubt = untried(run, &programs).filter(|_| criterion != Criterion::Sweep);
     next += doubt.as_ref().map_or("", |(command, _)| command);
     parts.push(next);
     if verbose && runs.len() > 1 {
@@ -60,7 +66,8 @@ fn of_run(run: &Report, runs: &[Report], verbose: bool) -> String {
     let is_new = new_loss(run).is_some() && run.violated().next().is_none();
     let contrast = is_new.then(|| format!("Unchanged, {} has no such loss here.", run.protocol));
     let exempt = exempt(std::slice::from_ref(run)).filter(|_| run.violated().next().is_none());
-    let sentences = tried.into_iter().chain(exempt).chain(answer(run)).chain(contrast).chain(last);
+    let sentences =
+        tried.into_iter().chain(exempt).chain(answer(criterion, run)).chain(contrast).chain(last);
     verdict += &paragraphs(sentences);
     parts.push(verdict);
     parts.retain(|part| !part.is_empty());
@@ -75,7 +82,11 @@ pub fn shown_row(run: &Report) -> Option<&Row> {
 }
 
 /// Formats a row's path under a heading.
-pub fn headed(run: &Report, row: &Row) -> String {
+pub fn headed(run: &Report, row: &Row, guarantee_holds: bool) -> String {
+    if guarantee_holds {
+        let head = "The guarantee holds. These steps go outside it, and lose a record:";
+        return format!("{head}\n\n{}", counterexample(run, row));
+    }
     let how = if row.result == Outcome::Violated { "violated" } else { "witnessed" };
     format!("{} is {how} by:\n\n{}", row.id, counterexample(run, row))
 }
@@ -98,7 +109,12 @@ fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
             .loss()
             .and_then(|row| blame(run, row))
             .is_some_and(|blame| !blame.needed().is_empty());
-    if !is_model || run.faults.is_empty() || is_caught || cut_short(run).is_some() {
+    if !is_model
+        || run.faults.is_empty()
+        || is_caught
+        || !run.unreached.is_empty()
+        || cut_short(run).is_some()
+    {
         return None;
     }
     let flags = protocol_flags(&text::protocol(run));
@@ -144,11 +160,9 @@ fn coverage(runs: &[Report]) -> String {
         0 => String::new(),
         bounded => format!(", {bounded} of them only in part"),
     };
-    let is_tried = |name| runs.iter().any(|run| run.scenario == name);
-    let left = scenario::standard().iter().filter(|it| !is_tried(it.name)).count();
     match runs.iter().find_map(cut_short) {
-        Some(by) if left > 0 => format!("Tried {count}{ends}; {left} were NOT tried ({by})."),
-        _ => format!("Tried {count}{ends}."),
+        Some(by) => format!("Tried {count}{ends}; the rest were NOT tried ({by})."),
+        None => format!("Tried {count}{ends}."),
     }
 }
 
@@ -227,14 +241,20 @@ fn all_hold(runs: &[Report]) -> String {
     };
     let named = runs.iter().filter(|run| run.failures.is_none()).count();
     let most = runs.iter().filter_map(|run| run.failures).max().unwrap_or(0);
-    let any = text::any_failures(most);
-    let is_unchecked = |run: &Report| run.properties.len() < rows.len() && run.failures > Some(1);
-    let mut verdict = format!(
-        "All {named} scenarios were exhausted, and so were the searches for {any}: within their \
-         bounds {what}."
-    );
-    if runs.iter().any(is_unchecked) {
-        let _ = write!(verdict, " With {any}, progress was not checked.");
+    let widest: Vec<Report> =
+        runs.iter().filter(|run| run.failures == Some(most)).cloned().collect();
+    let mut searched = vec![counted(named as u64, "scenarios")];
+    searched.extend(widest.first().and_then(Report::scope).map(|scope| {
+        let brokers = counted(scope.bounds.brokers.into(), "brokers");
+        let records = counted(scope.bounds.records.into(), "records");
+        format!("{brokers} and {records} {}", with_failures(&widest))
+    }));
+    let mut verdict =
+        format!("Exhausted: {}. Within their bounds {what}.", searched.join(", and "));
+    let has_progress =
+        |run: &Report| run.properties.iter().any(|row| row.kind == Kind::Progress.name());
+    if has_progress(&runs[0]) && !widest.iter().all(has_progress) {
+        let _ = write!(verdict, " With {}, progress was not checked.", text::any_failures(most));
     }
     verdict
 }
@@ -246,5 +266,7 @@ fn unfinished(bounded: &[&Report]) -> String {
         let more = list.split_off(3).len();
         list.push(format!("{more} more"));
     }
-    format!("No violation found so far. Not exhausted: {}.", list.join(", "))
+    let is_limited = bounded.iter().any(|run| run.bounded_by == Some("states"));
+    let remedy = if is_limited { " Raise --max-states, or name the failures to try." } else { "" };
+    format!("No violation found so far. Not exhausted: {}.{remedy}", list.join(", "))
 }

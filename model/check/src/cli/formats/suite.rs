@@ -9,13 +9,13 @@ use klog_trace::open::property::Property::CommittedSurvives;
 use super::title;
 use crate::cli::answer::{GUARANTEE, causes, findings};
 use crate::cli::counterexample::{counterexample, follow_up_commands};
-use crate::cli::exit;
 use crate::cli::invocation::Invocation;
+use crate::cli::verdict::Verdict;
 use crate::names;
 use crate::screen::{column, terminal_width, wrap};
 
 /// Formats the table of runs, the trace of one loss, and the totals.
-pub fn text(runs: &[Report], code: u8) -> String {
+pub fn text(runs: &[Report], verdict: Verdict) -> String {
     let mut text = table(runs, true);
     let within =
         |run| Some((run, Report::violated(run).find(|it| it.id == CommittedSurvives.id())?));
@@ -46,13 +46,18 @@ pub fn text(runs: &[Report], code: u8) -> String {
             "klog: {states} states in exhausted searches, {outside} of them outside the guarantee."
         );
     }
-    text + &wrap("", &conclusion(runs, code))
+    text + &wrap("", &conclusion(runs, verdict))
 }
 
-/// Returns the closing sentence for a suite with this exit code.
-pub fn conclusion(runs: &[Report], code: u8) -> String {
-    match (code, runs.iter().filter(|run| !run.as_far_as_asked()).count()) {
-        (exit::OK, _) => "Every result is as expected.".into(),
+/// Returns the closing sentence for a suite with this verdict.
+pub fn conclusion(runs: &[Report], verdict: Verdict) -> String {
+    let code = verdict.exit();
+    let planned = runs.iter().filter(|run| !run.complete()).count();
+    match (verdict, runs.iter().filter(|run| !run.as_far_as_asked()).count()) {
+        (Verdict::Passed, _) if planned > 0 => {
+            format!("Every result is as expected; {planned} searches end at a planned depth.")
+        }
+        (Verdict::Passed, _) => "Every result is as expected.".into(),
         (_, 0) => format!("NOT every result is as expected (exit {code})."),
         (_, cut) => format!("NOT complete: {cut} of the searches ended early (exit {code})."),
     }
@@ -63,7 +68,8 @@ pub fn conclusion(runs: &[Report], code: u8) -> String {
 pub fn table(runs: &[Report], expectations: bool) -> String {
     let header = ["search", "result", "states", "outside", "depth", "seconds"].map(String::from);
     let row = |run: &Report| {
-        let status = if expectations { format!("{}: ", text::status(run)) } else { String::new() };
+        let status = if run.unreached.is_empty() { text::status(run) } else { "NOT AS EXPECTED" };
+        let status = if expectations { format!("{status}: ") } else { String::new() };
         [
             format!("{} under {}", run.scenario, names::parts(&text::protocol(run)).join(" +")),
             format!("{status}{}; {}", findings(run), text::verdict(run)),

@@ -39,6 +39,9 @@ pub fn list(spec: &Spec) -> String {
 
 pub fn tie(spec: &Spec, protocol: &Protocol, named: &[String], threads: usize) -> CommandResult {
     let mut all = named.iter().map(|it| names::scenario(it)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(Scenario { name, .. }) = all.iter().find(|one| one.scope().wrong_disks.is_some()) {
+        return Err(format!("the proof has no wrong disks; name another scenario than {name}"));
+    }
     all.sort_by_key(|it| it.name);
     all.dedup_by_key(|it| it.name);
     if all.is_empty() {

@@ -1,0 +1,254 @@
+//! Whether a search reached its *subject*: a write that succeeds, and the requested failures.
+//!
+//! Properties hold trivially in a search that did not, so such a search is *vacuous*.
+
+use klog_model::open::search::report::{self, Job, Outcome, Report};
+use klog_model::open::search::text::{self, counted};
+use klog_model::open::search::{Engine, Files, Limits, Observer, scenario};
+use klog_model::open::system::scope::Scope;
+use klog_trace::open::Acks;
+use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::property::Property::{DataLoss, ReadDataLoss};
+use klog_trace::open::witness::Witness::{self, Acknowledged, AnsweredByAppend, ReadToTheEnd};
+
+use crate::screen::listed;
+
+/// A kind of failure that a search can allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    Budgeted(Budget),
+    WrongDisk,
+}
+
+impl Failure {
+    /// Of an idempotent producer's sends, only the retries are failures.
+    pub const RETRY: Self = Self::Budgeted(Budget::Sends);
+
+    pub fn all() -> impl Iterator<Item = Self> {
+        Budget::ALL.into_iter().map(Self::Budgeted).chain([Self::WrongDisk])
+    }
+
+    /// The kinds for which a search has a budget.
+    pub fn allowed_in(scope: &Scope) -> Vec<Self> {
+        Self::all().filter(|kind| kind.most(scope) > 0).collect()
+    }
+
+    /// The name of the action in a report.
+    fn action(self) -> &'static str {
+        let Self::Budgeted(budget) = self else { return "alter-disk" };
+        match budget {
+            Budget::Moves => "move",
+            Budget::Crashes => "crash",
+            Budget::PowerLosses => "power-loss",
+            Budget::LagChecks => "lag-check",
+            Budget::Checkpoints => "checkpoint",
+            Budget::Fences => "fence-running",
+            Budget::Shutdowns => "shut-down",
+            Budget::Resets => "reset",
+            Budget::MinIsrChanges => "change-min-isr",
+            Budget::Timeouts => "time-out",
+            Budget::ClockJumps => "clock-jump",
+            Budget::ClockSetbacks => "clock-setback",
+            Budget::Deletions => "delete-records",
+            Budget::ControllerFailovers => "controller-failover",
+            Budget::Flushes => "flush",
+            Budget::Reassignments => "reassign",
+            Budget::Sends => "send",
+        }
+    }
+
+    fn plural(self) -> &'static str {
+        match self {
+            Self::RETRY => "retries",
+            Self::Budgeted(budget) => budget.label(),
+            Self::WrongDisk => "wrong disks",
+        }
+    }
+
+    fn counted(self, count: u8) -> String {
+        match (self, count) {
+            (Self::RETRY, 1) => "1 retry".into(),
+            _ => counted(count.into(), self.plural()),
+        }
+    }
+
+    fn most(self, scope: &Scope) -> u8 {
+        match self {
+            Self::RETRY if scope.failures.is_none() => scope.bounds.sends.saturating_sub(1),
+            Self::Budgeted(budget) => scope.most(budget),
+            Self::WrongDisk => scope.wrong_disks.unwrap_or(0),
+        }
+    }
+
+    fn happened_in(self, run: &Report, bounds: &Bounds) -> bool {
+        // The engine also counts a step that leaves the bounds, as every move does with one epoch.
+        let leaves_bounds = self == Self::Budgeted(Budget::Moves) && bounds.leader_epochs == 1;
+        !leaves_bounds && run.actions.get(self.action()).is_some_and(|count| *count > 0)
+    }
+}
+
+/// Notes in the report which failures happened, and whether no write succeeded.
+pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
+    let may_pass = run.exhausted() && run.violated().next().is_none();
+    let probed = (may_pass && job.only.is_some()).then(|| probe(job, limits));
+    let searches = || [&run].into_iter().chain(&probed);
+    let mut tried = Failure::allowed_in(&job.scope());
+    tried.retain(|kind| searches().any(|search| kind.happened_in(search, &job.bounds)));
+    let is_idle = !searches().any(|search| has_written(search, &job.bounds));
+    run.tried = tried.into_iter().map(Failure::action).collect();
+    if let Some(cut) = probed.filter(|probed| !is_conclusive(job, probed)) {
+        cut_short_by(&mut run, cut);
+    } else if may_pass && is_idle && !asks_for_a_write(job) && !is_about_metadata(&run) {
+        run.unreached.push(Acknowledged.id());
+    }
+    run
+}
+
+/// Marks a run as bounded, because its verdict needs another search that did not finish.
+pub fn cut_short_by(run: &mut Report, other: Report) {
+    run.verdict = other.verdict;
+    run.bounded_by = other.bounded_by;
+    run.panic = other.panic;
+}
+
+/// Notes the `requested` failures that happened in none of the searches of one question.
+pub fn require(requested: &[Failure], runs: &mut [Report]) {
+    if runs.iter().any(|run| !run.exhausted() || run.violated().next().is_some()) {
+        return;
+    }
+    let mut absent: Vec<&str> = requested.iter().map(|kind| kind.action()).collect();
+    absent.retain(|action| runs.iter().all(|run| !run.tried.contains(action)));
+    if absent.is_empty() && runs.iter().all(|run| run.failures > Some(0) && run.tried.is_empty()) {
+        absent.push(ANY_FAILURE);
+    }
+    for run in runs {
+        run.unreached.extend(&absent);
+    }
+}
+
+/// Requires every kind of failure that the run allows, unless it is one of any N failures.
+pub fn require_all(run: &mut Report) {
+    let Some(scope) = run.scope().filter(|scope| scope.failures.is_none()) else { return };
+    require(&Failure::allowed_in(&scope), std::slice::from_mut(run));
+}
+
+/// What a run has not reached if `--failures` allows some, and none can happen.
+const ANY_FAILURE: &str = "failure";
+
+/// Says why a run is vacuous, if it is.
+pub fn vacuity(run: &Report) -> Option<String> {
+    let bounds = run.scope()?.bounds;
+    let mut reasons = Vec::new();
+    if run.unreached.contains(&Acknowledged.id()) {
+        let acks = if needs_acks_all(&bounds) { " with acks=all" } else { "" };
+        reasons.push(format!("no write{acks} ever succeeds here"));
+    }
+    if run.unreached.contains(&ANY_FAILURE) {
+        reasons.push("no failure can happen here".into());
+    }
+    let absent = Failure::all().filter(|kind| run.unreached.contains(&kind.action()));
+    let absent: Vec<&str> = absent.map(Failure::plural).collect();
+    if !absent.is_empty() {
+        reasons.push(format!("the requested {} cannot happen here", listed(&absent)));
+    }
+    if run.unreached.contains(&Failure::WrongDisk.action()) && bounds.crashes == 0 {
+        reasons.push("a disk goes wrong only after a crash, so add --crashes 1".into());
+    }
+    (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+/// Names the failures that happened in the searches of one question, as in "with up to 2 crashes".
+pub fn with_failures(runs: &[Report]) -> String {
+    let most = |kind: Failure| {
+        let trying = runs.iter().filter(|run| run.tried.contains(&kind.action()));
+        trying.filter_map(Report::scope).map(|scope| kind.most(&scope)).max().unwrap_or(0)
+    };
+    let budgets = |kinds: &[Failure]| {
+        listed(&kinds.iter().map(|kind| kind.counted(most(*kind))).collect::<Vec<_>>())
+    };
+    let (mut tried, mut untried): (Vec<_>, Vec<_>) =
+        Failure::all().partition(|kind| most(*kind) > 0);
+    if tried.is_empty() {
+        return "while NOTHING fails".into();
+    }
+    let sum: u32 = tried.iter().map(|kind| u32::from(most(*kind))).sum();
+    let Some(total) = runs[0].failures.filter(|total| u32::from(*total) < sum) else {
+        return format!("with up to {}", budgets(&tried));
+    };
+    // Wrong disks do not count towards the total.
+    tried.retain(|kind| *kind != Failure::WrongDisk);
+    untried.retain(|kind| *kind != Failure::WrongDisk);
+    let names =
+        |kinds: &[Failure]| listed(&kinds.iter().map(|kind| kind.plural()).collect::<Vec<_>>());
+    let any = text::any_failures(total);
+    let mut clauses = vec![match untried.len() {
+        0 => format!("with {any}"),
+        count if count < tried.len() => format!("with {any} except {}", names(&untried)),
+        _ => format!("with {any} among {}", names(&tried)),
+    }];
+    tried.retain(|kind| most(*kind) < total);
+    if !tried.is_empty() {
+        clauses.push(format!("at most {}", budgets(&tried)));
+    }
+    if let [run] = runs {
+        let required = run.scope().as_ref().and_then(text::required);
+        clauses.extend(required.map(|required| format!("including {required}")));
+    }
+    if most(Failure::WrongDisk) > 0 {
+        clauses.push(format!("and up to {}", budgets(&[Failure::WrongDisk])));
+    }
+    clauses.join(", ")
+}
+
+fn needs_acks_all(bounds: &Bounds) -> bool {
+    bounds.acks.contains(&Acks::All) || bounds.sends > 0
+}
+
+/// Whether a write succeeded with the strongest `acks` of the bounds.
+fn has_written(run: &Report, bounds: &Bounds) -> bool {
+    let shows = |witness: Witness| {
+        run.properties.iter().any(|row| row.id == witness.id() && row.result == Outcome::Witnessed)
+    };
+    // No produce is delayed here, and one with acks=0 gets no response.
+    if !needs_acks_all(bounds) || bounds.replicas() == 1 {
+        return shows(AnsweredByAppend) || shows(ReadToTheEnd);
+    }
+    shows(Acknowledged) || bounds.acks == [Acks::All] && shows(AnsweredByAppend)
+}
+
+/// Whether this is a named scenario that has no records by design. Its subject is the metadata, and
+/// its verdict says nothing about a loss.
+pub fn is_about_metadata(run: &Report) -> bool {
+    let named = scenario::by_name(&run.scenario).map(|named| named.bounds.records);
+    named == Some(0) && run.scope().is_some_and(|scope| scope.bounds.records == 0)
+}
+
+/// Whether the question is if a write can succeed, to which "no" is an answer.
+fn asks_for_a_write(job: &Job) -> bool {
+    [Acknowledged, AnsweredByAppend].iter().any(|witness| job.only == Some(witness.id()))
+}
+
+/// A search for one goal sees no witnesses. This one looks for all goals, as far as needed.
+fn probe(job: &Job, limits: &Limits) -> Report {
+    let symmetry = job.symmetry && job.protocol.asymmetric_rule().is_none();
+    let whole = Job::new(&job.scenario, job.protocol.clone(), job.scope()).symmetry(symmetry);
+    let mut limits =
+        Limits { engine: Engine::Levelwise, watch: Observer::default(), ..limits.clone() };
+    let mut states = 1_000;
+    loop {
+        limits.states = Some(states);
+        let probed = report::run(&whole, &limits, &Files::default()).expect("only files can fail");
+        if is_conclusive(job, &probed) || probed.bounded_by != Some("states") {
+            return probed;
+        }
+        states *= 8;
+    }
+}
+
+fn is_conclusive(job: &Job, probed: &Report) -> bool {
+    // A search for a loss skips the failures that cannot lead to one, so the probe must see them.
+    let skips_failures = [DataLoss, ReadDataLoss].iter().any(|loss| job.only == Some(loss.id()));
+    let mut allowed = Failure::allowed_in(&job.scope()).into_iter();
+    let has_failures = !skips_failures || allowed.all(|kind| kind.happened_in(probed, &job.bounds));
+    probed.exhausted() || has_written(probed, &job.bounds) && has_failures
+}

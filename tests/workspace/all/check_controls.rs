@@ -1,0 +1,221 @@
+//! A pass of `check` means a pass: a planted loss, a check without a subject and a search that was
+//! cut short all fail, in every format. Beside each stands a near miss that passes.
+
+use std::fs;
+
+use klog_model::open::protocol::fault::Fault;
+use klog_trace::open::bounds::Budget;
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use crate::support::{CommandResult, run, run_in, unwrapped};
+
+fn check(line: &str) -> CommandResult {
+    run("check", &line.split(' ').collect::<Vec<_>>())
+}
+
+#[track_caller]
+fn assert_says(ran: &CommandResult, code: i32, words: &str) {
+    let text = format!("{}{}", ran.out, ran.err);
+    assert!(ran.code == Some(code) && unwrapped(&text).contains(words), "{:?}\n{text}", ran.code);
+}
+
+fn document(line: &str) -> Value {
+    let ran = check(&format!("{line} --format json"));
+    serde_json::from_str(&ran.out).expect(&ran.err)
+}
+
+/// Runs a command in a folder that has `file.json`.
+fn with_file(content: &Value, line: &str) -> CommandResult {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("file.json"), content.to_string()).unwrap();
+    run_in(folder.path(), "check", &line.split(' ').collect::<Vec<_>>())
+}
+
+#[test]
+fn every_format_of_a_run_gives_the_same_verdict() {
+    for (flags, code, result) in [
+        ("--records 1 --crashes 1", 0, "passed"),
+        ("--records 1 --crashes 1 --fault acknowledge-on-append", 12, "violated"),
+        ("--records 1 --moves 1 --acks 1", 14, "lost"),
+        ("--records 0 --crashes 1", 15, "vacuous"),
+        ("--brokers 1 --moves 1", 15, "vacuous"),
+        ("--records 0 --crashes 1 --property committed-survives", 15, "vacuous"),
+        ("--records 1 --crashes 1 --max-states 5", 3, "incomplete"),
+    ] {
+        let written = |format| {
+            let ran = check(&format!("run {flags} --format {format}"));
+            assert_eq!(ran.code, Some(code), "{flags}: {}", ran.out);
+            ran.out
+        };
+        let passes = code == 0;
+        assert_eq!(written("human").contains("no record can be lost"), passes, "{flags}");
+        assert!(
+            written("json").contains(&format!("\"result\": \"{result}\",\n  \"exit\": {code}"))
+        );
+        let last: Value = serde_json::from_str(written("jsonl").lines().last().unwrap()).unwrap();
+        assert_eq!(last["result"], result, "{flags}");
+        assert_eq!(written("junit").contains("<failure "), !passes, "{flags}");
+        assert_eq!(written("github").contains("::error "), !passes, "{flags}");
+    }
+}
+
+#[test]
+fn a_run_in_which_no_write_succeeds_is_vacuous() {
+    for flags in [
+        "--failures 1 --min-isr 2",
+        "--failures 1 --min-isr 2 --property committed-survives",
+        "--crashes 1 --property acknowledged-survives",
+        "--crashes 1 --property data-loss",
+        "--crashes 1 --property can-settle",
+        "--crashes 1 --engine stateright",
+        "--crashes 1 --engine timely",
+        "--crashes 1 --sends 2",
+        "--crashes 1 --brokers 1",
+        "--crashes 1 --brokers 1 --sends 2",
+    ] {
+        assert_says(&check(&format!("run --records 1 {flags}")), 0, "ithin these bounds");
+        let refusing = check(&format!("run --records 1 {flags} --rule admits:refuse"));
+        assert_says(&refusing, 15, "VACUOUS: no write");
+        assert!(!refusing.out.contains("holds"), "{}", refusing.out);
+    }
+    for acks in [0, 1] {
+        assert_says(&check(&format!("run --acks {acks} --records 1")), 0, "Within these bounds");
+        assert_says(&check(&format!("run --acks {acks} --records 0")), 15, "VACUOUS: no write");
+    }
+}
+
+#[test]
+fn only_one_scenario_may_lack_a_write_and_it_claims_nothing_about_a_loss() {
+    let mut scenarios = klog_model::open::search::scenario::scenarios();
+    scenarios.retain(|scenario| scenario.bounds.records == 0);
+    assert_eq!(Vec::from_iter(scenarios.iter().map(|scenario| scenario.name)), ["reassign-twice"]);
+    let ran = check("run --scenario reassign-twice");
+    assert_says(&ran, 0, "checks only the metadata");
+    assert!(!ran.out.contains("can be lost"), "{}", ran.out);
+    for near_miss in ["reassign --records 0", "reassign-twice --records 1 --rule admits:refuse"] {
+        assert_says(&check(&format!("run --scenario {near_miss}")), 15, "VACUOUS");
+    }
+}
+
+#[test]
+fn a_requested_failure_must_happen() {
+    for (flags, absent, remedy) in [
+        ("--moves 1 --brokers 1", "moves", "--moves 1"),
+        ("--moves 1 --leader-epochs 1", "moves", "--moves 1 --leader-epochs 2"),
+        ("--scenario one-crash --brokers 1", "moves", "--scenario one-crash --brokers 1 --moves 0"),
+        ("--wrong-disks 1", "wrong disks", "--wrong-disks 1 --crashes 1"),
+        ("--failures 0 --crashes 1", "crashes", "--failures 0"),
+        (
+            "--failures 1 --min-isr 2 --clock-jumps 1 --clock slow",
+            "clock jumps",
+            "--failures 1 --min-isr 2 --clock-jumps 1",
+        ),
+    ] {
+        let vacuous = format!("VACUOUS: the requested {absent} cannot happen");
+        assert_says(&check(&format!("run --records 1 {flags}")), 15, &vacuous);
+        assert_says(&check(&format!("run --records 1 {remedy}")), 0, "Within these bounds");
+    }
+    let ran = check("run --records 1 --crashes 1 --sends 2 --wrong-disks 1");
+    assert_says(&ran, 2, "no wrong disks with an idempotent producer");
+}
+
+#[test]
+fn a_pass_names_the_failures_that_were_tried() {
+    for kind in Budget::ALL.into_iter().filter(|kind| *kind != Budget::Sends) {
+        let flag = kind.label().to_lowercase().replace(' ', "-");
+        let clock = if flag.starts_with("clock") { "exact" } else { "slow" };
+        let ran = check(&format!("run --records 1 --min-isr 2 --clock {clock} --{flag} 1"));
+        let singular = klog_model::open::search::text::counted(1, kind.label());
+        assert_says(&ran, 0, &format!("no record can be lost with up to {singular}."));
+    }
+    for (flags, failures) in [
+        ("--brokers 3", "while NOTHING fails."),
+        ("--sends 2", "with up to 1 retry."),
+        ("--protocol kafka-4.x", "with up to 1 move and 1 crash."),
+        ("--failures 1 --min-isr 2", "with any 1 failure."),
+        ("--failures 1 --power-losses 0", "with any 1 failure except power losses."),
+    ] {
+        assert_says(&check(&format!("run {flags}")), 0, &format!("can be lost {failures}"));
+    }
+}
+
+#[test]
+fn a_loss_outside_the_guarantee_follows_the_verdict_on_the_guarantee() {
+    let ran = check("run --failures 1 --brokers 1");
+    assert_says(&ran, 14, "The guarantee holds with any 1 failure except moves");
+    assert!(ran.out.find("The guarantee holds") < ran.out.find("lose"), "{}", ran.out);
+    assert!(!ran.out.contains("on purpose"), "{}", ran.out);
+    let cut = check("run --failures 1 --acks 1 --max-depth 8");
+    assert_says(&cut, 14, "No violation found so far");
+    assert!(!cut.out.contains("holds"), "{}", cut.out);
+    assert_says(&check("run --scenario both-lose-power"), 0, "provokes this loss on purpose");
+    let changed = check("run --scenario shutdown --fault KIP-101 --property data-loss");
+    assert_says(&changed, 14, "Unchanged, klog has no such loss here.");
+}
+
+#[test]
+fn junit_skips_a_witness_that_cannot_happen() {
+    let xml = check("run --records 1 --crashes 1 --format junit").out;
+    let is_skipped = |name| {
+        let case = xml.lines().find(|line| line.contains(&format!("name=\"{name}\"")));
+        case.unwrap().contains("<skipped")
+    };
+    assert_eq!(["reassigned", "acknowledged", "data-loss"].map(is_skipped), [true, false, false]);
+}
+
+#[test]
+fn a_suite_passes_neither_a_loss_nor_a_row_without_a_subject() {
+    let suite = |mut row: Value, flags: &str| {
+        row["expect"] = "holds".into();
+        with_file(&json!({"rows": [row]}), &format!("suite file.json{flags}"))
+    };
+    let crash = json!({"bounds": {"records": 1, "crashes": 1}});
+    assert_says(&suite(crash.clone(), ""), 0, "Every result is as expected");
+    assert_says(&suite(crash, " --max-states 5"), 3, "NOT complete");
+    let planted = json!({"protocol": "klog+KIP-101", "bounds": {"records": 1, "min-isr": 2}});
+    assert_says(&suite(planted, ""), 16, "VIOLATED");
+    for row in [
+        json!({"bounds": {"records": 0, "crashes": 1}}),
+        json!({"bounds": {"brokers": 1, "moves": 1}}),
+        json!({"rules": ["admits: refuse"], "property": "committed-survives"}),
+        json!({"scenario": "wrong-disk", "bounds": {"crashes": 0}}),
+    ] {
+        assert_says(&suite(row, ""), 16, "VACUOUS");
+    }
+    assert_says(&with_file(&json!({"rows": []}), "suite file.json"), 2, "nothing to run");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_proof_passes_neither_a_loss_nor_rules_that_acknowledge_nothing() {
+    assert_says(&check("prove --fault KIP-101"), 12, "LOSES a committed record");
+    assert_says(&check("prove --rule advanced_hw:hw"), 15, "VACUOUS");
+    assert_says(&check("prove --tie wrong-disk"), 2, "the proof has no wrong disks");
+}
+
+#[test]
+#[ignore = "slow"]
+fn sizes_or_a_file_without_a_change_do_not_hide_a_loss() {
+    let lost = "VIOLATED committed-survives";
+    for size in ["--brokers 3", "--records 1", "--min-isr 2", "--elr off", "--moves 0"] {
+        assert_says(&check(&format!("run --fault KIP-101 {size}")), 12, lost);
+    }
+    assert_says(&with_file(&json!({"base": "kafka-4.x"}), "run --protocol file.json"), 12, lost);
+}
+
+/// The limit keeps the searches short. Each must have the size, and must have met a failure.
+#[test]
+#[ignore = "slow"]
+fn every_fault_meets_failures_whichever_size_is_given() {
+    for fault in Fault::ALL.iter().filter(|fault| fault.info().caught.hit().is_some()) {
+        for (size, value) in [("brokers", 3), ("records", 1), ("min-isr", 2)] {
+            let line = format!("run --fault {} --{size} {value}", fault.info().name);
+            let document = document(&format!("{line} --max-states 400 --threads 1"));
+            assert_ne!(document["exit"], 0, "{line}");
+            let runs = document["runs"].as_array().unwrap();
+            assert!(runs.iter().all(|run| run["bounds"][size.replace('-', "_")] == value));
+            assert!(runs[0]["tried"].as_array().unwrap().contains(&"crash".into()), "{line}");
+        }
+    }
+}

@@ -219,3 +219,17 @@ fn every_fault_meets_failures_whichever_size_is_given() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_search_ends_soon_after_a_violation_unless_the_rest_is_wanted() {
+    let line = "run --protocol fluss-0.9 --brokers 3 --min-isr 2 --records 1 --crashes 3 \
+                --max-states 600000";
+    for flags in ["--threads 1", "--engine timely", "--engine stateright", "--progress"] {
+        let ran = check(&format!("{line} {flags}"));
+        assert_says(&ran, 12, "ended after a violation");
+        assert_says(&ran, 12, "VIOLATED committed-survives in 9 steps");
+    }
+    assert_says(&check(&format!("{line} --verbose")), 12, "bounded by states");
+    assert_eq!(document(line)["runs"][0]["bounded_by"], "states");
+}

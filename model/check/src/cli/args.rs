@@ -295,7 +295,7 @@ pub struct Explore {
 /// The limits, engine and output format of a search.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct SearchOptions {
-    /// Also list every search, property and counter.
+    /// List every search, property and counter, and search on after a violation.
     #[arg(long, short, help_heading = OUTPUT)]
     pub verbose: bool,
     /// Output format.

@@ -12,7 +12,7 @@ use klog_model::open::search::{
     CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
 };
 use klog_model::open::studies::suite;
-use klog_trace::open::property::Kind;
+use klog_trace::open::property::{Kind, Property};
 use klog_trace::open::usage::print_error;
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
@@ -30,6 +30,13 @@ use crate::{refusal, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A search that has lost a committed record ends at this many states. A smaller one finishes, and
+/// so names every violation.
+const STATES_AFTER_A_LOSS: u64 = 200_000;
+
+/// After another violation a search goes on to this many states, because a loss explains more.
+const STATES_AFTER_A_VIOLATION: u64 = 2_000_000;
 
 pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
     validate_engine(&command.options)?;
@@ -69,7 +76,9 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let mut limits = limits(&command.options, interrupted);
     let run = if command.options.audit { run_twice } else { run };
     let search = |job: &Job, limits: &Limits| {
-        refusal::cut_short(job, limits, &|limits| run(job, limits, &files))
+        let mut job = job.clone();
+        job.limits_after = limits_after_a_violation(command);
+        refusal::cut_short(&job, limits, &|limits| run(&job, limits, &files))
     };
     let mode = command.options.show_progress;
     if let Some(sweep) = sweep_of(command, job) {
@@ -99,6 +108,21 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let result = search(job, &limits);
     drop(limits);
     finish(result, |report| answer(vec![report]))
+}
+
+/// Ends a search soon after a violation, unless the user asks for every result: in another format,
+/// with `--verbose`, as recorded traces, or for an audit.
+fn limits_after_a_violation(command: &args::Run) -> Vec<(Goal, u64)> {
+    let options = &command.options;
+    if !options.format.is_human() || options.verbose || options.audit || command.record.is_some() {
+        return Vec::new();
+    }
+    let limit = |property| match property {
+        Property::CommittedSurvives => STATES_AFTER_A_LOSS,
+        _ => STATES_AFTER_A_VIOLATION,
+    };
+    let invariants = Property::ALL.iter().filter(|property| property.kind() == Kind::Always);
+    invariants.map(|&property| (Goal::Violate(property), limit(property))).collect()
 }
 
 fn needs_single_search(command: &args::Run) -> bool {

@@ -1,7 +1,7 @@
 //! Tests what a new user sees first: the output of `check` without arguments, the commands that it
 //! suggests, and `--help`.
 //!
-//! The full search takes a minute, so these tests stop it early. `.ci/tutorial` runs it in full.
+//! The full search takes a minute, so all but one of these tests stop it early.
 
 use std::fs;
 use std::path::Path;
@@ -33,13 +33,30 @@ fn a_bounded_screen_fits_and_claims_nothing() {
     let ran = run("check", &BOUNDED);
     assert_eq!((ran.code, ran.err.as_str()), (Some(3), ""), "{}", ran.out);
     assert_fits(&ran.out);
-    for claim in ["SURVIVES", "LOST", "Every result is as expected", "NOT AS EXPECTED"] {
+    for claim in
+        ["SURVIVES", "LOST", "confirms", "passes", "Every result is as expected", "NOT AS EXPECTED"]
+    {
         assert!(!ran.out.contains(claim), "{claim}: {}", ran.out);
     }
-    assert!(
-        ran.out.contains(" 0 of 40 scenarios") && ran.out.contains("  faults  So far, with"),
-        "{}",
-        ran.out
+    assert!(ran.out.contains("NOT complete") && ran.out.contains("did not finish"), "{}", ran.out);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_whole_screen_fits_and_tells_one_story() {
+    let ran = run("check", &[]);
+    assert_eq!(ran.code, Some(0), "{}", ran.out);
+    assert_fits(&ran.out);
+    for said in ["An acknowledged record is LOST in 14 steps", "2 crashes, in all 229,722 states"] {
+        assert!(ran.out.contains(said), "{said}: {}", ran.out);
+    }
+    let lines = |start| {
+        let paragraph = ran.out.split("\n\n").find(|text| text.starts_with(start));
+        paragraph.expect(&ran.out).lines().count()
+    };
+    assert_eq!(
+        ["stateright's ActorModel confirms both (2 brokers", "The suite"].map(lines),
+        [1, 3]
     );
 }
 

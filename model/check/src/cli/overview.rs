@@ -1,185 +1,182 @@
-//! The overview that `check` prints without a subcommand. It shows whether committed records
+//! The overview that `check` prints without a subcommand. It shows whether acknowledged records
 //! survive with and without epoch-based truncation, summarizes the standard suite, and suggests
 //! further commands.
 
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use klog_model::open::actor_model::{self, Answer};
 use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::{Detection, Fault};
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::record::{Purpose, record};
 use klog_model::open::search::report::{Job, Report, run};
 use klog_model::open::search::scenario;
-use klog_model::open::search::text::{self, counted, thousands};
-use klog_model::open::search::{Checks, Files, Limits};
+use klog_model::open::search::text::{self, thousands};
+use klog_model::open::search::{Files, Limits};
 use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
 use klog_show::account::LOST;
 use klog_show::table::table;
-use klog_trace::open::property::Property::CommittedSurvives;
-use klog_trace::open::{Action, Trace};
 
-use super::answer::{GUARANTEE, answer, causes};
+use super::answer::answer;
 use super::formats::{suite, title, verdict};
 use super::invocation::Invocation;
 use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::account::{self, CAUSE};
-use crate::question::{self, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use crate::question::{self, PROPERTY, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use crate::screen::wrap;
+use crate::subject::{self, vacuity, with_failures};
 
-/// Searches one scenario with and without epoch-based truncation, and reports whether committed
-/// records survive. Takes about a second.
-pub fn question(limits: &Limits) -> String {
-    let bounds = scenario::by_name(SCENARIO).expect("a standard scenario").bounds;
-    let search = |protocol: Protocol, only| {
-        let job = Job::new(SCENARIO, protocol, bounds.clone()).only(only).asked(Checks::Safety);
-        run(&job, limits, &Files::default()).expect("only files can fail")
-    };
-    let without = search(question::without_epochs(), Some(CommittedSurvives.id()));
-    let with = search(question::with_epochs(), None);
-    let loss = without.violated().next().and_then(|row| row.path.as_ref()).map(|path| {
-        let property = CommittedSurvives.id();
-        let purpose = Purpose { scenario: SCENARIO, property, verdict: "violated" };
-        record(&System::new(question::without_epochs(), bounds.clone()), path, &purpose)
+/// Searches one scenario with and without epoch-based truncation, and has stateright confirm both
+/// results. Prints each part when it is known, and passes if all three are as expected.
+pub fn question(limits: &Limits, print: &mut dyn FnMut(String)) -> Verdict {
+    let bounds = job(question::with_epochs()).bounds;
+    let head = format!(
+        "Does an acknowledged record survive? This tries every order of messages and failures, \
+         with {} (Kafka 4's eligible leader replicas). The leader commits a record once the \
+         in-sync replicas (ISR) have it, by raising its high watermark (HW). A follower learns \
+         the new HW from a later response.",
+        text::within(&bounds)
+    );
+    print(wrap("", &head) + "\n");
+    let verdicts = [without_epochs, with_epochs, in_stateright].map(|part| {
+        let (verdict, text) = part(limits);
+        print(text + "\n");
+        verdict
     });
-    let head = "Do committed records survive? Two searches of every order of messages and \
-                failures, under today's protocol (klog) with two different truncation rules.";
-    let scenario = format!("Scenario `{SCENARIO}`: {}.", text::within(&bounds));
-    let parts =
-        [wrap("", head) + &wrap("", &scenario), without_epochs(&without, loss), with_epochs(&with)];
-    parts.join("\n") + "\n"
+    verdicts.into_iter().fold(Verdict::Passed, Verdict::min)
 }
 
-fn without_epochs(run: &Report, loss: Option<Trace>) -> String {
-    let rule =
-        "WITHOUT leader epochs, a follower truncates its log to its own high watermark (HW).";
-    let Some(trace) = loss else {
-        return wrap("", &format!("{rule} {}", answer(Criterion::Expectations, run).join(" ")));
+fn job(protocol: Protocol) -> Job {
+    Job::new(SCENARIO, protocol, scenario::by_name(SCENARIO).expect("it exists").bounds)
+}
+
+fn search(job: &Job, limits: &Limits) -> Report {
+    let report = run(job, limits, &Files::default()).expect("only files can fail");
+    let mut report = subject::review(job, report, limits);
+    subject::require_all(&mut report);
+    report
+}
+
+/// Describes a search that does not show what the story needs.
+fn otherwise(rule: &str, run: &Report) -> (Verdict, String) {
+    let of_search = Criterion::Expectations.verdict_of_search(run);
+    let has_result = run.complete() || run.violated().next().is_some();
+    let verdict = if has_result { of_search.min(Verdict::Unexpected) } else { of_search };
+    (verdict, wrap("", rule) + &wrap("", &answer(Criterion::Expectations, run).join(" ")))
+}
+
+fn without_epochs(limits: &Limits) -> (Verdict, String) {
+    let rule = "WITHOUT leader epochs, a follower of a new leader truncates its log to its own HW.";
+    let job = job(question::without_epochs()).only(Some(PROPERTY.id()));
+    let run = search(&job, limits);
+    let Some(path) = run.violated().find_map(|row| row.path.as_ref()) else {
+        return otherwise(rule, &run);
     };
-    let verdict = "A committed record is LOST. The shortest trace (a fenced broker may not lead):";
-    let actions: Vec<Action> = trace.steps.iter().map(|step| step.action).collect();
-    let account = account::of_path(&System::new(question::without_epochs(), &trace), &actions);
-    // The next paragraph has the fix, and the table shows who held the record.
-    let rows =
-        account.iter().flat_map(|account| [LOST, CAUSE].map(|label| (label, account.row(label))));
-    let rows = rows.filter_map(|(label, text)| Some(wrap("", &format!("{label}: {}", text?))));
-    format!("{rule}\n{verdict}\n\n{}\n{}", table(&trace), rows.collect::<String>())
+    let system = System::new(job.protocol, job.bounds);
+    let purpose = Purpose { scenario: SCENARIO, property: PROPERTY.id(), verdict: "violated" };
+    let steps = table(&record(&system, path, &purpose));
+    let loss = format!(
+        "An acknowledged record is LOST in {} steps. (A fenced broker is one that is known to be \
+         down.)",
+        path.len()
+    );
+    // The next part has the fix, and the table shows who held the record.
+    let account = account::of_path(&system, path);
+    let row = |label| Some(wrap("", &format!("{label}: {}", account.as_ref()?.row(label)?)));
+    let rows: String = [LOST, CAUSE].into_iter().filter_map(row).collect();
+    (Verdict::Passed, format!("{}{}\n{steps}\n{rows}", wrap("", rule), wrap("", &loss)))
 }
 
-fn with_epochs(run: &Report) -> String {
+fn with_epochs(limits: &Limits) -> (Verdict, String) {
     let rule = "WITH leader epochs (KIP-101, the fix), each record has the number of the \
                 leadership that wrote it. A follower truncates only where its epochs diverge from \
                 the leader's.";
-    let is_safe = run.exhausted() && run.violated().next().is_none() && run.loss().is_none();
-    let verdict = if is_safe {
-        format!(
-            "Every committed record SURVIVES. The search is exhausted: it saw all {} states.",
-            thousands(run.unique)
-        )
-    } else {
-        answer(Criterion::Expectations, run).join(" ")
-    };
-    wrap("", rule) + &wrap("", &verdict)
+    let runs = [search(&job(question::with_epochs()).symmetry(true), limits)];
+    if Criterion::Properties.verdict(&runs) != Verdict::Passed || runs[0].loss().is_some() {
+        return otherwise(rule, &runs[0]);
+    }
+    let kept = format!(
+        "The record SURVIVES {}, in all {} states. The search is exhausted.",
+        with_failures(&runs),
+        thousands(runs[0].unique)
+    );
+    (Verdict::Passed, wrap("", rule) + &wrap("", &kept))
 }
 
-/// Summarizes the suite and suggests further commands. With `verbose`, also lists every search.
-pub fn rest(runs: &[Report], code: Verdict, verbose: bool) -> String {
+/// Asks the same question of stateright's `ActorModel` and checker. They have no reductions, and so
+/// need a smaller cluster.
+fn in_stateright(limits: &Limits) -> (Verdict, String) {
+    let bounds = actor_model::bounds();
+    let max_states = limits.states.map_or(usize::MAX, |states| states as usize);
+    let answers = [question::without_epochs(), question::with_epochs()].map(|protocol| {
+        let is_late = limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        if is_late || limits.interrupted.load(Relaxed) {
+            return Answer::Bounded;
+        }
+        actor_model::check(&protocol, &bounds, max_states)
+    });
+    let (verdict, result) = confirmation(answers);
+    (verdict, wrap("", &format!("stateright's ActorModel {result} ({}).", text::within(&bounds))))
+}
+
+/// Judges stateright's answers without and with epochs.
+fn confirmation(answers: [Answer; 2]) -> (Verdict, &'static str) {
+    match answers {
+        [Answer::Lost(_), Answer::Survives(_)] => (Verdict::Passed, "confirms both"),
+        [Answer::Lost(_) | Answer::Bounded, Answer::Survives(_) | Answer::Bounded] => {
+            (Verdict::Incomplete, "did not finish")
+        }
+        _ => (Verdict::Unexpected, "DISAGREES"),
+    }
+}
+
+/// Summarizes the suite in three lines, and suggests further commands. With `verbose`, also lists
+/// every search.
+pub fn rest(runs: &[Report], verdict: Verdict, verbose: bool) -> String {
     let mut text = if verbose { suite::table(runs, true) + "\n" } else { String::new() };
     let hint = if verbose { "" } else { " (--verbose lists them)" };
-    let (count, conclusion) = (runs.len(), suite::conclusion(runs, code));
-    text += &wrap("", &format!("The standard suite has {count} searches{hint}. {conclusion}"));
-    let is_release = |run: &&Report| run.protocol != Protocol::klog().name;
-    let (releases, of_klog): (Vec<&Report>, Vec<&Report>) = runs.iter().partition(is_release);
-    let (correct, faulty): (Vec<&Report>, Vec<&Report>) =
-        of_klog.into_iter().partition(|run| run.faults.is_empty());
-    let so_far = |runs: &[&Report]| match runs.iter().filter(|run| !run.complete()).count() {
-        0 => String::new(),
-        cut => format!("So far, with {cut} of {} searches unfinished: ", runs.len()),
-    };
-    let (known, correct): (Vec<&Report>, Vec<&Report>) =
-        correct.into_iter().partition(|run| run.scenario == scenario::STALE_TRUNCATION);
-    // A search with a wrong disk does not check the guarantee that this summary states.
-    let correct = correct.into_iter().filter(|run| run.wrong_disks.is_none());
-    let (any, named): (Vec<&Report>, Vec<&Report>) =
-        correct.partition(|run| run.failures.is_some());
-    let known: String = known.into_iter().filter_map(stale_truncation).collect();
-    text += &wrap("  klog    ", &format!("{} {}{known}", any_failures(&any), klog(&named)));
-    text += &wrap("  Kafka   ", &(so_far(&releases) + &kafka(&releases)));
-    text += &wrap("  faults  ", &(so_far(&faulty) + &faults(&faulty)));
+    let conclusion = suite::conclusion(runs, verdict);
+    text += &wrap("", &format!("The suite has {} more searches{hint}. {conclusion}", runs.len()));
+    // The counts of a suite that was cut short or has failed would mislead.
+    if verdict == Verdict::Passed {
+        text += &wrap("", &klog(runs));
+        text += &wrap("", &bugs(runs));
+    }
     text.extend(runs.iter().filter_map(unexpected));
     text + "\n" + &next(&Invocation::current())
 }
 
-/// Gives the verdict on every combination of failures, for the largest number of them.
-fn any_failures(runs: &[&Report]) -> String {
-    let most = runs.iter().filter_map(|run| run.failures).max();
-    let runs: Vec<&Report> = runs.iter().copied().filter(|run| run.failures == most).collect();
-    let Some(Scope { bounds, .. }) = runs.first().and_then(|run| run.scope()) else {
-        return String::new();
-    };
-    let verdict = if runs.iter().any(|run| run.violated().next().is_some()) {
-        "VIOLATED".to_owned()
-    } else if runs.iter().all(|run| run.exhausted()) {
-        format!("no violation in all {} states", thousands(runs.iter().map(|run| run.unique).sum()))
-    } else {
-        "not finished".to_owned()
-    };
+fn is_violated(run: &Report) -> bool {
+    run.violated().next().is_some()
+}
+
+fn is_of_klog(run: &Report) -> bool {
+    run.protocol == Protocol::klog().name
+}
+
+fn klog(runs: &[Report]) -> String {
+    let correct = || runs.iter().filter(|run| is_of_klog(run) && run.faults.is_empty());
+    let violated = correct().filter(|run| is_violated(run)).count();
     format!(
-        "With {}, {} and {}: {verdict}.",
-        counted(bounds.brokers.into(), "brokers"),
-        counted(bounds.records.into(), "records"),
-        text::any_failures(most.unwrap_or(0))
+        "Our protocol, klog, passes {} of them, and {violated} shows a known loss of its own \
+         (docs/limits.md).",
+        correct().count() - violated
     )
 }
 
-fn klog(runs: &[&Report]) -> String {
-    let is_clean = |run: &&&Report| run.exhausted() && run.violated().next().is_none();
-    let passed: Vec<&&Report> = runs.iter().filter(is_clean).collect();
-    let states = thousands(passed.iter().map(|run| run.unique).sum());
-    let (passed, all) = (passed.len(), runs.len());
-    let exhausted =
-        format!("{passed} of {all} scenarios exhausted without a violation, {states} states.");
-    match causes(runs.iter().copied()) {
-        Some(causes) => format!(
-            "{exhausted} {GUARANTEE} Losses beyond it, which scenarios provoke on purpose: \
-             {causes}."
-        ),
-        None => exhausted,
-    }
-}
-
-fn stale_truncation(run: &Report) -> Option<String> {
-    let row = run.violated().next()?;
-    Some(format!(" One violation is known: {} in {} steps.", row.id, row.steps?))
-}
-
-fn kafka(runs: &[&Report]) -> String {
-    let mut releases: Vec<&str> = runs.iter().map(|run| run.protocol.as_str()).collect();
+fn bugs(runs: &[Report]) -> String {
+    let violated = || runs.iter().filter(|run| is_violated(run));
+    let planted = || violated().filter(|run| is_of_klog(run)).filter_map(|run| run.faults.first());
+    let is_caught = |fault: &&Fault| planted().any(|name| name == fault.info().name);
+    let mut releases: Vec<_> =
+        violated().filter(|run| !is_of_klog(run)).map(|run| &run.protocol).collect();
     releases.dedup();
-    let fails = |name: &&&str| {
-        runs.iter().any(|run| run.protocol == **name && run.violated().next().is_some())
-    };
-    let (failing, all) = (releases.iter().filter(fails).count(), releases.len());
-    let (first, last) = (releases[0], releases[all - 1]);
     format!(
-        "{failing} of {all} modelled releases, {first} to {last}, violate a property through \
-         bugs of their own. For the narrow races that remain in 4.x, see docs/findings.md."
-    )
-}
-
-fn faults(runs: &[&Report]) -> String {
-    let of = |fault: &Fault| {
-        let name = fault.info().name;
-        runs.iter().filter(move |run| run.faults[0] == name)
-    };
-    let is_caught = |fault: &&Fault| of(fault).any(|run| run.violated().next().is_some());
-    let is_harmless = |fault: &&Fault| {
-        let holds = |run: &&Report| run.exhausted() && run.violated().next().is_none();
-        matches!(fault.info().caught, Detection::Never(..)) && of(fault).all(holds)
-    };
-    let caught = Fault::ALL.iter().filter(is_caught).count();
-    let harmless = Fault::ALL.iter().filter(is_harmless).count();
-    let all = counted(Fault::ALL.len() as u64, "known bugs");
-    format!(
-        "{caught} of {all} are caught when put into klog, and {harmless} are harmless in their \
-         scenarios."
+        "The others catch {} of {} planted bugs, and a bug in each of {} Kafka releases \
+         (docs/findings.md).",
+        Fault::ALL.iter().filter(is_caught).count(),
+        Fault::ALL.len(),
+        releases.len()
     )
 }
 
@@ -188,6 +185,7 @@ fn unexpected(run: &Report) -> Option<String> {
     let failed = |row: &&_| Criterion::Expectations.status(run, row) == RowStatus::Failed;
     let rows = run.properties.iter().filter(failed);
     let mut rows: Vec<String> = rows.map(|row| format!("{} {}", row.id, verdict(row))).collect();
+    rows.extend(vacuity(run));
     if Verdict::of_search(run) == Verdict::Error {
         rows.push(text::notes(run));
     }
@@ -204,8 +202,7 @@ fn next(programs: &Invocation) -> String {
          Replay the steps on the real replica.rs. It must not repeat the loss, and must agree \
          with epochs:\n{install}  \
          {conform} replay {TRACE_WITHOUT_EPOCHS}\n  \
-         {conform} replay {TRACE_WITH_EPOCHS}\n\
-         `{check} prove` proves it for any number of brokers, under stated assumptions.\n"
+         {conform} replay {TRACE_WITH_EPOCHS}\n"
     )
 }
 
@@ -218,12 +215,20 @@ mod tests {
 
     #[test]
     fn the_table_is_that_of_the_trace_which_the_commands_open() {
-        let screen = question(&Limits::default());
+        let (verdict, screen) = without_epochs(&Limits::default());
         let trace = read_trace(TRACE_WITHOUT_EPOCHS.as_ref()).expect("it is built in");
-        assert!(screen.contains(&table(&trace)) && screen.contains("SURVIVES"), "{screen}");
-        let truncation = screen.lines().find(|line| line.ends_with("< TRUNCATED"));
-        assert!(truncation.is_some_and(|line| line.starts_with("  10  b2 ")), "{screen}");
-        assert!(screen.contains("Lost: In step 10, with its last copy"), "{screen}");
+        assert_eq!(verdict, Verdict::Passed);
+        assert!(screen.contains(&table(&trace)) && screen.contains("in 14 steps"), "{screen}");
+        assert!(screen.contains("after it was acknowledged"), "{screen}");
+    }
+
+    #[test]
+    fn stateright_confirms_only_a_loss_without_epochs_and_none_with_them() {
+        let answers = [Answer::Lost(1), Answer::Survives(1), Answer::Vacuous, Answer::Bounded];
+        let pairs = answers.into_iter().flat_map(|without| answers.map(|with| [without, with]));
+        let passing: Vec<_> =
+            pairs.filter(|pair| confirmation(*pair).0 == Verdict::Passed).collect();
+        assert_eq!(passing, [[Answer::Lost(1), Answer::Survives(1)]]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use super::model_args::{DEFAULT_PROTOCOL, ModelArgs, Resolved};
 use super::overview;
 use super::progress::{ProgressReporter, can_redraw};
 use super::run::{evaluate, goal, limits};
-use super::verdict::Criterion;
+use super::verdict::{Criterion, Verdict};
 use crate::names::CUSTOM;
 use crate::names::arguments::respell;
 use crate::parallel::{parallel_map, threads};
@@ -39,10 +39,11 @@ use crate::{refusal, sweep};
 /// Runs the standard suite, as `check` does without a subcommand.
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
     let (mut options, limits) = (options.clone(), limits(options, interrupted));
+    let mut of_question = Verdict::Passed;
     if options.format.is_human() {
         // First print whether records survive with and without leader epochs. A write error is
         // reported later, when the suite's results are printed.
-        let _ = write_out(&colourize(overview::question(&limits)));
+        of_question = overview::question(&limits, &mut |text| drop(write_out(&colourize(text))));
         if options.show_progress == ShowProgress::Auto && !can_redraw() {
             options.show_progress = ShowProgress::None;
         }
@@ -54,7 +55,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     if !options.format.is_human() {
         return evaluate(&reports, Criterion::Expectations, &options);
     }
-    let verdict = Criterion::Expectations.verdict(&reports);
+    let verdict = Criterion::Expectations.verdict(&reports).min(of_question);
     (verdict.exit(), colourize(overview::rest(&reports, verdict, options.verbose)))
 }
 

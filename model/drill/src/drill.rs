@@ -59,6 +59,15 @@ impl Operation {
         matches!(self, Self::Pause(_) | Self::Kill(_))
     }
 
+    /// The name of this operation if it is a failure.
+    pub fn failure(self) -> Option<&'static str> {
+        let is_harmless = matches!(
+            self,
+            Self::Write | Self::Read | Self::Wait | Self::Resume(_) | Self::Start(_)
+        );
+        (!is_harmless).then(|| self.name())
+    }
+
     /// The name in a file, and in the driver protocol.
     pub fn name(self) -> &'static str {
         match self {

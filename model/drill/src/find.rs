@@ -11,7 +11,7 @@ use klog_model::open::system::System;
 use crate::cluster::{Backlog, Cluster, Schedule, system};
 use crate::drill::{Drill, Operation, Promise, Step, recovery};
 use crate::forecast::{Ending, Forecast};
-use crate::search::{Examiner, hurried, replay, search};
+use crate::search::{Examiner, Figures, hurried, replay, search};
 
 /// A cause is given up after this many losses that depend on a race.
 const MOST_RACY: usize = 300;
@@ -29,6 +29,8 @@ pub struct Findings {
     pub unexamined: usize,
     /// Steps that were not followed, because the brokers did not come to rest.
     pub restless: usize,
+    /// The kinds of failure that were tried while a record was acknowledged.
+    pub tried: BTreeSet<&'static str>,
 }
 
 /// A minimal set of faults and rules that loses a record.
@@ -67,8 +69,9 @@ fn find_among(protocol: &Protocol, steps: u8, may_move: bool) -> Findings {
     let backlog = Backlog::of(protocol);
     let system = &system(protocol);
     let mut finder = Finder { system, backlog, causes: Vec::new(), findings: Findings::default() };
-    let figures = search(Cluster::new(system, backlog), steps, may_move, &mut finder);
-    Findings { states: figures.states, restless: figures.restless, ..finder.findings }
+    let Figures { states, restless, tried } =
+        search(Cluster::new(system, backlog), steps, may_move, &mut finder);
+    Findings { states, restless, tried, ..finder.findings }
 }
 
 /// Whether `drill` shows a loss as bad as that of `other` with fewer faults, or a worse one.

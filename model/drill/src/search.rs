@@ -1,7 +1,7 @@
 //! A breadth-first search over an operator's steps. After each step the brokers run in one order,
 //! so a loss is only a candidate until a forecast has tried every order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
 use crate::cluster::{Cluster, Moment, Restless};
@@ -46,12 +46,14 @@ struct Position {
     is_hurried: bool,
 }
 
-/// The size of a search.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The extent of a search.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     pub states: usize,
     /// The steps that were not followed, because the brokers did not come to rest.
     pub restless: usize,
+    /// The kinds of failure that were tried while a record was acknowledged.
+    pub tried: BTreeSet<&'static str>,
 }
 
 /// Takes one operation and lets the brokers run. Returns whether a pause or kill would follow at
@@ -151,7 +153,7 @@ pub fn search(
     examiner: &mut impl Examiner,
 ) -> Figures {
     if begin(&mut cluster).is_err() {
-        return Figures { states: 0, restless: 1 };
+        return Figures { restless: 1, ..Figures::default() };
     }
     let left = Allowance { writes: MOST_WRITES, disks: 1 };
     let start = Position { moment: cluster.moment(), left, is_hurried: false };
@@ -160,6 +162,7 @@ pub fn search(
     // Each entry has the path to a position, and the number of its steps that were beyond `steps`.
     let mut open = VecDeque::from([(start, Vec::new(), 0)]);
     let (operations, mut restless) = (every_operation(may_move), 0);
+    let mut tried = BTreeSet::new();
     'search: while let Some((position, path, beyond)) = open.pop_front() {
         cluster.go_to(&position.moment);
         let danger = cluster.endangered_promise();
@@ -186,6 +189,9 @@ pub fn search(
                 restless += 1;
                 continue;
             };
+            if cluster.acknowledged_records().next().is_some() {
+                tried.extend(operation.failure());
+            }
             let mut path = [&path[..], &[operation]].concat();
             if cluster.allows(Operation::Read) {
                 cluster.operate(Operation::Read);
@@ -210,5 +216,5 @@ pub fn search(
             }
         }
     }
-    Figures { states: reached.len(), restless }
+    Figures { states: reached.len(), restless, tried }
 }

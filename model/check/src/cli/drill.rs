@@ -24,6 +24,8 @@ use crate::protocol_file::SHIPPED;
 use crate::screen::wrap;
 
 const EXAMPLES: &str = "\
+Without a drill, it exits with 15 if no record is acknowledged, and with 3 if the search gave up.
+
 Examples:
   check drill --fault KIP-101                          # the steps that force this loss
   check drill --protocol kafka-4.4                     # which of Kafka's gaps can be forced
@@ -63,6 +65,30 @@ struct Searched {
     racy: usize,
     unexamined: usize,
     restless: usize,
+    failures_tried: Vec<&'static str>,
+}
+
+impl Searched {
+    /// Returns the exit code, and the sentence that explains it. To find a drill is a success.
+    fn verdict(&self, drills: &[Drill]) -> (u8, String) {
+        let name = &self.name;
+        if !drills.is_empty() {
+            let found = counted(drills.len() as u64, "drills");
+            return (exit::OK, format!("An operator can force a loss under {name}, with {found}."));
+        }
+        if self.failures_tried.is_empty() {
+            let why = "acknowledges no record, so no drill can lose one";
+            return (exit::NO_WITNESS, format!("VACUOUS: {name} {why}."));
+        }
+        let tried = format!("(failures tried: {})", self.failures_tried.join(", "));
+        if self.unexamined + self.restless > 0 {
+            let why = "but the search gave up on some steps";
+            let sentence = format!("INCOMPLETE: no drill was found for {name} {tried}, {why}.");
+            return (exit::INCOMPLETE, sentence);
+        }
+        let why = "Any loss needs a race that an operator cannot force, or steps beyond the bounds";
+        (exit::OK, format!("{name} has no drill {tried}. {why}."))
+    }
 }
 
 pub fn drill(args: &Args) -> CommandResult {
@@ -76,7 +102,7 @@ pub fn drill(args: &Args) -> CommandResult {
         let is_fault = protocol.name == DEFAULT_PROTOCOL && added.len() == 1;
         let base = (!is_fault).then(|| protocol.name.clone());
         let name = base.into_iter().chain(added).collect::<Vec<_>>().join("+");
-        let Findings { states, racy, unexamined, restless, .. } = findings;
+        let Findings { states, racy, unexamined, restless, tried, .. } = findings;
         searched.push(Searched {
             name,
             is_fault,
@@ -85,20 +111,23 @@ pub fn drill(args: &Args) -> CommandResult {
             racy,
             unexamined,
             restless,
+            failures_tried: tried.into_iter().collect(),
         });
     }
     drills.iter_mut().for_each(catalogue::complete_causes);
     if let Some(file) = &args.write {
         write_atomically(file, &drill::to_text(&drills), "--write")?;
     }
-    let text = match args.format {
-        Format::Json => document(args, &searched, &drills),
-        Format::Human if args.all => overview(&searched, &drills) + &bounds(args, &searched),
-        Format::Human => {
-            answer(&searched[0], &drills) + &bounds(args, &searched) + &next_step(args, &drills)
-        }
+    let (code, text) = if args.all {
+        (exit::OK, overview(&searched, &drills) + &bounds(args, &searched))
+    } else {
+        let (code, sentence) = searched[0].verdict(&drills);
+        (code, answer(&sentence, &drills) + &bounds(args, &searched) + &next_step(args, &drills))
     };
-    Ok((exit::OK, text))
+    match args.format {
+        Format::Json => Ok((code, document(args, &searched, &drills, code))),
+        Format::Human => Ok((code, text)),
+    }
 }
 
 /// Each release and shipped file, and then each fault alone. In this order a fault shares the drill
@@ -121,14 +150,8 @@ fn search_each(protocols: &[Protocol], args: &Args) -> Vec<Findings> {
     })
 }
 
-fn answer(searched: &Searched, drills: &[Drill]) -> String {
-    let name = &searched.name;
-    if drills.is_empty() {
-        let why = "Any loss needs a race that an operator cannot force, or steps beyond the bounds";
-        return wrap("", &format!("{name} has no drill. {why}."));
-    }
-    let found = counted(drills.len() as u64, "drills");
-    let mut text = wrap("", &format!("An operator can force a loss under {name}, with {found}."));
+fn answer(verdict: &str, drills: &[Drill]) -> String {
+    let mut text = wrap("", verdict);
     for drill in drills {
         let lost = match drill.loses {
             Promise::Acknowledged => "an acknowledged record",
@@ -209,9 +232,10 @@ fn next_step(args: &Args, drills: &[Drill]) -> String {
     }
 }
 
-fn document(args: &Args, searched: &[Searched], drills: &[Drill]) -> String {
+fn document(args: &Args, searched: &[Searched], drills: &[Drill], code: u8) -> String {
     let document = serde_json::json!({
         "schema": "klog-drills/1", "steps": args.steps, "searched": searched, "drills": drills,
+        "exit": code,
     });
     serde_json::to_string_pretty(&document).expect("plain data") + "\n"
 }

@@ -31,6 +31,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::open::judge::judge;
+use crate::open::reach::Reach;
 use cluster::Cluster;
 use run::Run;
 
@@ -144,6 +145,15 @@ pub struct Report {
 /// a finding it also holds the client histories. No process is left running, even after an error. A
 /// misbehaving broker yields a finding, never an `Err`.
 pub fn run(schedule: &Schedule, folder: &Path, options: &Options) -> io::Result<Report> {
+    run_with_reach(schedule, folder, options).map(|(report, _)| report)
+}
+
+/// Like [`run()`], and also returns what the run has reached.
+pub(crate) fn run_with_reach(
+    schedule: &Schedule,
+    folder: &Path,
+    options: &Options,
+) -> io::Result<(Report, Reach)> {
     let folder = &folder.canonicalize()?;
     fs::write(folder.join(SCHEDULE_FILE), schedule.to_text())?;
     let mut run = Run::new(Cluster::new(schedule, folder, options)?);
@@ -153,7 +163,7 @@ pub fn run(schedule: &Schedule, folder: &Path, options: &Options) -> io::Result<
             fs::write(folder.join(format!("history-{partition}.txt")), history)?;
         }
     }
-    Ok(report)
+    Ok((report, run.reach.clone()))
 }
 
 impl Report {

@@ -18,6 +18,7 @@ mod progress;
 mod replay;
 mod results;
 mod simulate;
+mod verdict;
 
 use std::io::{self, Write};
 use std::num::NonZero;
@@ -38,11 +39,14 @@ use serde::Serialize;
 
 use crate::open::adapter::Storage as _;
 use crate::open::files;
+use verdict::Verdict;
 
 /// Exit code for a usage error or unreadable input.
 pub const USAGE: u8 = 2;
-/// Exit code when no drill loses a record, but one could not be set up.
-const NOT_SET_UP: u8 = 3;
+/// Exit code when nothing fails, but a part of the check has no result.
+const INCOMPLETE: u8 = 3;
+/// Exit code when nothing fails, but the check never reached its subject.
+const VACUOUS: u8 = 15;
 /// Exit code when a generated file is out of date, or a check misses a deliberate error.
 const UNEXPECTED: u8 = 16;
 /// Exit code when the model and the implementation differ, or clients see an anomaly.

@@ -53,6 +53,7 @@ pub mod open {
     pub mod nearest;
     pub mod own;
     pub(crate) mod pipe;
+    pub(crate) mod reach;
     pub mod replay;
     pub mod rng;
     pub mod script;

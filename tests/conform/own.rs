@@ -7,6 +7,7 @@
 
 mod brokers;
 mod diagnosis;
+pub(crate) mod milestones;
 mod remote;
 pub(crate) mod traces;
 

@@ -5,6 +5,7 @@
 //! | file | job |
 //! |---|---|
 //! | `plan.rs`, `swarm.rs` | describe a run, and generate that plan from a seed |
+//! | `kinds.rs` | names the kind of each failure, for the report of what was tried |
 //! | `run.rs` | starts the brokers, injects the failures, heals the cluster, and checks the run |
 //! | `clients.rs` | runs the workload, and finds anomalies in the responses |
 //! | `copies.rs` | tracks which committed records still have a copy after the failures |
@@ -19,6 +20,7 @@ pub(crate) mod clients;
 mod copies;
 mod disk;
 mod executor;
+mod kinds;
 mod machine;
 mod network;
 mod plan;
@@ -34,6 +36,7 @@ pub use copies::Survival;
 pub use plan::Plan;
 pub use run::{Outcome, run};
 pub use shrink::shrink;
+pub(crate) use swarm::EVERYTHING;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

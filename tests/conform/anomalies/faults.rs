@@ -43,12 +43,18 @@ impl FaultSearch {
 
     /// The paths of [`shortest`] as traces, shortest first.
     pub fn shortest_traces(&self, wanted: &[Class], max_states: usize) -> Vec<(Class, Trace)> {
+        self.run(wanted, max_states).0
+    }
+
+    /// Like [`Self::shortest_traces`], and also returns whether `max_states` ended the search.
+    pub(crate) fn run(&self, wanted: &[Class], max_states: usize) -> (Vec<(Class, Trace)>, bool) {
         let system = self.system();
         let trace = |(class, path): (Class, Vec<_>)| {
             let (scenario, property) = (self.scenario, class.name());
             (class, record(&system, &path, &Purpose { scenario, property, verdict: "violated" }))
         };
-        shortest(&system, wanted, max_states).into_iter().map(trace).collect()
+        let (paths, is_cut_short) = search(&system, wanted, max_states);
+        (paths.into_iter().map(trace).collect(), is_cut_short)
     }
 }
 
@@ -56,12 +62,22 @@ impl FaultSearch {
 /// plus the client history. The search stops when all `wanted` classes are found, or after the
 /// level in which it reaches `max_states`.
 pub fn shortest(system: &System, wanted: &[Class], max_states: usize) -> Vec<(Class, Vec<Action>)> {
+    search(system, wanted, max_states).0
+}
+
+fn search(
+    system: &System,
+    wanted: &[Class],
+    max_states: usize,
+) -> (Vec<(Class, Vec<Action>)>, bool) {
+    let mut is_cut_short = false;
     let (mut found, mut actions, mut level) = (Vec::<(Class, Vec<Action>)>::new(), Vec::new(), 0);
     let key =
         |row: &[u32], clients: &Clients| fingerprint(&(system.space().fingerprint(row), clients));
     let (row, clients) = (system.initial().row(), Clients::default());
     Bfs::default().explore((key(&row, &clients), (1, row, clients)), |(depth, row, before), at| {
         if depth > level && at.found().states() >= max_states {
+            is_cut_short = true;
             return Break(());
         }
         level = depth;
@@ -88,7 +104,7 @@ pub fn shortest(system: &System, wanted: &[Class], max_states: usize) -> Vec<(Cl
         }
         Continue(())
     });
-    found
+    (found, is_cut_short)
 }
 
 /// Why no fault can cause this class of anomaly; `None` if one can.

@@ -353,6 +353,11 @@ impl Cluster {
         }
     }
 
+    /// The number of metadata changes that the operator has proposed.
+    pub fn proposed(&self) -> u64 {
+        self.proposals.0
+    }
+
     /// Whether the most recently proposed metadata change has completed.
     pub fn has_proposed(&self) -> bool {
         self.proposals.0 == self.proposals.1

@@ -39,9 +39,12 @@ const EPISODES: [Episode; 21] = [
     ("fetch-of-the-dead", fetch_of_the_dead, Some(1)),
     ("proposal-of-the-dead", proposal_of_the_dead, Some(1)),
     ("bad-disk", bad_disk, None),
-    ("storm", storm, None),
+    (STORM, storm, None),
     ("massacre", massacre, None),
 ];
+
+/// The episode whose steps are drawn blindly, so that some of them are impossible.
+pub const STORM: &str = "storm";
 
 const EPISODES_A_RUN: usize = 3;
 const ALL: [Node; 5] = [1, 2, 3, 4, 5];

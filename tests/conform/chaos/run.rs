@@ -10,8 +10,10 @@ use klog_host::os::block_on;
 use klog_trace::open::action::Node;
 
 use super::cluster::{Cluster, Doom, SESSION_MS, id};
+use super::episodes::STORM;
 use super::schedule::{Flow, Lane, Schedule, Step};
 use super::{FLUSHED, Kind, Report};
+use crate::open::reach::Reach;
 use crate::open::simulator::clients::{Clients, Place, Work};
 
 /// The mean interval between the requests of the busiest clients.
@@ -35,6 +37,9 @@ pub struct Run {
     /// A description of the first timeout while waiting for the healed cluster to recover, if any.
     stall: Option<String>,
     episode: String,
+    /// How often requests were stranded.
+    strands: u64,
+    pub reach: Reach,
 }
 
 /// Returns the replicas of each partition of the steady, the flushed and the trimmed topic.
@@ -45,7 +50,8 @@ fn assignments(brokers: Node) -> [Vec<[Node; 3]>; 3] {
 
 impl Run {
     pub fn new(cluster: Cluster) -> Self {
-        Self { cluster, clients: None, stall: None, episode: "the start".to_owned() }
+        let episode = "the start".to_owned();
+        Self { cluster, clients: None, stall: None, episode, strands: 0, reach: Reach::default() }
     }
 
     /// Executes the schedule, and then reads the logs back. Skips the remaining steps if the
@@ -58,9 +64,11 @@ impl Run {
         }
         for step in &schedule.steps {
             if !self.has_failed() {
-                self.take(step)?;
+                self.take_and_note(step)?;
             }
         }
+        let so_far = self.clients.as_ref().map(Clients::counts).unwrap_or_default();
+        self.reach.has_acknowledged = so_far.records_acknowledged > 0;
         self.recover()?;
         let read_back = |clients: &Clients| block_on(clients.finish(self.patience()));
         let (counts, findings) = self.clients.as_ref().map(read_back).unwrap_or_default();
@@ -97,6 +105,49 @@ impl Run {
         self.clients.iter().for_each(|clients| clients.set_producing(is_on));
     }
 
+    /// Takes a step, and notes whether the failure that it asks for has happened.
+    fn take_and_note(&mut self, step: &Step) -> io::Result<()> {
+        let before = self.failures_like(step);
+        self.take(step)?;
+        let Some((kind, _)) = before else { return Ok(()) };
+        if self.episode != STORM {
+            self.reach.planned.insert(kind);
+        }
+        if self.failures_like(step) != before {
+            self.reach.tried.insert(kind);
+        }
+        Ok(())
+    }
+
+    /// Returns the kind of failure that a step asks for, and a count that grows when it happens.
+    fn failures_like(&self, step: &Step) -> Option<(&'static str, u64)> {
+        let counts = &self.cluster.counts;
+        Some(match step {
+            Step::Begin { .. }
+            | Step::Wait { .. }
+            | Step::AwaitIsr { .. }
+            | Step::AwaitActive { .. }
+            | Step::Link { flow: Flow::Open, .. }
+            | Step::Release
+            | Step::Start { .. }
+            | Step::Resume { .. }
+            | Step::Producers { .. } => return None,
+            Step::Strand { .. } => ("link-fault", self.strands),
+            Step::Link { .. } => ("link-fault", counts.link_faults),
+            Step::Kill { .. } => ("kill", counts.kills),
+            Step::PowerLoss { .. } => ("power-loss", counts.power_losses),
+            Step::ShutDown { .. } => ("shutdown", counts.shutdowns),
+            Step::Pause { .. } => ("pause", counts.pauses),
+            Step::FillDisk { .. } => ("full-disk", counts.full_disks),
+            Step::FailFlush { .. } => ("failed-flush", counts.failed_flushes),
+            Step::MinIsr { .. } => ("min-isr-change", counts.min_isr_changes),
+            Step::Expire { .. } => ("ended-session", self.cluster.proposed()),
+            Step::MoveLeaders { .. } | Step::Ambush { .. } => {
+                ("leader-move", self.cluster.proposed())
+            }
+        })
+    }
+
     fn take(&mut self, step: &Step) -> io::Result<()> {
         match *step {
             Step::Begin { ref episode } => {
@@ -117,7 +168,10 @@ impl Run {
                 })?;
             }
             Step::Link { ref lanes, ref from, ref to, flow } => self.link(lanes, from, to, flow),
-            Step::Strand { lane, from } => self.cluster.network.strand(lane, from),
+            Step::Strand { lane, from } => {
+                self.cluster.network.strand(lane, from);
+                self.strands += 1;
+            }
             Step::Release => self.cluster.network.release(),
             Step::Kill { broker } => self.cluster.kill(broker)?,
             Step::PowerLoss { broker, batches } => {
@@ -186,12 +240,14 @@ impl Run {
             other => other,
         };
         let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to)));
+        let mut is_fault = false;
         for (from, to) in pairs.filter(|(from, to)| from != to) {
             for lane in lanes {
                 self.cluster.network.set((*lane, from, to), flow);
+                is_fault = flow != Flow::Open;
             }
         }
-        self.cluster.counts.link_faults += u64::from(flow != Flow::Open);
+        self.cluster.counts.link_faults += u64::from(is_fault);
     }
 
     /// Makes a broker exit. It is killed if it takes too long, so that no fault outlasts its step.

@@ -1,8 +1,9 @@
 //! `conform accept`: validates process logs against the model.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use klog_model::open::protocol::Protocol;
@@ -10,12 +11,12 @@ use klog_model::open::system::System;
 use klog_trace::open::usage::{plain_text, print_error};
 use serde::Serialize;
 
-use super::{DIFFERS, Format, USAGE, exit_after_output, print_document};
+use super::{DIFFERS, Format, UNEXPECTED, USAGE, Verdict};
 use crate::open::judge::{self, Allowed, JudgeError};
 use crate::open::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
 use crate::open::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
 use crate::open::log_validation::logs::{Log, Run};
-use crate::open::log_validation::validator::{Validator, Verdict};
+use crate::open::log_validation::validator::{Validator, Verdict as Validation};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -47,7 +48,9 @@ struct Document {
     events_per_second: u64,
     /// CPU time.
     seconds: f64,
-    exit: u8,
+    /// Whether a record was acknowledged in a run that the model allows.
+    #[serde(skip)]
+    has_acknowledged: bool,
 }
 
 /// The totals of `--controls`.
@@ -67,6 +70,8 @@ struct ControlTotals {
 struct RunFailure {
     run: String,
     what: String,
+    #[serde(skip)]
+    exit: u8,
 }
 
 pub fn run(args: &Args) -> u8 {
@@ -105,8 +110,20 @@ pub fn run(args: &Args) -> u8 {
     #[expect(clippy::cast_precision_loss, reason = "only for display")]
     let rate = document.events as f64 / document.seconds.max(0.01);
     document.events_per_second = rate as u64;
-    let exit = document.exit;
-    exit_after_output(print(&document, args.format), exit)
+    verdict(&document).report(args.format, &describe(&document), &document)
+}
+
+fn verdict(document: &Document) -> Verdict {
+    let refusal = document.refused.iter().map(|run| run.exit).max();
+    let controls = document.controls.as_ref();
+    let misses_change = controls.is_some_and(|controls| !controls.unexplained.is_empty());
+    let idle = if document.clusters.is_empty() {
+        "no record was acknowledged in these logs; simulate more --steps"
+    } else {
+        "no record was acknowledged with acks=all in these logs; produce some during the run"
+    };
+    Verdict::of(refusal.or(misses_change.then_some(UNEXPECTED)))
+        .vacuous_if(!document.has_acknowledged, idle)
 }
 
 /// The files of each run.
@@ -189,14 +206,15 @@ fn judge_one(document: &mut Document, files: &[PathBuf]) {
             document.runs += 1;
             document.allowed += 1;
             document.events += allowed.events as usize;
+            document.has_acknowledged |= allowed.acknowledged > 0;
             document.clusters.push(allowed);
         }
         Err(JudgeError::Refused(finding)) => {
             let (run, what) = (finding.file.parent().unwrap_or(&finding.file), finding.to_string());
             print_error(&what);
             document.runs += 1;
-            document.exit = DIFFERS;
-            document.refused.push(RunFailure { run: run.display().to_string(), what });
+            let run = run.display().to_string();
+            document.refused.push(RunFailure { run, what, exit: DIFFERS });
         }
         Err(JudgeError::Unreadable(it)) => report_unreadable(document, files, it.to_string()),
     }
@@ -235,10 +253,11 @@ fn validate_one(
 ) {
     super::progress::status(format!("run {}", document.runs + 1));
     match validator.validate(run, &mut |_, _, _| {}) {
-        Verdict::Allowed { events, .. } => {
+        Validation::Allowed { events, .. } => {
             document.runs += 1;
             document.allowed += 1;
             document.events += events;
+            document.has_acknowledged |= run.has_acknowledged();
             if let Some(count) = &mut document.controls {
                 let Controls { changes, unreadable, refused, allowed } =
                     control(validator, &run.texts());
@@ -251,15 +270,14 @@ fn validate_one(
                 }
             }
         }
-        Verdict::Refused(rejection) => {
+        Validation::Refused(rejection) => {
             document.events += rejection.allowed;
             print_error(rejection.report(run).trim_end());
             document.runs += 1;
-            document.exit = DIFFERS;
             let (run, what) = (run.log(0).header.run.clone(), rejection.headline(run));
-            document.refused.push(RunFailure { run, what });
+            document.refused.push(RunFailure { run, what, exit: DIFFERS });
         }
-        Verdict::Unreadable(what) => report_unreadable(document, files, what),
+        Validation::Unreadable(what) => report_unreadable(document, files, what),
     }
 }
 
@@ -267,25 +285,21 @@ fn validate_one(
 fn report_unreadable(document: &mut Document, files: &[PathBuf], what: String) {
     print_error(&what);
     document.runs += 1;
-    document.exit = document.exit.max(USAGE);
     let run = files.first().map_or_else(String::new, |file| file.display().to_string());
-    document.refused.push(RunFailure { run, what });
+    document.refused.push(RunFailure { run, what, exit: USAGE });
 }
 
-fn print(document: &Document, format: Format) -> io::Result<()> {
-    if format == Format::Json {
-        return print_document(document);
-    }
-    let mut out = io::stdout().lock();
+fn describe(document: &Document) -> String {
+    let mut out = String::new();
     let Document { runs, allowed, events, seconds, events_per_second, .. } = document;
-    writeln!(
+    let _ = writeln!(
         out,
         "{runs} runs, {allowed} accepted, {events} events  \
          {seconds:.1} s, {events_per_second} events a second"
-    )?;
+    );
     if !document.clusters.is_empty() {
         let sum = |of: fn(&Allowed) -> u64| document.clusters.iter().map(of).sum::<u64>();
-        writeln!(
+        let _ = writeln!(
             out,
             "{} processes, {} killed, {} partitions, {} elections, {} records acknowledged, \
              {} lost",
@@ -295,19 +309,26 @@ fn print(document: &Document, format: Format) -> io::Result<()> {
             sum(|it| it.elections),
             sum(|it| it.acknowledged),
             sum(|it| it.lost),
-        )?;
+        );
+        if sum(|run| run.lost) > 0 {
+            out += "Those records are LOST outside the guarantee, which the model allows: after an \
+                    unclean election,\nor after min ISR brokers have lost data.\n";
+        }
     }
     if let Some(ControlTotals { changes, unreadable, refused, allowed, unexplained }) =
         &document.controls
     {
         let found = unreadable + refused;
-        writeln!(out, "{changes} changes, {found} rejected, {unreadable} of them by the parser")?;
+        let _ = writeln!(
+            out,
+            "{changes} changes, {found} rejected, {unreadable} of them by the parser"
+        );
         for (why, times) in allowed {
-            writeln!(out, "  {times} accepted: {why}")?;
+            let _ = writeln!(out, "  {times} accepted: {why}");
         }
         for change in unexplained {
-            writeln!(out, "    {}", serde_json::to_string(change)?)?;
+            let _ = writeln!(out, "    {}", serde_json::to_string(change).expect("plain data"));
         }
     }
-    out.flush()
+    out
 }

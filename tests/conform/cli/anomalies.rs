@@ -1,17 +1,16 @@
 //! `conform anomalies`: finds client-visible anomalies in the model and the implementation.
 
 use std::fmt::Write as _;
-use std::io;
 use std::path::PathBuf;
 
 use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::Trace;
 use klog_trace::open::acks::losses_in;
 use klog_trace::open::usage::print_error;
+use klog_trace::open::{Action, Trace};
 use serde_json::{Value, json};
 
 use super::{
-    DIFFERS, Format, NO_REPLAY, USAGE, complain, exit_after_output, find_traces, print_document,
+    DIFFERS, Format, NO_REPLAY, USAGE, Verdict, complain, exit_after_output, find_traces,
     print_text,
 };
 use crate::open::anomalies::checker::{Anomaly, Class};
@@ -58,7 +57,11 @@ fn names(anomalies: &[Anomaly]) -> String {
 }
 
 fn check_traces(args: &Args) -> Result<u8, String> {
-    let (mut text, mut rows, mut exit, mut with_anomalies) = (String::new(), Vec::new(), 0, 0);
+    let mut text = String::new();
+    let mut rows = Vec::new();
+    let mut failures = Vec::new();
+    let mut has_write = false;
+    let mut with_anomalies = 0;
     let mut with_losses = 0;
     for path in find_traces(&args.traces)? {
         let trace = files::read(&path)?;
@@ -67,7 +70,7 @@ fn check_traces(args: &Args) -> Result<u8, String> {
             Ok(seen) => seen,
             Err(error) => {
                 print_error(&format!("{path}: {error}"));
-                exit = exit.max(match error {
+                failures.push(match error {
                     TraceError::UnknownRule(_) => USAGE,
                     TraceError::NotPossible(_) => NO_REPLAY,
                     TraceError::Differs(_) => DIFFERS,
@@ -77,8 +80,11 @@ fn check_traces(args: &Args) -> Result<u8, String> {
         };
         if let Some(anomaly) = unexpected(&trace, &model, &code) {
             print_error(&format!("{path}: {anomaly}"));
-            exit = exit.max(DIFFERS);
+            failures.push(DIFFERS);
         }
+        let mut actions = trace.steps.iter().map(|step| step.action);
+        has_write |=
+            actions.any(|action| matches!(action, Action::Produce { .. } | Action::Send { .. }));
         with_anomalies += usize::from(!model.is_empty());
         // Report lost records separately: the anomaly classes ignore acks=1, acks=0 and expected
         // losses, such as those after an unclean election.
@@ -108,8 +114,9 @@ fn check_traces(args: &Args) -> Result<u8, String> {
         let _ = write!(text, "; in {with_losses} a record is LOST");
     }
     text.push('\n');
-    let document = json!({"schema": "klog-conform-anomalies/1", "traces": rows, "exit": exit});
-    Ok(exit_after_output(print(args.format, &text, &document), exit))
+    let document = json!({"schema": "klog-conform-anomalies/1", "traces": rows});
+    let why = "no client writes a record in these traces; name one with a record";
+    Ok(Verdict::of(failures).vacuous_if(!has_write, why).report(args.format, &text, &document))
 }
 
 /// Returns an anomaly that no injected fault explains: one in the implementation, or one in the
@@ -144,10 +151,12 @@ fn search_faults(args: &Args) -> Result<u8, String> {
     let scenario = args.scenario.as_deref().map(super::scenario).transpose()?;
     let scenario = scenario.map(|known| known.name);
     let mut rows = Vec::new();
+    let mut undecided = 0;
     for fault in faults {
         let search = FaultSearch::of(fault);
         let search = FaultSearch { scenario: scenario.unwrap_or(search.scenario), ..search };
-        let traces = search.shortest_traces(&Class::ALL.map(|(class, _)| class), args.places);
+        let (traces, is_cut_short) = search.run(&Class::ALL.map(|(class, _)| class), args.places);
+        undecided += usize::from(is_cut_short && traces.is_empty());
         let mutant = run_mutant(&search, &traces, args.runs);
         let row = Row { search, traces, mutant };
         // Print as we go: the next search may be slow.
@@ -163,8 +172,9 @@ fn search_faults(args: &Args) -> Result<u8, String> {
     let seen = rows.iter().filter(|row| !row.traces.is_empty()).count();
     let text = format!("\n{classes}\n{} faults, {seen} visible to clients\n", rows.len());
     let documents: Vec<Value> = rows.iter().map(Row::document).collect();
-    let document = json!({"schema": "klog-conform-broken/1", "rules": documents, "exit": 0});
-    Ok(exit_after_output(print(args.format, &text, &document), 0))
+    let document = json!({"schema": "klog-conform-broken/1", "rules": documents});
+    let why = format!("--places ended {undecided} of the searches before any anomaly; raise it");
+    Ok(Verdict::of(None).incomplete_if(undecided > 0, &why).report(args.format, &text, &document))
 }
 
 /// A line naming the fault that causes this class in the fewest steps, or why none does.
@@ -238,11 +248,4 @@ fn run_mutant(search: &FaultSearch, traces: &[(Class, Trace)], runs: u64) -> Opt
     });
     let same = if traces.is_empty() { "-" } else { "the same" };
     Some(MutantResult { same: differs.unwrap_or_else(|| same.to_owned()), runs })
-}
-
-fn print(format: Format, text: &str, document: &Value) -> io::Result<()> {
-    match format {
-        Format::Json => print_document(document),
-        Format::Human => print_text(text),
-    }
 }

@@ -5,6 +5,7 @@
 mod mutants;
 mod simulated;
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -14,12 +15,15 @@ use std::{fs, io, thread};
 
 use clap::value_parser;
 use klog_check::cli::invocation::{IS_RELEASE, quoted};
+use klog_check::screen::wrap;
 use klog_trace::open::usage::print_error;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, print_text, progress};
+use super::{DIFFERS, Format, INTERNAL, Verdict, complain, print_text, progress};
 use crate::open::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
+use crate::open::reach::{Reach, named};
+use crate::open::simulator::EVERYTHING;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -110,6 +114,46 @@ struct Ran {
     report: Report,
     /// The run's folder, if it was kept.
     folder: Option<String>,
+    #[serde(skip)]
+    reach: Reach,
+}
+
+impl Ran {
+    /// The verdict on this run alone, for the middle of a line.
+    fn result(&self, args: &Args) -> &'static str {
+        match verdict(args, &[self]) {
+            Verdict::Passed => "passed",
+            other => other.word(),
+        }
+    }
+}
+
+fn reach(ran: &[&Ran]) -> Reach {
+    let mut all = Reach::default();
+    for run in ran {
+        all.add(&run.reach);
+    }
+    all
+}
+
+/// Nobody has requested the failures that a seed chooses. That also goes for a simulated plan,
+/// which must repeat the verdict of its seed.
+fn verdict(args: &Args, ran: &[&Ran]) -> Verdict {
+    let reach = reach(ran);
+    let requested = if args.simulated {
+        args.episode.iter().map(String::as_str).filter(|name| *name != EVERYTHING).collect()
+    } else if args.schedule.is_some() || !args.episode.is_empty() {
+        reach.planned.clone()
+    } else {
+        BTreeSet::new()
+    };
+    let remedy = match args.schedule {
+        Some(_) => "change the schedule",
+        None => "give more --runs, or another --episode",
+    };
+    Verdict::of(ran.iter().flat_map(|run| &run.report.findings).map(|_| DIFFERS))
+        .reaching(&reach, &requested, remedy)
+        .vacuous_if(reach.tried.is_empty(), &format!("no failure happened; {remedy}"))
 }
 
 pub fn run(args: &Args) -> u8 {
@@ -142,19 +186,17 @@ pub fn run(args: &Args) -> u8 {
     for ran in &ran {
         total += ran.report.counts;
     }
-    let exit = if ran.iter().all(|it| it.report.findings.is_empty()) { 0 } else { DIFFERS };
     let seconds = started.elapsed().as_secs_f64();
-    let written = match args.format {
-        Format::Human => print_text(&summary(&ran.iter().collect::<Vec<_>>(), &total, seconds)),
-        Format::Json => super::print_document(&json!({
-            "schema": "klog-conform-chaos/1",
-            "total": total,
-            "runs": ran,
-            "seconds": seconds,
-            "exit": exit,
-        })),
-    };
-    exit_after_output(written, exit)
+    let ran: Vec<_> = ran.iter().collect();
+    let document = json!({
+        "schema": "klog-conform-chaos/1",
+        "total": total,
+        "failures_tried": reach(&ran).tried,
+        "runs": ran,
+        "seconds": seconds,
+    });
+    let verdict = verdict(args, &ran);
+    verdict.report(args.format, &summary(&verdict, &ran, &total, seconds), &document)
 }
 
 impl<'a> Plan<'a> {
@@ -209,17 +251,18 @@ impl<'a> Plan<'a> {
         let patience = Duration::from_secs(self.args.patience.into());
         let slowdown = self.args.slowdown.unwrap_or(if IS_RELEASE { 1 } else { 3 });
         let options = Options { launcher, patience, slowdown };
-        let mut report = chaos::run(&schedule, folder.path(), &options)?;
+        let (mut report, reach) = chaos::run_with_reach(&schedule, folder.path(), &options)?;
         if is_judged(&report) {
             report.judge(folder.path());
         }
         let is_kept = self.args.keep || flags.is_empty() && !report.findings.is_empty();
         let folder = is_kept.then(|| folder.keep().display().to_string());
-        Ok(Ran { seed, brokers, report, folder })
+        Ok(Ran { seed, brokers, report, folder, reach })
     }
 
-    fn describe(&self, Ran { seed, brokers, report, folder }: &Ran) -> String {
-        let verdict = if report.findings.is_empty() { "passed" } else { "FAILED" };
+    fn describe(&self, ran: &Ran) -> String {
+        let Ran { seed, brokers, report, folder, .. } = ran;
+        let verdict = ran.result(self.args);
         let folder = folder.as_deref().unwrap_or_default();
         let mut text = format!("seed {seed}, {brokers} brokers: {verdict}; kept in {folder}\n");
         for Finding { kind, text: what } in &report.findings {
@@ -276,15 +319,17 @@ fn name(kind: Kind) -> &'static str {
     }
 }
 
-fn summary(ran: &[&Ran], it: &Counts, seconds: f64) -> String {
+fn summary(verdict: &Verdict, ran: &[&Ran], it: &Counts, seconds: f64) -> String {
     let runs = |is_so: &dyn Fn(&Ran) -> bool| ran.iter().filter(|ran| is_so(ran)).count();
     let with = |kind| runs(&|ran| ran.report.findings.iter().any(|it| it.kind == kind));
     let [three, four, five] = [3, 4, 5].map(|count| runs(&|ran| ran.brokers == count));
     let failed = runs(&|ran| !ran.report.findings.is_empty());
-    let (verdict, all) = (if failed == 0 { "Passed" } else { "FAILED" }, ran.len());
+    let all = ran.len();
+    // A verdict with a reason has a line of its own.
+    let word = verdict.reason().map_or_else(|| format!("{}: ", verdict.word()), |_| String::new());
     let lines = [
         format!(
-            "{verdict}: {failed} of {all} runs failed, in {seconds:.0} s ({three} had three \
+            "{word}{failed} of {all} runs failed, in {seconds:.0} s ({three} had three \
              brokers, {four} had four, {five} had five)"
         ),
         format!(
@@ -307,7 +352,7 @@ fn summary(ran: &[&Ran], it: &Counts, seconds: f64) -> String {
             "model    {} events checked against it, including {} elections",
             it.events, it.elections
         ),
-        format!("acknowledged records lost: {}", it.records_lost),
+        losses(it.records_lost, &reach(ran)),
         format!(
             "runs with an unexplained event: {}, an anomaly: {}, a failed broker: {}, a stall: {}",
             with(Kind::Unexplained),
@@ -317,4 +362,15 @@ fn summary(ran: &[&Ran], it: &Counts, seconds: f64) -> String {
         ),
     ];
     lines.join("\n") + "\n"
+}
+
+/// Counts the lost records, and names the failures that could have lost some.
+fn losses(lost: u64, reach: &Reach) -> String {
+    let mut text = format!("acknowledged records lost: {lost}\n");
+    text += &wrap("  failures tried: ", &named(&reach.tried));
+    let missed = reach.missed(&reach.planned);
+    if !missed.is_empty() {
+        text += &wrap("  planned, but not tried: ", &missed.join(", "));
+    }
+    text.trim_end().to_owned()
 }

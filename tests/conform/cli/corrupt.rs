@@ -1,17 +1,19 @@
 //! `conform corrupt`: alters traces on purpose, and checks that the replay rejects them.
 
-use std::io::{self, Write};
+use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use klog::storage::disk::MemDisk;
 use klog_trace::open::usage::print_error;
-use klog_trace::open::{Expect, Trace};
+use klog_trace::open::{Expect, Trace, check_header};
 use serde::Serialize;
 
-use super::{Format, UNEXPECTED, complain, cores, exit_after_output, print_document};
+use super::{Format, UNEXPECTED, Verdict, complain, cores};
 use crate::open::corrupt::{Change, Detection, Survey, reason, survey};
 use crate::open::files;
+use crate::open::replay::{StaleCheck, replay};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -55,7 +57,6 @@ struct Document {
     /// Of all changes that make a trace invalid, the percentage that were rejected.
     untrue_refused_percent: f64,
     accepted: Vec<AcceptedChange>,
-    exit: u8,
 }
 
 pub fn run(args: &Args) -> u8 {
@@ -87,8 +88,7 @@ pub fn run(args: &Args) -> u8 {
     });
     let accepted: Vec<AcceptedChange> = unnoticed.collect();
     let unexplained = accepted.iter().filter(|one| one.reason.is_none()).count();
-    let exit = if unexplained > 0 { UNEXPECTED } else { 0 };
-    if exit != 0 {
+    if unexplained > 0 {
         print_error(&format!(
             "{unexplained} changes were accepted for no known reason; see the list"
         ));
@@ -101,9 +101,15 @@ pub fn run(args: &Args) -> u8 {
         refused_percent,
         untrue_refused_percent,
         accepted,
-        exit,
     };
-    exit_after_output(print(&document, args.format), exit)
+    let why = "a trace is rejected even without a change; `conform replay` says why";
+    Verdict::of((unexplained > 0).then_some(UNEXPECTED))
+        .vacuous_if(traces.iter().any(is_rejected), why)
+        .report(args.format, &describe(&document), &document)
+}
+
+fn is_rejected(trace: &Trace) -> bool {
+    replay::<MemDisk>(trace, StaleCheck::Once).is_err() || check_header(trace).is_err()
 }
 
 fn row(found: &Survey, name: &'static str, changes: &[Change]) -> Row {
@@ -158,29 +164,26 @@ fn survey_all(traces: &[Trace]) -> Survey {
     all
 }
 
-fn print(document: &Document, format: Format) -> io::Result<()> {
-    if format == Format::Json {
-        return print_document(document);
-    }
-    let mut out = io::stdout().lock();
+fn describe(document: &Document) -> String {
+    let mut out = String::new();
     for row in &document.rows {
         let Row { change, changes, refused_when_read, refused_by_replay, .. } = row;
-        writeln!(
+        let _ = writeln!(
             out,
             "{change}  {changes} changes  rejected: {refused_when_read} by the parser, \
              {refused_by_replay} by the replay, {} by the header  accepted: {}, still valid: {}",
             row.refused_by_header, row.accepted, row.true_as_well
-        )?;
+        );
     }
     for AcceptedChange { place, change, times, reason } in &document.accepted {
         let reason = reason.unwrap_or("no known reason");
-        writeln!(out, "accepted  {place} {change}  {times} times  {reason}")?;
+        let _ = writeln!(out, "accepted  {place} {change}  {times} times  {reason}");
     }
     let Document { traces, refused_percent, untrue_refused_percent, .. } = document;
-    writeln!(
+    let _ = writeln!(
         out,
         "{traces} traces; rejected {refused_percent:.2} % of the changed fields and \
          {untrue_refused_percent:.2} % of all invalid changes"
-    )?;
-    out.flush()
+    );
+    out
 }

@@ -1,7 +1,7 @@
 //! `conform cover`: covers every transition (edge) in the fewest steps, and replays those traces.
 
+use std::fmt::Write as _;
 use std::fs;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,9 +14,7 @@ use klog_trace::open::Action;
 use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
-use super::{
-    DiskKind, Format, INTERNAL, Threads, complain, edges, exit_after_output, print_document,
-};
+use super::{DiskKind, Format, INTERNAL, Threads, Verdict, complain, edges};
 use crate::open::cover::{Cover, CoverSummary, cover, replay_paths};
 use crate::open::graph::{Graph, OUTSIDE};
 use crate::open::script::{TraceBuilder, with_fingerprint};
@@ -67,7 +65,6 @@ struct Run {
 struct Document<'a> {
     schema: &'static str,
     runs: &'a [Run],
-    exit: u8,
 }
 
 pub fn run(args: &Args) -> u8 {
@@ -75,24 +72,26 @@ pub fn run(args: &Args) -> u8 {
         Ok(scenarios) => scenarios,
         Err(what) => return complain(&what),
     };
-    let (mut runs, mut exit) = (Vec::new(), 0);
+    let mut runs = Vec::new();
+    let mut failures = Vec::new();
     for scenario in super::progress::counted("scenario", scenarios) {
         match run_one(&scenario, args) {
             Ok((run, failed)) => {
                 runs.push(run);
-                exit = exit.max(failed);
+                failures.extend(failed);
             }
             Err(error) => {
                 print_error(&format!("{}: {error}", scenario.name));
-                exit = INTERNAL;
+                failures.push(INTERNAL);
             }
         }
     }
-    exit_after_output(print(&runs, args.format, exit), exit)
+    let document = Document { schema: "klog-conform-cover/1", runs: &runs };
+    Verdict::of(failures).report(args.format, &describe(&runs), &document)
 }
 
-/// Computes and replays the cover of a scenario. Returns its result and exit code.
-fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
+/// Computes and replays the cover of a scenario. Returns its result, and a failure's exit code.
+fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, Option<u8>), String> {
     let threads = args.threads.count();
     let system = Arc::new(System::new(Protocol::klog(), scenario.scope()));
     let (least_steps, paths) = covering_paths(&system, threads);
@@ -112,7 +111,7 @@ fn run_one(scenario: &Scenario, args: &Args) -> Result<(Run, u8), String> {
     }
     let report =
         |difference| edges::report_difference(scenario.name, difference, args.record.as_deref());
-    let exit = difference.as_ref().map_or(0, report);
+    let exit = difference.as_ref().map(report);
     let steps = paths.iter().map(|path| path.len() as u64).sum();
     let seconds = took.as_secs_f64();
     #[expect(clippy::cast_precision_loss, reason = "only for display")]
@@ -167,20 +166,17 @@ fn write_traces(
     Ok(())
 }
 
-fn print(runs: &[Run], format: Format, exit: u8) -> io::Result<()> {
-    if format == Format::Json {
-        return print_document(&Document { schema: "klog-conform-cover/1", runs, exit });
-    }
-    let mut out = io::stdout().lock();
+fn describe(runs: &[Run]) -> String {
+    let mut lines = String::new();
     for run in runs {
         let Run { scenario, edges, covered, traces, steps, least_steps, ratio, .. } = run;
         let Run { disk, differences, steps_per_second, .. } = run;
-        writeln!(
-            out,
+        let _ = writeln!(
+            lines,
             "{scenario}  edges {covered}/{edges}  {traces} traces, {steps} steps, at least \
              {least_steps} ({ratio:.4})  {disk}: differences {differences}, {steps_per_second} \
              steps a second per core"
-        )?;
+        );
     }
-    out.flush()
+    lines
 }

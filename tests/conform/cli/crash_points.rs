@@ -1,6 +1,5 @@
 //! `conform crash-points`: crashes brokers at every write and flush, and checks each recovery.
 
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -8,7 +7,7 @@ use klog_trace::open::Expect;
 use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
-use super::{DIFFERS, Format, INTERNAL, complain, exit_after_output, find_traces, print_document};
+use super::{DIFFERS, Format, INTERNAL, Verdict, complain, find_traces};
 use crate::open::adapter::AdapterError;
 use crate::open::crash_points::{CrashPointCounts, CrashPointError, check};
 use crate::open::files;
@@ -32,7 +31,6 @@ struct Document {
     nested: u64,
     wrong: usize,
     seconds: f64,
-    exit: u8,
 }
 
 pub fn run(args: &Args) -> u8 {
@@ -41,8 +39,11 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
     let started = Instant::now();
-    let (mut all, mut traces, mut steps, mut wrong, mut exit) =
-        (CrashPointCounts::default(), 0, 0, 0, 0);
+    let mut all = CrashPointCounts::default();
+    let mut traces = 0;
+    let mut steps = 0;
+    let mut has_record = false;
+    let mut failures = Vec::new();
     for path in super::progress::counted("trace", found) {
         let trace = match files::read(&path) {
             Ok(trace) => trace,
@@ -54,6 +55,8 @@ pub fn run(args: &Args) -> u8 {
         }
         traces += 1;
         steps += trace.steps.len();
+        let mut views = trace.steps.iter().flat_map(|step| step.brokers.values());
+        has_record |= views.any(|view| !view.log.is_empty());
         match check(&trace) {
             Ok(CrashPointCounts { moments, recoveries, nested }) => {
                 all.moments += moments;
@@ -62,10 +65,9 @@ pub fn run(args: &Args) -> u8 {
             }
             Err(error) => {
                 print_error(&format!("{}: {error}", path.display()));
-                wrong += 1;
                 let internal =
                     matches!(error, CrashPointError::Fault(_, AdapterError::Internal(_)));
-                exit = exit.max(if internal { INTERNAL } else { DIFFERS });
+                failures.push(if internal { INTERNAL } else { DIFFERS });
             }
         }
     }
@@ -75,21 +77,13 @@ pub fn run(args: &Args) -> u8 {
     let CrashPointCounts { moments, recoveries, nested } = all;
     let seconds = started.elapsed().as_secs_f64();
     let schema = "klog-conform-crash-points/1";
-    let document =
-        Document { schema, traces, steps, moments, recoveries, nested, wrong, seconds, exit };
-    exit_after_output(print(&document, args.format), exit)
-}
-
-fn print(document: &Document, format: Format) -> io::Result<()> {
-    if format == Format::Json {
-        return print_document(document);
-    }
-    let mut out = io::stdout().lock();
-    let Document { traces, steps, moments, recoveries, nested, wrong, seconds, .. } = document;
-    writeln!(
-        out,
+    let wrong = failures.len();
+    let document = Document { schema, traces, steps, moments, recoveries, nested, wrong, seconds };
+    let text = format!(
         "{traces} traces, {steps} steps: {moments} crash points, {recoveries} recoveries, \
-         {nested} of them after a crash during recovery, {wrong} failed  {seconds:.1} s"
-    )?;
-    out.flush()
+         {nested} of them after a crash during recovery, {wrong} failed  {seconds:.1} s\n"
+    );
+    Verdict::of(failures)
+        .vacuous_if(!has_record, "no broker has a record to recover; name a trace with one")
+        .report(args.format, &text, &document)
 }

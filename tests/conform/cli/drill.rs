@@ -178,12 +178,12 @@ pub fn run(args: &Args) -> u8 {
         return exit_after_output(print_text(&schema()), 0);
     }
     let result = chosen_drills(args).and_then(|drills| {
-        if args.list { Ok((report::list(&drills), 0)) } else { run_all(args, &drills) }
+        if args.list {
+            return Ok(exit_after_output(print_text(&report::list(&drills)), 0));
+        }
+        run_all(args, &drills)
     });
-    match result {
-        Ok((text, exit)) => exit_after_output(print_text(&text), exit),
-        Err(error) => complain(&format!("conform: {error}")),
-    }
+    result.unwrap_or_else(|error| complain(&format!("conform: {error}")))
 }
 
 fn chosen_drills(args: &Args) -> Result<Vec<Drill>, String> {
@@ -211,7 +211,7 @@ fn chosen_drills(args: &Args) -> Result<Vec<Drill>, String> {
     args.names.iter().map(find).collect()
 }
 
-fn run_all(args: &Args, drills: &[Drill]) -> Result<(String, u8), String> {
+fn run_all(args: &Args, drills: &[Drill]) -> Result<u8, String> {
     let protocol = args.protocol.clone().or_else(|| args.built_in.protocol());
     let protocol = protocol.map(|name| names::protocol_or_file(&name, Path::new("")));
     let protocol: Option<Protocol> = protocol.transpose()?;
@@ -266,5 +266,5 @@ fn run_all(args: &Args, drills: &[Drill]) -> Result<(String, u8), String> {
         }
         write_junit(&report)?;
     }
-    Ok((report.text(), report.exit()))
+    Ok(report.verdict().report(args.format, &report.text(), &report.json()))
 }

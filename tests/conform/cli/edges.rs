@@ -1,7 +1,7 @@
 //! `conform edges`: compares model and implementation on every transition (edge) of a scenario.
 
+use std::fmt::Write as _;
 use std::fs;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -22,10 +22,7 @@ use klog_trace::open::usage::print_error;
 use serde::Serialize;
 
 use super::replay::nearest_step;
-use super::{
-    Format, INTERNAL, Threads, complain, exit_after_output, faults, print_document, progress,
-    scenarios,
-};
+use super::{Format, INTERNAL, Threads, Verdict, complain, faults, progress, scenarios};
 use crate::open::adapter;
 use crate::open::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 
@@ -64,8 +61,8 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     fault: Vec<String>,
     /// Also switch on the faults' mutants in the implementation, so that both must agree again.
-    #[cfg(feature = "mutants")]
-    #[arg(long, requires = "fault")]
+    #[cfg_attr(feature = "mutants", arg(long, requires = "fault"))]
+    #[cfg_attr(not(feature = "mutants"), arg(skip))]
     in_both: bool,
     /// Cache each broker's result for a state and input. This is faster and skips no comparison.
     /// Distinct steps do not need it.
@@ -116,7 +113,6 @@ struct Count {
 struct Document<'a> {
     schema: &'static str,
     runs: &'a [Run],
-    exit: u8,
 }
 
 /// Returns what to walk, each with the name of its scenario.
@@ -149,7 +145,8 @@ pub fn run(args: &Args) -> u8 {
     {
         return complain(&what);
     }
-    let (mut runs, mut exit) = (Vec::new(), 0);
+    let mut runs = Vec::new();
+    let mut failures = Vec::new();
     let all = scenarios.len();
     for (number, (name, scope)) in (1..).zip(scenarios) {
         let file = if scope.failures.is_some() { scope.name() } else { name.to_owned() };
@@ -160,20 +157,32 @@ pub fn run(args: &Args) -> u8 {
         let is_endless = refusal::is_endless(&system.protocol, &system.scope());
         let walked = if is_endless { Ok(None) } else { walk(name, &label, &system, args) };
         match walked {
-            Ok(None) => exit = exit.max(complain(&format!("{name}: {}", refusal::ENDLESS))),
+            Ok(None) => failures.push(complain(&format!("{name}: {}", refusal::ENDLESS))),
             Ok(Some((run, difference))) => {
                 runs.push(run);
                 if let Some(difference) = difference {
-                    exit = exit.max(report_difference(&file, &difference, args.record.as_deref()));
+                    failures.push(report_difference(&file, &difference, args.record.as_deref()));
                 }
             }
             Err(error) => {
                 print_error(&format!("{name}: {error}; this is an internal error"));
-                exit = INTERNAL;
+                failures.push(INTERNAL);
             }
         }
     }
-    exit_after_output(print(&runs, all, args.format, exit), exit)
+    let document = Document { schema: "klog-conform-edges/1", runs: &runs };
+    verdict(args, failures).report(args.format, &describe(&runs, all, args), &document)
+}
+
+/// A search that stops early is among the failures. A named scenario needs no record, because its
+/// subject is its transitions.
+fn verdict(args: &Args, failures: Vec<u8>) -> Verdict {
+    let unwritten = "no record is written, so none is acknowledged; give --records 1 or more";
+    let unseen = "the fault changes no step within these bounds; allow more failures, or name \
+                  another --scenario";
+    Verdict::of(failures)
+        .vacuous_if(args.records == Some(0), unwritten)
+        .vacuous_if(!args.fault.is_empty() && !args.in_both, unseen)
 }
 
 /// A result and its difference, if any. `None` means that the model's states are endless.
@@ -312,43 +321,39 @@ pub(super) fn report_difference(
     failure.exit_code()
 }
 
-fn print(runs: &[Run], asked: usize, format: Format, exit: u8) -> io::Result<()> {
-    if format == Format::Json {
-        return print_document(&Document { schema: "klog-conform-edges/1", runs, exit });
+fn describe(runs: &[Run], asked: usize, args: &Args) -> String {
+    if let Some(failures) = args.failures.filter(|_| !args.every_state && !runs.is_empty()) {
+        return totals(runs, asked, failures);
     }
-    let mut out = io::stdout().lock();
-    if runs.iter().any(|run| run.product_states.is_none()) {
-        print_totals(&mut out, runs, asked)?;
-        return out.flush();
-    }
+    let mut lines = String::new();
     for run in runs {
         let Run { scenario, differences, seconds, edges_per_second, .. } = run;
         let Run { edges: Count { executed, total }, model_states: states, .. } = run;
         let [core_states, product_states] =
             [run.core_states, run.product_states].map(Option::unwrap_or_default);
         let scenario = run.within.as_ref().map_or(scenario.clone(), |within| format!("{within}\n"));
-        writeln!(
-            out,
+        let _ = writeln!(
+            lines,
             "{scenario}  edges {executed}/{total}, differences {differences}  \
              {states} model states, {core_states} with the code's protocol state, \
              {product_states} with its full state  \
              {seconds:.1} s, {edges_per_second} steps a second"
-        )?;
+        );
     }
-    out.flush()
+    lines
 }
 
-fn print_totals(out: &mut impl Write, runs: &[Run], asked: usize) -> io::Result<()> {
+fn totals(runs: &[Run], asked: usize, failures: u8) -> String {
     let sum = |count: fn(&Run) -> u64| thousands(runs.iter().map(count).sum());
     let (steps, edges) = (sum(|run| run.edges.executed), sum(|run| run.edges.total));
     let (differences, states) = (sum(|run| run.differences), sum(|run| run.model_states));
     let seconds: f64 = runs.iter().map(|run| run.seconds).sum();
-    writeln!(
-        out,
-        "differences {differences} in {steps} distinct steps, {seconds:.1} s\n\
+    let tried = text::any_failures(failures);
+    format!(
+        "differences {differences} in {steps} distinct steps, with {tried}, {seconds:.1} s\n\
          They stand for {edges} edges from {states} model states, in {} of {asked} searches.\n\
          Edges in which nodes in the same states get the same input are one distinct step.\n\
-         It is assumed that the code's hidden state does not matter; --every-state checks that.",
+         It is assumed that the code's hidden state does not matter; --every-state checks that.\n",
         runs.len()
     )
 }

@@ -12,7 +12,8 @@ Examples:
 Exit codes:
   0   every check passed
   2   usage error or unreadable input
-  3   no drill loses a record, but one could not be set up
+  3   INCOMPLETE: a drill could not be set up, or a limit ended a search
+  15  VACUOUS: the check never reached its subject, such as an acknowledged record
   16  the core set or a figure is out of date, or an altered trace passes for no known reason
   17  the model and the implementation differ, or clients of the implementation see an anomaly
   18  a trace does not replay (a step is not enabled, or a predicted divergence is missing),
@@ -31,7 +32,7 @@ Examples:
 ";
 
 pub const DRILL: &str = "\
-Exits with 17 if a record is lost, and otherwise with 3 if a drill could not be set up.
+Exits with 17 if a record is lost, 3 if a drill could not be set up, and 15 if one has no failure.
 
 Examples:
   conform drill --list                                   the drills, step by step
@@ -121,6 +122,7 @@ Exit codes:
   1   lose: the opposite outcome occurred
   2   usage error, unreadable trace, no Java, or no checkout
   3   lose: the scenario could not be set up
+  15  replay: no step was compared, or --corrupt had nothing to alter
   16  an altered field is not detected, a class of step is not covered, or traces are out of date
   17  Kafka differs from the model for no known reason
   70  internal error

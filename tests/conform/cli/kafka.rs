@@ -211,10 +211,14 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
     if args.corrupt {
         writeln!(out, "{detected} of {changed} altered fields detected")?;
     }
-    if folders.values().any(|totals| totals.unexplained > 0) {
-        return Ok(DIFFERS);
-    }
-    Ok(if detected < changed { UNEXPECTED } else { 0 })
+    let differs = folders.values().any(|totals| totals.unexplained > 0).then_some(DIFFERS);
+    let is_idle = folders.values().all(|totals| totals.steps + totals.differ == 0);
+    let unaltered = "no field was altered, because Kafka matches no trace; name other traces";
+    let verdict = super::Verdict::of(differs.or((detected < changed).then_some(UNEXPECTED)))
+        .vacuous_if(is_idle, "no step was compared; name other traces")
+        .vacuous_if(args.corrupt && changed == 0, unaltered);
+    write!(out, "{}", verdict.warning())?;
+    Ok(verdict.exit())
 }
 
 /// Returns the traces that can run on Kafka's classes. The others are counted and printed with the
@@ -356,10 +360,9 @@ fn walk(args: &WalkArgs, root: &Path, out: &mut impl Write) -> Result<u8, Failur
     of_walks.print("walks", out)?;
     survey.print_classes(&all, out)?;
     survey.print_findings(out)?;
-    if of_core_set.unexplained + of_walks.unexplained > 0 {
-        return Ok(DIFFERS);
-    }
-    Ok(if all.is_subset(&survey.classes) { 0 } else { UNEXPECTED })
+    let differs = (of_core_set.unexplained + of_walks.unexplained > 0).then_some(DIFFERS);
+    let uncovered = (!all.is_subset(&survey.classes)).then_some(UNEXPECTED);
+    Ok(super::Verdict::of(differs.or(uncovered)).exit())
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {

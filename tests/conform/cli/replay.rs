@@ -12,8 +12,7 @@ use klog_trace::open::{Trace, check_header};
 use serde::Serialize;
 
 use super::{
-    DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, complain, exit_after_output,
-    find_traces, print_document, print_text,
+    DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, Verdict, complain, find_traces,
 };
 use crate::open::adapter::Storage;
 use crate::open::files;
@@ -97,7 +96,6 @@ struct Document<'a> {
     replays: &'a [&'a Outcome],
     steps: usize,
     failed: usize,
-    exit: u8,
 }
 
 pub fn run(args: &Args) -> u8 {
@@ -111,30 +109,27 @@ pub fn run(args: &Args) -> u8 {
     let paths = super::progress::counted("trace", found);
     let all: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();
     let outcomes: Vec<&Outcome> = all.iter().flat_map(|it| &it.outcomes).collect();
-    let exit = worst(outcomes.iter().copied()).map_or(0, |it| it.exit);
+    // A replay cannot be vacuous, because a folder without traces and a trace without steps fail.
+    let verdict = Verdict::of(worst(outcomes.iter().copied()).map(|outcome| outcome.exit));
+    let failures = outcomes.iter().filter(|outcome| outcome.exit != 0);
+    let document = Document {
+        schema: "klog-conform/1",
+        replays: &outcomes,
+        steps: outcomes.iter().map(|outcome| outcome.steps).sum(),
+        failed: failures.clone().count(),
+    };
     if args.format == Format::Human && !args.verbose {
-        let (text, reports) = text::brief(&all);
-        let printed = print_text(&text);
+        let (text, reports) = text::brief(&all, &verdict);
+        let exit = verdict.report(args.format, &text, &document);
         for report in reports {
             print_error(report.trim_end());
         }
-        return exit_after_output(printed, exit);
+        return exit;
     }
-    let failures = outcomes.iter().filter(|it| it.exit != 0);
-    for failure in failures.clone() {
+    for failure in failures {
         print_error(failure.report.trim_end());
     }
-    let printed = match args.format {
-        Format::Human => print_text(&text::table(&outcomes)),
-        Format::Json => print_document(&Document {
-            schema: "klog-conform/1",
-            replays: &outcomes,
-            steps: outcomes.iter().map(|it| it.steps).sum(),
-            failed: failures.count(),
-            exit,
-        }),
-    };
-    exit_after_output(printed, exit)
+    verdict.report(args.format, &text::table(&outcomes), &document)
 }
 
 /// Returns the first failure whose exit code has the highest priority.

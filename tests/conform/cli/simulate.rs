@@ -1,28 +1,33 @@
 //! `conform simulate`: runs the implementation on a seeded random schedule and logs each process.
 
+use std::collections::BTreeSet;
 use std::env::current_dir;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fs, io};
 
+use klog_check::screen::wrap;
 use klog_trace::open::Action;
-use klog_trace::open::bounds::Bounds;
+use klog_trace::open::bounds::{Bounds, Budget};
 use klog_trace::open::usage::print_error;
 use serde_json::json;
 
-use super::{DIFFERS, Format, INTERNAL, Threads, USAGE, complain, exit_after_output, print_text};
+use super::{
+    DIFFERS, Format, INTERNAL, Threads, USAGE, Verdict, complain, exit_after_output, print_text,
+};
 use crate::open::adapter::AdapterError;
 use crate::open::core_set;
 use crate::open::log_validation::batch::{self, Batch, RejectedRun, Tally};
 use crate::open::log_validation::bounds;
 use crate::open::log_validation::coverage::{Coverage, Schedule, measure};
 use crate::open::log_validation::logs::{Logs, log_file_name};
+use crate::open::reach::named;
 
 const SCHEMA: &str = "klog-conform-simulate/1";
 
-/// The output or an error message, each with the exit code.
-type Output = Result<(String, u8), (String, u8)>;
+/// The exit code, or an error message with its exit code.
+type Output = Result<u8, (String, u8)>;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -83,13 +88,10 @@ pub fn run(args: &Args) -> u8 {
     } else {
         record(args, &bounds)
     };
-    match result {
-        Ok((lines, exit)) => exit_after_output(print_text(&(lines + "\n")), exit),
-        Err((what, exit)) => {
-            print_error(&what);
-            exit
-        }
-    }
+    result.unwrap_or_else(|(what, exit)| {
+        print_error(&what);
+        exit
+    })
 }
 
 /// The bounds that the runs cycle through.
@@ -101,6 +103,16 @@ fn all_bounds(scenario: Option<&str>, changes: &[String]) -> Result<Vec<Bounds>,
     };
     let bounds = changes.iter().try_fold(all, |bounds, flag| bounds::change(&bounds, flag))?;
     Ok(vec![bounds])
+}
+
+/// The kinds of failure that `--scenario` and `--bound` ask for.
+fn requested(args: &Args) -> Result<BTreeSet<&'static str>, String> {
+    let scenario = args.scenario.as_deref().map(super::scenario).transpose()?;
+    let wrong_disks = scenario.as_ref().and_then(|scenario| scenario.scope().wrong_disks);
+    let base = scenario.map_or_else(|| bounds::usual().with_budgets(|_| 0), |named| named.bounds);
+    let asked = args.bounds.iter().try_fold(base, |bounds, flag| bounds::change(&bounds, flag))?;
+    let kinds = Budget::ALL.into_iter().filter(|kind| asked.budget(*kind) > 0);
+    Ok(kinds.map(Budget::label).chain((wrong_disks > Some(0)).then_some("wrong disks")).collect())
 }
 
 /// Writes the logs of one run.
@@ -141,16 +153,17 @@ fn record(args: &Args, bounds: &[Bounds]) -> Output {
             out.display()
         ),
     };
-    Ok((line, 0))
+    Ok(exit_after_output(print_text(&(line + "\n")), 0))
 }
 
 /// Validates each run and writes the logs of the rejected ones.
 fn validate(args: &Args, bounds: Vec<Bounds>) -> Output {
+    let requested = requested(args).map_err(|what| (what, USAGE))?;
     let threads = args.threads.count();
     let (steps, seeds) = (args.steps, args.seeds());
     let started = Instant::now();
     let batch = Batch { seeds, steps, bounds, threads, clients: args.clients };
-    let tally = batch::run(&batch).map_err(failed(args.seed))?;
+    let (tally, reach) = batch::run_with_reach(&batch).map_err(failed(args.seed))?;
     let seconds = started.elapsed().as_secs_f64();
     let Tally { runs, steps, events, reordered, refused, fingerprint, judging, .. } = tally;
     let (looked, acknowledged, anomalies) =
@@ -159,7 +172,6 @@ fn validate(args: &Args, bounds: Vec<Bounds>) -> Output {
         .clients
         .then(|| json!({"looked": looked, "acknowledged": acknowledged, "anomalies": anomalies}));
     let fingerprint = format!("{fingerprint:016x}");
-    let exit = if refused.is_empty() && anomalies == 0 { 0 } else { DIFFERS };
     for (seed, anomaly) in &tally.anomalies {
         print_error(&format!("seed {seed}: {anomaly}"));
     }
@@ -172,27 +184,25 @@ fn validate(args: &Args, bounds: Vec<Bounds>) -> Output {
     let refused = refused.len();
     #[expect(clippy::cast_precision_loss, reason = "only for display")]
     let rate = (events as f64 / judging.as_secs_f64().max(1e-9)) as u64;
-    let line = match args.format {
-        Format::Json => json!({
-            "schema": SCHEMA, "runs": runs, "steps": steps, "events": events, "refused": refused,
-            "reordered": reordered, "fingerprint": fingerprint, "seconds": seconds,
-            "judged_per_second": rate, "clients": clients, "exit": exit,
-        })
-        .to_string(),
-        Format::Human => {
-            let client_totals = format!(
-                "\nconsumers polled after {looked} steps, {acknowledged} records were \
-                 acknowledged, {anomalies} anomalies"
-            );
-            let client_totals = if args.clients { client_totals } else { String::new() };
-            format!(
-                "{runs} runs, {steps} steps, {events} events, {refused} runs rejected, {reordered} \
-                 reordered, fingerprint {fingerprint}  {seconds:.1} s, {rate} events validated per \
-                 CPU second{client_totals}"
-            )
-        }
-    };
-    Ok((line, exit))
+    let document = json!({
+        "schema": SCHEMA, "runs": runs, "steps": steps, "events": events, "refused": refused,
+        "reordered": reordered, "fingerprint": fingerprint, "seconds": seconds,
+        "judged_per_second": rate, "clients": clients, "failures_tried": reach.tried,
+    });
+    let client_totals = format!(
+        "consumers polled after {looked} steps, {acknowledged} records were acknowledged, \
+         {anomalies} anomalies\n"
+    );
+    let client_totals = if args.clients { client_totals } else { String::new() };
+    let tried = wrap("failures tried: ", &named(&reach.tried));
+    let text = format!(
+        "{runs} runs, {steps} steps, {events} events, {refused} runs rejected, {reordered} \
+         reordered, fingerprint {fingerprint}  {seconds:.1} s, {rate} events validated per CPU \
+         second\n{client_totals}{tried}"
+    );
+    let verdict = Verdict::of((refused + anomalies > 0).then_some(DIFFERS));
+    let remedy = "give more --runs or --steps, or other bounds";
+    Ok(verdict.reaching(&reach, &requested, remedy).report(args.format, &text, &document))
 }
 
 /// Compares the coverage of the two schedules over the same number of steps.
@@ -236,5 +246,5 @@ fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Output {
             })
             .join("\n"),
     };
-    Ok((line, 0))
+    Ok(exit_after_output(print_text(&(line + "\n")), 0))
 }

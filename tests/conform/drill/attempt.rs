@@ -50,6 +50,8 @@ pub struct Record {
     pub read: BTreeSet<String>,
     /// The values that a consumer read at the end, if the cluster recovered.
     pub log: Option<Vec<String>>,
+    /// The kinds of failure that the driver has caused.
+    pub failures_tried: BTreeSet<&'static str>,
     /// Why the drill did not reach its situation, or its end.
     pub missed: Option<String>,
     #[serde(skip)]
@@ -264,6 +266,7 @@ impl Attempt<'_> {
         };
         if let Some(request) = request {
             self.driver.ask(&request)?;
+            self.record.failures_tried.extend(operation.failure());
         }
         if operation.silences() {
             self.silenced = Instant::now();

@@ -1,4 +1,4 @@
-//! Attempts a drill until it has a verdict.
+//! Attempts a drill until it has a result.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,15 +11,16 @@ use serde::Serialize;
 use super::attempt::{Record, Setup, attempt};
 use super::driver::Driver;
 
+/// What has become of a drill's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum Fate {
     Kept,
     Lost,
     NotSetUp,
 }
 
-impl Verdict {
+impl Fate {
     pub fn of(record: &Record) -> Self {
         match &record.missed {
             _ if !record.lost().is_empty() => Self::Lost,
@@ -50,32 +51,32 @@ pub struct Trial {
 }
 
 impl Trial {
-    pub fn count(&self, verdict: Verdict) -> usize {
-        self.records.iter().filter(|record| Verdict::of(record) == verdict).count()
+    pub fn count(&self, fate: Fate) -> usize {
+        self.records.iter().filter(|record| Fate::of(record) == fate).count()
     }
 
     /// The first loss, or else the first attempt that kept every record, or else the last one.
     pub fn decisive(&self) -> &Record {
-        let first = |verdict| self.records.iter().find(|record| Verdict::of(record) == verdict);
-        first(Verdict::Lost)
-            .or(first(Verdict::Kept))
+        let first = |fate| self.records.iter().find(|record| Fate::of(record) == fate);
+        first(Fate::Lost)
+            .or(first(Fate::Kept))
             .or(self.records.last())
             .expect("a trial has an attempt")
     }
 
-    pub fn verdict(&self) -> Verdict {
-        Verdict::of(self.decisive())
+    pub fn fate(&self) -> Fate {
+        Fate::of(self.decisive())
     }
 
     fn is_over(&self, plan: &Plan<'_>, is_loss_predicted: bool) -> bool {
-        let (lost, kept) = (self.count(Verdict::Lost), self.count(Verdict::Kept));
+        let (lost, kept) = (self.count(Fate::Lost), self.count(Fate::Kept));
         let runs = match lost {
             0 if is_loss_predicted => plan.attempts,
             0 => 1,
             _ => plan.repeats,
         };
         lost + kept >= runs.into()
-            || self.count(Verdict::NotSetUp) >= plan.attempts.into()
+            || self.count(Fate::NotSetUp) >= plan.attempts.into()
             || self.records.last().is_some_and(|record| record.is_declined)
     }
 }
@@ -107,7 +108,7 @@ impl Plan<'_> {
             let record = self.attempt(drill, number, setup, &progress)?;
             if record.elected_another {
                 setup.is_swapped = !setup.is_swapped;
-            } else if Verdict::of(&record) != Verdict::Lost {
+            } else if Fate::of(&record) != Fate::Lost {
                 setup.pace += self.pace / 2;
             }
             trial.records.push(record);

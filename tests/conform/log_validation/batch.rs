@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::system::System;
-use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_trace::open::bounds::{Bounds, Budget, Interleaving};
 use klog_trace::open::trace::fnv1a;
 
 use super::logs::{Logs, parse_run};
@@ -14,6 +14,7 @@ use super::simulator::Simulation;
 use super::validator::{Validator, Verdict};
 use crate::open::adapter::AdapterError;
 use crate::open::anomalies::checker::{Anomaly, check};
+use crate::open::reach::Reach;
 use crate::open::rng::SplitMix64;
 
 /// A validator is replaced once it has cached this many node states, to bound memory.
@@ -108,23 +109,32 @@ pub fn fingerprint(logs: &Logs) -> u64 {
 
 /// Simulates and validates every run of the batch.
 pub fn run(batch: &Batch) -> Result<Tally, AdapterError> {
-    let workers: Vec<Result<Tally, AdapterError>> = thread::scope(|scope| {
+    run_with_reach(batch).map(|(tally, _)| tally)
+}
+
+/// Like [`run`], and also returns what the runs have reached.
+pub(crate) fn run_with_reach(batch: &Batch) -> Result<(Tally, Reach), AdapterError> {
+    let workers: Vec<_> = thread::scope(|scope| {
         let worker = |nth| scope.spawn(move || worker(batch, nth));
         let workers: Vec<_> = (0..batch.threads.max(1)).map(worker).collect();
         workers.into_iter().map(|worker| worker.join().expect("a worker panicked")).collect()
     });
     let mut tally = Tally::default();
+    let mut reach = Reach::default();
     for worker in workers {
-        tally.add(worker?);
+        let (counted, reached) = worker?;
+        tally.add(counted);
+        reach.add(&reached);
     }
     tally.refused.sort_by_key(|refused| refused.seed);
     tally.anomalies.sort_by_key(|(seed, _)| *seed);
-    Ok(tally)
+    Ok((tally, reach))
 }
 
 /// Runs worker `nth`'s share. Work is split by bounds, so that runs reuse a validator's cache.
-fn worker(batch: &Batch, nth: usize) -> Result<Tally, AdapterError> {
+fn worker(batch: &Batch, nth: usize) -> Result<(Tally, Reach), AdapterError> {
     let mut tally = Tally::default();
+    let mut reach = Reach::default();
     let share = batch.bounds.iter().enumerate().skip(nth).step_by(batch.threads.max(1));
     for (index, bounds) in share {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
@@ -136,11 +146,11 @@ fn worker(batch: &Batch, nth: usize) -> Result<Tally, AdapterError> {
             while validator.cached_states() < MAX_CACHED_STATES
                 && let Some(seed) = seeds.next()
             {
-                validate_one(&mut tally, &mut validator, seed, batch)?;
+                reach.add(&validate_one(&mut tally, &mut validator, seed, batch)?);
             }
         }
     }
-    Ok(tally)
+    Ok((tally, reach))
 }
 
 /// Like [`simulate`], but with consumers, whose history is checked for anomalies.
@@ -165,7 +175,7 @@ fn validate_one(
     validator: &mut Validator<'_>,
     seed: u64,
     batch: &Batch,
-) -> Result<(), AdapterError> {
+) -> Result<Reach, AdapterError> {
     let (logs, taken) = if batch.clients {
         simulate_with_clients(tally, seed, validator.bounds(), batch.steps)?
     } else {
@@ -176,19 +186,22 @@ fn validate_one(
     tally.fingerprint = tally.fingerprint.wrapping_add(fingerprint(&logs));
     let timer = CpuTimer::start();
     let run = parse_run(&run_name(seed), &logs).map_err(AdapterError::Internal)?;
-    let verdict = validator.validate(&run, &mut |_, _, _| {});
+    let mut reach = Reach { has_acknowledged: run.has_acknowledged(), ..Reach::default() };
+    let verdict = validator.validate(&run, &mut |_, action, _| {
+        reach.tried.extend(Budget::spent_by(action).map(Budget::label));
+    });
     tally.judging += timer.elapsed();
     tally.events += run.events();
     let report = match verdict {
         Verdict::Allowed { searched, .. } => {
             tally.reordered += usize::from(searched > 0);
-            return Ok(());
+            return Ok(reach);
         }
         Verdict::Refused(rejection) => rejection.report(&run),
         Verdict::Unreadable(what) => what,
     };
     tally.refused.push(RejectedRun { seed, logs, report });
-    Ok(())
+    Ok(reach)
 }
 
 /// Measures a thread's CPU time, which unlike wall time does not depend on the machine's load.

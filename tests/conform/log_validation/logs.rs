@@ -429,6 +429,12 @@ impl Run {
         self.logs.iter().map(|log| log.events.len()).sum()
     }
 
+    /// Whether a producer was told of a success.
+    pub(crate) fn has_acknowledged(&self) -> bool {
+        let events = self.logs.iter().flat_map(|log| &log.events);
+        events.flat_map(|event| &event.did.answers).any(|answer| answer.error == 0)
+    }
+
     /// The processes that logged a shared event, each with the event's index in its log.
     pub fn participants(&self, took: EventKind) -> &[(Node, usize)] {
         self.shared.get(&took).map_or(&[], Vec::as_slice)

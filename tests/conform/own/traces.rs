@@ -3,15 +3,17 @@
 //! A trace supplies only its bounds and its actions. What must happen comes from klog's rules, so
 //! the trace of a fault leads a correct replica through the situation in which that fault shows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::record::split_enabled;
 use klog_model::open::system::System;
+use klog_trace::open::bounds::Budget;
 use klog_trace::open::{Action, Trace};
 
 use super::brokers::{Brokers, Disagreement};
 use super::diagnosis::known_bugs;
+use super::milestones::{self, Milestone};
 use super::remote::{Remote, Shared};
 use crate::open::replay::Failure;
 
@@ -52,6 +54,31 @@ pub struct Summary {
     /// The index of the trace with an early difference, and that difference.
     pub difference: Option<(usize, Failure)>,
     pub suspect: Option<Suspect>,
+    pub coverage: Coverage,
+}
+
+/// What the steps that agree have exercised.
+#[derive(Debug, Default)]
+pub struct Coverage {
+    /// Each milestone that the traces have, and whether the replica has reached it.
+    pub milestones: BTreeMap<Milestone, bool>,
+    /// The kinds of failure.
+    pub failures: BTreeSet<&'static str>,
+}
+
+impl Coverage {
+    fn of(traces: &[Trace], replays: &[Replayed]) -> Self {
+        let mut coverage = Self::default();
+        for (trace, replayed) in traces.iter().zip(replays) {
+            let (system, path) = script(&Protocol::klog(), trace);
+            for (milestone, steps) in milestones::along(&system, &path) {
+                *coverage.milestones.entry(milestone).or_default() |= steps <= replayed.steps;
+            }
+            let agreed = path.into_iter().take(replayed.steps);
+            coverage.failures.extend(agreed.filter_map(Budget::spent_by).map(Budget::label));
+        }
+        coverage
+    }
 }
 
 impl Summary {
@@ -91,7 +118,8 @@ pub fn replay_all(
         Some(&at) => Some((at, difference(&program, &traces[at], &replays[at])?)),
         None => None,
     };
-    Ok(Summary { replays, not_kept: program.not_kept(), difference, suspect })
+    let coverage = Coverage::of(traces, &replays);
+    Ok(Summary { replays, not_kept: program.not_kept(), difference, suspect, coverage })
 }
 
 fn difference(program: &Shared, trace: &Trace, replayed: &Replayed) -> Result<Failure, String> {

@@ -5,7 +5,7 @@ mod tamper;
 
 pub use tamper::Backup;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -68,6 +68,8 @@ pub struct Disk {
     pub room: Option<u64>,
     /// Whether the next power loss may keep later pages of a file without earlier ones.
     pub makes_holes: bool,
+    /// The kinds of failure that have struck, of those that may wait for a disk call in vain.
+    pub suffered: BTreeSet<&'static str>,
 }
 
 impl Disk {
@@ -85,11 +87,13 @@ impl Disk {
             drops_pages: false,
             room: None,
             makes_holes: false,
+            suffered: BTreeSet::new(),
         }
     }
 
     pub fn lose_power(&mut self) {
         (self.boots, self.booted) = (self.boots + 1, None);
+        self.suffered.insert(if self.makes_holes { "holes" } else { "power-loss" });
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
     }
 
@@ -140,6 +144,7 @@ impl Mount {
         if let Some(fuse) = disk.fuse.as_mut().filter(counts) {
             if fuse.calls == 0 {
                 self.life.end(fuse.fate.clone());
+                disk.suffered.extend((fuse.fate == Fate::Crash).then_some("crash-at-write"));
                 disk.fuse = None;
                 if call == Call::Append || disk.rng.ratio(1, 2) {
                     drop(work(disk));
@@ -175,7 +180,11 @@ impl Mount {
             });
             let fails = disk.good_flushes == Some(0);
             disk.good_flushes = disk.good_flushes.and_then(|count| count.checked_sub(1));
-            if fails { Err(io::Error::other(FAILED_FLUSH)) } else { work(&mut disk.store) }
+            if !fails {
+                return work(&mut disk.store);
+            }
+            disk.suffered.insert(if disk.drops_pages { "dropped-pages" } else { "failed-flush" });
+            Err(io::Error::other(FAILED_FLUSH))
         })
     }
 }

@@ -24,6 +24,7 @@ use super::story::Story;
 use super::world::{Said, World, address};
 use crate::open::chaos::{Counts, Finding, Kind, Report};
 use crate::open::judge::{JudgeError, ProcessLog, judge_in_memory};
+use crate::open::reach::Reach;
 use cluster::{Cluster, TICK};
 use failures::Scene;
 
@@ -41,6 +42,7 @@ pub struct Outcome {
     pub tally: BTreeMap<&'static str, u64>,
     /// The counts of records that failures left with one copy or none.
     pub survival: Survival,
+    pub(crate) reach: Reach,
     pub(super) plan: Plan,
     pub(super) story: Story,
     pub(super) logs: Vec<ProcessLog>,
@@ -82,6 +84,7 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         }
         Ok(_) => {
             report.counts += clients.get().map(Clients::counts).unwrap_or_default();
+            state.reach.has_acknowledged = report.counts.records_acknowledged > 0;
             report.findings.extend(clients.get().into_iter().flat_map(Clients::findings));
         }
         Err(why) if has_panicked => return Err(why),
@@ -111,7 +114,13 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let tally = clients.get().map(Clients::tally).unwrap_or_default();
     let survival =
         Survival { lost_majorities: state.has_lost_majority.into(), ..copies.survival() };
-    Ok(Outcome { report, simulated, digest, tally, survival, plan: plan.clone(), story, logs })
+    let mut reach = std::mem::take(&mut state.reach);
+    reach.planned.extend(plan.failures.iter().map(|failure| failure.what.kind()));
+    for broker in cluster.brokers() {
+        reach.tried.extend(&world.disk(broker).suffered);
+    }
+    let plan = plan.clone();
+    Ok(Outcome { report, simulated, digest, tally, survival, reach, plan, story, logs })
 }
 
 fn note(Loss { at, is_forced, topic, of: (_, index), offsets, .. }: &Loss) -> (Duration, String) {
@@ -230,12 +239,15 @@ impl Run {
         if let Some(cut) = stage.lasting_cut.as_ref().filter(|_| is_live) {
             self.endure(clients, cut).await;
         }
+        let acknowledged = clients.counts().records_acknowledged;
+        cluster.state().reach.has_acknowledged = acknowledged > 0;
         Some(clients.finish(self.patience).await)
     }
 
     fn slow_down(&self, disks: Option<SlowDisks>) {
         let Some(SlowDisks { flush_ms, .. }) = disks else { return };
         self.cluster.note(format!("from now on every flush takes up to {flush_ms} ms"));
+        self.cluster.note_tried("lasting-slow-flush");
         for broker in self.cluster.brokers() {
             let slow = (MS * u64::from(flush_ms), Nanos::MAX);
             self.cluster.world.disk(broker).slow_flushes.push(slow);
@@ -264,6 +276,7 @@ impl Run {
         let minority = cluster.resolve(*who, Scene::default());
         let core: Vec<_> = cluster.brokers().filter(|it| !minority.contains(it)).collect();
         let cut = cluster.cut(&minority, links, Scene::default(), "from now on");
+        cluster.note_tried(links.lasting_kind());
         // Wait for longer than the session timeout, because the cut may have no effect until a
         // session expires.
         let times = meanwhile.iter().map(|it| millis(it.at_ms) + TICK);

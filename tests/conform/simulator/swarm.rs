@@ -17,7 +17,7 @@ use crate::open::rng::SplitMix64;
 const RUN_MS: u32 = 30_000;
 
 /// The value of `--episode` that lets the seed choose more kinds of failure than those named.
-const EVERYTHING: &str = "everything";
+pub const EVERYTHING: &str = "everything";
 
 /// A rare kind, because the model cannot judge a run in which the metadata is rolled back.
 const LOST_MAJORITY: &str = "lost-majority";

@@ -69,7 +69,7 @@ fn a_file_reads_like_the_clean_one_however_it_was_saved() {
     let row = r#"{"bounds": {"Min ISR": 2, "acks": -1}, "expect": "Holds"}"#;
     fs::write(here.join("Suite"), format!("{{\"rows\": [\n{row}\n]}}\n")).expect("a file");
     fs::write(here.join("t"), read("traces/diverge/kip101-scenario-1.jsonl")).expect("a file");
-    run_in(here, "conform", &["simulate", "--steps=30", "--bound", "ACKS=-1", "--out=run"]);
+    run_in(here, "conform", &["simulate", "--steps=300", "--bound", "ACKS=-1", "--out=run"]);
     for (file, program, arguments) in [
         ("t", "check", ["show", "t"]),
         ("t", "conform", ["replay", "t"]),

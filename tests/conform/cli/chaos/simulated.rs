@@ -11,16 +11,17 @@ use std::{fs, io};
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Args, Ran, fail, name, quoted, side_by_side, summary};
+use super::{Args, Ran, fail, name, quoted, reach, side_by_side, summary, verdict};
 use crate::open::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
-use crate::open::cli::{
-    DIFFERS, Format, complain, exit_after_output, print_document, print_text, progress,
-};
+use crate::open::cli::{Format, complain, progress};
 use crate::open::simulator::{self, Outcome, Plan, Survival};
 
 /// The number of failed runs that are listed and keep their folder. The others can be repeated from
 /// their seeds.
 const TOLD: usize = 8;
+
+const EXCUSED: &str =
+    "records with no copy left, or lost in a forced election, are GONE but not counted as lost\n";
 
 /// The settings that all runs of one command share.
 pub struct Simulation<'a> {
@@ -112,8 +113,9 @@ impl<'a> Simulation<'a> {
             simulator::run(&plan, self.patience()).map_err(|why| format!("seed {seed}: {why}"))?;
         let seconds = started.elapsed().as_secs_f64();
         let folder = is_kept(&outcome.report).then(|| self.keep(seed, &outcome)).transpose()?;
+        let reach = outcome.reach.clone();
         let simulated = Simulated {
-            ran: Ran { seed, brokers, report: outcome.report.clone(), folder },
+            ran: Ran { seed, brokers, report: outcome.report.clone(), folder, reach },
             duration: outcome.simulated.as_secs_f64(),
             digest: format!("{:016x}", outcome.digest),
             survival: outcome.survival,
@@ -138,7 +140,6 @@ impl<'a> Simulation<'a> {
             total += it.ran.report.counts;
             it.tally.iter().for_each(|(name, count)| *tally.entry(*name).or_default() += count);
         }
-        let exit = if all.iter().all(|it| it.ran.report.findings.is_empty()) { 0 } else { DIFFERS };
         let simulated: f64 = all.iter().map(|it| it.duration).sum();
         let speed = simulated / all.iter().map(|it| it.seconds).sum::<f64>();
         let runs =
@@ -147,41 +148,41 @@ impl<'a> Simulation<'a> {
         let (forced, given_up) = (runs(|it| it.forced_elections), runs(|it| it.records_given_up));
         let unjudged = runs(|survival| survival.lost_majorities);
         let at_risk = runs(|survival| survival.batches_at_risk_in_a_reassignment);
-        let written = match self.args.format {
-            Format::Human => {
-                let failures = match self.tell(all, first) {
-                    Ok(text) => text,
-                    Err(what) => return fail(&what),
-                };
-                let ran: Vec<_> = all.iter().map(|it| &it.ran).collect();
-                let pace = format!("{speed:.0} times as fast as real time on each core");
-                let time = format!("simulated time: {simulated:.0} s, {pace}\n");
-                let copies = format!(
-                    "runs in which a record had one copy left: {one}, no copy left: {none}\n\
-                     runs with a forced election: {forced}, in which it lost records: {given_up}\n\
-                     runs that excuse a damaged batch, because a replica was dropped: {at_risk}\n\
-                     runs that lost most voters, which the model does not judge: {unjudged}\n"
-                );
-                print_text(&[summary(&ran, &total, seconds), copies, time, failures].concat())
-            }
-            Format::Json => print_document(&json!({
-                "schema": "klog-conform-chaos/1",
-                "total": total,
-                "work": tally,
-                "runs_with_one_copy": one,
-                "runs_with_no_copy": none,
-                "runs_with_forced_election": forced,
-                "runs_with_records_given_up": given_up,
-                "runs_with_batches_at_risk": at_risk,
-                "runs_with_lost_majority": unjudged,
-                "runs": all,
-                "seconds": seconds,
-                "simulated_seconds": simulated,
-                "times_real_time": speed,
-                "exit": exit,
-            })),
+        let told = (self.args.format == Format::Human).then(|| self.tell(all, first));
+        let failures = match told.transpose() {
+            Ok(text) => text.unwrap_or_default(),
+            Err(what) => return fail(&what),
         };
-        exit_after_output(written, exit)
+        let ran: Vec<_> = all.iter().map(|run| &run.ran).collect();
+        let verdict = verdict(self.args, &ran);
+        let pace = format!("{speed:.0} times as fast as real time on each core");
+        let time = format!("simulated time: {simulated:.0} s, {pace}\n");
+        let copies = format!(
+            "runs in which a record had one copy left: {one}, no copy left: {none}\n\
+             runs with a forced election: {forced}, in which it lost records: {given_up}\n\
+             runs that excuse a damaged batch, because a replica was dropped: {at_risk}\n\
+             runs that lost most voters, which the model does not judge: {unjudged}\n"
+        );
+        let excused = if none + given_up > 0 { EXCUSED } else { "" };
+        let text =
+            [summary(&verdict, &ran, &total, seconds) + &copies + excused, time, failures].concat();
+        let document = json!({
+            "schema": "klog-conform-chaos/1",
+            "total": total,
+            "failures_tried": reach(&ran).tried,
+            "work": tally,
+            "runs_with_one_copy": one,
+            "runs_with_no_copy": none,
+            "runs_with_forced_election": forced,
+            "runs_with_records_given_up": given_up,
+            "runs_with_batches_at_risk": at_risk,
+            "runs_with_lost_majority": unjudged,
+            "runs": all,
+            "seconds": seconds,
+            "simulated_seconds": simulated,
+            "times_real_time": speed,
+        });
+        verdict.report(self.args.format, &text, &document)
     }
 
     /// Returns the report lines for failed and kept runs, then the timeline of the first failed
@@ -191,7 +192,8 @@ impl<'a> Simulation<'a> {
         for Simulated { ran, .. } in all {
             let Some(finding) = ran.report.findings.first().cloned() else {
                 if let Some(folder) = &ran.folder {
-                    let _ = writeln!(lines, "seed {}: passed; kept in {folder}", ran.seed);
+                    let result = ran.result(self.args);
+                    let _ = writeln!(lines, "seed {}: {result}; kept in {folder}", ran.seed);
                 }
                 continue;
             };

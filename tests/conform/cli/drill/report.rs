@@ -1,5 +1,6 @@
 //! The results of `conform drill`, as text, JSON and JUnit XML.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
@@ -13,12 +14,13 @@ use klog_model::open::protocol::Protocol;
 use klog_model::open::search::text::{align, counted};
 use klog_trace::open::usage::print_error;
 use maud::{PreEscaped, html};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Args;
-use crate::open::cli::{DIFFERS, Format, NOT_SET_UP, USAGE};
+use crate::open::cli::{DIFFERS, USAGE, Verdict};
 use crate::open::drill::attempt::Record;
-use crate::open::drill::trial::{Trial, Verdict};
+use crate::open::drill::trial::{Fate, Trial};
+use crate::open::reach::named;
 
 pub struct Row<'a> {
     pub drill: &'a Drill,
@@ -44,13 +46,19 @@ pub fn list(drills: &[Drill]) -> String {
 }
 
 impl Row<'_> {
+    /// Whether the records were kept, but nothing has endangered them.
+    fn is_vacuous(&self) -> bool {
+        self.trial.fate() == Fate::Kept && self.trial.decisive().failures_tried.is_empty()
+    }
+
     fn result(&self) -> String {
-        let lost = self.trial.count(Verdict::Lost);
-        match (self.trial.verdict(), lost + self.trial.count(Verdict::Kept)) {
-            (Verdict::Kept, _) => "kept".into(),
-            (Verdict::Lost, 1) => "LOST".into(),
-            (Verdict::Lost, runs) => format!("LOST in {lost} of {runs}"),
-            (Verdict::NotSetUp, _) => "could not be set up".into(),
+        let lost = self.trial.count(Fate::Lost);
+        match (self.trial.fate(), lost + self.trial.count(Fate::Kept)) {
+            _ if self.is_vacuous() => "kept, without a failure".into(),
+            (Fate::Kept, _) => "kept".into(),
+            (Fate::Lost, 1) => "LOST".into(),
+            (Fate::Lost, runs) => format!("LOST in {lost} of {runs}"),
+            (Fate::NotSetUp, _) => "could not be set up".into(),
         }
     }
 
@@ -64,12 +72,12 @@ impl Row<'_> {
         }
     }
 
-    /// Whether the system and its model both have a verdict, and the two differ.
+    /// Whether the system and its model both have a result, and the two differ.
     fn contradicts_model(&self) -> bool {
         matches!(
-            (self.trial.verdict(), self.prediction),
-            (Verdict::Kept, Some(Prediction::Lost | Prediction::NotSetUp))
-                | (Verdict::Lost, Some(Prediction::Kept | Prediction::NotSetUp))
+            (self.trial.fate(), self.prediction),
+            (Fate::Kept, Some(Prediction::Lost | Prediction::NotSetUp))
+                | (Fate::Lost, Some(Prediction::Kept | Prediction::NotSetUp))
         )
     }
 }
@@ -108,8 +116,8 @@ impl<'a> Report<'a> {
         self.rows.push(row);
     }
 
-    fn with(&self, verdict: Verdict) -> impl Iterator<Item = &Row<'a>> {
-        self.rows.iter().filter(move |row| row.trial.verdict() == verdict)
+    fn with(&self, fate: Fate) -> impl Iterator<Item = &Row<'a>> {
+        self.rows.iter().filter(move |row| row.trial.fate() == fate)
     }
 
     /// The drills that have no row, because the command has not reached them or has failed.
@@ -121,27 +129,33 @@ impl<'a> Report<'a> {
         self.rows.iter().map(|row| row.trial.seconds).sum::<f64>().abs()
     }
 
-    pub fn exit(&self) -> u8 {
-        let has = |verdict| self.with(verdict).next().is_some();
-        match (has(Verdict::Lost), has(Verdict::NotSetUp)) {
-            _ if !self.unfinished().is_empty() => USAGE,
-            (true, _) => DIFFERS,
-            (false, true) => NOT_SET_UP,
-            (false, false) => 0,
-        }
+    pub fn verdict(&self) -> Verdict {
+        let unfinished = self.unfinished().first().map(|_| USAGE);
+        let loss = self.with(Fate::Lost).next().map(|_| DIFFERS);
+        let missed = self.with(Fate::NotSetUp).count() as u64;
+        let not_set_up = format!("{} could not be set up", counted(missed, "drills"));
+        let spared = "a drill has caused no failure; add a pause, kill, stop or move to it";
+        Verdict::of(unfinished.or(loss))
+            .incomplete_if(missed > 0, &not_set_up)
+            .vacuous_if(self.rows.iter().any(Row::is_vacuous), spared)
+    }
+
+    /// The kinds of failure in the drills that have kept every record.
+    fn survived(&self) -> BTreeSet<&'static str> {
+        self.with(Fate::Kept)
+            .flat_map(|row| &row.trial.decisive().failures_tried)
+            .copied()
+            .collect()
     }
 
     pub fn text(&self) -> String {
-        if self.args.format == Format::Json {
-            return self.json();
-        }
         let mut text = wrap("", &self.headline()) + "\n" + &self.table();
-        for row in self.with(Verdict::NotSetUp) {
+        for row in self.with(Fate::NotSetUp) {
             let why = row.trial.decisive().missed.as_deref().unwrap_or_default();
             let line = format!("{} could not be set up: {why}.", row.drill.name);
             let _ = write!(text, "\n{}", wrap("", &line));
         }
-        for row in self.with(Verdict::Lost) {
+        for row in self.with(Fate::Lost) {
             let _ = write!(text, "\n{}", self.details(row));
         }
         for row in self.rows.iter().filter(|_| self.args.verbose) {
@@ -155,15 +169,20 @@ impl<'a> Report<'a> {
     }
 
     fn headline(&self) -> String {
-        let count = |verdict| self.with(verdict).count();
+        let count = |fate| self.with(fate).count();
         let (system, drills) = (&self.system, counted(self.drills.len() as u64, "drills"));
-        let mut text = match (count(Verdict::Lost), count(Verdict::Kept)) {
+        let mut text = match (count(Fate::Lost), count(Fate::Kept)) {
             (0, 0) => format!("{system} has no verdict in {drills}"),
-            (0, kept) => format!("{system} keeps every record in {kept} of {drills}"),
+            (0, kept) => {
+                let tried = named(&self.survived());
+                format!(
+                    "{system} keeps every record in {kept} of {drills} (failures tried: {tried})"
+                )
+            }
             (lost, _) => format!("{system} LOSES a record in {lost} of {drills}"),
         };
         let others = [
-            (count(Verdict::NotSetUp), "could not be set up"),
+            (count(Fate::NotSetUp), "could not be set up"),
             (self.unfinished().len(), "did not run, because the driver failed"),
         ];
         for (drills, fate) in others.into_iter().filter(|other| other.0 > 0) {
@@ -228,17 +247,17 @@ impl<'a> Report<'a> {
         words.join(" ")
     }
 
-    fn json(&self) -> String {
+    pub fn json(&self) -> Value {
         let attempt = |record: &Record| {
             let mut attempt = json!(record);
-            attempt["result"] = json!(Verdict::of(record));
+            attempt["result"] = json!(Fate::of(record));
             attempt["lost"] = json!(record.lost());
             attempt
         };
         let drill = |row: &Row<'_>| {
             json!({
                 "drill": row.drill.name,
-                "result": row.trial.verdict(),
+                "result": row.trial.fate(),
                 "predicted": row.prediction,
                 "causes": row.drill.causes,
                 "seconds": row.trial.seconds,
@@ -246,24 +265,26 @@ impl<'a> Report<'a> {
                 "attempts": row.trial.records.iter().map(attempt).collect::<Vec<_>>(),
             })
         };
-        let document = json!({
+        json!({
             "schema": "klog-conform-drill/1",
             "system": self.system,
             "protocol": self.protocol,
             "drills": self.rows.iter().map(drill).collect::<Vec<_>>(),
             "unfinished": self.unfinished().iter().map(|drill| &drill.name).collect::<Vec<_>>(),
             "seconds": self.seconds(),
-            "exit": self.exit(),
-        });
-        format!("{document}\n")
+        })
     }
 
-    /// A drill that could not be set up is skipped, and one that has not ended is an error.
+    /// A drill that could not be set up is skipped, and one that has not ended is an error. If
+    /// the command does not pass although no drill fails, one more test case fails and says why.
     pub fn junit(&self) -> String {
-        let (failures, skipped) = (self.with(Verdict::Lost), self.with(Verdict::NotSetUp));
+        let verdict = self.verdict();
+        let more = usize::from(verdict.reason().is_some());
+        let failures = self.with(Fate::Lost).count() + more;
+        let skipped = self.with(Fate::NotSetUp);
         let file = html! {
             (PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"))
-            testsuite name=(self.system) tests=(self.drills.len()) failures=(failures.count())
+            testsuite name=(self.system) tests=(self.drills.len() + more) failures=(failures)
                 errors=(self.unfinished().len())
                 skipped=(skipped.count()) time=(format!("{:.3}", self.seconds())) {
                 @for row in &self.rows {
@@ -271,12 +292,12 @@ impl<'a> Report<'a> {
                     "\n"
                     testcase name=(row.drill.name) classname=(self.system)
                         time=(format!("{:.3}", row.trial.seconds)) {
-                        @match row.trial.verdict() {
-                            Verdict::Kept => {},
-                            Verdict::Lost => {
+                        @match row.trial.fate() {
+                            Fate::Kept => {},
+                            Fate::Lost => {
                                 failure type="loss" message=(loss(record)) { (self.details(row)) }
                             },
-                            Verdict::NotSetUp => { skipped message=[&record.missed] {} },
+                            Fate::NotSetUp => { skipped message=[&record.missed] {} },
                         }
                     }
                 }
@@ -284,6 +305,12 @@ impl<'a> Report<'a> {
                     "\n"
                     testcase name=(drill.name) classname=(self.system) time="0" {
                         error type="unfinished" message="conform ended before this drill did" {}
+                    }
+                }
+                @if let Some(reason) = verdict.reason() {
+                    "\n"
+                    testcase name="verdict" classname=(self.system) time="0" {
+                        failure type=(verdict.word().to_lowercase()) message=(reason) {}
                     }
                 }
                 "\n"

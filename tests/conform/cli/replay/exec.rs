@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use klog_check::screen::wrap;
 use klog_model::open::search::text::counted;
 use klog_trace::open::Trace;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::open::cli::{DIFFERS, Format, NO_REPLAY, complain, exit_after_output, print_text};
+use crate::open::cli::{DIFFERS, Format, NO_REPLAY, Verdict, complain};
 use crate::open::files;
+use crate::open::own::milestones::Milestone;
 use crate::open::own::traces::{Ending, Summary, replay_all};
+use crate::open::reach::named;
 
 pub fn run(command: &str, paths: &[PathBuf], format: Format) -> u8 {
     let traces: Result<Vec<Trace>, String> = paths.iter().map(|path| files::read(path)).collect();
@@ -22,35 +24,50 @@ pub fn run(command: &str, paths: &[PathBuf], format: Format) -> u8 {
         Ok(summary) => summary,
         Err(error) => return complain(&error),
     };
-    let exit = match (&summary.difference, steps(&summary)) {
-        (Some(_), _) => DIFFERS,
-        (None, 0) => NO_REPLAY,
-        (None, _) => 0,
-    };
-    let text = match format {
-        Format::Human => answer(&summary, paths) + &left_out(&summary),
-        Format::Json => document(&summary, paths, exit),
-    };
-    exit_after_output(print_text(&text), exit)
+    let verdict = verdict(&summary);
+    let text = answer(&summary, paths, &verdict) + &extent(&summary);
+    verdict.report(format, &text, &document(&summary, paths))
+}
+
+fn verdict(summary: &Summary) -> Verdict {
+    let difference = summary.difference.as_ref().map(|_| DIFFERS);
+    let milestones = &summary.coverage.milestones;
+    let mut verdict = Verdict::of(difference.or((steps(summary) == 0).then_some(NO_REPLAY)))
+        .vacuous_if(
+            !milestones.contains_key(&Milestone::Replication),
+            "no record is replicated in these traces; name more, or none to replay them all",
+        );
+    let remedy = "see below where the traces stopped";
+    for (milestone, is_reached) in milestones {
+        let why = format!("the replica never {}; {remedy}", milestone.deed());
+        verdict = verdict.vacuous_if(!is_reached, &why);
+    }
+    let is_mostly_declined = ending_in(summary, &Ending::Agrees) * 4 < summary.replays.len();
+    let why = format!("less than a quarter of the traces ran to the end; {remedy}");
+    verdict.vacuous_if(is_mostly_declined, &why)
+}
+
+fn ending_in(summary: &Summary, ending: &Ending) -> usize {
+    summary.replays.iter().filter(|replay| replay.ending == *ending).count()
 }
 
 fn steps(summary: &Summary) -> u64 {
     summary.replays.iter().map(|replay| replay.steps as u64).sum()
 }
 
-fn answer(summary: &Summary, paths: &[PathBuf]) -> String {
-    let ending = |ending| summary.replays.iter().filter(|replay| replay.ending == ending).count();
+fn answer(summary: &Summary, paths: &[PathBuf], verdict: &Verdict) -> String {
     let traces = counted(paths.len() as u64, "traces");
     let Some((at, failure)) = &summary.difference else {
-        let (steps, whole) = (counted(steps(summary), "steps"), ending(Ending::Agrees));
-        if summary.replays.iter().all(|replay| replay.steps == 0) {
+        if steps(summary) == 0 {
             return "Nothing was compared, because the replica took no step.\n".to_owned();
         }
-        let agreement = format!("The replica agrees with the model in {steps}");
-        return format!("{agreement}. Of {traces}, {whole} ran to the end.\n");
+        let steps = counted(steps(summary), "steps");
+        let whole = ending_in(summary, &Ending::Agrees);
+        let did = if *verdict == Verdict::Passed { "agrees with the model in" } else { "took" };
+        return format!("The replica {did} {steps}. Of {traces}, {whole} ran to the end.\n");
     };
-    let mut text =
-        format!("The replica DIFFERS from the model in {} of {traces}.\n", ending(Ending::Differs));
+    let differing = ending_in(summary, &Ending::Differs);
+    let mut text = format!("The replica DIFFERS from the model in {differing} of {traces}.\n");
     text += &match &summary.suspect {
         Some(suspect) => {
             let (name, what, explained) = (suspect.name, &suspect.what, suspect.explains.len());
@@ -63,11 +80,13 @@ fn answer(summary: &Summary, paths: &[PathBuf]) -> String {
     text
 }
 
-fn left_out(summary: &Summary) -> String {
+/// What was tried, and what was left out.
+fn extent(summary: &Summary) -> String {
     let declined = summary.declined().into_iter().map(|(why, traces)| format!("{why}: {traces}"));
     let skipped: usize = summary.replays.iter().map(|replay| replay.skipped).sum();
     let skipped = (skipped > 0).then(|| format!("{skipped}, which only a faulty protocol enables"));
     let rows = [
+        ("failures tried     ", named(&summary.coverage.failures)),
         ("traces stopped at  ", declined.collect::<Vec<_>>().join(", ")),
         ("steps skipped      ", skipped.unwrap_or_default()),
         ("fields not kept    ", summary.not_kept.join(", ")),
@@ -76,7 +95,7 @@ fn left_out(summary: &Summary) -> String {
     "\n".to_owned() + &rows.map(|(label, text)| wrap(label, text)).collect::<String>()
 }
 
-fn document(summary: &Summary, paths: &[PathBuf], exit: u8) -> String {
+fn document(summary: &Summary, paths: &[PathBuf]) -> Value {
     let replays = paths.iter().zip(&summary.replays).map(|(path, replay)| {
         let (result, declined) = match &replay.ending {
             Ending::Agrees => ("agrees", None),
@@ -90,14 +109,13 @@ fn document(summary: &Summary, paths: &[PathBuf], exit: u8) -> String {
         json!({"trace": paths[*at].display().to_string(), "failure": super::summarize(failure)})
     });
     let bug = summary.suspect.as_ref();
-    let document = json!({
+    json!({
         "schema": "klog-conform-exec/1",
         "replays": replays.collect::<Vec<_>>(),
         "steps": steps(summary),
         "not_kept": summary.not_kept,
         "difference": difference,
         "known_bug": bug.map(|bug| json!({"name": bug.name, "explains": bug.explains.len()})),
-        "exit": exit,
-    });
-    format!("{document}\n")
+        "failures_tried": summary.coverage.failures,
+    })
 }

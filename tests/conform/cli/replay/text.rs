@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use klog_check::screen::wrap;
 use klog_trace::open::Expect;
 
-use super::{Outcome, Replayed, account};
+use super::{Outcome, Replayed, Verdict, account};
 
 /// Up to this many traces are explained one by one. More would not fit on a screen.
 const ACCOUNTS: usize = 4;
@@ -15,14 +15,16 @@ const ACCOUNTS: usize = 4;
 const FAILURE_ROWS: usize = 10;
 
 /// What to print on standard output, and the failure reports for standard error.
-pub fn brief(all: &[Replayed]) -> (String, Vec<&str>) {
+pub fn brief<'a>(all: &'a [Replayed], verdict: &Verdict) -> (String, Vec<&'a str>) {
     let mut failures: Vec<&Outcome> = all.iter().filter_map(Replayed::failure).collect();
+    let headline = format!("{}: {}", verdict.word(), finding(all, failures.len()));
     if all.len() <= ACCOUNTS {
-        let text = all.iter().map(account_of).collect::<String>() + &verdict(all, failures.len());
+        let text = all.iter().map(account_of).collect::<String>() + &headline;
         return (text, failures.iter().map(|it| it.report.as_str()).collect());
     }
     failures.sort_by_key(|it| it.steps);
-    (summary(all, &failures), failures.iter().take(1).map(|it| it.report.as_str()).collect())
+    let text = headline + &summary(all, &failures);
+    (text, failures.iter().take(1).map(|it| it.report.as_str()).collect())
 }
 
 /// A row for each trace on each kind of disk, and the totals.
@@ -61,7 +63,7 @@ fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
     let passed = all.iter().filter(|it| it.failure().is_none()).map(|it| &it.outcomes[0]);
     let (diverging, agreeing): (Vec<_>, Vec<_>) = passed.partition(|it| it.parted.is_some());
     let steps: usize = agreeing.iter().map(|it| it.steps).sum();
-    let mut text = verdict(all, failures.len());
+    let mut text = String::new();
     for (count, what) in [
         (agreeing.len(), format!("agree: the real code follows the model in all {steps} steps")),
         (
@@ -88,24 +90,23 @@ fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
     }
 }
 
-/// Returns the overall verdict as one line.
-fn verdict(all: &[Replayed], failed: usize) -> String {
+/// Says in one line what the replays have found.
+fn finding(all: &[Replayed], failed: usize) -> String {
     let traces =
         if all.len() == 1 { "1 trace".to_owned() } else { format!("{} traces", all.len()) };
     if failed > 0 && all.iter().filter(|replayed| is_shared_violation(replayed)).count() == failed {
         return format!(
-            "FAILED: the code agrees with the model, and both violate a property in {failed} of \
-             {traces}.\n"
+            "the code agrees with the model, and both violate a property in {failed} of {traces}.\n"
         );
     }
     if failed > 0 {
-        return format!("FAILED: {failed} of {traces} did not replay as the model predicts.\n");
+        return format!("{failed} of {traces} did not replay as the model predicts.\n");
     }
     let disks = all.first().map_or(&[][..], |it| &it.outcomes).iter();
     let disks: Vec<_> =
         disks.map(|it| if it.disk == "files" { "on files" } else { "in memory" }).collect();
     format!(
-        "Passed: the real code does what the model predicts in {traces}, with logs {}.\n",
+        "the real code does what the model predicts in {traces}, with logs {}.\n",
         disks.join(" and ")
     )
 }

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 
 use crate::open::chaos::{Counts, Finding, Kind};
 use crate::open::judge::ProcessLog;
+use crate::open::reach::Reach;
 use crate::open::simulator::disk::{Disk, FAILED_FLUSH, NO_SPACE};
 use crate::open::simulator::executor::{Fate, Place};
 use crate::open::simulator::lock;
@@ -52,6 +53,7 @@ pub struct State {
     /// The state of each broker, starting with broker 1.
     pub seats: Vec<Seat>,
     pub counts: Counts,
+    pub reach: Reach,
     pub findings: Vec<Finding>,
     /// The lines about failures in the run's timeline, with their times.
     pub notes: Vec<(Duration, String)>,
@@ -261,6 +263,7 @@ impl Cluster {
             observer: None,
             has_lost_majority: false,
             counts: Counts::default(),
+            reach: Reach::default(),
             findings: Vec::new(),
             notes: Vec::new(),
             last_hit: 1,
@@ -284,6 +287,11 @@ impl Cluster {
     /// Adds a line to the run's timeline.
     pub fn note(&self, line: String) {
         self.state().notes.push((self.world.now(), line));
+    }
+
+    /// Records that a failure of this kind has happened.
+    pub fn note_tried(&self, kind: &'static str) {
+        self.state().reach.tried.insert(kind);
     }
 
     /// Returns the broker that most recently logged that it is the active controller.

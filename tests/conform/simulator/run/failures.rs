@@ -65,6 +65,7 @@ pub async fn inflict(
         clients.clock_is_ahead(millis(ahead.unsigned_abs()));
     }
     let blow = Blow { cluster, what, time };
+    blow.note_kinds(&brokers);
     let lasts = async {
         host.sleep(time).await;
         cluster.await_cue(failure.last_cue).await;
@@ -219,6 +220,21 @@ struct Blow<'a> {
 impl Blow<'_> {
     fn keeps_down(&self) -> bool {
         matches!(self.what, What::Die { at_call: None, .. } | What::ShutDown | What::ReplaceDisk)
+    }
+
+    /// Records the kinds of this failure, unless only the disk can tell whether it happens.
+    fn note_kinds(&self, brokers: &[Place]) {
+        if matches!(self.what, What::Die { at_call: Some(_), .. } | What::FailFlush { .. }) {
+            return;
+        }
+        let mut state = self.cluster.state();
+        state.reach.tried.insert(self.what.kind());
+        if brokers.len() == state.seats.len() {
+            state.reach.tried.extend(self.what.total_kinds());
+        }
+        if self.what == What::ReplaceDisk && state.seats.iter().all(|seat| seat.holds > 0) {
+            state.reach.tried.insert("reckless-replacement");
+        }
     }
 
     fn strike(&self, broker: Place) {

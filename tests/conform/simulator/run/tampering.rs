@@ -14,7 +14,7 @@ use crate::open::simulator::clients::Clients;
 use crate::open::simulator::disk::{Backup, Disk};
 use crate::open::simulator::executor::Place;
 use crate::open::simulator::lock;
-use crate::open::simulator::plan::{Pick, Stop, Tamper, millis, unmounted};
+use crate::open::simulator::plan::{Pick, Stop, Tamper, What, millis, unmounted};
 
 /// Applies `how` to these brokers. If `stop` is given they are stopped first, and stay down for
 /// `time`.
@@ -120,6 +120,7 @@ impl Cluster {
             }
         };
         self.note(format!("b{broker}: {words}"));
+        self.note_tried(how.kind());
     }
 
     /// Returns the file or folder that `how` changes. For a restore that is the first folder.
@@ -236,6 +237,7 @@ pub async fn change_voters(cluster: &Cluster, clients: &Clients, broker: Place, 
     while !clients.set_voter(broker, false).await {
         cluster.host.sleep(TICK * 4).await;
     }
+    cluster.note_tried(What::ChangeVoters.kind());
     cluster.host.sleep_until(heals_at.min(cluster.host.now() + time)).await;
     cluster.note(format!("the operator adds voter {broker}"));
     while !clients.set_voter(broker, true).await {
@@ -253,6 +255,7 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Durati
         return;
     }
     cluster.state().has_lost_majority = true;
+    cluster.note_tried(What::LoseMajority.kind());
     let others = all.iter().copied().filter(|broker| *broker != survivor);
     let lost: Vec<_> = others.take(all.len() / 2 + 1).collect();
     let wipe = async {

@@ -1,0 +1,107 @@
+//! Decides whether a check passes. Its text, JSON, JUnit and exit code follow from that.
+
+use std::collections::BTreeSet;
+
+use klog_check::screen::wrap;
+use serde::Serialize;
+
+use super::{Format, INCOMPLETE, VACUOUS, exit_after_output, print_document, print_text};
+use crate::open::reach::Reach;
+
+/// A check starts with [`Self::of`] its failures, and then states what it must have reached. Of
+/// several variants that apply, the first wins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Verdict {
+    /// With this exit code.
+    Failed(u8),
+    /// Why a part of the check has no result.
+    Incomplete(String),
+    /// What the check never reached, and the remedy.
+    Vacuous(String),
+    Passed,
+}
+
+#[derive(Serialize)]
+struct Document<'a, T> {
+    #[serde(flatten)]
+    results: &'a T,
+    verdict: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'a str>,
+    exit: u8,
+}
+
+impl Verdict {
+    /// Takes the exit code of each failure that was found. The highest wins.
+    pub fn of(failures: impl IntoIterator<Item = u8>) -> Self {
+        failures.into_iter().max().map_or(Self::Passed, Self::Failed)
+    }
+
+    pub fn incomplete_if(self, is_so: bool, why: &str) -> Self {
+        match self {
+            Self::Passed | Self::Vacuous(_) if is_so => Self::Incomplete(why.to_owned()),
+            verdict => verdict,
+        }
+    }
+
+    pub fn vacuous_if(self, is_so: bool, why: &str) -> Self {
+        match self {
+            Self::Passed if is_so => Self::Vacuous(why.to_owned()),
+            verdict => verdict,
+        }
+    }
+
+    /// Requires that runs have acknowledged a record, and had each requested kind of failure.
+    pub fn reaching(self, reach: &Reach, requested: &BTreeSet<&str>, remedy: &str) -> Self {
+        let missed = reach.missed(requested).join(", ");
+        let idle = format!("no record was acknowledged while failures could happen; {remedy}");
+        let spared = format!("these requested failures never happened: {missed}; {remedy}");
+        self.vacuous_if(!reach.has_acknowledged, &idle).vacuous_if(!missed.is_empty(), &spared)
+    }
+
+    pub fn exit(&self) -> u8 {
+        match self {
+            Self::Failed(code) => *code,
+            Self::Incomplete(_) => INCOMPLETE,
+            Self::Vacuous(_) => VACUOUS,
+            Self::Passed => 0,
+        }
+    }
+
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Failed(_) => "FAILED",
+            Self::Incomplete(_) => "INCOMPLETE",
+            Self::Vacuous(_) => "VACUOUS",
+            Self::Passed => "Passed",
+        }
+    }
+
+    /// Why a check does not pass, although nothing in it has failed.
+    pub fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Incomplete(why) | Self::Vacuous(why) => Some(why),
+            Self::Failed(_) | Self::Passed => None,
+        }
+    }
+
+    /// The line with the [reason](Self::reason), or nothing.
+    pub fn warning(&self) -> String {
+        self.reason().map_or_else(String::new, |why| wrap("", &format!("{}: {why}.", self.word())))
+    }
+
+    /// Prints the text or the results together with this verdict, and returns the exit code.
+    pub fn report(&self, format: Format, text: &str, results: &impl Serialize) -> u8 {
+        let printed = match format {
+            Format::Human => print_text(&(self.warning() + text)),
+            Format::Json => print_document(&Document {
+                results,
+                verdict: self.word().to_lowercase(),
+                reason: self.reason(),
+                exit: self.exit(),
+            }),
+        };
+        exit_after_output(printed, self.exit())
+    }
+}

@@ -105,6 +105,14 @@ fn clients_of_real_processes_lose_what_was_acknowledged_on_append() {
     assert_eq!(report["mutants"][0]["finding"]["kind"], "lost", "{report}");
 }
 
+/// Correct brokers lose nothing that the simulator does not excuse, so this control needs a mutant.
+#[test]
+fn the_simulator_finds_the_loss_of_what_was_acknowledged_on_append() {
+    let report =
+        json("chaos --simulated --mutant acknowledge-on-append --episode kill --episode cut");
+    assert_eq!(report["mutants"][0]["finding"]["kind"], "lost", "{report}");
+}
+
 #[test]
 fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
     let mut drills = klog_drill::catalogue::stored();

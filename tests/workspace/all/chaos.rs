@@ -12,7 +12,7 @@ use crate::process::{Process, eventually};
 use crate::support::{CommandResult, run};
 
 /// Creates a folder in memory if possible, because other tests keep the disk busy.
-fn folder() -> TempDir {
+pub fn folder() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder")
 }
 
@@ -21,14 +21,14 @@ fn text(path: &Path) -> &str {
 }
 
 /// Writes a schedule of three brokers into the folder, and returns its file.
-fn write(folder: &Path, steps: Vec<Step>) -> String {
+pub fn write(folder: &Path, steps: Vec<Step>) -> String {
     let schedule = Schedule { seed: 0, brokers: 3, segment_bytes: 1 << 30, steps };
     let file = folder.join("steps.jsonl");
     fs::write(&file, schedule.to_text()).expect("a file");
     text(&file).to_owned()
 }
 
-fn chaos(out: &Path, args: &[&str]) -> CommandResult {
+pub fn chaos(out: &Path, args: &[&str]) -> CommandResult {
     run("conform", &[&["chaos", "--out", text(out)], args].concat())
 }
 
@@ -86,25 +86,6 @@ fn a_run_with_bad_disks_and_a_power_loss_passes() {
         assert!(report["total"][count].as_u64() > Some(0), "{count}: {report}");
     }
     assert_eq!(fs::read_dir(out.path()).expect("a folder").count(), 0);
-}
-
-/// A power loss on all brokers exceeds what the protocol promises to survive, so even correct
-/// brokers lose records. Some batches remain, because empty logs would wait for an operator.
-#[test]
-#[ignore = "slow"]
-fn a_power_loss_of_all_brokers_is_noticed() {
-    let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 3000 }];
-    steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 5 }));
-    let out = folder();
-    let file = write(out.path(), steps);
-    let ran = chaos(out.path(), &["--schedule", &file]);
-    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
-    assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
-    assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
-    assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
-    assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
-    let again = ran.out.split("--schedule ").nth(1).and_then(|it| it.split(' ').next());
-    assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
 }
 
 #[test]

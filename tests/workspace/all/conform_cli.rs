@@ -36,18 +36,6 @@ fn refused(ran: &CommandResult, code: i32, begins: &str, words: &[&str]) {
 }
 
 #[test]
-fn a_violation_that_code_and_model_share_is_not_called_a_difference() {
-    let folder = TempDir::new().unwrap();
-    let search = ["run", "--scenario=last-replica", "--elr=off", "--record=."];
-    run_in(folder.path(), "check", &search);
-    let text = fs::read_to_string(folder.path().join("last-replica-klog-data-loss.jsonl"));
-    let ran = replay_text(&text.unwrap());
-    assert_eq!(ran.code, Some(17));
-    assert!(ran.out.contains("agrees with the model, and both violate"), "{}", ran.out);
-    assert!(!ran.out.contains("as the model predicts"), "{}", ran.out);
-}
-
-#[test]
 #[ignore = "slow"]
 fn the_committed_traces_replay() {
     let ran = run("conform", &["replay", "--verbose"]);
@@ -192,6 +180,8 @@ fn an_unreadable_trace_is_one_line_with_place_and_remedy() {
     let fewer: String = text.lines().take(3).flat_map(|l| [l, "\n"]).collect();
     refused(&replay_text(&fewer), 2, "x.jsonl: line 3: 1 steps, but", &["; the file is truncated"]);
     refused(&replay_text(""), 2, "x.jsonl: line 1: the file is empty", &["; record"]);
+    let missing = run("conform", &["replay", "absent.jsonl"]);
+    refused(&missing, 2, "absent.jsonl: ", &["; name a file that can be read"]);
 }
 
 #[test]
@@ -202,10 +192,6 @@ fn a_trace_about_nobody_is_unreadable_too() {
     let mut trace = sample();
     trace.header.bounds.min_isr = 0;
     refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 1: ", &["; fix the header"]);
-    let mut trace = sample();
-    trace.steps.clear();
-    trace.header.steps = 0;
-    refused(&replay_text(&trace.to_text()), 2, "x.jsonl: line 2: the trace has no steps", &[]);
 }
 
 #[test]
@@ -229,16 +215,6 @@ fn a_step_that_is_not_enabled_names_step_and_reason() {
         let begins = format!("x.jsonl: line 3: step 1 ({action}) is not enabled: ");
         refused(&replay_text(&trace.to_text()), 18, &begins, &[why, "; record the trace again"]);
     }
-}
-
-#[test]
-fn no_trace_is_a_failure() {
-    let folder = TempDir::new().expect("a folder");
-    let empty = run_in(folder.path(), "conform", &["replay", "."]);
-    refused(&empty, 2, ".: the folder has no trace", &["; record some"]);
-    assert_eq!(empty.out, "");
-    let missing = run_in(folder.path(), "conform", &["replay", "absent.jsonl"]);
-    refused(&missing, 2, "absent.jsonl: ", &["; name a file that can be read"]);
 }
 
 #[test]

@@ -90,7 +90,7 @@ done
 "#;
 
 /// Writes the toy driver, and a drill that takes these steps before b1 stops and b2 must lead.
-fn toy(before: &[Value]) -> TempDir {
+pub fn toy(before: &[Value]) -> TempDir {
     let step = |operation: &Value, leader| {
         let situation = json!({"leader": leader, "isr": [], "acknowledged": [1]});
         json!({"do": operation, "then": [situation]})
@@ -106,7 +106,7 @@ fn toy(before: &[Value]) -> TempDir {
     folder
 }
 
-fn drill(folder: &TempDir, driver: &str, flags: &[&str]) -> CommandResult {
+pub fn drill(folder: &TempDir, driver: &str, flags: &[&str]) -> CommandResult {
     let words = ["drill", "--drills", "toy.jsonl", "--pace-ms", "10", "--driver", driver];
     let ran = run_in(folder.path(), "conform", &[&words, flags].concat());
     assert_helpers_end(folder.path());

@@ -13,6 +13,7 @@ mod checkpoints;
 mod commands;
 mod compare;
 mod conform_cli;
+mod conform_controls;
 mod corrupt;
 mod dependencies;
 mod determinism;

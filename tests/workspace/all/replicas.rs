@@ -1,27 +1,6 @@
 //! `conform replay --exec`: a replica in another language.
 
-use std::fs;
-
-use tempfile::tempdir;
-
-use crate::support::{read, run, unwrapped};
-
-const EXAMPLE: &str = "tests/examples/replica.py";
-
-#[test]
-#[ignore = "slow"]
-fn the_python_replica_agrees_until_it_truncates_to_its_high_watermark() {
-    let ran = run("conform", &["replay", "--exec", &format!("python3 {EXAMPLE}")]);
-    assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
-
-    let folder = tempdir().unwrap();
-    let changed = folder.path().join("replica.py");
-    fs::write(&changed, read(EXAMPLE).replace("end = len(self.log)  #", "end = self.hw  #"))
-        .unwrap();
-    let ran = run("conform", &["replay", "--exec", &format!("python3 {}", changed.display())]);
-    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
-    assert!(unwrapped(&ran.out).contains("It has the known bug truncate-to-hw:"), "{}", ran.out);
-}
+use crate::support::run;
 
 #[test]
 fn a_replica_that_takes_no_step_never_passes() {

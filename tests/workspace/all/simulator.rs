@@ -102,9 +102,9 @@ fn a_plan_is_read_as_it_was_written() {
     }
 }
 
-/// Simulates one consumer group and one partition, which has a replica on each broker. Each failure
-/// is a tuple of time, kind, broker and duration. The run must pass.
-fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
+/// Returns a plan with one consumer group and one partition, which has a replica on each broker.
+/// Each failure is a tuple of time, kind, broker and duration.
+pub fn plan(brokers: u8, ms: u32, failures: &[(u32, &Value, u8, u32)]) -> String {
     let habits = json!({"pause_ms": 100, "timeout_ms": 400, "stubbornness": 1, "is_bursty": false});
     let work = json!({
         "topics": [{
@@ -122,7 +122,7 @@ fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
         "num.io.threads": 1, "broker.session.timeout.ms": 1000, "broker.heartbeat.interval.ms": 250,
     });
     let header = json!({
-        "format": "klog-simulation", "version": 1, "seed": 1, "brokers": brokers, "ms": 15_000,
+        "format": "klog-simulation", "version": 1, "seed": 1, "brokers": brokers, "ms": ms,
         "settings": settings, "has_quorum_disk": true, "work": work,
     });
     let failures = failures.iter().map(|(at, what, broker, time)| {
@@ -130,9 +130,14 @@ fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
         json!({"at_ms": at, "what": what, "who": who, "partition": 0, "for_ms": time})
     });
     let lines: Vec<_> = [header].into_iter().chain(failures).map(|it| it.to_string()).collect();
+    lines.join("\n")
+}
+
+/// Simulates a [`plan`], which must pass.
+fn survive(brokers: u8, failures: &[(u32, &Value, u8, u32)]) -> Value {
     let out = tempfile::tempdir().expect("a folder");
     let file = out.path().join("plan");
-    fs::write(&file, lines.join("\n")).expect("a file");
+    fs::write(&file, plan(brokers, 15_000, failures)).expect("a file");
     report(out.path(), &format!("--schedule {}", file.display()), 0)
 }
 

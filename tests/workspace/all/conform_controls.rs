@@ -1,0 +1,311 @@
+//! A pass means a pass. Each command of `conform` that can pass gets a planted loss and an input
+//! with nothing to check, beside a near miss that does pass.
+//!
+//! Only a mutant makes the simulator lose a record, so that control is in `mutants.rs`.
+
+use std::fs;
+use std::path::Path;
+
+use klog_conform::open::chaos::{Schedule, Step};
+use klog_trace::open::Trace;
+use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
+
+use crate::chaos::{self, chaos};
+use crate::drills::{drill, toy};
+use crate::simulator::plan;
+use crate::support::{CommandResult, read, root, run, run_in, unwrapped};
+
+const WITH_A_RECORD: &str = "traces/conform/truncate-to-hw-corrected.jsonl";
+const WITHOUT_A_RECORD: &str = "traces/conform/one-crash-isr-shrunk.jsonl";
+
+#[track_caller]
+fn expect(ran: &CommandResult, code: i32, words: &str) {
+    let printed = unwrapped(&format!("{}{}", ran.out, ran.err));
+    assert!(ran.code == Some(code) && printed.contains(words), "{:?}: {printed}", ran.code);
+    assert_eq!(ran.out.starts_with("VACUOUS: "), code == 15, "{printed}");
+    assert!(code == 0 || !printed.contains("Passed"), "{printed}");
+}
+
+fn conform(folder: impl AsRef<Path>, line: &str) -> CommandResult {
+    run_in(folder.as_ref(), "conform", &line.split(' ').collect::<Vec<_>>())
+}
+
+/// Checks that the text, the JSON and both exit codes call the command vacuous for this reason.
+#[track_caller]
+fn expect_vacuous(folder: impl AsRef<Path>, line: &str, reason: &str) {
+    expect(&conform(&folder, line), 15, reason);
+    let ran = conform(&folder, &format!("{line} --format json"));
+    let document: Value = serde_json::from_str(&ran.out).expect(&ran.err);
+    assert_eq!(ran.code, Some(15));
+    assert!(document["exit"] == 15 && document["verdict"] == "vacuous", "{document}");
+    assert!(document["reason"].as_str().unwrap().contains(reason), "{document}");
+}
+
+fn folder_with(name: &str, text: &str) -> TempDir {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join(name), text).unwrap();
+    folder
+}
+
+// ---- Traces ----
+
+#[test]
+fn replay_fails_on_a_loss_that_code_and_model_share() {
+    let folder = tempdir().unwrap();
+    run_in(folder.path(), "check", &["run", "--scenario=last-replica", "--elr=off", "--record=."]);
+    let ran = conform(&folder, "replay last-replica-klog-data-loss.jsonl --disk memory");
+    expect(&ran, 17, "agrees with the model, and both violate");
+    assert!(!ran.out.contains("as the model predicts"), "{}", ran.out);
+}
+
+#[test]
+fn replay_needs_a_step_but_no_record() {
+    expect(&conform(root(), &format!("replay {WITHOUT_A_RECORD}")), 0, "Passed");
+    expect(&conform(tempdir().unwrap(), "replay ."), 2, ".: the folder has no trace");
+    let mut trace = Trace::parse(&read(WITHOUT_A_RECORD)).unwrap();
+    trace.steps.clear();
+    trace.header.steps = 0;
+    let folder = folder_with("x.jsonl", &trace.to_text());
+    expect(&conform(folder, "replay x.jsonl"), 2, "x.jsonl: line 2: the trace has no steps");
+}
+
+#[test]
+fn crash_points_and_anomalies_need_a_write() {
+    for (command, passed, reason) in [
+        ("crash-points", ", 0 failed", "no broker has a record"),
+        ("anomalies", "clients of 0 see an anomaly", "no client writes a record"),
+    ] {
+        expect(&conform(root(), &format!("{command} {WITH_A_RECORD}")), 0, passed);
+        expect_vacuous(root(), &format!("{command} {WITHOUT_A_RECORD}"), reason);
+    }
+}
+
+#[test]
+fn a_search_for_anomalies_that_is_cut_short_does_not_pass() {
+    let search = "anomalies --broken --fault acknowledge-on-append --runs 1 --places";
+    expect(&conform(root(), &format!("{search} 100")), 0, "1 visible to clients");
+    expect(&conform(root(), &format!("{search} 1")), 3, "INCOMPLETE: --places ended 1 of");
+}
+
+#[test]
+#[ignore = "slow"]
+fn corrupt_needs_a_trace_that_replays_before_it_is_altered() {
+    let mut trace = Trace::parse(&read(WITHOUT_A_RECORD)).unwrap();
+    expect(&conform(folder_with("x.jsonl", &trace.to_text()), "corrupt ."), 0, "rejected");
+    trace.start.brokers.values_mut().for_each(|view| view.hw_checkpoint += 9);
+    expect_vacuous(folder_with("x.jsonl", &trace.to_text()), "corrupt .", "even without a change");
+}
+
+// ---- A user's replica. These tests need Python ----
+
+/// Replays traces on the example replica, in which `old` is replaced.
+fn replay_changed(traces: &[&str], old: &str, new: &str) -> CommandResult {
+    let example = read("tests/examples/replica.py");
+    assert!(example.contains(old), "{old}");
+    let folder = folder_with("replica.py", &example.replace(old, new));
+    let command = format!("python3 {}/replica.py", folder.path().display());
+    run("conform", &[&["replay", "--exec", &command], traces].concat())
+}
+
+/// Replays traces on a replica that declines each request `line` for which `condition` holds.
+fn replay_declining(traces: &[&str], condition: &str) -> CommandResult {
+    let handle = "handle(brokers, json.loads(line))";
+    replay_changed(traces, handle, &format!("{{'declined': 'no'}} if {condition} else {handle}"))
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_python_replica_agrees_until_it_truncates_to_its_high_watermark() {
+    expect(&replay_declining(&[], "False"), 0, "The replica agrees");
+    let ran = replay_changed(&[], "end = len(self.log)  #", "end = self.hw  #");
+    expect(&ran, 17, "It has the known bug truncate-to-hw:");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_may_decline_a_feature_but_no_part_of_replication() {
+    let ran = replay_declining(&[], "'power-loss' in line");
+    expect(&ran, 0, "crashes");
+    assert!(!unwrapped(&ran.out).contains("power losses"), "{}", ran.out);
+    for (condition, reason) in [
+        (r#"'"produce"' in line"#, "never replicated a record"),
+        (r#"'"fetch"' in line"#, "never replicated a record"),
+        (r#"'"fetch"' in line and '"offset":0' not in line"#, "never committed"),
+        ("'answer-produces' in line", "never acknowledged"),
+        (r#"'"metadata"' in line and '"leader_epoch":0' not in line"#, "never became leader"),
+        ("'crash' in line or 'power-loss' in line", "never recovered"),
+        (r#"'"diverging":[' in line"#, "never truncated"),
+        (r#"'"brokers":2' in line"#, "less than a quarter of the traces"),
+    ] {
+        let ran = replay_declining(&[], condition);
+        expect(&ran, 15, reason);
+        assert!(!ran.out.contains("agrees"), "{}", ran.out);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_passes_on_one_trace_only_if_that_replicates_a_record() {
+    expect(&replay_declining(&[WITH_A_RECORD], "False"), 0, "The replica agrees");
+    expect(&replay_declining(&[WITHOUT_A_RECORD], "False"), 15, "no record is replicated");
+}
+
+// ---- State graphs ----
+
+#[test]
+fn edges_needs_a_record_and_a_step_that_its_fault_changes() {
+    expect(&conform(root(), "edges --failures 0"), 0, "with no failures");
+    expect_vacuous(root(), "edges --failures 0 --records 0", "no record is written");
+    expect_vacuous(root(), "edges --failures 0 --fault KIP-101", "the fault changes no step");
+    expect(&conform(root(), "edges --scenario shutdown --fault KIP-101"), 17, "differences 1");
+}
+
+// ---- Process logs ----
+
+#[test]
+fn accept_fails_if_a_real_broker_restarts_without_acknowledged_records() {
+    let folder = tempdir().unwrap();
+    for entry in fs::read_dir(root().join("tests/workspace/process-logs")).unwrap() {
+        let entry = entry.unwrap();
+        fs::copy(entry.path(), folder.path().join(entry.file_name())).unwrap();
+    }
+    expect(&conform(&folder, "accept ."), 0, "6 records acknowledged, 0 lost");
+    let file = folder.path().join("broker-2.2.jsonl");
+    let log = fs::read_to_string(&file).unwrap();
+    fs::write(&file, log.replacen(r#""log":[0,8,8,0]"#, r#""log":[0,6,6,0]"#, 1)).unwrap();
+    expect(&conform(&folder, "accept ."), 17, "broker-2.2.jsonl: line");
+}
+
+#[test]
+fn accept_needs_an_acknowledged_record() {
+    let header = json!({"format": "klog-process", "version": 3, "broker": 1, "incarnation": 1});
+    let end = json!({"end": {"how": "stop", "events": 0}});
+    let idle = folder_with("broker-1.1.jsonl", &format!("{header}\n{end}\n"));
+    expect_vacuous(idle, "accept .", "no record was acknowledged with acks=all");
+    let folder = tempdir().unwrap();
+    for flags in ["--steps 0", "--steps 100 --bound records=0"] {
+        conform(&folder, &format!("simulate --seed 7 --out . {flags}"));
+        expect_vacuous(&folder, "accept .", "no record was acknowledged");
+    }
+    conform(&folder, "simulate --seed 7 --out . --steps 100");
+    expect(&conform(&folder, "accept ."), 0, "1 accepted");
+}
+
+#[test]
+fn simulate_needs_an_acknowledged_record_and_each_requested_failure() {
+    let line = |flags| format!("simulate --accept --seed 7 --steps 300 {flags}");
+    expect(&conform(root(), &line("--bound clock_jumps=9 --bound clock=exact")), 0, "clock jumps");
+    expect_vacuous(root(), &line("--bound clock_jumps=9"), "never happened: clock jumps;");
+    expect_vacuous(root(), &line("--runs 0"), "no record was acknowledged");
+}
+
+// ---- Chaos ----
+
+/// A power loss on all brokers exceeds what the protocol promises to survive, so even correct
+/// brokers lose records. Some batches remain, because empty logs would wait for an operator.
+#[test]
+#[ignore = "slow"]
+fn chaos_notices_a_power_loss_of_all_brokers() {
+    let mut steps = vec![Step::Begin { episode: "blackout".into() }, Step::Wait { ms: 3000 }];
+    steps.extend((1..=3).map(|broker| Step::PowerLoss { broker, batches: 5 }));
+    let out = chaos::folder();
+    let file = chaos::write(out.path(), steps);
+    let ran = chaos(out.path(), &["--schedule", &file]);
+    assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
+    assert!(ran.out.contains("  acknowledged records lost: "), "{}", ran.out);
+    assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
+    assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
+    assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
+    let again = ran.out.split("--schedule ").nth(1).and_then(|it| it.split(' ').next());
+    assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn chaos_needs_each_kind_of_failure_in_its_schedule() {
+    let kill = Step::Kill { broker: 2 };
+    let pause = Step::Pause { broker: 2 };
+    for (failures, code, words) in [
+        (vec![pause.clone(), kill.clone()], 0, "lost: 0 failures tried: kill, pause"),
+        (vec![kill, pause], 15, "never happened: pause;"),
+        (Vec::new(), 15, "no failure happened"),
+    ] {
+        let out = chaos::folder();
+        let file = chaos::write(out.path(), [vec![Step::Wait { ms: 1000 }], failures].concat());
+        expect(&chaos(out.path(), &["--schedule", &file]), code, words);
+    }
+}
+
+#[test]
+fn a_simulated_plan_needs_an_acknowledged_record_and_a_failure_that_strikes() {
+    let line = "chaos --simulated --schedule plan --out .";
+    let failing_after =
+        |flushes: u32| plan(3, 1000, &[(0, &json!({"fail-flush": {"after": flushes}}), 1, 900)]);
+    let strikes = failing_after(0);
+    expect(&conform(folder_with("plan", &strikes), line), 0, "failures tried: failed-flush");
+    let (header, failure) = strikes.split_once('\n').unwrap();
+    let mut idle: Value = serde_json::from_str(header).unwrap();
+    idle["work"]["producers"] = json!([]);
+    for (plan, reason) in [
+        (failing_after(1_000_000), "no failure happened"),
+        (format!("{idle}\n{failure}"), "no record was acknowledged"),
+        (plan(3, 0, &[]), "change the schedule"),
+    ] {
+        expect(&conform(folder_with("plan", &plan), line), 15, reason);
+    }
+}
+
+/// A run has at most one lasting cut.
+#[test]
+#[ignore = "slow"]
+fn the_simulator_needs_each_requested_kind_of_failure() {
+    let line = "chaos --simulated --runs 1 --episode lasting-cut";
+    expect(&conform(root(), line), 0, "lasting-cut");
+    let both = format!("{line} --episode lasting-cut-of-followers");
+    expect_vacuous(root(), &both, "never happened: lasting-cut;");
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_kind_of_simulated_failure_is_reported_as_tried() {
+    let refusal = conform(root(), "chaos --simulated --episode none").err;
+    for kind in refusal.split_once("use one of ").expect(&refusal).1.trim().split(", ") {
+        let passes = |seed| {
+            let line = format!("chaos --simulated --runs 1 --seed {seed} --episode {kind}");
+            conform(root(), &line).code == Some(0)
+        };
+        assert!((0..5).any(passes), "{kind}");
+    }
+}
+
+// ---- Drills ----
+
+/// Runs the toy drill, and checks that its JUnit report is green exactly if it passes.
+#[track_caller]
+fn expect_of_drill(folder: &TempDir, settings: &str, code: i32, words: &str) {
+    expect(&drill(folder, &format!("{settings} sh toy.sh"), &["--junit", "toy.xml"]), code, words);
+    let xml = fs::read_to_string(folder.path().join("toy.xml")).unwrap();
+    assert_eq!(xml.contains("<failure "), code != 0, "{xml}");
+    assert_eq!(xml.contains(r#"failures="0""#), code == 0, "{xml}");
+}
+
+#[test]
+fn a_drill_passes_only_if_a_record_survives_a_failure() {
+    let folder = toy(&[]);
+    expect_of_drill(&folder, "ELECTS=2 KEEPS='*'", 0, "1 of 1 drill (failures tried: stop)");
+    expect_of_drill(&folder, "ELECTS=2 KEEPS='*2?'", 17, "r1 was acknowledged, and is gone");
+    expect_of_drill(&folder, r#"ON_STOP='{"declined":"no"}'"#, 3, "INCOMPLETE: 1 drill could not");
+    let file = folder.path().join("toy.jsonl");
+    let harmless = fs::read_to_string(&file).unwrap().replace(r#"{"stop":1}"#, r#""write""#);
+    fs::write(&file, harmless.replace(r#""leader":2"#, r#""leader":1"#)).unwrap();
+    expect_of_drill(&folder, "KEEPS='*'", 15, "a drill has caused no failure");
+}
+
+#[test]
+fn a_search_for_drills_needs_an_acknowledged_record_and_must_not_give_up() {
+    let search = |flags: &[&str]| run("check", &[&["drill", "--steps", "4"], flags].concat());
+    expect(&search(&[]), 0, "klog has no drill (failures tried: kill, move, pause");
+    expect(&search(&["--rule", "admits: refuse"]), 15, "acknowledges no record");
+    expect(&search(&["--rule", "member_is_active: false"]), 3, "INCOMPLETE: no drill was found");
+}

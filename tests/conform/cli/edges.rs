@@ -61,8 +61,8 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     fault: Vec<String>,
     /// Also switch on the faults' mutants in the implementation, so that both must agree again.
-    #[cfg_attr(feature = "mutants", arg(long, requires = "fault"))]
-    #[cfg_attr(not(feature = "mutants"), arg(skip))]
+    #[cfg(feature = "mutants")]
+    #[arg(long, requires = "fault")]
     in_both: bool,
     /// Cache each broker's result for a state and input. This is faster and skips no comparison.
     /// Distinct steps do not need it.
@@ -180,9 +180,12 @@ fn verdict(args: &Args, failures: Vec<u8>) -> Verdict {
     let unwritten = "no record is written, so none is acknowledged; give --records 1 or more";
     let unseen = "the fault changes no step within these bounds; allow more failures, or name \
                   another --scenario";
+    let must_differ = !args.fault.is_empty();
+    #[cfg(feature = "mutants")]
+    let must_differ = must_differ && !args.in_both;
     Verdict::of(failures)
         .vacuous_if(args.records == Some(0), unwritten)
-        .vacuous_if(!args.fault.is_empty() && !args.in_both, unseen)
+        .vacuous_if(must_differ, unseen)
 }
 
 /// A result and its difference, if any. `None` means that the model's states are endless.

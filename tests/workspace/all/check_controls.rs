@@ -89,7 +89,8 @@ fn a_run_in_which_no_write_succeeds_is_vacuous() {
 fn only_one_scenario_may_lack_a_write_and_it_claims_nothing_about_a_loss() {
     let mut scenarios = klog_model::open::search::scenario::scenarios();
     scenarios.retain(|scenario| scenario.bounds.records == 0);
-    assert_eq!(Vec::from_iter(scenarios.iter().map(|scenario| scenario.name)), ["reassign-twice"]);
+    let names: Vec<_> = scenarios.iter().map(|scenario| scenario.name).collect();
+    assert_eq!(names, ["reassign-twice"]);
     let ran = check("run --scenario reassign-twice");
     assert_says(&ran, 0, "checks only the metadata");
     assert!(!ran.out.contains("can be lost"), "{}", ran.out);

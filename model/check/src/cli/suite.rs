@@ -155,7 +155,7 @@ fn read(file: &Path) -> Result<Vec<SuiteRow>, UsageError> {
     let folder = file.parent().unwrap_or(Path::new(""));
     for (row, line) in rows.iter_mut().zip(lines) {
         let at_line = |error| format!("{name}: line {line}: {error}");
-        row.folder = folder.to_owned();
+        folder.clone_into(&mut row.folder);
         question(row, ModelArgs::resolve).map_err(at_line)?;
     }
     Ok(rows)

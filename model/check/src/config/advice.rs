@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::failures::{Failure, Failures};
 use super::finding::{Path, is_race};
-use super::orderly::{Orderly, Seen};
+use super::orderly::Orderly;
 use super::row::Row;
 use super::search::search;
 use super::settings::{MAX_REPLICAS, Settings, has_elr};
@@ -142,13 +142,9 @@ impl Adviser<'_> {
             return false;
         }
         let any = Trial::new(protocol, settings, &Failures::plenty());
-        let (mut orderly, mut after_lag) = (Orderly::new(&any), Orderly::after_late_lag(&any));
-        let loses_in_order = |set: Failures| {
-            let is_loss = |seen: Seen| seen.loss.is_some_and(|script| loses(&set, &script));
-            let has_lag = set.count(Failure::Lag) > 0;
-            is_loss(orderly.explore(&set))
-                || has_lag && is_loss(after_lag.explore(&set.without(Failure::Lag)))
-        };
+        let mut orderly = Orderly::new(&any);
+        let loses_in_order =
+            |set: Failures| orderly.explore(&set).loss.is_some_and(|script| loses(&set, &script));
         let sets =
             (1..=goal.failures).flat_map(|size| Failures::all(size, settings).into_iter().rev());
         if sets.filter(counts).any(loses_in_order) {

@@ -17,9 +17,16 @@ pub use super::stage::Producers;
 use super::stage::{Event, Outline, Stage};
 use super::trial::Trial;
 
+/// The orderly runs of one protocol and topic, for the rows and for the advice.
+pub(super) struct Orderly<'a> {
+    plain: Stages<'a>,
+    /// The runs that begin with [`Stage::after_late_lag`], which counts as one lag failure.
+    after_late_lag: Stages<'a>,
+}
+
 /// The idle states of the cluster found so far, with equivalent ones stored once. They are reused
 /// for all sets of failures.
-pub(super) struct Orderly<'a> {
+struct Stages<'a> {
     settings: Settings,
     starts: Vec<Stage<'a>>,
     stages: Vec<Known<'a>>,
@@ -46,22 +53,29 @@ impl<'a> Orderly<'a> {
     /// Prepares to explore runs with the trial's protocol and settings. `trial` must be built with
     /// [`Failures::plenty`], because its model is reused for every set of failures.
     pub fn new(trial: &'a Trial) -> Self {
+        let starts = Stage::starts(trial);
+        let late = starts.iter().filter_map(Stage::after_late_lag).collect();
         Self {
-            settings: trial.settings,
-            starts: Stage::starts(trial),
-            stages: Vec::new(),
-            numbers: BTreeMap::new(),
+            plain: Stages::new(trial.settings, starts),
+            after_late_lag: Stages::new(trial.settings, late),
         }
     }
 
-    /// Like [`Self::new`], but each run begins with [`Stage::after_late_lag`]. The sets to explore
-    /// are the failures after that one.
-    pub fn after_late_lag(trial: &'a Trial) -> Self {
-        let plain = Self::new(trial);
-        Self { starts: plain.starts.iter().filter_map(Stage::after_late_lag).collect(), ..plain }
+    pub fn explore(&mut self, set: &Failures) -> Seen {
+        let seen = self.plain.explore(set);
+        if seen.loss.is_some() || set.count(Failure::Lag) == 0 {
+            return seen;
+        }
+        Seen { loss: self.after_late_lag.explore(&set.without(Failure::Lag)).loss, ..seen }
+    }
+}
+
+impl<'a> Stages<'a> {
+    fn new(settings: Settings, starts: Vec<Stage<'a>>) -> Self {
+        Self { settings, starts, stages: Vec::new(), numbers: BTreeMap::new() }
     }
 
-    pub fn explore(&mut self, set: &Failures) -> Seen {
+    fn explore(&mut self, set: &Failures) -> Seen {
         let set = &set.as_modelled(self.settings);
         let (starts, all) = (self.starts.clone(), FAILURES.map(|row| set.count(row.0)));
         let start = |stage| (self.number(stage), all, Vec::new());

@@ -190,6 +190,16 @@ fn a_topic_that_follows_the_advice_needs_no_further_change() {
 }
 
 #[test]
+fn the_rows_have_the_loss_for_which_the_advice_rejects_a_change() {
+    for (replicas, min_isr) in [(3, 3), (4, 3)] {
+        let settings = Settings { replicas, min_isr, elr: false, ..Settings::DEFAULT };
+        let summary = summary(settings, "kafka-3.7", 1);
+        assert!(summary.loses.ends_with(": lagging followers and a power loss."), "{summary:?}");
+        assert!(summary.change.starts_with("Upgrade"), "{summary:?}");
+    }
+}
+
+#[test]
 fn flushing_does_not_save_the_only_disk() {
     let analysis = analysed(Settings { flushes: true, ..placed("a", 1) }, KAFKA, 1);
     assert_eq!(summarized(&analysis).loses, "A record CAN BE LOST with 1 failure: a lost disk.");

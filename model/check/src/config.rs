@@ -12,6 +12,7 @@ mod allowance;
 mod counting;
 pub mod failures;
 pub mod finding;
+pub mod gate;
 pub mod groups;
 pub mod input;
 mod internal;
@@ -46,11 +47,13 @@ use crate::parallel::parallel_map;
 use advice::{Advice, Adviser, ENOUGH};
 use failures::Failures;
 use finding::{Finding, Path, is_race};
+use gate::FailOn;
 pub use link::{PREFIX, scenario, scenario_name};
 use orderly::{Orderly, Producers, Seen};
 pub use row::Row;
 use search::{search, skips_last_failure};
 use settings::{Settings, has_elr};
+use stage::Stage;
 use trial::Trial;
 
 /// The default of `--max-states`, from which the state limit of each search is derived.
@@ -73,6 +76,16 @@ pub struct Question {
     /// The state limit of each search is derived from `limits.states`. `limits.threads` is the
     /// number of searches that run in parallel.
     pub limits: Limits,
+    /// The gate to decide. A search on which its verdict depends gets the whole state limit.
+    pub fail_on: Option<FailOn>,
+}
+
+/// How much of the state limit the searches of a row get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effort {
+    /// A share, which is small if the search is unlikely to finish.
+    Share,
+    Whole,
 }
 
 /// The result of [`analyse`].
@@ -84,6 +97,9 @@ pub struct Analysis {
     pub rules: Protocol,
     /// Every set of up to this many failures was tried, or has a subset that loses a record.
     pub failures: usize,
+    /// Whether a record that is produced before any failure is acknowledged or, with acks=0,
+    /// appended.
+    pub accepts_records: bool,
     /// The results, fewest failures first. If a set of failures loses a record, a superset has a
     /// row only if its loss is worse, or does not depend on a gap in Kafka (docs/findings.md).
     pub rows: Vec<Row>,
@@ -113,6 +129,19 @@ impl Analysis {
             (row.failures.size(), row.failures.is_blackout(self.settings), row.failures.rarity())
         });
         rows
+    }
+
+    /// Returns the sets of up to `most` failures that no `finding` shows to keep the record, the
+    /// smallest first, and among them the harshest.
+    fn unproven(
+        &self,
+        most: usize,
+        finding: fn(&Row) -> &Finding,
+    ) -> impl Iterator<Item = Failures> {
+        let sets = (1..=most).flat_map(|size| Failures::all(size, self.settings).into_iter().rev());
+        sets.filter(move |set| {
+            !self.rows.iter().any(|row| row.failures == *set && finding(row).is_safe())
+        })
     }
 
     /// Returns the model in which this row's paths run.
@@ -147,24 +176,33 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
             // Start with the last sets, which have the most states.
             let order: Vec<usize> = (0..sets.len()).rev().collect();
             let more = parallel_map(threads, "config", &order, |at| {
-                question.row(&sets[at], &seen[at], &rows, watch)
+                question.row(&sets[at], &seen[at], &rows, Effort::Share, watch)
             });
             rows.extend(more);
         }
     }
-    rows.sort_by_key(|row| (row.failures.size(), row.failures.clone()));
+    let mut analysis = Analysis {
+        settings,
+        protocol: question.protocol.name.clone(),
+        rules: question.protocol.clone(),
+        failures,
+        accepts_records: Stage::starts(&any)[0].accepts_record(),
+        rows,
+        alternatives: Vec::new(),
+        advice: None,
+    };
+    question.search_for_gate(&mut analysis, &mut orderly, watch);
+    analysis.rows.sort_by_key(|row| (row.failures.size(), row.failures.clone()));
     let others = question.stricter_settings();
     let order: Vec<usize> = (0..others.len()).collect();
-    let alternatives =
-        parallel_map(threads, "config", &order, |at| Some(question.alternative(others[at], &rows)));
-    let (protocol, rules) = (question.protocol.name.clone(), question.protocol.clone());
-    let analysis =
-        Analysis { settings, protocol, rules, failures, rows, alternatives, advice: None };
+    analysis.alternatives = parallel_map(threads, "config", &order, |at| {
+        Some(question.alternative(others[at], &analysis.rows))
+    });
     let limits =
         Limits { states: Some(question.max_states().div_ceil(20)), ..question.limits.clone() };
     let losses = analysis.ordinary_losses();
     let adviser = Adviser { now: settings, protocol: &question.protocol, limits, losses };
-    Analysis { advice: adviser.advise(failures), ..analysis }
+    Analysis { advice: adviser.advise(analysis.need(), failures), ..analysis }
 }
 
 fn orderly_loss(trial: &Trial) -> Option<Path> {
@@ -213,11 +251,39 @@ impl Question {
         is_tried.then(|| rejoining::loss(trial, &limits))?
     }
 
-    fn row(&self, set: &Failures, seen: &Seen, earlier: &[Row], watch: &Watch<'_>) -> Option<Row> {
+    /// Searches the sets that keep the gate from passing again, with the whole state limit. Stops
+    /// when the gate is decided, or when that limit is too low as well.
+    fn search_for_gate(
+        &self,
+        analysis: &mut Analysis,
+        orderly: &mut Orderly<'_>,
+        watch: &Watch<'_>,
+    ) {
+        let Some(fail_on) = self.fail_on else { return };
+        let mut last = None;
+        while !fail_on.is_found(analysis)
+            && let Some(set) = fail_on.open_set(analysis)
+            && last.as_ref() != Some(&set)
+        {
+            let row = self.row(&set, &orderly.explore(&set), &analysis.rows, Effort::Whole, watch);
+            analysis.rows.retain(|earlier| earlier.failures != set);
+            analysis.rows.extend(row);
+            last = Some(set);
+        }
+    }
+
+    fn row(
+        &self,
+        set: &Failures,
+        seen: &Seen,
+        earlier: &[Row],
+        effort: Effort,
+        watch: &Watch<'_>,
+    ) -> Option<Row> {
         let subsets: Vec<&Row> =
             earlier.iter().filter(|row| row.failures.is_proper_subset(set)).collect();
         let losing = || subsets.iter().filter(|row| row.lost.path.is_some()).copied();
-        if seen.loss.is_none() && losing().count() > 0 {
+        if effort == Effort::Share && seen.loss.is_none() && losing().count() > 0 {
             return None;
         }
         let trial = Trial::new(&self.protocol, self.settings, set);
@@ -230,7 +296,10 @@ impl Question {
         }
         let orderly =
             seen.loss.as_ref().map(|it| Path::shortened(&trial, it).expect("it is a run"));
-        let states = self.states_for(set, seen, &subsets);
+        let states = match effort {
+            Effort::Share => self.states_for(set, seen, &subsets),
+            Effort::Whole => self.max_states(),
+        };
         let limits = Limits { watch: watch(set), ..self.limits.clone() };
         let search = |trial: &Trial, goal| search(trial, goal, states, &limits);
         let harsher = set.harsher(self.settings);
@@ -273,8 +342,8 @@ impl Question {
             row.causes = row.lost.path.as_ref().unwrap_or(&path).causes(&trial.system);
         }
         if row.needs_race() {
-            // With a zone among many replicas, this search would reach its limit too.
-            let is_large = set.has_zone() && self.settings.replicas > 3;
+            // With a zone among many replicas, this search needs more than a share of the limit.
+            let is_large = effort == Effort::Share && set.has_zone() && self.settings.replicas > 3;
             let closed = Trial::new(&advice::without_gaps(&self.protocol), self.settings, set);
             let found =
                 if is_large { Finding::default() } else { search(&closed, Property::DataLoss) };

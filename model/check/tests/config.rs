@@ -7,14 +7,22 @@ use klog_check::screen::{LINES, WIDTH};
 use serde_json::{Value, json};
 
 fn config(text: &str, flags: &str) -> (i32, String) {
+    config_with(text, &format!("--failures 1 --max-states 2000 {flags}"))
+}
+
+fn config_with(text: &str, flags: &str) -> (i32, String) {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("file"), text).unwrap();
-    let line = format!("config file --failures 1 --max-states 2000 {flags}");
+    let line = format!("config file {flags}");
     let mut check = Command::new(env!("CARGO_BIN_EXE_check"));
     let output = check.current_dir(&folder).args(line.split_whitespace()).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.lines().all(|line| line.starts_with("check: so far")), "{errors}");
     (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+}
+
+fn unwrapped(out: &str) -> String {
+    out.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn assert_fits(out: &str) {
@@ -34,7 +42,10 @@ fn topics_with_equal_settings_share_a_row_and_the_worst_is_first() {
     let topics: Vec<_> = groups.iter().map(|it| &it["topics"]).collect();
     assert_eq!((code, json!(topics)), (0, json!([{"c": [7]}, {"a": [], "b": []}])));
     assert_eq!(document["analysis"], groups[0]["analysis"]);
-    assert_eq!(document["answer"], "A record CAN BE LOST with 1 failure in 1 of 3 topics.");
+    assert_eq!(
+        document["answer"],
+        "A record CAN BE LOST with 1 failure in 1 of 3 topics. A change is needed in 3 topics."
+    );
 }
 
 #[test]
@@ -55,7 +66,8 @@ fn a_warning_stands_beside_the_verdict_and_fails_a_strict_gate() {
     let unmanaged = format!("{topic}, annotations: {{strimzi.io/managed: 'false'}}}}");
     let (code, out) = config(&unmanaged, "--fail-on loss");
     assert!(
-        code == 0 && out.contains("could change that (--strict).\nWARNING: file: line 3"),
+        code == 0
+            && unwrapped(&out).contains("could change that (--strict). WARNING: file: line 3"),
         "{out}"
     );
     assert_eq!(config(&unmanaged, "--fail-on loss --strict").0, 3);
@@ -97,4 +109,79 @@ fn the_answer_fits_a_screen_unless_more_is_asked_for() {
     }
     assert_fits(&config(&many, "").1);
     assert_eq!(config(&many, "--all").1.matches("not searched").count(), 64);
+}
+
+const GOOD: &str = "Topic: good ReplicationFactor: 3 Configs: min.insync.replicas=2\n";
+
+#[test]
+fn no_gate_passes_a_planted_loss_or_what_it_has_not_checked() {
+    let partition = |state| format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}");
+    for (text, codes, reason) in [
+        ("replicas=1".to_owned(), [14, 14], "can lose a record"),
+        ("acks=all".to_owned(), [3, 14], "no file or flag describes a topic"),
+        (partition("Leader: 1 Isr: 1 Elr: 2"), [3, 14], "acknowledges no record"),
+        (partition("Leader: none Isr:"), [3, 3], "could not be checked"),
+        (format!("{GOOD}Topic: wide ReplicationFactor: 9"), [3, 3], "could not be checked"),
+        (GOOD.to_owned(), [3, 3], "cut short; raise --max-states"),
+    ] {
+        let [loss, advice] = ["loss", "advice"].map(|gate| {
+            config_with(&text, &format!("--failures 1 --max-states 5 --fail-on {gate}"))
+        });
+        assert_eq!([loss.0, advice.0], codes, "{text}");
+        assert!(unwrapped(&loss.1).contains(reason), "{}", loss.1);
+        assert!(!advice.1.contains("Change nothing"), "{}", advice.1);
+    }
+}
+
+#[test]
+fn a_pass_names_the_failures_that_were_tried() {
+    let (code, out) = config(GOOD, "--fail-on loss --flush.messages 1 --format json");
+    let document: Value = serde_json::from_str(&out).unwrap();
+    let sentence = "--fail-on loss passes: no record is lost with up to 1 failure (lag, cut-off, \
+                    leader change, min ISR change, shutdown, power loss and lost disk).";
+    assert_eq!(document["gate"], json!({"outcome": "passes", "sentence": sentence}));
+    assert_eq!(code, 0);
+}
+
+/// Checks the gate against the third line, and against that line in a run without the gate.
+fn assert_gate_follows_advice(text: &str, flags: &str, is_good: bool) {
+    for (gate, expected) in [("--fail-on advice", if is_good { 0 } else { 14 }), ("", 0)] {
+        let limit = if is_good { 400_000 } else { 2000 };
+        let flags = format!("{flags} {gate} --failures 1 --max-states {limit} --format json");
+        let (code, out) = config_with(text, &flags);
+        let document: Value = serde_json::from_str(&out).unwrap();
+        let third = document["summary"]["change"].as_str().unwrap();
+        assert_eq!(third.starts_with("Change nothing"), is_good, "{text} {flags}: {third}");
+        assert_eq!(code, expected, "{text} {flags}");
+    }
+}
+
+#[test]
+fn the_recommended_gate_tells_a_good_topic_from_a_bad_one() {
+    assert_gate_follows_advice(GOOD, "", true);
+    assert_gate_follows_advice(GOOD, "--min-isr 1 --unclean true", false);
+    // This topic needs a change, although it survives more failures than the good one.
+    let wide = "Topic: wide ReplicationFactor: 4 \
+                Configs: min.insync.replicas=3,unclean.leader.election.enable=true";
+    assert_gate_follows_advice(&format!("{GOOD}{wide}"), "", false);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_recommended_gate_fails_exactly_when_the_third_line_asks_for_a_change() {
+    for (replicas, min_isr) in [(1, 1), (2, 1), (2, 2), (3, 1), (3, 2), (3, 3)] {
+        for (more, is_harmless) in [
+            ("", true),
+            ("--flush.messages 1", true),
+            ("--protocol klog", true),
+            ("--unclean true", false),
+            ("--acks 1", false),
+            ("--elr 0", false),
+            ("--protocol 3.9", false),
+            ("--storage ephemeral", false),
+        ] {
+            let flags = format!("--replicas {replicas} --min-isr {min_isr} {more}");
+            assert_gate_follows_advice(GOOD, &flags, replicas == 3 && min_isr > 1 && is_harmless);
+        }
+    }
 }

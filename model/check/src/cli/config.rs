@@ -23,27 +23,22 @@ use super::model_args::in_range;
 use super::progress::ProgressReporter;
 use super::saving::{prepare, write_new};
 use crate::config::finding::SCENARIO;
-use crate::config::groups::{Condition, Flags, Plan, plan};
+use crate::config::gate::{FailOn, Gate, Outcome};
+use crate::config::groups::{Flags, Plan, plan};
 use crate::config::input::{self, MAX_MIB};
 use crate::config::overview::{Judged, judge};
 use crate::config::settings::Key;
 use crate::config::{Analysis, DEFAULT_FAILURES, MAX_STATES, Question, analyse};
 use crate::parallel::threads;
-use crate::screen::counted;
 use output::Output;
 
 const EXAMPLES: &str = "\
 Examples:
   check config --replication-factor 3 --min.insync.replicas 2 --acks all
   check config --racks a,a,b,b --min.insync.replicas 2 --paths
-  check config kafka.yaml topics.yaml --failures 1 --fail-on loss --strict
+  check config kafka.yaml topics.yaml --fail-on advice --strict
   kafka-topics.sh --bootstrap-server HOST:9092 --describe | check config - broker-*.properties
 ";
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum FailOn {
-    Loss,
-}
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -104,7 +99,7 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = MAX_STATES, value_parser = count)]
     #[arg(help_heading = "Search")]
     max_states: u64,
-    /// Exit with 14 if a record can be lost within the --failures limit.
+    /// Exit with 14 if this is found, and with 3 if too little was checked to pass.
     #[arg(long, value_name = "WHAT", value_enum)]
     fail_on: Option<FailOn>,
     /// Exit with 3 if there is a warning, such as about input that was not read.
@@ -143,15 +138,22 @@ pub fn config(args: &Args) -> CommandResult {
         threads: threads(args.threads),
         ..Limits::default()
     };
-    let (reporter, failures) = (ProgressReporter::new(args.show_progress), args.failures.into());
+    let reporter = ProgressReporter::new(args.show_progress);
+    let gate = Gate::new(args.fail_on, args.strict, args.failures.into());
+    let Gate { fail_on, failures, .. } = gate;
     let groups = judge(groups, |settings| {
         let (protocol, limits) = (protocol.clone(), limits.clone());
-        let question = Question { settings, protocol, failures, limits };
+        let question = Question { settings, protocol, failures, limits, fail_on };
         analyse(&question, &|set| reporter.watch(&set.to_string()))
     });
     drop(reporter);
-    let gate = gate(args, &groups, warnings.len());
-    let (mut traces, mut exit) = (Vec::new(), gate.as_ref().map_or(exit::OK, |it| it.0));
+    let verdict = gate.decide(&groups, warnings.len());
+    let mut exit = match verdict.as_ref().map(|verdict| verdict.outcome) {
+        None | Some(Outcome::Passes) => exit::OK,
+        Some(Outcome::Fails) => exit::LOSS,
+        Some(Outcome::Undecided) => exit::INCOMPLETE,
+    };
+    let mut traces = Vec::new();
     if let Some(folder) = &args.record
         && let Err(error) = record_groups(&groups, &protocol, folder, &mut traces)
     {
@@ -159,7 +161,7 @@ pub fn config(args: &Args) -> CommandResult {
         exit = exit::INTERNAL;
     }
     let &Args { all, paths, table, .. } = args;
-    let (verdict, protocol) = (gate.map(|(_, verdict)| verdict), &protocol.name);
+    let protocol = &protocol.name;
     let output =
         Output { groups: &groups, protocol, failures, verdict, warnings, all, table, paths };
     if args.format == Format::Human {
@@ -176,42 +178,6 @@ pub fn config(args: &Args) -> CommandResult {
     document["traces"] = json!(traces);
     document["exit"] = json!(exit);
     Ok((exit, format!("{document:#}\n")))
-}
-
-/// Returns the exit code and the verdict of `--fail-on loss` and `--strict`. A loss counts only if
-/// it takes at most `--failures` failures, because no settings survive an unlimited number.
-fn gate(args: &Args, groups: &[Judged], warnings: usize) -> Option<(u8, String)> {
-    let failures = usize::from(args.failures);
-    let within = format!("with up to {}", counted(failures, "failure"));
-    let (is_gate, open) = (args.fail_on.is_some(), counted(warnings, "warning"));
-    let loses =
-        |judged: &&Judged| judged.fewest_failures().is_some_and(|fewest| fewest <= failures);
-    let losing = groups.iter().find(loses).filter(|_| is_gate);
-    let unchecked =
-        groups.iter().find(|judged| is_gate && judged.group.condition != Condition::Online);
-    Some(if let Some(judged) = losing {
-        let (topic, how) = (
-            judged.example(),
-            if judged.loses_ordinarily(failures) { "" } else { ", by a gap in Kafka" },
-        );
-        (exit::LOSS, format!("--fail-on loss fails: {topic} can lose a record {within}{how}."))
-    } else if let Some(judged) = unchecked {
-        (
-            exit::INCOMPLETE,
-            format!("--fail-on loss fails: {} could not be checked as it is.", judged.example()),
-        )
-    } else if args.strict && warnings > 0 {
-        (exit::INCOMPLETE, format!("--strict fails: {open} could change the answer."))
-    } else if !is_gate {
-        return None;
-    } else if warnings > 0 {
-        (
-            exit::OK,
-            format!("--fail-on loss passes {within}, but {open} could change that (--strict)."),
-        )
-    } else {
-        (exit::OK, format!("--fail-on loss passes: these searches found no loss {within}."))
-    })
 }
 
 fn read_plan(args: &Args) -> Result<Plan, UsageError> {

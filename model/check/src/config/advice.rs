@@ -10,6 +10,7 @@ use klog_trace::open::Acks;
 use klog_trace::open::property::Property;
 use serde::Serialize;
 
+use super::Analysis;
 use super::failures::{Failure, Failures};
 use super::finding::{Path, is_race};
 use super::orderly::Orderly;
@@ -22,6 +23,33 @@ use crate::account::cause::gap;
 /// A topic should survive this many ordinary failures, as one with three replicas and min ISR 2
 /// does.
 pub const ENOUGH: usize = 2;
+
+/// Whether a topic needs a change, worst first. The third line of the answer and `--fail-on advice`
+/// both follow from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Need {
+    Change,
+    /// No need was found, but a search was cut short.
+    Unknown,
+    Nothing,
+}
+
+impl Analysis {
+    pub fn need(&self) -> Need {
+        let now = self.settings;
+        if falls_short(now, &self.ordinary_losses()) || prudent(now) != now {
+            return Need::Change;
+        }
+        if self.open_to_advice().is_some() { Need::Unknown } else { Need::Nothing }
+    }
+
+    /// Returns a set that the topic should survive, and whose search did not show that it does.
+    pub(super) fn open_to_advice(&self) -> Option<Failures> {
+        self.unproven(self.failures.min(ENOUGH), Row::without_gaps)
+            .find(|set| !set.is_blackout(self.settings))
+    }
+}
 
 #[derive(Debug, Serialize)]
 pub struct Advice {
@@ -65,9 +93,9 @@ pub(super) struct Adviser<'a> {
 impl Adviser<'_> {
     /// Returns `None` if nothing that was tried helps, or if every loss takes more than `failures`
     /// failures and the topic needs no change.
-    pub fn advise(&self, failures: usize) -> Option<Advice> {
+    pub fn advise(&self, need: Need, failures: usize) -> Option<Advice> {
         let fewest = self.losses.first().map_or(usize::MAX, |row| row.failures.size());
-        let is_needed = falls_short(self.now, &self.losses) || prudent(self.now) != self.now;
+        let is_needed = need == Need::Change;
         let goal = match is_needed {
             true => Goal { failures: ENOUGH, excuses_blackout: true },
             false if fewest <= failures.max(ENOUGH) => {

@@ -1,5 +1,6 @@
 //! Sets of failures, and their translation into the model's bounds.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use klog_trace::open::Acks;
@@ -43,6 +44,13 @@ impl Failure {
     pub(super) fn is_of_zone(self) -> bool {
         matches!(self, Self::ZoneCutOff | Self::ZonePowerLoss)
     }
+}
+
+/// Lists the kinds of failure that occur in these sets.
+pub(super) fn kinds_in<'a>(sets: impl IntoIterator<Item = &'a Failures>) -> String {
+    let kinds: BTreeSet<_> = sets.into_iter().flat_map(|set| &set.0).collect();
+    let rows = FAILURES.iter().filter(|(kind, ..)| kinds.contains(kind));
+    listed(&rows.map(|(_, name, ..)| *name).collect::<Vec<_>>())
 }
 
 impl Settings {

@@ -62,6 +62,12 @@ pub struct Group {
 }
 
 impl Group {
+    /// Whether a file or a flag names a topic, or gives any of a topic's settings.
+    pub fn is_described(&self) -> bool {
+        let of_topics = [Key::Replicas, Key::MinIsr, Key::Unclean, Key::Flush];
+        !self.topics.is_empty() || of_topics.iter().any(|key| self.places.contains_key(key.name()))
+    }
+
     /// Returns the settings to edit in order to change `key` for the group. A change that is
     /// needed also covers the internal topics that have no row, because they fall short too.
     pub fn names(&self, key: Key, is_needed: bool) -> BTreeSet<&'static str> {

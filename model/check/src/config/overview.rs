@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use klog_model::open::search::text::thousands;
 use klog_trace::open::Acks;
 
-use super::advice::falls_short;
+use super::advice::{Need, falls_short};
+use super::failures::kinds_in;
 use super::groups::{ASSUMED, Condition, Group, PROTOCOL};
 use super::internal::is_internal;
 use super::settings::{Key, MAX_REPLICAS, Settings};
@@ -31,7 +32,7 @@ pub struct Judged {
 }
 
 /// Analyses each group of partitions, and sorts the groups worst first: by `Group::condition`, then
-/// by how few failures can lose a record.
+/// by whether they need a change, and then by how few failures can lose a record.
 pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<Judged> {
     let judged = groups.into_iter().map(|group| {
         let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
@@ -52,6 +53,7 @@ pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<
         let ordinary = ordinary.unwrap_or((usize::MAX, 0));
         (
             judged.group.condition,
+            judged.need(),
             !judged.falls_short(),
             ordinary,
             fewest,
@@ -71,6 +73,12 @@ pub fn topics<'a>(groups: impl IntoIterator<Item = &'a Judged>) -> usize {
     names.collect::<BTreeSet<_>>().len()
 }
 
+/// Lists the kinds of failure that were tried for any group.
+pub fn tried(all: &[Judged]) -> String {
+    let rows = all.iter().flat_map(|judged| &judged.analysis).flat_map(|analysis| &analysis.rows);
+    kinds_in(rows.map(|row| &row.failures))
+}
+
 /// Returns the answer for the least safe partitions, one sentence on a line.
 pub fn lines(all: &[Judged]) -> Vec<String> {
     let mut lines = all[0].lines();
@@ -88,26 +96,31 @@ pub fn answer(all: &[Judged]) -> String {
     let total = counted(topics(all), "topic");
     let fewest = |judged: &Judged| judged.ordinary_losses().first().map(|row| row.failures.size());
     let weak = || all.iter().filter(|judged| judged.falls_short());
+    let searched = topics(all) - topics(all.iter().filter(|judged| judged.analysis.is_none()));
     let mut sentences = vec![match weak().filter_map(fewest).min() {
         Some(least) => {
             let harmed = topics(weak().filter(|judged| fewest(judged) == Some(least)));
             let (failures, harmed) = (counted(least, "failure"), thousands(harmed as u64));
             format!("A record CAN BE LOST with {failures} in {harmed} of {total}.")
         }
+        None if searched == 0 => "No topic was searched in full.".to_owned(),
         None => format!(
-            "No two ordinary failures were found to lose a record in {total}, short of a blackout."
+            "No two ordinary failures ({}) were found to lose a record in {}, short of a blackout.",
+            tried(all),
+            counted(searched, "topic")
         ),
     }];
-    let mut add = |what: &str, is_so: &dyn Fn(&Group) -> bool| {
-        let count = topics(all.iter().filter(|it| is_so(&it.group)));
+    let mut add = |what: &str, is_so: &dyn Fn(&Judged) -> bool| {
+        let count = topics(all.iter().filter(|judged| is_so(judged)));
         sentences.extend((count > 0).then(|| format!("{what} {}.", counted(count, "topic"))));
     };
-    add("A partition has NO LEADER in", &|it| it.condition == Condition::Leaderless);
-    add("Replicas are out of sync in", &|it| it.settings.out_of_sync != 0);
-    add("Every acks=all produce is REJECTED in", &|it| it.condition == Condition::RejectsProduces);
-    add("There are too many replicas to search in", &|it| {
-        it.condition == Condition::TooManyReplicas
-    });
+    let is = |condition| move |judged: &Judged| judged.group.condition == condition;
+    add("A change is needed in", &|judged| judged.need() == Some(Need::Change));
+    add("A search was cut short in", &|judged| judged.need() == Some(Need::Unknown));
+    add("A partition has NO LEADER in", &is(Condition::Leaderless));
+    add("Replicas are out of sync in", &|judged| judged.group.settings.out_of_sync != 0);
+    add("Every acks=all produce is REJECTED in", &is(Condition::RejectsProduces));
+    add("There are too many replicas to search in", &is(Condition::TooManyReplicas));
     sentences.join(" ")
 }
 
@@ -123,6 +136,10 @@ pub fn assumptions(all: &[Judged]) -> Option<String> {
 }
 
 impl Judged {
+    pub fn need(&self) -> Option<Need> {
+        self.analysis.as_ref().map(Analysis::need)
+    }
+
     fn losses(&self) -> impl Iterator<Item = &Row> {
         self.analysis.iter().flat_map(|it| &it.rows).filter(|row| row.loss().is_some())
     }

@@ -82,6 +82,15 @@ impl<'a> Stage<'a> {
         self.run.state.client().produced > 0
     }
 
+    /// Whether a record that is produced here is acknowledged or, with acks=0, appended.
+    pub fn accepts_record(&self) -> bool {
+        let is_written = |next: &Self| match self.settings.acks {
+            Acks::None => next.has_appended(),
+            _ => next.run.acknowledged,
+        };
+        self.after(Event::Produce).iter().any(is_written)
+    }
+
     pub fn has_lost(&self) -> bool {
         self.run.hits(Property::ReadDataLoss)
     }

@@ -8,8 +8,8 @@ use klog_trace::open::Acks;
 use serde::Serialize;
 
 use super::Analysis;
-use super::advice::{Advice, falls_short};
-use super::failures::{Failure, Failures};
+use super::advice::{Advice, Need, falls_short};
+use super::failures::{Failure, kinds_in};
 use super::finding::{Finding, is_race};
 use super::orderly::Producers;
 use super::row::Row;
@@ -59,11 +59,8 @@ fn number(count: usize) -> &'static str {
 /// Returns how many failures of any kinds were shown to keep the record, and how that was shown.
 fn kept(analysis: &Analysis, finding: fn(&Row) -> &Finding) -> (usize, &'static str) {
     let of_size = |size| analysis.rows.iter().filter(move |row| row.failures.size() == size);
-    let is_kept = |size: &usize| {
-        of_size(*size).filter(|row| finding(row).is_safe()).count()
-            == Failures::all(*size, analysis.settings).len()
-    };
-    let count = (1..=analysis.failures).take_while(is_kept).count();
+    let smallest_open = analysis.unproven(analysis.failures, finding).next();
+    let count = smallest_open.map_or(analysis.failures, |set| set.size() - 1);
     let is_proved = (1..=count).flat_map(of_size).all(|row| finding(row).proved);
     (count, if is_proved { "proved" } else { "exhausted" })
 }
@@ -103,10 +100,18 @@ fn some_single_failures(analysis: &Analysis) -> String {
     }
 }
 
+fn tried(rows: &[Row]) -> String {
+    kinds_in(rows.iter().map(|row| &row.failures))
+}
+
 fn loses(analysis: &Analysis) -> String {
     let losses = analysis.ordinary_losses();
     let Some(row) = losses.first() else {
-        return "No ordinary failures that were tried lose a record.".to_owned();
+        let most = counted(analysis.failures, "failure");
+        return format!(
+            "No ordinary loss was found with up to {most} ({}).",
+            tried(&analysis.rows)
+        );
     };
     let (count, words) = (counted(row.failures.size(), "failure"), row.failures.in_words());
     let because = match analysis.blame(row).and_then(|blame| blame.failure()) {
@@ -126,21 +131,22 @@ fn loses(analysis: &Analysis) -> String {
 }
 
 fn change(analysis: &Analysis, names: Names<'_>) -> String {
-    let Some(advice) = &analysis.advice else {
-        if falls_short(analysis.settings, &analysis.ordinary_losses()) {
-            return "No change of settings that was tried prevents that; --paths names the cause."
-                .to_owned();
+    let start = match (analysis.need(), &analysis.advice) {
+        (Need::Change, Some(advice)) => {
+            let steps = capitalized(&steps(advice, names).join(", and "));
+            return format!("{steps}; {}.", cost(analysis.settings, advice.settings));
         }
-        return "Change nothing.".to_owned();
+        (Need::Change, None) => {
+            "A change is needed, but none that was tried is enough; --paths names the cause"
+        }
+        (Need::Unknown, _) => "A bounded search found nothing to change",
+        (Need::Nothing, _) => "Change nothing",
     };
-    if !advice.is_needed {
-        let upgrade = advice.upgrades.then(|| "Kafka 4.1".to_owned());
-        let values = advice.changes.iter().flat_map(|change| assignments(change, names));
-        let parts: Vec<String> = upgrade.into_iter().chain(values).collect();
-        return format!("Change nothing, unless it must survive that: {}.", listed(&parts));
-    }
-    let steps = capitalized(&steps(advice, names).join(", and "));
-    format!("{steps}; {}.", cost(analysis.settings, advice.settings))
+    let Some(advice) = &analysis.advice else { return format!("{start}.") };
+    let upgrade = advice.upgrades.then(|| "Kafka 4.1".to_owned());
+    let values = advice.changes.iter().flat_map(|change| assignments(change, names));
+    let parts: Vec<String> = upgrade.into_iter().chain(values).collect();
+    format!("{start}, unless it must survive that: {}.", listed(&parts))
 }
 
 /// Returns the change as instructions.
@@ -280,7 +286,11 @@ fn left_open(Analysis { settings, rows, failures, .. }: &Analysis) -> Vec<String
         (true, "controller failovers"),
         (true, "damaged files"),
     ]);
-    let all =
-        [Some(format!("Here {equivalences}.")), bounded, Some(format!("Not tried: {untried}."))];
+    let all = [
+        Some(format!("Tried: {}.", tried(rows))),
+        Some(format!("Here {equivalences}.")),
+        bounded,
+        Some(format!("Not tried: {untried}.")),
+    ];
     all.into_iter().flatten().collect()
 }

@@ -121,7 +121,9 @@ fn a_zone_is_not_any_two_brokers() {
 fn analysed(settings: Settings, protocol: &str, failures: usize) -> Analysis {
     let limits = Limits { states: Some(20_000), ..Limits::default() };
     let protocol = Protocol::by_name(protocol).unwrap();
-    analyse(&Question { settings, protocol, failures, limits }, &|_| Observer::default())
+    analyse(&Question { settings, protocol, failures, limits, fail_on: None }, &|_| {
+        Observer::default()
+    })
 }
 
 fn summarized(analysis: &Analysis) -> Summary {
@@ -171,7 +173,7 @@ fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
     ] {
         let limits = Limits { states: Some(400_000), ..Limits::default() };
         let protocol = Protocol::by_name(protocol).unwrap();
-        let question = Question { settings, protocol, failures: 1, limits };
+        let question = Question { settings, protocol, failures: 1, limits, fail_on: None };
         let summary = summarized(&analyse(&question, &|_| Observer::default()));
         assert!(summary.change.starts_with(change), "{settings}: {summary:?}");
     }

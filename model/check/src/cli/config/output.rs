@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::config::gate::Verdict;
 use crate::config::groups::PROTOCOL;
 use crate::config::overview::{self, CAVEAT, HEADER, Judged};
 use crate::config::settings::Key;
@@ -25,7 +26,7 @@ pub struct Output<'a> {
     pub protocol: &'a str,
     pub failures: usize,
     /// The verdict of the gate, if one was asked for.
-    pub verdict: Option<String>,
+    pub verdict: Option<Verdict>,
     pub warnings: BTreeSet<String>,
     pub all: bool,
     pub table: bool,
@@ -35,7 +36,7 @@ pub struct Output<'a> {
 impl Output<'_> {
     pub fn human(&self) -> String {
         let answer = overview::lines(self.groups).iter().map(|line| wrap("", line)).collect();
-        let verdict = self.verdict.iter().map(|verdict| wrap("", verdict));
+        let verdict = self.verdict.iter().map(|verdict| wrap("", &verdict.sentence));
         let warnings = self.warning_lines().into_iter().map(|line| wrap("WARNING: ", &line));
         let mut parts = vec![answer, verdict.chain(warnings).collect()];
         let room = LINES.saturating_sub(MARGIN + height(&parts));
@@ -162,14 +163,14 @@ impl Output<'_> {
                 "answer": it.answer(), "analysis": it.analysis, "assumed": assumed(it),
                 "condition": it.group.condition, "settings": it.group.settings,
                 "places": it.group.places, "topics": it.group.topics, "smallest_losses": losses,
-                "summary": it.summary,
+                "summary": it.summary, "need": it.need(),
             })
         };
         let worst = self.groups.iter().find(|it| it.analysis.is_some()).unwrap_or(&self.groups[0]);
         json!({
             "schema": "klog-config/1", "answer": overview::answer(self.groups),
             "analysis": worst.analysis, "assumed": assumed(worst), "summary": worst.summary,
-            "warnings": self.warnings,
+            "warnings": self.warnings, "gate": self.verdict,
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
         })
     }

@@ -28,7 +28,8 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
         let limits =
             Limits { threads: threads(None), interrupted: cancellation(), ..Limits::default() };
         let protocol = protocol.clone();
-        let question = Question { settings, protocol, failures: failures.into(), limits };
+        let question =
+            Question { settings, protocol, failures: failures.into(), limits, fail_on: None };
         analyse(&question, &|_| Observer::default())
     });
     let version = &protocol.name;

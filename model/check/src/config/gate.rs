@@ -1,0 +1,142 @@
+//! Decides whether a configuration passes `--fail-on` and `--strict`. The sentence, the JSON and the
+//! exit code all follow from the one [`Verdict`].
+
+use serde::Serialize;
+
+use super::Analysis;
+use super::advice::{ENOUGH, Need};
+use super::failures::Failures;
+use super::groups::Condition;
+use super::overview::{self, Judged};
+use crate::screen::counted;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum FailOn {
+    /// The third line asks for a change. Sets of two failures are searched in any case.
+    Advice,
+    /// A record can be lost within the --failures limit, even if only by a gap in Kafka.
+    Loss,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    Passes,
+    Fails,
+    /// Nothing was found, but too little was read, reached or searched to pass.
+    Undecided,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Verdict {
+    pub outcome: Outcome,
+    pub sentence: String,
+}
+
+pub struct Gate {
+    pub fail_on: Option<FailOn>,
+    pub is_strict: bool,
+    /// The size of the largest sets of failures that were all tried.
+    pub failures: usize,
+}
+
+impl Gate {
+    pub fn new(fail_on: Option<FailOn>, is_strict: bool, failures: usize) -> Self {
+        let fewest = if fail_on == Some(FailOn::Advice) { ENOUGH } else { 1 };
+        Self { fail_on, is_strict, failures: failures.max(fewest) }
+    }
+
+    /// Returns `None` if no `--fail-on` was given, and `--strict` has no objection.
+    pub fn decide(&self, groups: &[Judged], warnings: usize) -> Option<Verdict> {
+        let open = counted(warnings, "warning");
+        let of_strict = (self.is_strict && warnings > 0).then(|| Verdict {
+            outcome: Outcome::Undecided,
+            sentence: format!("--strict fails: {open} could change the answer."),
+        });
+        let Some(fail_on) = self.fail_on else { return of_strict };
+        let verdict = |outcome, why: String| {
+            let verb = if outcome == Outcome::Passes { "passes" } else { "fails" };
+            Some(Verdict { outcome, sentence: format!("{} {verb}: {why}.", fail_on.flag()) })
+        };
+        if let Some(why) = groups.iter().find_map(|judged| fail_on.objection(judged)) {
+            return verdict(Outcome::Fails, why);
+        }
+        if let Some(why) = groups.iter().find_map(|judged| fail_on.doubt(judged)) {
+            return verdict(Outcome::Undecided, why);
+        }
+        if of_strict.is_some() {
+            return of_strict;
+        }
+        let tried = overview::tried(groups);
+        let found = match fail_on {
+            FailOn::Advice => {
+                format!("no change is needed for up to {ENOUGH} ordinary failures ({tried})")
+            }
+            FailOn::Loss => {
+                let most = counted(self.failures, "failure");
+                format!("no record is lost with up to {most} ({tried})")
+            }
+        };
+        let caveat = (warnings > 0).then(|| format!(", but {open} could change that (--strict)"));
+        verdict(Outcome::Passes, found + &caveat.unwrap_or_default())
+    }
+}
+
+impl FailOn {
+    fn flag(self) -> &'static str {
+        match self {
+            Self::Advice => "--fail-on advice",
+            Self::Loss => "--fail-on loss",
+        }
+    }
+
+    /// Whether the analysis has found what fails this gate. A loss counts only within the limit of
+    /// failures, because no settings survive an unlimited number.
+    pub(super) fn is_found(self, analysis: &Analysis) -> bool {
+        let mut counted =
+            analysis.rows.iter().filter(|row| row.failures.size() <= analysis.failures);
+        match self {
+            Self::Advice => analysis.need() == Need::Change,
+            Self::Loss => counted.any(|row| row.loss().is_some()),
+        }
+    }
+
+    /// Returns a set of failures that a pass would vouch for, and that was not shown to be safe.
+    pub(super) fn open_set(self, analysis: &Analysis) -> Option<Failures> {
+        match self {
+            Self::Advice => analysis.open_to_advice(),
+            Self::Loss => analysis.unproven(analysis.failures, |row| &row.lost).next(),
+        }
+    }
+
+    /// Says why these partitions fail.
+    fn objection(self, judged: &Judged) -> Option<String> {
+        let analysis = judged.analysis.as_ref().filter(|analysis| self.is_found(analysis))?;
+        let topic = judged.example();
+        if self == Self::Advice {
+            return Some(format!("{topic} needs a change"));
+        }
+        let most = counted(analysis.failures, "failure");
+        let how =
+            if judged.loses_ordinarily(analysis.failures) { "" } else { ", by a gap in Kafka" };
+        Some(format!("{topic} can lose a record with up to {most}{how}"))
+    }
+
+    /// Says why these partitions cannot pass, although nothing was found.
+    fn doubt(self, judged: &Judged) -> Option<String> {
+        let topic = judged.example();
+        let (Condition::Online, Some(analysis)) = (judged.group.condition, &judged.analysis) else {
+            return Some(format!("{topic} could not be checked as it is"));
+        };
+        if !judged.group.is_described() {
+            return Some(
+                "no file or flag describes a topic; name its files or settings".to_owned(),
+            );
+        }
+        if !analysis.accepts_records {
+            return Some(format!("{topic} acknowledges no record as it is"));
+        }
+        let set = self.open_set(analysis)?.in_words();
+        Some(format!("for {topic}, the search with {set} was cut short; raise --max-states"))
+    }
+}

@@ -21,6 +21,7 @@ pub mod orderly;
 pub mod overview;
 mod proof;
 mod rejoining;
+mod release;
 mod row;
 mod run;
 mod search;
@@ -32,6 +33,7 @@ pub mod summary;
 mod tests;
 pub mod text;
 mod trial;
+mod versions;
 
 use std::cell::LazyCell;
 
@@ -183,7 +185,7 @@ pub fn analyse(question: &Question, watch: &Watch<'_>) -> Analysis {
     }
     let mut analysis = Analysis {
         settings,
-        protocol: question.protocol.name.clone(),
+        protocol: release::spelling(&question.protocol),
         rules: question.protocol.clone(),
         failures,
         accepts_records: Stage::starts(&any)[0].accepts_record(),

@@ -185,3 +185,15 @@ fn the_recommended_gate_fails_exactly_when_the_third_line_asks_for_a_change() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn two_crashes_lose_an_acknowledged_record_only_in_an_old_message_format() {
+    for (format, cell) in [("0.10.2", "LOST"), ("0.11.0", "kept")] {
+        let text =
+            format!("inter.broker.protocol.version=2.8\n{GOOD}message.format.version={format}");
+        let out = unwrapped(&config_with(&text, "--failures 2 --all").1);
+        assert!(out.contains(&format!("2 crashes {cell}")), "{out}");
+        assert_eq!(out.contains("Raise message.format.version"), cell == "LOST", "{out}");
+    }
+}

@@ -141,8 +141,8 @@ pub fn config(args: &Args) -> CommandResult {
     let reporter = ProgressReporter::new(args.show_progress);
     let gate = Gate::new(args.fail_on, args.strict, args.failures.into());
     let Gate { fail_on, failures, .. } = gate;
-    let groups = judge(groups, |settings| {
-        let (protocol, limits) = (protocol.clone(), limits.clone());
+    let groups = judge(groups, &protocol, |settings, protocol| {
+        let limits = limits.clone();
         let question = Question { settings, protocol, failures, limits, fail_on };
         analyse(&question, &|set| reporter.watch(&set.to_string()))
     });
@@ -155,7 +155,7 @@ pub fn config(args: &Args) -> CommandResult {
     };
     let mut traces = Vec::new();
     if let Some(folder) = &args.record
-        && let Err(error) = record_groups(&groups, &protocol, folder, &mut traces)
+        && let Err(error) = record_groups(&groups, folder, &mut traces)
     {
         print_error(&format!("check: {error}"));
         exit = exit::INTERNAL;
@@ -249,7 +249,6 @@ fn read(file: &Path) -> Result<String, UsageError> {
 /// groups in the subfolders `group-2`, `group-3` and so on.
 fn record_groups(
     groups: &[Judged],
-    protocol: &Protocol,
     folder: &Path,
     files: &mut Vec<String>,
 ) -> Result<(), UsageError> {
@@ -258,17 +257,17 @@ fn record_groups(
         let own = folder.join(format!("group-{number}"));
         let folder = if number == 1 { folder } else { &own };
         prepare(folder)?;
-        record_losses(analysis, protocol, folder, files)?;
+        record_losses(analysis, folder, files)?;
     }
     Ok(())
 }
 
 fn record_losses(
     analysis: &Analysis,
-    protocol: &Protocol,
     folder: &Path,
     files: &mut Vec<String>,
 ) -> Result<(), UsageError> {
+    let protocol = &analysis.rules;
     let property = Property::DataLoss.id();
     let purpose = Purpose { scenario: SCENARIO, property, verdict: "witnessed" };
     for row in &analysis.rows {

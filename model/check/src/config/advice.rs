@@ -153,8 +153,10 @@ impl Adviser<'_> {
     }
 
     fn meets(&self, Candidate { settings, upgrades }: Candidate, goal: Goal) -> bool {
-        let latest = Protocol::by_name(KAFKA).expect("it is modelled");
-        let protocol = if upgrades { &latest } else { self.protocol };
+        // The ELR needs current versions, with which a release has no added faults.
+        let name = if upgrades { KAFKA } else { &self.protocol.name };
+        let current = Protocol::by_name(name).filter(|_| settings.elr && !self.now.elr);
+        let protocol = current.as_ref().unwrap_or(self.protocol);
         // No setting helps against an operator who lowers the min ISR.
         let counts = |set: &Failures| {
             let is_excused = goal.excuses_blackout && set.is_blackout(settings);

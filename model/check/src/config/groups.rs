@@ -3,17 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klog_model::open::protocol::Protocol;
 use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{KAFKA, Protocol};
 use klog_trace::open::Acks;
 use serde::Serialize;
 
 use super::internal;
+use super::release::Release;
 use super::settings::{
     Key, MAX_REPLICAS, OUT_OF_SYNC, RACKS, STORAGE, Settings, has_elr, numbered,
 };
-use super::sources::{Features, Partition, Sources, Stated, Zones, safety};
-use crate::names::{self, shown};
+use super::sources::{Partition, Sources, Stated, Zones, safety};
+use super::versions::{self, Mode, Pin};
+use crate::names::shown;
 
 pub const PROTOCOL: &str = "protocol";
 pub const ASSUMED: &str = "ASSUMED";
@@ -55,6 +57,10 @@ pub struct Group {
     pub settings: Settings,
     pub places: Places,
     pub condition: Condition,
+    /// The first partition's versions that withhold a fix of its release.
+    pub pins: Vec<Pin>,
+    /// The faults that the group has besides those of its release.
+    pub faults: Vec<Fault>,
     /// The partition numbers in this group, by topic. A set is empty if the files list none.
     pub topics: BTreeMap<String, BTreeSet<u32>>,
     /// The internal topics that have no row, because they are as safe as this group.
@@ -92,8 +98,7 @@ pub struct Plan {
 struct Resolver<'a> {
     sources: &'a Sources,
     flags: Flags<'a>,
-    protocol: Protocol,
-    release: Option<Stated>,
+    release: Release,
     of_cluster: BTreeMap<Key, (Option<&'a Stated>, Vec<String>)>,
     /// See [`zones`].
     zones: Option<Vec<Vec<&'a Stated>>>,
@@ -104,8 +109,9 @@ struct Resolver<'a> {
 }
 
 pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
-    let (topics, (protocol, release)) = (chosen(sources, flags.topic)?, protocol(sources, flags)?);
-    let features = features(sources, flags, &protocol, release.as_ref());
+    let topics = chosen(sources, flags.topic)?;
+    let release = Release::of(sources, flags)?;
+    let features = release.features(sources, flags);
     let of_cluster = Key::all().map(|key| (key, sources.of_cluster(key, features))).into();
     let (has_many, mut warnings) = (topics.len() > 1, sources.warnings.clone());
     let unknown = sources.unknown_release.iter().filter(|_| flags.protocol.is_none());
@@ -115,7 +121,6 @@ pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
         sources,
         flags: flags.clone(),
         zones: zones(sources),
-        protocol,
         release,
         of_cluster,
         has_many,
@@ -133,8 +138,8 @@ pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
         resolver.warn_of_new_topics(&groups);
         resolver.add_internal_topics(&mut groups)?;
     }
-    let Resolver { protocol, warnings, .. } = resolver;
-    Ok(Plan { protocol, groups: groups.into_values().collect(), warnings })
+    let Resolver { release, warnings, .. } = resolver;
+    Ok(Plan { protocol: release.protocol, groups: groups.into_values().collect(), warnings })
 }
 
 /// Returns the racks of the brokers in each zone, if every broker has one. The largest zone is
@@ -149,35 +154,14 @@ fn zones(sources: &Sources) -> Option<Vec<Vec<&Stated>>> {
     (sources.racks.len() >= sources.brokers()).then_some(zones)
 }
 
-type Groups = BTreeMap<(Condition, String), Group>;
+type Groups = BTreeMap<(Condition, String, Vec<Fault>), Group>;
 
 fn join(groups: &mut Groups, group: Group, topic: Option<&str>, partition: Option<&Partition>) {
-    let key = (group.condition, group.settings.canonical().to_string());
+    let key = (group.condition, group.settings.canonical().to_string(), group.faults.clone());
     let group = groups.entry(key).or_insert(group);
     if let Some(topic) = topic {
         let numbers = group.topics.entry(topic.to_owned()).or_default();
         numbers.extend(partition.and_then(|partition| partition.number));
-    }
-}
-
-fn is_elr_the_default(protocol: &Protocol, release: Option<&Stated>) -> bool {
-    has_elr(protocol) && release.is_none_or(|release| major_and_minor(release) != [4, 0])
-}
-
-fn features(
-    sources: &Sources,
-    flags: &Flags<'_>,
-    protocol: &Protocol,
-    release: Option<&Stated>,
-) -> Features {
-    let is_before_4_3 = |release: &Stated| matches!(major_and_minor(release)[..], [4, ..3]);
-    let brokers_impose_default = !has_elr(protocol) || release.is_some_and(is_before_4_3);
-    let usual = Features { has_elr: is_elr_the_default(protocol, release), brokers_impose_default };
-    let flag = flags.values.get(&Key::Elr).map(|typed| Stated::new(typed, flags.place));
-    let stated = flag.as_ref().or(sources.of_cluster(Key::Elr, usual).0);
-    Features {
-        has_elr: stated.map_or(usual.has_elr, |_| safety(Key::Elr, stated) == Some(1)),
-        ..usual
     }
 }
 
@@ -198,33 +182,6 @@ fn chosen<'a>(
             all.keys().take(10).map(|it| shown(it)).collect::<Vec<_>>().join(", ")
         )),
     }
-}
-
-fn major_and_minor(release: &Stated) -> Vec<u32> {
-    let numbers = release.value.iter().flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
-    numbers.filter_map(|it| it.parse().ok()).take(2).collect()
-}
-
-/// Returns the protocol that `--protocol` names, or else that of the oldest release in the files.
-fn protocol(sources: &Sources, flags: &Flags<'_>) -> Result<(Protocol, Option<Stated>), String> {
-    if let Some(typed) = flags.protocol {
-        let protocol = names::protocol(typed)?;
-        let plain = Protocol::by_name(&protocol.name);
-        if plain.is_none_or(|it| it.fault_names() != protocol.fault_names()) {
-            return Err("--protocol accepts no added faults here; try them with `check run`".into());
-        }
-        return Ok((protocol, Some(Stated::new(typed, flags.place))));
-    }
-    let Some(oldest) = sources.releases.iter().min_by_key(|it| major_and_minor(it)) else {
-        let Some(place) = &sources.zookeeper else { return Ok((names::protocol(KAFKA)?, None)) };
-        let place = format!("{ASSUMED} to be 3.9, the last release with ZooKeeper ({place})");
-        return Ok((names::protocol("3.9")?, Some(Stated::new("3.9", &place))));
-    };
-    let release = oldest.value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?;
-    let (place, release) = (&oldest.place, shown(release));
-    let unknown = || format!("{place}: no rules are known for Kafka `{release}`; pass --protocol");
-    let protocol = names::rung(&release).and_then(Protocol::by_name).ok_or_else(unknown)?;
-    Ok((protocol, Some(Stated::new(&release, &format!("{place} (Kafka {release})")))))
 }
 
 impl Resolver<'_> {
@@ -263,7 +220,8 @@ impl Resolver<'_> {
                     || other.min_isr > own.min_isr
                     || own.unclean && !other.unclean
             };
-            if others.iter().any(is_safer) {
+            let has_fewer_faults = |other: &Group| other.faults.len() < group.faults.len();
+            if others.iter().any(is_safer) || groups.values().any(has_fewer_faults) {
                 join(groups, group, Some(topic), None);
                 continue;
             }
@@ -298,7 +256,7 @@ impl Resolver<'_> {
         partition: Option<&Partition>,
     ) -> Result<Group, String> {
         let (mut settings, mut places) = (Settings::DEFAULT, Places::new());
-        places.extend(self.release.iter().map(|it| (PROTOCOL, it.place.clone())));
+        places.extend(self.release.place.clone().map(|place| (PROTOCOL, place)));
         for key in Key::all() {
             let Some(stated) = self.stated(key, topic, partition) else { continue };
             let count = stated.value.as_ref().ok().and_then(|it| it.parse().ok());
@@ -314,6 +272,8 @@ impl Resolver<'_> {
             settings,
             places,
             condition: Condition::Online,
+            pins: Vec::new(),
+            faults: self.release.added.clone(),
             topics: BTreeMap::new(),
             unlisted: Vec::new(),
         };
@@ -326,6 +286,8 @@ impl Resolver<'_> {
         }
         self.set_storage(&mut group)?;
         self.fit_to_release(&mut group)?;
+        self.apply_versions(&mut group, topic);
+        self.drop_ignored(&mut group);
         if settings.replicas > MAX_REPLICAS {
             group.condition = Condition::TooManyReplicas;
             return Ok(group);
@@ -392,14 +354,53 @@ impl Resolver<'_> {
             })
     }
 
+    fn apply_versions(&mut self, group: &mut Group, topic: Option<&str>) {
+        let Release { protocol, mode, version, .. } = &self.release;
+        if protocol.is_correct() {
+            return;
+        }
+        let is_new = |fault: Fault| !protocol.faults.contains(&fault);
+        let matters = |pin: &&Pin| pin.faults().any(is_new) || pin.forbids_elr();
+        let pins = self.sources.versions.in_effect(topic, *mode, *version, &mut self.warnings);
+        group.pins = pins.into_iter().filter(matters).cloned().collect();
+        group.places.extend(group.pins.iter().map(|pin| (pin.name, pin.stated.place.clone())));
+        group
+            .faults
+            .extend(versions::faults(&group.pins).into_iter().filter(|fault| is_new(*fault)));
+        group.faults.sort_unstable();
+        group.faults.dedup();
+    }
+
+    /// Warns of the settings that this release ignores, and leaves them out.
+    fn drop_ignored(&mut self, Group { settings, places, .. }: &mut Group) {
+        if let Some(place) = self.sources.static_elr.as_ref().filter(|_| !settings.elr) {
+            self.warnings.insert(format!(
+                "{place} is ignored; only kafka-features turns the ELR on, from Kafka 4.0 on"
+            ));
+        }
+        if settings.unclean
+            && self.release.mode == Mode::Kraft
+            && self.release.kraft_ignores_unclean()
+        {
+            settings.unclean = false;
+            let place = places.entry(Key::Unclean.name()).or_default();
+            self.warnings.insert(format!(
+                "{place}: KRaft ignores unclean.leader.election.enable before Kafka 3.9; set it to \
+                 false before you upgrade"
+            ));
+            place.push_str(" has true, which is ignored");
+        }
+    }
+
     fn fit_to_release(&self, group: &mut Group) -> Result<(), String> {
-        let (Group { settings, places, .. }, protocol) = (&mut *group, &self.protocol);
+        let Group { settings, places, .. } = &mut *group;
+        let protocol = &self.release.protocol;
         match places.get(Key::Elr.name()) {
             Some(place) if settings.elr && !has_elr(protocol) => {
                 return Err(format!("{place}: {} has no ELR; use --elr 0", protocol.name));
             }
             Some(_) => {}
-            None => settings.elr = is_elr_the_default(protocol, self.release.as_ref()),
+            None => settings.elr = self.release.has_elr_by_default(),
         }
         // Unclean elections are off by default since 0.11.
         let is_0_10 = protocol.name == "kafka-0.10" && self.flags.protocol.is_none();

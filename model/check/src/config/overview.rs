@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use klog_model::open::protocol::Protocol;
+use klog_model::open::protocol::fault::Fault;
 use klog_model::open::search::text::thousands;
 use klog_trace::open::Acks;
 
@@ -11,7 +13,7 @@ use super::failures::kinds_in;
 use super::groups::{ASSUMED, Condition, Group, PROTOCOL};
 use super::internal::is_internal;
 use super::settings::{Key, MAX_REPLICAS, Settings};
-use super::summary::Summary;
+use super::summary::{Context, Summary};
 use super::{Analysis, Row};
 use crate::names::shown;
 use crate::screen::counted;
@@ -25,6 +27,8 @@ pub const CAVEAT: &str = "Each row shows a smallest set of ordinary failures tha
 #[derive(Debug)]
 pub struct Judged {
     pub group: Group,
+    /// The rules of the release, with the faults that the group adds.
+    pub protocol: Protocol,
     /// The result for the group, or `None` if the group cannot be searched, for example because it
     /// has too many replicas.
     pub analysis: Option<Analysis>,
@@ -33,15 +37,20 @@ pub struct Judged {
 
 /// Analyses each group of partitions, and sorts the groups worst first: by `Group::condition`, then
 /// by whether they need a change, and then by how few failures can lose a record.
-pub fn judge(groups: Vec<Group>, analyse: impl Fn(Settings) -> Analysis) -> Vec<Judged> {
+pub fn judge(
+    groups: Vec<Group>,
+    release: &Protocol,
+    analyse: impl Fn(Settings, Protocol) -> Analysis,
+) -> Vec<Judged> {
     let judged = groups.into_iter().map(|group| {
+        let protocol = release.clone().with_faults(&group.faults);
         let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
-        let analysis = is_searched.then(|| analyse(group.settings));
-        let advice = analysis.as_ref().and_then(|analysis| analysis.advice.as_ref());
-        let is_needed = advice.is_some_and(|advice| advice.is_needed);
-        let names = |key| group.names(key, is_needed);
-        let summary = analysis.as_ref().map(|analysis| Summary::of(analysis, &names));
-        Judged { group, analysis, summary }
+        let analysis = is_searched.then(|| analyse(group.settings, protocol.clone()));
+        let summary = analysis.as_ref().map(|analysis| {
+            let names = |key| group.names(key, analysis.need() == Need::Change);
+            Summary::of(analysis, &Context { names: &names, pins: &group.pins })
+        });
+        Judged { group, protocol, analysis, summary }
     });
     let mut all: Vec<Judged> = judged.collect();
     all.sort_by_cached_key(|judged| {
@@ -218,10 +227,11 @@ impl Judged {
     }
 
     /// Returns each setting with the place where it was read.
-    pub fn places(&self, protocol: &str) -> Vec<[String; 2]> {
-        let Group { settings, places, .. } = &self.group;
+    pub fn places(&self) -> Vec<[String; 2]> {
+        let Group { settings, places, pins, .. } = &self.group;
         let all = Key::all().map(|key| settings.show(key)).into_iter();
-        let all = all.chain(settings.show_placement()).chain([format!("{PROTOCOL}={protocol}")]);
+        let all = all.chain(settings.show_placement()).chain(pins.iter().map(ToString::to_string));
+        let all = all.chain([format!("{PROTOCOL}={}", self.protocol.name)]);
         let with_place = |setting: String| {
             let place = match places.iter().find(|it| setting.starts_with(it.0)) {
                 Some((_, place)) => place,
@@ -252,6 +262,7 @@ impl Judged {
             (settings.unclean, "unclean".to_owned()),
             (settings.flushes, "flushes".to_owned()),
             (settings.ephemeral, "ephemeral".to_owned()),
+            (self.group.faults.contains(&Fault::TruncateToHw), "no leader epochs".to_owned()),
             (settings.racks[0] != 0, format!("racks {}", settings.racks_value())),
             (settings.out_of_sync != 0, format!("out of sync: {}", settings.out_of_sync_value())),
         ];

@@ -7,6 +7,7 @@ use klog_trace::open::Acks;
 
 use super::internal;
 use super::settings::{Key, Settings, letters};
+use super::versions::{self, METADATA, Mode, Pin, Version, Versions, WITH_ELR_BY_DEFAULT};
 use crate::names::shown;
 
 /// The part of the cluster to which a setting applies.
@@ -122,6 +123,11 @@ pub struct Sources {
     pub(super) creates_no_topics: bool,
     /// Where the files say that the cluster uses ZooKeeper.
     pub(super) zookeeper: Option<String>,
+    /// Whether the files have something that only KRaft has.
+    pub(super) has_kraft: bool,
+    pub(super) versions: Versions,
+    /// Where a broker's settings try to turn the ELR on, which only `kafka-features` can do.
+    pub(super) static_elr: Option<String>,
     /// The releases of Kafka that the brokers run.
     pub(super) releases: Vec<Stated>,
     /// Where properties files use a name without dots, which may be meant as a Terraform variable.
@@ -180,9 +186,12 @@ impl Sources {
         }
     }
 
-    /// Adds a setting of an internal topic. Any broker may create that topic, so the least safe
-    /// value counts.
+    /// Adds a version, or a setting of an internal topic. Any broker may create that topic, so the
+    /// least safe value counts.
     fn add_other(&mut self, scope: &Scope, name: &str, stated: Stated) {
+        if let Some(name) = versions::setting(name) {
+            return self.add_version(scope, name, stated);
+        }
         let is_off = stated.value.as_ref().is_ok_and(|value| value.eq_ignore_ascii_case("false"));
         self.creates_no_topics |= is_off && letters(name) == "autocreatetopicsenable";
         let Some((topic, key)) = internal::setting(name) else {
@@ -207,6 +216,10 @@ impl Sources {
             (Key::Replicas, Scope::Topic(_)) | (Key::Acks, _) => {
                 let Stated { place, .. } = stated;
                 self.warnings.insert(format!("{place} is ignored; Kafka has no such setting here"));
+                return;
+            }
+            (Key::Elr, _) if safety(key, Some(&stated)) == Some(1) => {
+                self.static_elr = Some(stated.place);
                 return;
             }
             (Key::Elr, _) => name,
@@ -257,13 +270,27 @@ impl Sources {
         self.zookeeper.get_or_insert_with(|| place.to_owned());
     }
 
-    /// Assumes that ELR is off if the metadata version is older than 4.1. That is the first version
-    /// in which ELR is on by default.
-    pub(super) fn add_metadata_version(&mut self, version: &Stated) {
-        self.understood += 1;
-        if version.value.as_ref().is_ok_and(|it| it.starts_with("3.") || it.starts_with("4.0")) {
-            self.imply_no_elr(&version.place);
+    /// During a migration the files have both, and ZooKeeper's settings still apply.
+    pub(super) fn mode(&self) -> Mode {
+        match self.zookeeper {
+            Some(_) => Mode::ZooKeeper,
+            None if self.has_kraft => Mode::Kraft,
+            None => Mode::Unknown,
         }
+    }
+
+    pub(super) fn add_version(&mut self, scope: &Scope, name: &'static str, stated: Stated) {
+        self.understood += 1;
+        self.has_kraft |= name == METADATA;
+        let place = &stated.place;
+        let Some(version) = Version::of(&stated) else {
+            return self
+                .warn(format!("{place}: this {name} is not read; write a version, as in 3.9"));
+        };
+        if name == METADATA && version < WITH_ELR_BY_DEFAULT {
+            self.imply_no_elr(place);
+        }
+        self.warnings.extend(self.versions.add(scope, Pin { name, version, stated }));
     }
 
     pub(super) fn imply_no_elr(&mut self, place: &str) {
@@ -297,6 +324,10 @@ impl Sources {
 
     fn entry(&self, scope: &Scope, key: Key) -> Option<&Entry> {
         self.entries.get(scope)?.get(&key)
+    }
+
+    pub(super) fn elr(&self) -> Option<&Stated> {
+        self.entry(&Scope::All, Key::Elr).map(|entry| &entry.stated)
     }
 
     pub(super) fn of_topic(&self, topic: &str, key: Key) -> Option<&Stated> {

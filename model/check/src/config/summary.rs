@@ -14,11 +14,19 @@ use super::finding::{Finding, is_race};
 use super::orderly::Producers;
 use super::row::Row;
 use super::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings};
+use super::versions::Pin;
 use crate::account::cause::{Cause, gap};
 use crate::screen::{counted, listed};
 
 /// Returns the settings that the user must edit in order to change a key.
 type Names<'a> = &'a dyn Fn(Key) -> BTreeSet<&'static str>;
+
+/// What the advice must know of the user's files.
+pub struct Context<'a> {
+    pub names: Names<'a>,
+    /// The versions that withhold a fix.
+    pub pins: &'a [Pin],
+}
 
 #[derive(Debug, Serialize)]
 pub struct Summary {
@@ -31,16 +39,21 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn of(analysis: &Analysis, names: Names<'_>) -> Self {
+    pub fn of(analysis: &Analysis, context: &Context<'_>) -> Self {
         let mut notes = Vec::from_iter(
             analysis.advice.as_ref().map(|advice| effect(advice, analysis.settings)),
+        );
+        let added = analysis.rules.added();
+        notes.extend(
+            (!added.is_empty())
+                .then(|| format!("Old versions add to the release's faults: {}.", listed(&added))),
         );
         notes.extend(availability(analysis));
         notes.extend(left_open(analysis));
         Self {
             survives: survives(analysis),
             loses: loses(analysis),
-            change: change(analysis, names),
+            change: change(analysis, context),
             gaps: gaps(analysis),
             notes,
         }
@@ -130,10 +143,10 @@ fn loses(analysis: &Analysis) -> String {
     }
 }
 
-fn change(analysis: &Analysis, names: Names<'_>) -> String {
+fn change(analysis: &Analysis, context: &Context<'_>) -> String {
     let start = match (analysis.need(), &analysis.advice) {
         (Need::Change, Some(advice)) => {
-            let steps = capitalized(&steps(advice, names).join(", and "));
+            let steps = capitalized(&steps(advice, context).join(", and "));
             return format!("{steps}; {}.", cost(analysis.settings, advice.settings));
         }
         (Need::Change, None) => {
@@ -144,13 +157,13 @@ fn change(analysis: &Analysis, names: Names<'_>) -> String {
     };
     let Some(advice) = &analysis.advice else { return format!("{start}.") };
     let upgrade = advice.upgrades.then(|| "Kafka 4.1".to_owned());
-    let values = advice.changes.iter().flat_map(|change| assignments(change, names));
+    let values = advice.changes.iter().flat_map(|change| assignments(change, context.names));
     let parts: Vec<String> = upgrade.into_iter().chain(values).collect();
     format!("{start}, unless it must survive that: {}.", listed(&parts))
 }
 
 /// Returns the change as instructions.
-fn steps(advice: &Advice, names: Names<'_>) -> Vec<String> {
+fn steps(advice: &Advice, context: &Context<'_>) -> Vec<String> {
     let (mut values, mut steps) = (Vec::new(), Vec::new());
     for change in &advice.changes {
         match change.split_once('=') {
@@ -160,11 +173,13 @@ fn steps(advice: &Advice, names: Names<'_>) -> Vec<String> {
             Some((name, _)) if name == Key::Elr.name() && advice.upgrades => {
                 steps.push("upgrade to Kafka 4.1 with the ELR on".to_owned());
             }
-            _ => values.extend(assignments(change, names)),
+            _ => values.extend(assignments(change, context.names)),
         }
     }
     let set = (!values.is_empty()).then(|| format!("set {}", listed(&values)));
-    set.into_iter().chain(steps).collect()
+    let versions: Vec<&str> = context.pins.iter().map(|pin| pin.name).collect();
+    let raise = (!versions.is_empty()).then(|| format!("raise {}", listed(&versions)));
+    raise.into_iter().chain(set).chain(steps).collect()
 }
 
 /// Repeats a change such as `replication.factor=3` under each name that it needs.

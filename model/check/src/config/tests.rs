@@ -12,7 +12,7 @@ use super::overview::{judge, lines};
 use super::run::Run;
 use super::search::interleavings;
 use super::settings::Settings;
-use super::summary::Summary;
+use super::summary::{Context, Summary};
 use super::trial::Trial;
 use super::{Analysis, Question, analyse, proof, rejoining, text};
 
@@ -127,7 +127,7 @@ fn analysed(settings: Settings, protocol: &str, failures: usize) -> Analysis {
 }
 
 fn summarized(analysis: &Analysis) -> Summary {
-    Summary::of(analysis, &|key| [key.name()].into())
+    Summary::of(analysis, &Context { names: &|key| [key.name()].into(), pins: &[] })
 }
 
 fn summary(settings: Settings, protocol: &str, failures: usize) -> Summary {
@@ -276,7 +276,9 @@ fn the_advice_names_the_own_settings_of_an_internal_topic() {
     ] {
         let sources = read(&[File { name: "file".to_owned(), text }]).unwrap();
         let groups = plan(&sources, &Flags::default()).unwrap().groups;
-        let answer = lines(&judge(groups, |settings| analysed(settings, "kafka-4.x", 1)));
+        let answer = lines(&judge(groups, &Protocol::kafka(), |settings, _| {
+            analysed(settings, "kafka-4.x", 1)
+        }));
         assert!(answer[2].starts_with(expected), "{answer:#?}");
     }
 }
@@ -291,7 +293,9 @@ fn optional_advice_names_the_settings_of_the_topic_that_was_asked_about() {
         (Some("__consumer_offsets"), "that: offsets.topic.replication.factor=4 and min."),
     ] {
         let groups = plan(&sources, &Flags { topic, ..Flags::default() }).unwrap().groups;
-        let answer = lines(&judge(groups, |settings| analysed(settings, "kafka-4.x", 3)));
+        let answer = lines(&judge(groups, &Protocol::kafka(), |settings, _| {
+            analysed(settings, "kafka-4.x", 3)
+        }));
         assert!(answer[2].contains(expected), "{answer:#?}");
     }
 }

@@ -67,7 +67,7 @@ impl Output<'_> {
 
     fn one_topic(&self, room: usize) -> Vec<String> {
         let worst = &self.groups[0];
-        let places = worst.places(self.protocol);
+        let places = worst.places();
         let width = places.iter().map(|it| it[0].len()).max().unwrap_or(0);
         let places = places.iter().map(|[it, place]| wrap(&format!("  {it:width$}  "), place));
         let mut parts = vec![places.collect::<String>()];

@@ -6,6 +6,7 @@ use super::tree::{Node, Place};
 use super::unread;
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Zones};
+use crate::config::versions::METADATA;
 use crate::names::shown;
 
 pub const STRIMZI: &str = "kafka.strimzi.io";
@@ -65,9 +66,13 @@ impl Cluster {
         sources.add_broker_default(&place.file);
         let release = kafka.at(&["version"]).or(node.at(&["status", "kafkaVersion"]));
         sources.releases.extend(release.map(Node::stated));
-        if let Some(version) = kafka.at(&["metadataVersion"]) {
-            sources.add_metadata_version(&version.stated());
+        let metadata =
+            kafka.at(&["metadataVersion"]).or(node.at(&["status", "kafkaMetadataVersion"]));
+        if let Some(version) = metadata {
+            sources.add_version(&Scope::All, METADATA, version.stated());
         }
+        sources.has_kraft |=
+            node.text_at(&["metadata", "annotations", "strimzi.io/kraft"]) == Some("enabled");
         if let Some(zookeeper) = node.at(&["spec", "zookeeper"]) {
             sources.add_zookeeper(&zookeeper.place.to_string());
         }
@@ -94,6 +99,7 @@ impl Cluster {
             return Ok(());
         }
         let roles: Vec<&str> = spec.list("roles").filter_map(|role| role.text().ok()).collect();
+        sources.has_kraft |= roles.contains(&"controller");
         self.storage(
             sources,
             spec,

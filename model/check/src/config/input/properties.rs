@@ -1,9 +1,9 @@
 //! Reads properties files, environment files, and the lists of settings that Kafka's tools print.
 
 use super::{describe, release, unread};
-use crate::config::internal;
 use crate::config::settings::{Key, letters};
 use crate::config::sources::{Rank, Scope, Sources, Stated};
+use crate::config::{internal, versions};
 
 /// The settings under one heading, or those of a file that has none.
 struct Section {
@@ -147,12 +147,13 @@ impl Section {
         if let Some(roles) = roles.filter(|_| has_only("broker", roles)) {
             sources.add_mere_broker(&scope, &roles.place);
         }
-        if let Some(stated) = all(&["zookeeperconnect"]).next() {
+        if let Some(stated) =
+            all(&["zookeeperconnect"]).find(|hosts| hosts.value.as_deref() != Ok(""))
+        {
             sources.add_zookeeper(&stated.place);
         }
-        for stated in all(&["metadataversion"]) {
-            sources.add_metadata_version(stated);
-        }
+        // With ZooKeeper, a broker logs an empty list of roles.
+        sources.has_kraft |= roles.is_some() && !has_only("", roles);
         for (name, stated) in &self.pairs {
             self.add_pair(sources, &scope, file, is_node, (name, stated.clone()));
         }
@@ -185,11 +186,14 @@ impl Section {
             Some(Key::Acks) => {
                 sources.add_named(&Scope::Producer(format!("{name} in {file}")), name, stated);
             }
+            Some(Key::Elr) if is_node => sources.add_exact(scope, name, stated),
             Some(key) if self.is_default => sources.add(scope, key, Rank::ClusterDefault, stated),
             Some(key) if self.id.is_some() => sources.add(scope, key, Rank::Dynamic, stated),
             Some(_) if is_node && !is_variable => sources.add_exact(scope, name, stated),
             Some(_) => sources.add_named(scope, name, stated),
-            None if internal::setting(name).is_some() => sources.add_named(scope, name, stated),
+            None if internal::setting(name).is_some() || versions::setting(name).is_some() => {
+                sources.add_named(scope, name, stated);
+            }
             None => {
                 if Key::nearly(name).is_none() {
                     unread::pair(sources, name, &stated);

@@ -2,6 +2,7 @@
 
 mod gate;
 mod terraform;
+mod versions;
 
 use super::{File, read};
 use crate::config::groups::{Condition, Flags, Plan, plan};

@@ -6,12 +6,14 @@ use super::tree::{Node, Value};
 use crate::config::sources::{Sources, Stated};
 
 /// Parts of the names of settings, without punctuation, and the name to show for each.
-const TELLING: [(&str, &str); 5] = [
+const TELLING: [(&str, &str); 7] = [
     ("mininsyncreplicas", "min.insync.replicas"),
     ("uncleanleaderelectionenable", "unclean.leader.election.enable"),
     ("defaultreplicationfactor", "default.replication.factor"),
     ("offsetstopicreplicationfactor", "offsets.topic.replication.factor"),
     ("flushmessages", "flush.messages"),
+    ("messageformatversion", "message.format.version"),
+    ("interbrokerprotocolversion", "inter.broker.protocol.version"),
 ];
 
 pub fn text(sources: &mut Sources, place: &str, text: &str) {

@@ -24,10 +24,9 @@ const TITLE: &str = "What can my configuration lose?";
 /// Renders the result for the settings or the pasted file of a submitted form.
 pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> {
     let (Plan { protocol, groups, warnings }, failures) = form::read(fields)?;
-    let groups = judge(groups, |settings| {
+    let groups = judge(groups, &protocol, |settings, protocol| {
         let limits =
             Limits { threads: threads(None), interrupted: cancellation(), ..Limits::default() };
-        let protocol = protocol.clone();
         let question =
             Question { settings, protocol, failures: failures.into(), limits, fail_on: None };
         analyse(&question, &|_| Observer::default())
@@ -44,7 +43,7 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
         @if !is_one { p { (overview::answer(&groups)) } }
         @else if let Some(summary) = &worst.summary { p.quiet { (summary.notes.join(" ")) } }
         @if !is_one || groups.len() > 1 {
-            (group_table(&groups, version, failures))
+            (group_table(&groups, failures))
             p.quiet { (scope) ", under " (version) ". " (CAVEAT) }
             @if let Some(assumed) = overview::assumptions(&groups) { p.quiet { (assumed) } }
         }
@@ -54,7 +53,7 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
                 (scope) ", under " (version) ". On the command line: "
                 code {
                     "check config" @for flag in flags(settings, failures) { " --" (flag) }
-                    @if version != KAFKA { " --protocol " (version) }
+                    @if analysis.protocol != KAFKA { " --protocol " (analysis.protocol) }
                 }
             }
             details {
@@ -65,7 +64,7 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
         @if is_one {
             details open[fields.contains_key(form::TEXT)] {
                 summary { "Where each setting comes from" }
-                dl { @for [it, place] in worst.places(version) { dt { (it) } dd { (place) } } }
+                dl { @for [it, place] in worst.places() { dt { (it) } dd { (place) } } }
             }
         }
     };
@@ -102,7 +101,7 @@ fn flags(settings: Settings, failures: u8) -> Vec<String> {
     keys.map(|key| settings.show(key)).chain(settings.show_placement()).chain(failures).collect()
 }
 
-fn group_table(groups: &[Judged], version: &str, failures: u8) -> Markup {
+fn group_table(groups: &[Judged], failures: u8) -> Markup {
     html! {
         table.sets.groups {
             tr { @for name in HEADER { th { (name) } } }
@@ -111,7 +110,8 @@ fn group_table(groups: &[Judged], version: &str, failures: u8) -> Markup {
                 @let query = flags(judged.group.settings, failures).join("&");
                 tr {
                     th data-column=(HEADER[0]) {
-                        @if judged.analysis.is_some() {
+                        @if let Some(analysis) = &judged.analysis {
+                            @let version = percent_encode(&analysis.protocol);
                             a href={ "/config?" (query) "&" (PROTOCOL) "=" (version) } { (verdict) }
                         } @else { (verdict) }
                     }
@@ -129,7 +129,8 @@ fn table(analysis: &Analysis) -> Markup {
     let link = |row: &Row| {
         let path: Vec<StepCode> = row.loss()?.actions.iter().copied().map(StepCode::of).collect();
         let of = percent_encode(&scenario_name(analysis.settings, &row.failures));
-        let (rules, way) = (&analysis.protocol, StepCode::encode(&path));
+        let rules = percent_encode(&analysis.protocol);
+        let way = StepCode::encode(&path);
         Some(format!("/?of={of}&rules={rules}&way={way}&play=on"))
     };
     let header = text::header(analysis);

@@ -34,8 +34,11 @@ pub fn read(
         sources.warn(format!("{place}: no cluster in these files uses this configuration; add it"));
         return configuration(sources, first, true);
     }
-    let version = block.body.get_attribute("kafka_version");
-    sources.releases.extend(version.map(|version| release(&context.eval(&version.value))));
+    if let Some(attribute) = block.body.get_attribute("kafka_version") {
+        let version = context.eval(&attribute.value);
+        sources.has_kraft |= version.mentions("kraft");
+        sources.releases.push(release(&version));
+    }
     add_zone_defaults(sources, first);
     match used(sources, first, configurations) {
         Some(used) => configuration(sources, used, false),

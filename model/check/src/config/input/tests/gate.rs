@@ -35,7 +35,7 @@ fn pool(roles: &str, storage: &str) -> String {
 }
 
 #[track_caller]
-fn assert_warns(plan: &Plan, parts: &[&str]) {
+pub fn assert_warns(plan: &Plan, parts: &[&str]) {
     let has = |part: &&str| plan.warnings.iter().any(|warning| warning.contains(part));
     assert!(parts.iter().all(has) && plan.warnings.len() == parts.len(), "{:#?}", plan.warnings);
 }

@@ -1,0 +1,111 @@
+//! Decides which release of Kafka runs, and what follows from that.
+
+use klog_model::open::protocol::fault::Fault;
+use klog_model::open::protocol::{KAFKA, Protocol};
+
+use super::groups::{ASSUMED, Flags};
+use super::settings::{Key, has_elr};
+use super::sources::{Features, Sources, Stated, safety};
+use super::versions::{self, Mode, Version, WITH_ELR_BY_DEFAULT, WITH_UNCLEAN_KRAFT};
+use crate::names::{self, shown};
+
+pub struct Release {
+    pub protocol: Protocol,
+    /// The faults that `--protocol` adds.
+    pub added: Vec<Fault>,
+    /// `None` if the release is assumed, or has a name such as `kafka-4.x`.
+    pub version: Option<Version>,
+    pub place: Option<String>,
+    pub mode: Mode,
+}
+
+impl Release {
+    /// Returns the release that `--protocol` names, or else the oldest in the files.
+    pub fn of(sources: &Sources, flags: &Flags<'_>) -> Result<Self, String> {
+        let new = |protocol: Protocol, version, place| {
+            let mode = if has_elr(&protocol) { Mode::Kraft } else { sources.mode() };
+            Self { protocol, added: Vec::new(), version, place, mode }
+        };
+        if let Some(typed) = flags.protocol {
+            let (protocol, added) = with_added_faults(typed)?;
+            return Ok(Self {
+                added,
+                ..new(protocol, version(typed), Some(flags.place.to_owned()))
+            });
+        }
+        let age = |release: &&Stated| release.value.as_deref().ok().and_then(version);
+        let Some(Stated { value, place }) = sources.releases.iter().min_by_key(age) else {
+            let place = sign_of_kafka_3(sources, flags)
+                .map(|sign| format!("{ASSUMED} to be 3.9, the last release with {sign}"));
+            return Ok(new(
+                names::protocol(if place.is_some() { "3.9" } else { KAFKA })?,
+                None,
+                place,
+            ));
+        };
+        let name = shown(value.as_ref().map_err(|why| format!("{why}, or pass --protocol"))?);
+        let unknown = || format!("{place}: no rules are known for Kafka `{name}`; pass --protocol");
+        let protocol = names::rung(&name).and_then(Protocol::by_name).ok_or_else(unknown)?;
+        Ok(new(protocol, version(&name), Some(format!("{place} (Kafka {name})"))))
+    }
+
+    fn is_before(&self, first: Version) -> bool {
+        self.version.is_some_and(|version| version < first)
+    }
+
+    pub fn has_elr_by_default(&self) -> bool {
+        has_elr(&self.protocol) && !self.is_before(WITH_ELR_BY_DEFAULT)
+    }
+
+    /// Whether this release has a KRaft mode that never elects uncleanly by itself.
+    pub fn kraft_ignores_unclean(&self) -> bool {
+        self.is_before(WITH_UNCLEAN_KRAFT) && !self.is_before(Version(2, 8, 0))
+    }
+
+    pub fn features(&self, sources: &Sources, flags: &Flags<'_>) -> Features {
+        Features {
+            has_elr: stated_elr(sources, flags).unwrap_or(self.has_elr_by_default()),
+            brokers_impose_default: !has_elr(&self.protocol) || self.is_before(Version(4, 3, 0)),
+        }
+    }
+}
+
+/// Returns the protocol as `--protocol` and the Explorer's links spell it.
+pub fn spelling(protocol: &Protocol) -> String {
+    [vec![protocol.name.clone()], protocol.added()].concat().join("+")
+}
+
+/// Parses `--protocol`, which may add only the faults that a setting can add.
+fn with_added_faults(typed: &str) -> Result<(Protocol, Vec<Fault>), String> {
+    let Protocol { name, mut faults, own, .. } = names::protocol(typed)?;
+    let refusal = "--protocol accepts no such faults or rules here; try them with `check run`";
+    let plain = Protocol::by_name(&name).ok_or(refusal)?;
+    faults.retain(|fault| !plain.faults.contains(fault));
+    let is_of_setting = |fault: &Fault| !plain.is_correct() && versions::can_add(*fault);
+    if !own.is_empty() || !faults.iter().all(is_of_setting) {
+        return Err(refusal.to_owned());
+    }
+    Ok((plain, faults))
+}
+
+fn version(name: &str) -> Option<Version> {
+    let words = name.split('+').next()?.split(|c: char| !c.is_ascii_digit());
+    let mut numbers = words.filter_map(|word| word.parse().ok());
+    Some(Version(numbers.next()?, numbers.next()?, u32::MAX))
+}
+
+fn stated_elr(sources: &Sources, flags: &Flags<'_>) -> Option<bool> {
+    let flag = flags.values.get(&Key::Elr).map(|typed| Stated::new(typed, flags.place));
+    let stated = flag.as_ref().or(sources.elr())?;
+    Some(safety(Key::Elr, Some(stated)) == Some(1))
+}
+
+/// Names something in the files that Kafka 4 does not have, with its place.
+fn sign_of_kafka_3(sources: &Sources, flags: &Flags<'_>) -> Option<String> {
+    if let Some(place) = &sources.zookeeper {
+        return Some(format!("ZooKeeper ({place})"));
+    }
+    let pin = sources.versions.sign_of_kafka_3()?;
+    (stated_elr(sources, flags) != Some(true))
+        .then(|| format!("{} ({})", pin.name, pin.stated.place))
+}

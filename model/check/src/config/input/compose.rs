@@ -22,7 +22,7 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
     let container = Container {
         name,
         place: &node.place,
-        image: node.at(&["image"]).map(|image| substituted(image.stated())),
+        image: node.at(&["image"]).map(image),
         commands: ["command", "entrypoint"].iter().filter_map(|field| node.at(&[field])).collect(),
         variables: node.at(&["environment"]).map_or(Ok(Vec::new()), environment)?,
         mounted: [].into(),
@@ -44,6 +44,12 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
         warn_of_unread(sources, node);
     }
     Ok(())
+}
+
+/// Keeps a variable that has no default, because the rest may still name a known image.
+fn image(node: &Node) -> Stated {
+    let resolved = substituted(node.stated());
+    if resolved.value.is_ok() { resolved } else { node.stated() }
 }
 
 /// Warns of each field that may configure a broker, but whose settings are not read.

@@ -73,27 +73,17 @@ impl Container<'_> {
             }
             return Ok(None);
         }
-        if let Some(Stated { value, place }) = &self.image {
-            let has_version = |name: &String| name.split(':').skip(1).any(|tag| tag.contains('.'));
-            match &image {
-                Some(image) => self.add_image(sources, image, place, &mut settings),
-                None if value.as_ref().is_ok_and(has_version) => {
-                    sources.unknown_release = Some(format!("{place}: this image is not known"));
-                }
-                None => {}
+        if let Some(reference) = &self.image {
+            add_release(sources, reference);
+            if image.is_some_and(|image| image.is_for_one_broker) && self.mounted.is_empty() {
+                let default =
+                    Stated::new("1", &format!("{}, the image's default", reference.place));
+                settings.entry("offsets.topic.replication.factor".to_owned()).or_insert(default);
             }
         }
         let pairs = settings.clone().into_iter().collect();
         properties::add_node(sources, self.name, &self.place.file, pairs)?;
         Ok(Some(settings))
-    }
-
-    fn add_image(&self, sources: &mut Sources, image: &Image, place: &str, settings: &mut Named) {
-        sources.releases.extend(image.release.iter().map(|release| Stated::new(release, place)));
-        if image.is_for_one_broker && self.mounted.is_empty() {
-            let default = Stated::new("1", &format!("{place}, the image's default"));
-            settings.entry("offsets.topic.replication.factor".to_owned()).or_insert(default);
-        }
     }
 
     /// Converts the variables to settings, as the image does.
@@ -155,6 +145,20 @@ impl Container<'_> {
             "{place}: the topics that {name} creates are not read; add kafka-topics --describe"
         ));
     }
+}
+
+/// Adds the release that a broker's image has, or the reason why it is not known.
+pub fn add_release(sources: &mut Sources, Stated { value, place }: &Stated) {
+    let reference = value.as_deref().unwrap_or_default();
+    let why = match image(reference).map(|image| image.release) {
+        Some(Some(release)) => return sources.releases.push(Stated::new(&release, place)),
+        _ if value.is_err() || reference.contains(['$', '{']) => {
+            "this image or its tag is unresolved"
+        }
+        Some(None) => "this image has no tag with a known major and minor version",
+        None => "this image is not known",
+    };
+    sources.unknown_release.get_or_insert_with(|| format!("{place}: {why}"));
 }
 
 /// Whether a broker may read its settings from what is mounted at this path.

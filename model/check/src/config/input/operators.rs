@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::tree::{Node, Place};
-use super::unread;
+use super::{container, unread};
 use crate::config::settings::Key;
 use crate::config::sources::{Rank, Scope, Sources, Zones};
 use crate::config::versions::METADATA;
@@ -66,6 +66,9 @@ impl Cluster {
         sources.add_broker_default(&place.file);
         let release = kafka.at(&["version"]).or(node.at(&["status", "kafkaVersion"]));
         sources.releases.extend(release.map(Node::stated));
+        if let Some(image) = kafka.at(&["image"]).filter(|_| release.is_none()) {
+            container::add_release(sources, &image.stated());
+        }
         let metadata =
             kafka.at(&["metadataVersion"]).or(node.at(&["status", "kafkaMetadataVersion"]));
         if let Some(version) = metadata {

@@ -172,7 +172,7 @@ fn a_volume_counts_only_if_the_logs_are_known_to_be_on_it() {
     for (image, folder) in [
         ("apache/kafka:4.1.0", "/tmp"),
         ("confluentinc/cp-kafka:8.1.0", "/var/lib/kafka"),
-        ("wurstmeister/kafka", "/kafka"),
+        ("wurstmeister/kafka:2.13-2.8.1", "/kafka"),
     ] {
         let elsewhere = unset.replace("apache/kafka:4.1.0", image);
         assert!(of(&elsewhere).groups[0].settings.ephemeral, "{image}");
@@ -181,7 +181,7 @@ fn a_volume_counts_only_if_the_logs_are_known_to_be_on_it() {
         assert_warns(&plan, &[]);
     }
     for unknown in [
-        unset.replace("apache/kafka:4.1.0", "own/broker"),
+        unset.replace("apache/kafka:4.1.0", "strimzi/kafka:0.48.0-kafka-4.1.0"),
         unset.replace("  env:", "  command: [start]\n          env:"),
         STATEFUL_SET.replace("/data/logs", "$(DATA)/logs"),
     ] {
@@ -217,7 +217,8 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
     let persistent = pool("broker", "{type: persistent-claim}");
     let strimzi = |more: &str| format!("{KAFKA}{persistent}---\n{more}");
     let topic = |more: &str| strimzi(&format!("kind: KafkaTopic\nmetadata:\n  name: t\n{more}"));
-    let compose = |more: &str| format!("services:\n  one:\n    image: apache/kafka\n    {more}");
+    let compose =
+        |more: &str| format!("services:\n  one:\n    image: apache/kafka:4.1.0\n    {more}");
     let terraform = |inner: &str, more: &str| {
         format!("resource \"kafka_topic\" \"a\" {{\nreplication_factor = 3\n{inner}\n}}\n{more}")
     };
@@ -233,7 +234,7 @@ fn what_is_skipped_and_could_change_the_answer_gets_a_warning() {
         (strimzi("kind: KafkaMirrorMaker2\nspec: {a: {replication.factor: 1}}"), "this creates"),
         (strimzi("kind: KafkaConnect\nspec: {offset.storage.replication.factor: 1}"), "mentions"),
         (topic("spec: {replicas: 3}").replace("factor: 3", "factor: 1"), "created automatically"),
-        (compose("environment: [KAFKA_NODE_ID=1]").replace("apache/kafka", "a:3.4"), "its release"),
+        (compose("environment: [KAFKA_NODE_ID=1]").replace("apache/kafka", "a"), "its release"),
         (compose("tmpfs: /var/lib/kafka"), "a tmpfs may have the logs"),
         (compose("build: ."), "`build`"),
         (compose("command: kafka-server-start.sh my.properties"), "from this command"),
@@ -324,4 +325,32 @@ fn a_large_block_with_many_instances_is_refused() {
     let topic =
         format!("resource \"kafka_topic\" \"t\" {{\ncount = 30000\n{}}}", attributes.concat());
     assert_refused(&topic, "it expands");
+}
+
+#[test]
+fn an_image_that_names_no_release_gets_a_warning_in_every_format() {
+    let compose = "services: {a: {image: apache/kafka:4.1.0, environment: [KAFKA_NODE_ID=1]}}";
+    let strimzi = KAFKA.replace("{config", "{image: apache/kafka:4.1.0, config")
+        + &pool("broker", "{type: persistent-claim}");
+    for text in [compose, STATEFUL_SET, &strimzi] {
+        assert_warns(&of(text), &[]);
+        for (image, warning) in [
+            ("confluentinc/cp-kafka:${TAG}", "unresolved"),
+            ("apache/kafka:4.$MINOR", "unresolved"),
+            ("${IMAGE:?}", "unresolved"),
+            ("apache/kafka:latest", "no tag"),
+            ("apache/kafka:3", "no tag"),
+            ("apache/kafka@sha256:41", "no tag"),
+            ("own/broker", "not known"),
+        ] {
+            let text = text.replace("apache/kafka:4.1.0", &format!("'{image}'"));
+            assert_warns(&of(&text), &[warning]);
+            let named = Flags { protocol: Some("4.1"), ..Flags::default() };
+            assert_warns(&planned(&[&text], &named).unwrap(), &[]);
+        }
+    }
+    assert_eq!(
+        of("services: {a: {image: '${HUB}/apache/kafka:3.9.0'}}").protocol.name,
+        "kafka-3.7"
+    );
 }

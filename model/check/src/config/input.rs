@@ -1,5 +1,6 @@
 //! Detects the format of each input file and passes the file to the matching reader.
 
+mod command;
 mod compose;
 mod container;
 mod describe;

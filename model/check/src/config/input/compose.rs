@@ -23,8 +23,9 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
         name,
         place: &node.place,
         image: node.at(&["image"]).map(image),
-        commands: ["command", "entrypoint"].iter().filter_map(|field| node.at(&[field])).collect(),
+        commands: ["entrypoint", "command"].iter().filter_map(|field| node.at(&[field])).collect(),
         variables: node.at(&["environment"]).map_or(Ok(Vec::new()), environment)?,
+        resolve: &with_defaults,
         mounted: [].into(),
     };
     let is_broker = container.read(sources)?.is_some();

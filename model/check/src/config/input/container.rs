@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::command::{self, Resolve, START};
 use super::tree::{Node, Place};
 use super::{properties, release, unread};
 use crate::config::settings::Key;
@@ -38,8 +39,9 @@ pub struct Container<'a> {
     pub name: &'a str,
     pub place: &'a Place,
     pub image: Option<Stated>,
-    /// The fields that replace the image's command or its arguments.
+    /// The fields that replace the image's program and its arguments, in that order.
     pub commands: Vec<&'a Node>,
+    pub resolve: Resolve<'a>,
     pub variables: Vec<(String, Stated)>,
     /// The settings in a mounted file. Variables override them.
     pub mounted: Named,
@@ -61,8 +63,10 @@ impl Container<'_> {
     pub fn read(&self, sources: &mut Sources) -> Result<Option<Named>, String> {
         let image = self.image.as_ref().and_then(|named| image(named.value.as_ref().ok()?));
         let mut settings = self.settings(sources, image.as_ref());
+        let mentions = |part| self.commands.iter().any(|command| command.mentions(part));
         let is_broker = image.is_some() && self.commands.is_empty()
-            || self.commands.iter().any(|command| command.mentions("kafka-server-start"))
+            || mentions(START)
+            || image.is_some() && mentions("--override")
             || OF_BROKERS.iter().any(|name| settings.contains_key(*name));
         for command in &self.commands {
             self.warn_of_command(sources, command, is_broker);
@@ -73,6 +77,7 @@ impl Container<'_> {
             }
             return Ok(None);
         }
+        settings.extend(command::overrides(sources, &self.commands, self.resolve));
         if let Some(reference) = &self.image {
             add_release(sources, reference);
             if image.is_some_and(|image| image.is_for_one_broker) && self.mounted.is_empty() {
@@ -127,14 +132,9 @@ impl Container<'_> {
 
     fn warn_of_command(&self, sources: &mut Sources, command: &Node, is_broker: bool) {
         let place = &command.place;
-        let sets =
-            ["--override", ".properties", "KAFKA_"].iter().any(|part| command.mentions(part));
         if command.mentions("kafka-topics") && command.mentions("--create") {
             self.warn_of_topics(sources, &place.to_string());
-        } else if is_broker && (sets || command.is_unknown()) {
-            sources
-                .warn(format!("{place}: settings from this command are not read; pass them too"));
-        } else {
+        } else if !is_broker {
             unread::node(sources, command);
         }
     }

@@ -40,6 +40,7 @@ pub fn read(sources: &mut Sources, node: &Node, config_maps: &ConfigMaps) -> Res
     while let Some(container) = containers.next() {
         let mounted = if is_sidecar(container) { Named::new() } else { set.mounted_settings()? };
         let has_file = !mounted.is_empty();
+        let variables = set.variables(container)?;
         let described = Container {
             name,
             place: &container.place,
@@ -48,7 +49,8 @@ pub fn read(sources: &mut Sources, node: &Node, config_maps: &ConfigMaps) -> Res
                 .iter()
                 .filter_map(|field| container.at(&[field]))
                 .collect(),
-            variables: set.variables(container)?,
+            resolve: &|text| with_variable(text, &variables),
+            variables: variables.clone(),
             mounted,
         };
         let Some(settings) = described.read(sources)? else { continue };
@@ -67,6 +69,14 @@ pub fn may_run_broker(node: &Node) -> bool {
     let mut containers =
         node.at(&POD).or(node.at(&["spec"])).into_iter().flat_map(|pod| pod.list("containers"));
     containers.any(|container| container.text_at(&["image"]).is_some_and(is_image_of_broker))
+}
+
+/// Replaces a `$(NAME)` in an argument with the container's variable, as Kubernetes does.
+fn with_variable(text: &str, variables: &[(String, Stated)]) -> Option<String> {
+    let (before, rest) = text.split_once("$(")?;
+    let (wanted, after) = rest.split_once(')')?;
+    let (_, stated) = variables.iter().rfind(|(name, _)| name == wanted)?;
+    Some(format!("{before}{}{after}", stated.value.as_ref().ok()?))
 }
 
 fn is_sidecar(container: &Node) -> bool {

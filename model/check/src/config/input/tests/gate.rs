@@ -354,3 +354,58 @@ fn an_image_that_names_no_release_gets_a_warning_in_every_format() {
         "kafka-3.7"
     );
 }
+
+const START: &str = "kafka-server-start.sh a.properties --override default.replication.factor=3 \
+    --override offsets.topic.replication.factor=3 --override unclean.leader.election.enable=false \
+    --override min.insync.replicas=1";
+
+fn three_services(fields: &str) -> Plan {
+    of(&format!("services: {{a: &a {{image: apache/kafka:4.1.0, {fields}}}, b: *a, c: *a}}"))
+}
+
+#[test]
+fn the_last_override_counts_in_every_form_of_a_command() {
+    let list = START.replace(' ', ", ");
+    let last = "min.insync.replicas=3";
+    let script = format!(
+        "# it's a comment\nexec {START} --override a=$(b -c) \\\n --override '{last}' # --override min.insync.replicas=2"
+    );
+    let kubernetes = |fields: String| {
+        of(&STATEFUL_SET.replace("  env:", &format!("  {fields}\n          env:")))
+    };
+    for plan in [
+        three_services(&format!("command: {START} --override {last}")),
+        three_services(&format!("command: [{list}, --override={last}]")),
+        three_services(&format!("command: [--override, {last}], entrypoint: {START}")),
+        three_services(&format!(
+            "entrypoint: bash -c 'sleep 1 && {START} --override {last}; true'"
+        )),
+        three_services(&format!("command: '{START} --override min.insync.replicas=${{N:-3}}'")),
+        kubernetes(format!("command: [sh, -exc]\n          args: [{script:?}]")),
+        kubernetes(format!(
+            "args: [{list}, --override, min.insync.replicas=$(KAFKA_DEFAULT_REPLICATION_FACTOR)]"
+        )),
+    ] {
+        assert_eq!(rows(&plan), ["3 3 all false 1 none"]);
+        assert_warns(&plan, &[]);
+    }
+}
+
+#[test]
+fn a_command_that_may_set_more_than_was_read_gets_a_warning() {
+    for (script, warning) in [
+        (format!("{START} --override min.insync.replicas=$$N"), "write a literal value"),
+        (format!("{START} --override"), "write a literal value"),
+        (format!("{START} --override min.insync.replica=2"), "did you mean"),
+        (format!("{START} $$MORE"), "are not read"),
+        (format!("{START}\n--override min.insync.replicas=2"), "are not read"),
+        (format!("cat b >> a.properties; {START}"), "are not read"),
+        (format!("kafka-configs --add min.insync.replicas=2 & {START}"), "mentions"),
+        (START.replace("offsets.topic", "other"), "may set offsets.topic.replication.factor"),
+        (START.replace("kafka-server-start", "run"), "assumed to reach"),
+    ] {
+        let plan = three_services(&format!("command: [sh, -c, {script:?}]"));
+        assert_eq!(plan.groups[0].settings.min_isr, 1, "{script}");
+        assert_warns(&plan, &[warning]);
+    }
+}

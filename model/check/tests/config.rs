@@ -116,12 +116,15 @@ const GOOD: &str = "Topic: good ReplicationFactor: 3 Configs: min.insync.replica
 #[test]
 fn no_gate_passes_a_planted_loss_or_what_it_has_not_checked() {
     let partition = |state| format!("{GOOD}Topic: good Partition: 0 Replicas: 1,2,3 {state}");
+    let two_brokers = "kind: Kafka\nspec: {kafka: {replicas: 2, \
+                       config: {default.replication.factor: 3, min.insync.replicas: 2}}}";
     for (text, codes, reason) in [
         ("replicas=1".to_owned(), [14, 14], "can lose a record"),
         ("acks=all".to_owned(), [3, 14], "no file or flag describes a topic"),
         (partition("Leader: 1 Isr: 1 Elr: 2"), [3, 14], "acknowledges no record"),
         (partition("Leader: none Isr:"), [3, 3], "could not be checked"),
         (format!("{GOOD}Topic: wide ReplicationFactor: 9"), [3, 3], "could not be checked"),
+        (two_brokers.to_owned(), [3, 3], "could not be checked"),
         (GOOD.to_owned(), [3, 3], "cut short; raise --max-states"),
     ] {
         let [loss, advice] = ["loss", "advice"].map(|gate| {

@@ -16,6 +16,7 @@ use super::settings::{
 use super::sources::{Partition, Sources, Stated, Zones, safety};
 use super::versions::{self, Mode, Pin};
 use crate::names::shown;
+use crate::screen::counted;
 
 pub const PROTOCOL: &str = "protocol";
 pub const ASSUMED: &str = "ASSUMED";
@@ -47,6 +48,9 @@ pub enum Condition {
     /// ISR.
     RejectsProduces,
     TooManyReplicas,
+    /// The files have fewer brokers than the topic has replicas. It is checked as if they had
+    /// enough.
+    TooFewBrokers,
     Online,
 }
 
@@ -100,6 +104,8 @@ struct Resolver<'a> {
     flags: Flags<'a>,
     release: Release,
     of_cluster: BTreeMap<Key, (Option<&'a Stated>, Vec<String>)>,
+    /// See [`Sources::cluster_size`].
+    cluster_size: Option<(usize, &'a str)>,
     /// See [`zones`].
     zones: Option<Vec<Vec<&'a Stated>>>,
     /// Whether there are several topics. If so, a topic with unsupported settings must not prevent
@@ -120,6 +126,7 @@ pub fn plan(sources: &Sources, flags: &Flags<'_>) -> Result<Plan, String> {
     let mut resolver = Resolver {
         sources,
         flags: flags.clone(),
+        cluster_size: sources.cluster_size(),
         zones: zones(sources),
         release,
         of_cluster,
@@ -295,6 +302,9 @@ impl Resolver<'_> {
         // If a flag changed the number of replicas, the list from `kafka-topics --describe` does
         // not apply.
         let partition = partition.filter(|it| it.replicas.len() == usize::from(settings.replicas));
+        if partition.is_none() {
+            self.count_brokers(&mut group);
+        }
         self.set_racks(&mut group, partition)?;
         if let Some(typed) = self.flags.out_of_sync {
             group.settings.set_out_of_sync(typed)?;
@@ -352,6 +362,20 @@ impl Resolver<'_> {
                 self.warnings.extend(warnings.clone());
                 stated.cloned()
             })
+    }
+
+    fn count_brokers(&mut self, group: &mut Group) {
+        let replicas = usize::from(group.settings.replicas);
+        let Some((brokers, place)) = self.cluster_size.filter(|(brokers, _)| *brokers < replicas)
+        else {
+            return;
+        };
+        self.warnings.insert(format!(
+            "{place}: {} cannot hold {}; add brokers, or pass the files of the others",
+            counted(brokers, "broker"),
+            counted(replicas, "replica")
+        ));
+        group.condition = group.condition.min(Condition::TooFewBrokers);
     }
 
     fn apply_versions(&mut self, group: &mut Group, topic: Option<&str>) {

@@ -44,7 +44,8 @@ pub fn judge(
 ) -> Vec<Judged> {
     let judged = groups.into_iter().map(|group| {
         let protocol = release.clone().with_faults(&group.faults);
-        let is_searched = matches!(group.condition, Condition::Online | Condition::Leaderless);
+        let is_searched =
+            !matches!(group.condition, Condition::RejectsProduces | Condition::TooManyReplicas);
         let analysis = is_searched.then(|| analyse(group.settings, protocol.clone()));
         let summary = analysis.as_ref().map(|analysis| {
             let names = |key| group.names(key, analysis.need() == Need::Change);
@@ -129,6 +130,7 @@ pub fn answer(all: &[Judged]) -> String {
     add("A partition has NO LEADER in", &is(Condition::Leaderless));
     add("Replicas are out of sync in", &|judged| judged.group.settings.out_of_sync != 0);
     add("Every acks=all produce is REJECTED in", &is(Condition::RejectsProduces));
+    add("There are fewer brokers than replicas in", &is(Condition::TooFewBrokers));
     add("There are too many replicas to search in", &is(Condition::TooManyReplicas));
     sentences.join(" ")
 }
@@ -211,6 +213,10 @@ impl Judged {
                  replication.factor={replicas}, and Kafka caps it only since 3.7. Lower it, or add \
                  replicas."
             ),
+            Condition::TooFewBrokers => format!(
+                "TOO FEW BROKERS for replication.factor={replicas}. What follows holds once there \
+                 are enough."
+            ),
             Condition::TooManyReplicas => {
                 format!("Nothing was searched: the model has at most {MAX_REPLICAS} replicas.")
             }
@@ -252,6 +258,7 @@ impl Judged {
             (Condition::Leaderless, _) => "NO LEADER now".to_owned(),
             (Condition::RejectsProduces, _) => "acks=all is REJECTED".to_owned(),
             (Condition::TooManyReplicas, _) => "not searched".to_owned(),
+            (Condition::TooFewBrokers, _) => "TOO FEW BROKERS".to_owned(),
             (Condition::Online, None) => "none found".to_owned(),
             (Condition::Online, Some(row)) => row.failures.to_string(),
         };

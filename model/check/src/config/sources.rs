@@ -109,6 +109,8 @@ pub struct Sources {
     /// The `broker.rack` of each broker id.
     pub(super) racks: BTreeMap<u32, Stated>,
     pub(super) zones: Option<Zones>,
+    /// How many brokers each service, node pool or other resource runs, if it says, and where.
+    broker_counts: BTreeMap<String, (Option<u16>, String)>,
     /// The brokers that are not controllers, and where each says so.
     mere_brokers: BTreeMap<Scope, String>,
     /// What the brokers set for the topics that Kafka creates for itself.
@@ -320,6 +322,20 @@ impl Sources {
     pub(super) fn brokers(&self) -> usize {
         let others = self.entries.range(..Scope::Topic(String::new()));
         others.filter(|it| matches!(it.0, Scope::Broker(_))).count()
+    }
+
+    /// Records how many brokers the resource with this name runs. Unless `count` is a number, the
+    /// size of the cluster is not known.
+    pub(super) fn add_brokers(&mut self, name: &str, count: Option<&str>, place: &impl ToString) {
+        let count = count.and_then(|count| count.parse().ok());
+        self.broker_counts.insert(name.to_owned(), (count, place.to_string()));
+    }
+
+    /// Returns the number of brokers and a place that counts some, if the files count them all.
+    pub(super) fn cluster_size(&self) -> Option<(usize, &str)> {
+        let (_, place) = self.broker_counts.values().next()?;
+        let counts = self.broker_counts.values().map(|(count, _)| count.map(usize::from));
+        Some((counts.sum::<Option<usize>>()?, place))
     }
 
     fn entry(&self, scope: &Scope, key: Key) -> Option<&Entry> {

@@ -1,6 +1,7 @@
 //! Reads the settings of brokers and producers from a Docker Compose file.
 
-use super::container::{Container, holds_settings};
+use super::container::{Container, Named, holds_settings};
+use super::properties::is_controller;
 use super::tree::{MAX_DEPTH, Node, Value};
 use crate::config::sources::{Sources, Stated};
 use crate::names::shown;
@@ -10,12 +11,52 @@ const RENDER: &str = "use the output of `docker compose config`";
 pub fn read(sources: &mut Sources, document: &Node) -> Result<(), String> {
     if let Some(Node { place, .. }) = document.at(&["include"]) {
         sources.warn(format!("{place}: `include` is not followed; {RENDER}"));
+        sources.add_brokers("include", None, place);
     }
-    let services = document.at(&["services"]).map(Node::map).transpose()?;
-    services.into_iter().flatten().try_for_each(|(name, node)| service(sources, name, node))
+    let Some(services) = document.at(&["services"]).map(Node::map).transpose()? else {
+        return Ok(());
+    };
+    for (name, node) in services {
+        match service(sources, name, node)? {
+            Some(settings) if is_controller(settings.get("process.roles")) => {}
+            Some(settings) => {
+                let count = scale(node).filter(|_| quorum_size(&settings) <= services.len());
+                sources.add_brokers(name, count.as_deref(), &node.place);
+            }
+            None if is_named_as_broker(name) || node.at(&["extends"]).is_some() => {
+                sources.add_brokers(name, None, &node.place);
+            }
+            None => {}
+        }
+    }
+    Ok(())
 }
 
-fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String> {
+/// Returns how many containers a service runs.
+fn scale(service: &Node) -> Option<String> {
+    let stated = service.at(&["scale"]).or(service.at(&["deploy", "replicas"]));
+    let is_on_every_host = service.text_at(&["deploy", "mode"]) == Some("global");
+    with_defaults(stated.map_or(Ok("1"), Node::text).ok()?).filter(|_| !is_on_every_host)
+}
+
+/// Returns how many controllers or ZooKeeper servers a broker names. A file with fewer services
+/// describes only one of several hosts.
+fn quorum_size(settings: &Named) -> usize {
+    let names =
+        ["controller.quorum.voters", "controller.quorum.bootstrap.servers", "zookeeper.connect"];
+    let lists = names.iter().filter_map(|name| settings.get(*name));
+    let size =
+        |list: &Stated| list.value.as_ref().map_or(usize::MAX, |hosts| hosts.split(',').count());
+    lists.map(size).max().unwrap_or(0)
+}
+
+/// Without its variables or its image, a broker can be recognized only by its name.
+fn is_named_as_broker(name: &str) -> bool {
+    ["kafka", "broker"].contains(&name.trim_end_matches(|c: char| !c.is_alphabetic()))
+}
+
+/// Reads a service, and returns its settings if it runs a broker or a controller.
+fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<Option<Named>, String> {
     if let Some((_, stray)) = node.map()?.iter().find(|(field, _)| field.starts_with("KAFKA_")) {
         return Err(format!("{}: Compose has no such field; move it to environment", stray.place));
     }
@@ -28,7 +69,8 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
         resolve: &with_defaults,
         mounted: [].into(),
     };
-    let is_broker = container.read(sources)?.is_some();
+    let settings = container.read(sources)?;
+    let is_broker = settings.is_some();
     match node.at(&["extends"]) {
         Some(Node { place, .. }) if is_broker => {
             return Err(format!("{place}: `extends` is not followed; {RENDER}"));
@@ -38,13 +80,10 @@ fn service(sources: &mut Sources, name: &str, node: &Node) -> Result<(), String>
         }
         None => {}
     }
-    // Without its variables or its image, a broker can be recognized only by its name.
-    let is_named =
-        ["kafka", "broker"].contains(&name.trim_end_matches(|c: char| !c.is_alphabetic()));
-    if is_broker || is_named {
+    if is_broker || is_named_as_broker(name) {
         warn_of_unread(sources, node);
     }
-    Ok(())
+    Ok(settings)
 }
 
 /// Keeps a variable that has no default, because the rest may still name a known image.

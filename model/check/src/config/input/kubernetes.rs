@@ -65,10 +65,13 @@ impl Resources {
             let (earlier, place) = (sources.understood, &other.place);
             match other.at(&["data"]).filter(|_| is_alone && is("ConfigMap", other)) {
                 Some(data) => config_map(sources, data)?,
-                None if stateful_set::may_run_broker(other) => sources.warn(format!(
-                    "{place}: this may run a broker, but only a StatefulSet is read; add \
-                     kafka-configs --describe"
-                )),
+                None if stateful_set::may_run_broker(other) => {
+                    sources.add_brokers(name(other), None, place);
+                    sources.warn(format!(
+                        "{place}: this may run a broker, but only a StatefulSet is read; add \
+                         kafka-configs --describe"
+                    ));
+                }
                 None => unread::node(sources, other),
             }
             if before < earlier && earlier < sources.understood {
@@ -91,10 +94,13 @@ impl Resources {
             (STRIMZI, "Kafka") => self.cluster.kafka(sources, node)?,
             (STRIMZI, "KafkaNodePool") => self.cluster.pool(sources, node)?,
             (STRIMZI | CONFLUENT, "KafkaTopic") => self.cluster.topic(sources, node, group)?,
-            (CONFLUENT, "Kafka") => sources.warn(format!(
-                "{}: Confluent's Kafka is not read; add the output of kafka-configs --describe",
-                node.place
-            )),
+            (CONFLUENT, "Kafka") => {
+                sources.add_brokers(name(node), node.text_at(&["spec", "replicas"]), &node.place);
+                sources.warn(format!(
+                    "{}: Confluent's Kafka is not read; add the output of kafka-configs --describe",
+                    node.place
+                ));
+            }
             (STRIMZI, kind) if kind.starts_with("Kafka") && !resembles_ours(kind) => {
                 node.at(&["spec"]).into_iter().for_each(|spec| add_acks(sources, spec));
             }

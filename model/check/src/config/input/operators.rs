@@ -43,6 +43,8 @@ pub struct Cluster {
     /// with each.
     labels: BTreeMap<String, (&'static str, Place)>,
     knows_storage: bool,
+    /// Whether node pools replace the `replicas` of the Kafka.
+    has_pools: bool,
 }
 
 impl Cluster {
@@ -80,7 +82,9 @@ impl Cluster {
             sources.add_zookeeper(&zookeeper.place.to_string());
         }
         // With node pools, Strimzi ignores the storage of the Kafka.
-        if node.text_at(&["metadata", "annotations", "strimzi.io/node-pools"]) != Some("enabled") {
+        if node.text_at(&["metadata", "annotations", "strimzi.io/node-pools"]) == Some("enabled") {
+            self.has_pools = true;
+        } else {
             self.storage(sources, kafka, "broker")?;
         }
         if let Some(Node { place, .. }) = kafka.at(&["rack"]) {
@@ -98,16 +102,16 @@ impl Cluster {
             || format!("{place}: the node pool has no spec.storage; check its indentation");
         let spec = node.at(&["spec"]).filter(|spec| spec.at(&["storage"]).is_some());
         let spec = spec.ok_or_else(missing)?;
-        if spec.text_at(&["replicas"]) == Some("0") {
-            return Ok(());
-        }
         let roles: Vec<&str> = spec.list("roles").filter_map(|role| role.text().ok()).collect();
-        sources.has_kraft |= roles.contains(&"controller");
-        self.storage(
-            sources,
-            spec,
-            &if roles.is_empty() { "broker".to_owned() } else { roles.join(",") },
-        )
+        let roles = if roles.is_empty() { "broker".to_owned() } else { roles.join(",") };
+        let count = spec.text_at(&["replicas"]);
+        self.has_pools = true;
+        sources.has_kraft |= roles.contains("controller");
+        if roles.contains("broker") {
+            let name = node.text_at(&["metadata", "name"]).map_or(place.to_string(), str::to_owned);
+            sources.add_brokers(&name, count, &spec.place);
+        }
+        if count == Some("0") { Ok(()) } else { self.storage(sources, spec, &roles) }
     }
 
     fn storage(&mut self, sources: &mut Sources, owner: &Node, roles: &str) -> Result<(), String> {
@@ -164,6 +168,9 @@ impl Cluster {
     /// Rejects resources that belong to another cluster, since they would get the wrong defaults.
     pub fn finish(&self, sources: &mut Sources) -> Result<(), String> {
         let Some(kafka) = &self.kafka else { return Ok(()) };
+        if let Some(count) = kafka.at(&["spec", "kafka", "replicas"]).filter(|_| !self.has_pools) {
+            sources.add_brokers("Kafka", count.text().ok(), &count.place);
+        }
         if !self.knows_storage {
             sources.unknown_storage =
                 Some(format!("{}: no file has the brokers' KafkaNodePool", kafka.place));

@@ -54,6 +54,9 @@ pub fn read(sources: &mut Sources, node: &Node, config_maps: &ConfigMaps) -> Res
             mounted,
         };
         let Some(settings) = described.read(sources)? else { continue };
+        if !properties::is_controller(settings.get("process.roles")) {
+            sources.add_brokers(name, node.text_at(&["spec", "replicas"]), &node.place);
+        }
         set.warn_of_unread(sources, container, has_file);
         set.add_storage(sources, container, &settings);
         for other in containers.chain(pod.list("initContainers")) {

@@ -57,8 +57,9 @@ fn add_zone_defaults(sources: &mut Sources, (context, block): &Instance<'_>) {
     });
     // The number of brokers is a multiple of the number of zones, which is 2 or 3.
     let brokers = block.body.get_attribute("number_of_broker_nodes");
-    let brokers =
-        brokers.and_then(|count| context.eval(&count.value).text().ok()?.parse::<u32>().ok());
+    let brokers = brokers.and_then(|count| context.eval(&count.value).stated().value.ok());
+    sources.add_brokers("MSK", brokers.as_deref(), &place);
+    let brokers = brokers.and_then(|count| count.parse::<u32>().ok());
     let count = count.or(brokers.and_then(|count| match (count % 2, count % 3) {
         (1, 0) => Some(3),
         (0, 1..) => Some(2),

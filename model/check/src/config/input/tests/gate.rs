@@ -123,7 +123,7 @@ fn no_flag_is_offered_for_the_replicas_of_an_internal_topic() {
 
 #[test]
 fn some_images_give_the_offsets_topic_one_replica() {
-    let compose = "services: {a: {image: bitnami/kafka, environment: \
+    let compose = "services: {a: {image: bitnami/kafka, scale: 3, environment: \
      [KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3]}}";
     assert_eq!(rows(&of(compose))[0], "__consumer_offsets 1 1 all false 1 none");
     let raised = compose.replace(']', ", KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=3]");
@@ -300,7 +300,7 @@ fn a_release_is_read_from_a_brokers_log_and_is_otherwise_assumed() {
 
 #[test]
 fn a_built_image_is_a_broker_with_the_topics_that_it_creates() {
-    let plan = of("services: {a: {build: ., environment: \
+    let plan = of("services: {a: {build: ., scale: 2, environment: \
                    {KAFKA_ZOOKEEPER_CONNECT: z, KAFKA_CREATE_TOPICS: 'a:8:1,b:1:2:compact'}}}");
     assert_eq!(rows(&plan), ["a 1 1 all false 0 none", "b 2 1 all false 0 none"]);
 }
@@ -408,4 +408,45 @@ fn a_command_that_may_set_more_than_was_read_gets_a_warning() {
         assert_eq!(plan.groups[0].settings.min_isr, 1, "{script}");
         assert_warns(&plan, &[warning]);
     }
+}
+
+#[test]
+fn fewer_brokers_than_replicas_are_noticed_in_every_format_that_counts_them() {
+    let claim = "{type: persistent-claim}";
+    let sized = |roles, count| pool(roles, &format!("{claim}, replicas: {count}"));
+    let broker = "image: apache/kafka:4.1.0, environment: [KAFKA_DEFAULT_REPLICATION_FACTOR=3]";
+    let controller = broker.replace('[', "[KAFKA_PROCESS_ROLES=controller, ");
+    let msk = "resource \"aws_msk_cluster\" \"k\" { number_of_broker_nodes = SIZE }\n\
+               resource \"kafka_topic\" \"a\" { replication_factor = 3 }";
+    for (text, enough) in [
+        (KAFKA.replace("{config", "{replicas: SIZE, config"), 3),
+        (
+            KAFKA.replace("{config", "{replicas: 9, config")
+                + &sized("broker", "SIZE")
+                + &sized("broker, controller", "1")
+                + &sized("controller", "3"),
+            2,
+        ),
+        (STATEFUL_SET.replace("\nspec:", "\nspec:\n  replicas: SIZE"), 3),
+        (
+            format!(
+                "services: {{a: {{{broker}}}, b: {{{broker}, scale: SIZE}}, c: {{{controller}}}}}"
+            ),
+            2,
+        ),
+        (msk.to_owned(), 3),
+    ] {
+        for (size, is_too_few) in [
+            ((enough - 1).to_string(), true),
+            (enough.to_string(), false),
+            ("var.n".to_owned(), false),
+        ] {
+            let plan = of(&text.replace("SIZE", &size));
+            let warns = plan.warnings.iter().any(|line| line.contains("2 brokers cannot hold 3"));
+            assert_eq!(warns, is_too_few, "{size} in {text}");
+            assert_eq!(plan.groups[0].condition == Condition::TooFewBrokers, is_too_few);
+        }
+    }
+    let one_host = broker.replace('[', "['KAFKA_CONTROLLER_QUORUM_VOTERS=1@a,2@b,3@c', ");
+    assert_warns(&of(&format!("services: {{a: {{{one_host}}}}}")), &[]);
 }

@@ -200,3 +200,15 @@ fn two_crashes_lose_an_acknowledged_record_only_in_an_old_message_format() {
         assert_eq!(out.contains("Raise message.format.version"), cell == "LOST", "{out}");
     }
 }
+
+#[test]
+fn the_overview_claims_nothing_that_is_false_for_one_of_its_topics() {
+    let text = "offsets.topic.replication.factor=1\nTopic: bills ReplicationFactor: 3";
+    let cost = "2 failures block writes to bills";
+    let out = unwrapped(&config(text, "").1);
+    assert!(out.contains(cost) && !out.contains("costs no availability"), "{out}");
+    let own = format!("{text} Configs: min.insync.replicas=1");
+    assert!(!unwrapped(&config(&own, "").1).contains(cost));
+    let out = unwrapped(&config(&format!("{GOOD}Topic: wide ReplicationFactor: 9"), "").1);
+    assert!(out.contains("were found to lose a record in 1 topic,"), "{out}");
+}

@@ -112,7 +112,7 @@ impl FailOn {
     /// Says why these partitions fail.
     fn objection(self, judged: &Judged) -> Option<String> {
         let analysis = judged.analysis.as_ref().filter(|analysis| self.is_found(analysis))?;
-        let topic = judged.example();
+        let topic = judged.group.example();
         if self == Self::Advice {
             return Some(format!("{topic} needs a change"));
         }
@@ -124,7 +124,7 @@ impl FailOn {
 
     /// Says why these partitions cannot pass, although nothing was found.
     fn doubt(self, judged: &Judged) -> Option<String> {
-        let topic = judged.example();
+        let topic = judged.group.example();
         let (Condition::Online, Some(analysis)) = (judged.group.condition, &judged.analysis) else {
             return Some(format!("{topic} could not be checked as it is"));
         };

@@ -19,6 +19,7 @@ use crate::names::shown;
 use crate::screen::counted;
 
 pub const PROTOCOL: &str = "protocol";
+const NEW_TOPIC: &str = "a new topic";
 pub const ASSUMED: &str = "ASSUMED";
 
 /// Settings from the command line or the form. They override the files.
@@ -67,11 +68,22 @@ pub struct Group {
     pub faults: Vec<Fault>,
     /// The partition numbers in this group, by topic. A set is empty if the files list none.
     pub topics: BTreeMap<String, BTreeSet<u32>>,
+    /// A topic of the group that has no min ISR of its own, so that the brokers' default applies.
+    pub heir: Option<String>,
     /// The internal topics that have no row, because they are as safe as this group.
     unlisted: Vec<&'static str>,
 }
 
 impl Group {
+    /// Returns the first topic, with its first partition if the files list any.
+    pub fn example(&self) -> String {
+        let Some((topic, numbers)) = self.topics.first_key_value() else {
+            return NEW_TOPIC.to_owned();
+        };
+        let partition = numbers.first().map(|number| format!(" (partition {number})"));
+        shown(topic) + &partition.unwrap_or_default()
+    }
+
     /// Whether a file or a flag names a topic, or gives any of a topic's settings.
     pub fn is_described(&self) -> bool {
         let of_topics = [Key::Replicas, Key::MinIsr, Key::Unclean, Key::Flush];
@@ -165,7 +177,9 @@ type Groups = BTreeMap<(Condition, String, Vec<Fault>), Group>;
 
 fn join(groups: &mut Groups, group: Group, topic: Option<&str>, partition: Option<&Partition>) {
     let key = (group.condition, group.settings.canonical().to_string(), group.faults.clone());
+    let heir = group.heir.clone();
     let group = groups.entry(key).or_insert(group);
+    group.heir = group.heir.take().or(heir);
     if let Some(topic) = topic {
         let numbers = group.topics.entry(topic.to_owned()).or_default();
         numbers.extend(partition.and_then(|partition| partition.number));
@@ -282,6 +296,7 @@ impl Resolver<'_> {
             pins: Vec::new(),
             faults: self.release.added.clone(),
             topics: BTreeMap::new(),
+            heir: self.inherits_min_isr(topic).then(|| shown(topic.unwrap_or(NEW_TOPIC))),
             unlisted: Vec::new(),
         };
         if self.sources.understood > 0 && !group.places.contains_key(Key::Replicas.name()) {
@@ -362,6 +377,13 @@ impl Resolver<'_> {
                 self.warnings.extend(warnings.clone());
                 stated.cloned()
             })
+    }
+
+    fn inherits_min_isr(&self, topic: Option<&str>) -> bool {
+        topic.is_none_or(|topic| {
+            self.sources.of_topic(topic, Key::MinIsr).is_none()
+                && internal::default(topic, Key::MinIsr).is_none()
+        })
     }
 
     fn count_brokers(&mut self, group: &mut Group) {

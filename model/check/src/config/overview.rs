@@ -15,7 +15,6 @@ use super::internal::is_internal;
 use super::settings::{Key, MAX_REPLICAS, Settings};
 use super::summary::{Context, Summary};
 use super::{Analysis, Row};
-use crate::names::shown;
 use crate::screen::counted;
 
 pub const HEADER: [&str; 4] = ["loses a record with", "settings", "topics", "for example"];
@@ -42,6 +41,9 @@ pub fn judge(
     release: &Protocol,
     analyse: impl Fn(Settings, Protocol) -> Analysis,
 ) -> Vec<Judged> {
+    let heirs: Vec<_> =
+        groups.iter().filter_map(|group| Some((group.heir.clone()?, group.settings))).collect();
+    let is_alone = groups.len() == 1;
     let judged = groups.into_iter().map(|group| {
         let protocol = release.clone().with_faults(&group.faults);
         let is_searched =
@@ -49,7 +51,8 @@ pub fn judge(
         let analysis = is_searched.then(|| analyse(group.settings, protocol.clone()));
         let summary = analysis.as_ref().map(|analysis| {
             let names = |key| group.names(key, analysis.need() == Need::Change);
-            Summary::of(analysis, &Context { names: &names, pins: &group.pins })
+            let heirs = if group.heir.is_some() { &heirs[..] } else { &[] };
+            Summary::of(analysis, &Context { names: &names, pins: &group.pins, is_alone, heirs })
         });
         Judged { group, protocol, analysis, summary }
     });
@@ -93,7 +96,7 @@ pub fn tried(all: &[Judged]) -> String {
 pub fn lines(all: &[Judged]) -> Vec<String> {
     let mut lines = all[0].lines();
     if topics(all) > 1 && all[0].group.condition != Condition::Leaderless {
-        lines[0] = format!("{}: {}", all[0].example(), lines[0]);
+        lines[0] = format!("{}: {}", all[0].group.example(), lines[0]);
     }
     lines
 }
@@ -206,7 +209,7 @@ impl Judged {
             Condition::Leaderless => format!(
                 "{} has NO LEADER, so it accepts no records and may have lost some. What follows \
                  holds once all its replicas are back in sync.",
-                self.example()
+                self.group.example()
             ),
             Condition::RejectsProduces => format!(
                 "Every {write} is REJECTED: min.insync.replicas={min_isr} exceeds \
@@ -221,15 +224,6 @@ impl Judged {
                 format!("Nothing was searched: the model has at most {MAX_REPLICAS} replicas.")
             }
         })
-    }
-
-    /// Returns the first topic, with its first partition if the files list any.
-    pub fn example(&self) -> String {
-        let Some((topic, numbers)) = self.group.topics.first_key_value() else {
-            return "a new topic".to_owned();
-        };
-        let partition = numbers.first().map(|it| format!(" (partition {it})"));
-        shown(topic) + &partition.unwrap_or_default()
     }
 
     /// Returns each setting with the place where it was read.
@@ -274,6 +268,6 @@ impl Judged {
             (settings.out_of_sync != 0, format!("out of sync: {}", settings.out_of_sync_value())),
         ];
         let parts: Vec<String> = parts.into_iter().filter(|it| it.0).map(|it| it.1).collect();
-        [verdict, parts.join(", "), thousands(topics.len().max(1) as u64), self.example()]
+        [verdict, parts.join(", "), thousands(topics.len().max(1) as u64), self.group.example()]
     }
 }

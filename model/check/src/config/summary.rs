@@ -26,6 +26,10 @@ pub struct Context<'a> {
     pub names: Names<'a>,
     /// The versions that withhold a fix.
     pub pins: &'a [Pin],
+    /// Whether all partitions in the files have these settings.
+    pub is_alone: bool,
+    /// The topics that take their min ISR from the same default as this one.
+    pub heirs: &'a [(String, Settings)],
 }
 
 #[derive(Debug, Serialize)]
@@ -41,7 +45,7 @@ pub struct Summary {
 impl Summary {
     pub fn of(analysis: &Analysis, context: &Context<'_>) -> Self {
         let mut notes = Vec::from_iter(
-            analysis.advice.as_ref().map(|advice| effect(advice, analysis.settings)),
+            analysis.advice.as_ref().map(|advice| effect(advice, analysis.settings, context)),
         );
         let added = analysis.rules.added();
         notes.extend(
@@ -147,7 +151,7 @@ fn change(analysis: &Analysis, context: &Context<'_>) -> String {
     let start = match (analysis.need(), &analysis.advice) {
         (Need::Change, Some(advice)) => {
             let steps = capitalized(&steps(advice, context).join(", and "));
-            return format!("{steps}; {}.", cost(analysis.settings, advice.settings));
+            return format!("{steps}; {}.", cost(analysis.settings, advice.settings, context));
         }
         (Need::Change, None) => {
             "A change is needed, but none that was tried is enough; --paths names the cause"
@@ -189,30 +193,53 @@ fn assignments(change: &str, names: Names<'_>) -> Vec<String> {
     names(key).iter().map(|name| format!("{name}={value}")).collect()
 }
 
+/// Says what a change costs this topic, and the other topic that a higher default harms most.
+fn cost(old: Settings, new: Settings, context: &Context<'_>) -> String {
+    let own = own_cost(old, new, context.is_alone);
+    let others =
+        context.heirs.iter().filter(|(_, other)| *other != old && new.min_isr > old.min_isr);
+    let harmed = others.filter_map(|(topic, other)| {
+        let after =
+            Settings { min_isr: new.min_isr.min(other.replicas), ..*other }.outages_to_block();
+        (after < other.outages_to_block()).then_some((after, topic))
+    });
+    let Some((outages, topic)) = harmed.min() else { return own };
+    format!("{own}. With that min ISR as the default, {} to {topic}", blocking(outages))
+}
+
+fn blocking(outages: u8) -> String {
+    match outages {
+        0 => "the small ISR blocks writes".to_owned(),
+        1 => "1 failure blocks writes".to_owned(),
+        _ => format!("{outages} failures block writes"),
+    }
+}
+
 /// Says what a change costs, in availability if it costs any.
-fn cost(old: Settings, new: Settings) -> String {
+fn own_cost(old: Settings, new: Settings, is_alone: bool) -> String {
     let (before, after) = (old.outages_to_block(), new.outages_to_block());
     let blocks_zone =
         |settings: Settings| settings.largest_zone() >= settings.outages_to_block().max(2);
     if blocks_zone(new) && !blocks_zone(old) {
         "then the failure of a zone blocks writes".to_owned()
     } else if after < before {
-        let verb = if after == 1 { "blocks" } else { "block" };
-        format!("then {} {verb} writes", counted(after.into(), "failure"))
+        format!("then {}", blocking(after))
     } else if old.unclean {
         "then a partition may wait longer for a leader".to_owned()
     } else if new.flushes != old.flushes {
         "then each write waits for the disk".to_owned()
     } else if old.acks != Acks::All {
         "then each write waits for the followers".to_owned()
-    } else {
+    } else if is_alone {
         "that costs no availability".to_owned()
+    } else {
+        "that costs these partitions no availability".to_owned()
     }
 }
 
-fn effect(advice: &Advice, now: Settings) -> String {
+fn effect(advice: &Advice, now: Settings, context: &Context<'_>) -> String {
     let except = advice.except.as_ref().map(|set| format!(", except {}", set.in_words()));
-    let cost = (!advice.is_needed).then(|| format!("; {}", cost(now, advice.settings)));
+    let cost = (!advice.is_needed).then(|| format!("; {}", cost(now, advice.settings, context)));
     format!(
         "With the advised change, a bounded search finds no ordinary loss with {} failures{}{}.",
         advice.survives,

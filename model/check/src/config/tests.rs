@@ -127,7 +127,10 @@ fn analysed(settings: Settings, protocol: &str, failures: usize) -> Analysis {
 }
 
 fn summarized(analysis: &Analysis) -> Summary {
-    Summary::of(analysis, &Context { names: &|key| [key.name()].into(), pins: &[] })
+    Summary::of(
+        analysis,
+        &Context { names: &|key| [key.name()].into(), pins: &[], is_alone: true, heirs: &[] },
+    )
 }
 
 fn summary(settings: Settings, protocol: &str, failures: usize) -> Summary {

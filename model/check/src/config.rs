@@ -8,6 +8,7 @@
 
 pub mod advice;
 mod allowance;
+pub mod assumed;
 #[cfg(test)]
 mod counting;
 pub mod failures;

@@ -212,3 +212,19 @@ fn the_overview_claims_nothing_that_is_false_for_one_of_its_topics() {
     let out = unwrapped(&config(&format!("{GOOD}Topic: wide ReplicationFactor: 9"), "").1);
     assert!(out.contains("were found to lose a record in 1 topic,"), "{out}");
 }
+
+#[test]
+fn an_assumption_that_decides_stands_beside_the_verdict() {
+    let beside = |text: &str, flags| unwrapped(config(text, flags).1.split("\n\n").nth(1).unwrap());
+    let old = format!("{GOOD}Topic: good Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2,3");
+    let out = beside(&old, "--fail-on loss");
+    for part in ["passes", "the release 4.4", "the ELR on", "acks=all", "line 2 has none"] {
+        assert!(out.contains(part), "{out}");
+    }
+    let all_given = "--fail-on loss --protocol 4.1 --elr 1 --acks all --unclean false";
+    assert!(!beside(&old, all_given).contains("ASSUMED"));
+    let second = "Topic: a ReplicationFactor: 3 Configs: min.insync.replicas=1\n\
+                  Topic: b ReplicationFactor: 3";
+    assert!(beside(second, "--fail-on advice").ends_with("ASSUMED: min.insync.replicas=1."));
+    assert!(beside(GOOD, "--unclean true --protocol 3.8").contains("ASSUMED: ZooKeeper"));
+}

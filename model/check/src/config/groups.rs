@@ -68,6 +68,12 @@ pub struct Group {
     pub faults: Vec<Fault>,
     /// The partition numbers in this group, by topic. A set is empty if the files list none.
     pub topics: BTreeMap<String, BTreeSet<u32>>,
+    /// The settings that are assumed for any of the partitions.
+    pub assumed: BTreeSet<Key>,
+    /// Whether unclean elections count only because the cluster may use ZooKeeper.
+    pub assumes_zookeeper: bool,
+    /// Where the first partition is described without an ELR, as an old tool does.
+    pub without_elr_column: Option<String>,
     /// A topic of the group that has no min ISR of its own, so that the brokers' default applies.
     pub heir: Option<String>,
     /// The internal topics that have no row, because they are as safe as this group.
@@ -82,6 +88,11 @@ impl Group {
         };
         let partition = numbers.first().map(|number| format!(" (partition {number})"));
         shown(topic) + &partition.unwrap_or_default()
+    }
+
+    /// Returns the settings that are assumed for the first partition.
+    pub fn unplaced(&self) -> impl Iterator<Item = Key> {
+        Key::all().into_iter().filter(|key| !self.places.contains_key(key.name()))
     }
 
     /// Whether a file or a flag names a topic, or gives any of a topic's settings.
@@ -178,7 +189,9 @@ type Groups = BTreeMap<(Condition, String, Vec<Fault>), Group>;
 fn join(groups: &mut Groups, group: Group, topic: Option<&str>, partition: Option<&Partition>) {
     let key = (group.condition, group.settings.canonical().to_string(), group.faults.clone());
     let heir = group.heir.clone();
+    let assumed: Vec<Key> = group.unplaced().collect();
     let group = groups.entry(key).or_insert(group);
+    group.assumed.extend(assumed);
     group.heir = group.heir.take().or(heir);
     if let Some(topic) = topic {
         let numbers = group.topics.entry(topic.to_owned()).or_default();
@@ -297,6 +310,13 @@ impl Resolver<'_> {
             faults: self.release.added.clone(),
             topics: BTreeMap::new(),
             heir: self.inherits_min_isr(topic).then(|| shown(topic.unwrap_or(NEW_TOPIC))),
+            assumed: BTreeSet::new(),
+            assumes_zookeeper: settings.unclean
+                && self.release.mode == Mode::Unknown
+                && self.release.kraft_ignores_unclean(),
+            without_elr_column: partition
+                .filter(|listed| !listed.has_elr_column)
+                .map(|listed| listed.place.clone()),
             unlisted: Vec::new(),
         };
         if self.sources.understood > 0 && !group.places.contains_key(Key::Replicas.name()) {

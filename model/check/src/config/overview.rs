@@ -140,7 +140,7 @@ pub fn answer(all: &[Judged]) -> String {
 
 /// Lists in one sentence the values that were assumed for at least one group.
 pub fn assumptions(all: &[Judged]) -> Option<String> {
-    let assumed = |key| all.iter().find(|it| it.assumed().any(|other| other == key));
+    let assumed = |key| all.iter().find(|judged| judged.group.assumed.contains(&key));
     let values =
         Key::all().into_iter().filter_map(|key| Some(assumed(key)?.group.settings.show(key)));
     let release =
@@ -178,10 +178,6 @@ impl Judged {
     pub fn smallest_losses(&self) -> impl Iterator<Item = &Row> {
         let fewest = self.fewest_failures();
         self.losses().filter(move |row| Some(row.failures.size()) == fewest)
-    }
-
-    pub fn assumed(&self) -> impl Iterator<Item = Key> {
-        Key::all().into_iter().filter(|key| !self.group.places.contains_key(key.name()))
     }
 
     /// Whether the release is assumed, because neither a file nor a flag names it.

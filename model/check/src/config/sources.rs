@@ -66,6 +66,7 @@ pub struct Partition {
     pub is_leaderless: bool,
     /// The size of ISR and ELR together, if both are listed.
     pub candidates: Option<usize>,
+    pub has_elr_column: bool,
     pub place: String,
 }
 

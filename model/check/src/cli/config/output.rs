@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::config::gate::Verdict;
+use crate::config::gate::{Outcome, Verdict};
 use crate::config::groups::PROTOCOL;
 use crate::config::overview::{self, CAVEAT, HEADER, Judged};
 use crate::config::settings::Key;
-use crate::config::text;
+use crate::config::{assumed, text};
 use crate::screen::{LINES, WIDTH, column, counted, wrap};
 
 /// Screen lines reserved for the prompt and the count of omitted rows.
@@ -38,7 +38,8 @@ impl Output<'_> {
         let answer = overview::lines(self.groups).iter().map(|line| wrap("", line)).collect();
         let verdict = self.verdict.iter().map(|verdict| wrap("", &verdict.sentence));
         let warnings = self.warning_lines().into_iter().map(|line| wrap("WARNING: ", &line));
-        let mut parts = vec![answer, verdict.chain(warnings).collect()];
+        let assumed = self.depends_on().map(|line| wrap("", &line));
+        let mut parts = vec![answer, verdict.chain(warnings).chain(assumed).collect()];
         let room = LINES.saturating_sub(MARGIN + height(&parts));
         let is_one = overview::topics(self.groups) < 2;
         parts.extend(if is_one { self.one_topic(room) } else { self.many_topics(room) });
@@ -59,6 +60,12 @@ impl Output<'_> {
         let more = self.warnings.len().saturating_sub(count);
         let more = (more > 0).then(|| format!("and {more} more (--all)"));
         self.warnings.iter().take(count).cloned().chain(more).collect()
+    }
+
+    fn depends_on(&self) -> Option<String> {
+        let passes =
+            self.verdict.as_ref().is_some_and(|verdict| verdict.outcome == Outcome::Passes);
+        assumed::deciding(self.groups, passes)
     }
 
     fn scope(&self) -> String {
@@ -152,7 +159,8 @@ impl Output<'_> {
     pub fn json(&self) -> Value {
         let assumed = |judged: &Judged| {
             judged
-                .assumed()
+                .group
+                .unplaced()
                 .map(Key::name)
                 .chain(judged.assumes_release().then_some(PROTOCOL))
                 .collect::<Vec<_>>()
@@ -170,7 +178,7 @@ impl Output<'_> {
         json!({
             "schema": "klog-config/1", "answer": overview::answer(self.groups),
             "analysis": worst.analysis, "assumed": assumed(worst), "summary": worst.summary,
-            "warnings": self.warnings, "gate": self.verdict,
+            "warnings": self.warnings, "gate": self.verdict, "depends_on": self.depends_on(),
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
         })
     }

@@ -127,6 +127,7 @@ fn partition(line: &str, place: &str) -> Result<Partition, String> {
         replicas,
         is_leaderless,
         candidates,
+        has_elr_column: line.contains("Elr:"),
         place: place.to_owned(),
     })
 }

@@ -7,6 +7,7 @@ use klog_model::open::search::{Limits, Observer};
 use maud::{Markup, html};
 
 use super::{menus, shell};
+use crate::config::assumed;
 use crate::config::groups::{PROTOCOL, Plan};
 use crate::config::overview::{self, CAVEAT, HEADER, Judged, judge};
 use crate::config::settings::{Key, Settings};
@@ -38,6 +39,7 @@ pub fn config(library: &dyn Library, fields: &Fields) -> Result<Markup, String> 
     let content = html! {
         @if is_one { p.quiet { (settings) } }
         ul.answer { @for line in overview::lines(&groups) { li { (line) } } }
+        @if let Some(line) = assumed::deciding(&groups, false) { p { (line) } }
         @for warning in warnings.iter().take(10) { p.warning { (warning) } }
         @if warnings.len() > 10 { p.warning { "And " (warnings.len() - 10) " more warnings." } }
         @if !is_one { p { (overview::answer(&groups)) } }

@@ -4,53 +4,71 @@ use klog_model::open::protocol::KAFKA;
 
 use super::advice::Need;
 use super::overview::Judged;
-use super::settings::Key;
+use super::settings::{Key, Settings};
 use crate::screen::listed;
 
 /// Returns `None` if no assumption decides. `passes` says whether a gate has passed.
-///
-/// Good news depends on every value that was assumed to be safe, because its other value needs a
-/// change. Bad news depends on the assumed values that the advice would change.
 pub fn deciding(all: &[Judged], passes: bool) -> Option<String> {
     let worst = &all[0];
-    let analysis = worst.analysis.as_ref()?;
-    let is_good = passes || analysis.need() != Need::Change;
-    let advice = analysis.advice.as_ref();
-    let assumed = |key| {
-        let groups = if is_good { all } else { &all[..1] };
-        let now = groups.iter().find(|judged| judged.group.assumed.contains(&key))?.group.settings;
-        let decides = match key {
-            Key::Replicas | Key::Acks if is_good => true,
-            Key::Unclean if is_good => !now.unclean,
-            Key::Elr if is_good => now.elr,
-            _ if is_good => false,
-            Key::Elr if advice?.upgrades => false,
-            _ => advice?.settings.value(key) != now.value(key),
-        };
-        decides.then(|| match key {
-            Key::Elr => format!("the ELR {} (--elr)", if now.elr { "on" } else { "off" }),
-            _ => now.show(key),
-        })
-    };
-    let mut parts = Vec::new();
-    if worst.assumes_release() && (is_good || advice.is_some_and(|advice| advice.upgrades)) {
-        let release = if worst.protocol.name == KAFKA { "4.4" } else { "3.9" };
-        parts.push(format!("the release {release} (--protocol)"));
-    }
-    parts.extend(Key::all().into_iter().filter_map(assumed));
+    let is_good = passes || worst.need()? != Need::Change;
+    let mut parts = if is_good { behind_good_news(all) } else { behind_advice(worst) };
     if all.iter().any(|judged| judged.group.assumes_zookeeper) {
         parts.push("ZooKeeper, as KRaft ignores unclean elections before 3.9".to_owned());
     }
     if parts.is_empty() {
         return None;
     }
+    let sentence = format!("The answer depends on what is ASSUMED: {}.", listed(&parts));
     let sign = all.iter().find_map(|judged| judged.group.without_elr_column.as_ref());
-    let sign = sign.filter(|_| is_good && worst.assumes_release()).map(|place| {
-        format!(" The release may be older: Kafka prints `Elr:` since 3.8, and {place} has none.")
-    });
+    let Some(place) = sign.filter(|_| is_good && worst.assumes_release()) else {
+        return Some(sentence);
+    };
     Some(format!(
-        "The answer depends on what is ASSUMED: {}.{}",
-        listed(&parts),
-        sign.unwrap_or_default()
+        "{sentence} The release may be older: Kafka prints `Elr:` since 3.8, and {place} has none."
     ))
+}
+
+/// Returns the values that were assumed to be safe. With another value, each needs a change.
+fn behind_good_news(all: &[Judged]) -> Vec<String> {
+    let assumed = |key| {
+        let now = all.iter().find(|judged| judged.group.assumed.contains(&key))?.group.settings;
+        let is_safe = match key {
+            Key::Replicas | Key::Acks => true,
+            Key::Unclean => !now.unclean,
+            Key::Elr => now.elr,
+            Key::MinIsr | Key::Flush => false,
+        };
+        is_safe.then(|| value(now, key))
+    };
+    release(&all[0]).into_iter().chain(Key::all().into_iter().filter_map(assumed)).collect()
+}
+
+/// Returns the values that the advice would change, if all of them are only assumed.
+fn behind_advice(judged @ Judged { group, analysis, .. }: &Judged) -> Vec<String> {
+    let Some(advice) = analysis.as_ref().and_then(|analysis| analysis.advice.as_ref()) else {
+        return Vec::new();
+    };
+    if advice.upgrades {
+        // Unlike ZooKeeper, an old version may be a leftover that Kafka 4 ignores.
+        let may_be_4 = group.assumed.contains(&Key::Elr) && advice.changes.len() == 1;
+        return Vec::from_iter(release(judged).filter(|_| may_be_4));
+    }
+    let is_changed = |key: &&Key| advice.settings.value(**key) != group.settings.value(**key);
+    let keys: Vec<&Key> = group.assumed.iter().filter(is_changed).collect();
+    if keys.len() < advice.changes.len() {
+        return Vec::new();
+    }
+    keys.into_iter().map(|key| value(group.settings, *key)).collect()
+}
+
+fn release(judged: &Judged) -> Option<String> {
+    let number = if judged.protocol.name == KAFKA { "4.4" } else { "3.9" };
+    judged.assumes_release().then(|| format!("the release {number} (--protocol)"))
+}
+
+fn value(settings: Settings, key: Key) -> String {
+    match key {
+        Key::Elr => format!("the ELR {} (--elr)", if settings.elr { "on" } else { "off" }),
+        _ => settings.show(key),
+    }
 }

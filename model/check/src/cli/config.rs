@@ -99,7 +99,7 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = MAX_STATES, value_parser = count)]
     #[arg(help_heading = "Search")]
     max_states: u64,
-    /// Exit with 14 if this is found, and with 3 if too little was checked to pass.
+    /// Exit with 14 if the advice is a change, or on any loss within --failures; 3 if undecided.
     #[arg(long, value_name = "WHAT", value_enum)]
     fail_on: Option<FailOn>,
     /// Exit with 3 if there is a warning, such as about input that was not read.

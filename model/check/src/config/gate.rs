@@ -1,5 +1,5 @@
-//! Decides whether a configuration passes `--fail-on` and `--strict`. The sentence, the JSON and the
-//! exit code all follow from the one [`Verdict`].
+//! Decides whether a configuration passes `--fail-on` and `--strict`. The sentence, the JSON and
+//! the exit code all follow from the one [`Verdict`].
 
 use serde::Serialize;
 

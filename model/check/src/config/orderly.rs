@@ -19,14 +19,14 @@ use super::trial::Trial;
 
 /// The orderly runs of one protocol and topic, for the rows and for the advice.
 pub(super) struct Orderly<'a> {
-    plain: Stages<'a>,
+    plain: Graph<'a>,
     /// The runs that begin with [`Stage::after_late_lag`], which counts as one lag failure.
-    after_late_lag: Stages<'a>,
+    after_late_lag: Graph<'a>,
 }
 
 /// The idle states of the cluster found so far, with equivalent ones stored once. They are reused
 /// for all sets of failures.
-struct Stages<'a> {
+struct Graph<'a> {
     settings: Settings,
     starts: Vec<Stage<'a>>,
     stages: Vec<Known<'a>>,
@@ -56,8 +56,8 @@ impl<'a> Orderly<'a> {
         let starts = Stage::starts(trial);
         let late = starts.iter().filter_map(Stage::after_late_lag).collect();
         Self {
-            plain: Stages::new(trial.settings, starts),
-            after_late_lag: Stages::new(trial.settings, late),
+            plain: Graph::new(trial.settings, starts),
+            after_late_lag: Graph::new(trial.settings, late),
         }
     }
 
@@ -70,7 +70,7 @@ impl<'a> Orderly<'a> {
     }
 }
 
-impl<'a> Stages<'a> {
+impl<'a> Graph<'a> {
     fn new(settings: Settings, starts: Vec<Stage<'a>>) -> Self {
         Self { settings, starts, stages: Vec::new(), numbers: BTreeMap::new() }
     }

@@ -368,7 +368,8 @@ fn the_last_override_counts_in_every_form_of_a_command() {
     let list = START.replace(' ', ", ");
     let last = "min.insync.replicas=3";
     let script = format!(
-        "# it's a comment\nexec {START} --override a=$(b -c) \\\n --override '{last}' # --override min.insync.replicas=2"
+        "# it's a comment\nexec {START} --override a=$(b -c) \\\n --override '{last}' \
+         # --override min.insync.replicas=2"
     );
     let kubernetes = |fields: String| {
         of(&STATEFUL_SET.replace("  env:", &format!("  {fields}\n          env:")))

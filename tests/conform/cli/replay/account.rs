@@ -9,7 +9,7 @@ use klog_model::open::system::System;
 use klog_trace::open::action::CONTROLLER;
 use klog_trace::open::diff::Difference;
 use klog_trace::open::property::Property;
-use klog_trace::open::{Action, Header, Record, Trace};
+use klog_trace::open::{Action, ClusterView, Header, Record, Role, Trace, World as _};
 
 use crate::open::replay::{NodeDifference, StaleCheck, replay_with_differences};
 
@@ -62,6 +62,8 @@ pub fn origin(header: &Header) -> Vec<String> {
     if verdict == "violated" {
         sentences.push(if property == Property::CommittedSurvives.id() {
             "In the trace, a committed record is lost.".to_owned()
+        } else if property == Property::AcknowledgedSurvives.id() {
+            "In the trace, an acknowledged record is lost.".to_owned()
         } else {
             format!("The trace violates the property {property}.")
         });
@@ -89,6 +91,7 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
         format!("{code} does not follow it in step {step}, as the model predicted."),
         format!("Step {step}: {}.", trace.steps[step - 1].action),
     ];
+    sentences.extend(new_leader(trace, step));
     if trace.header.faults.len() > DESCRIBED_FAULTS {
         let cause = cause(trace, step).map(|fault| describe(fault.info().name));
         sentences.extend(cause.map(|cause| format!("The broken rule there is {cause}")));
@@ -107,6 +110,20 @@ pub fn divergence(trace: &Trace, step: usize) -> Vec<String> {
         more => sentences.push(format!("{more} more fields differ.")),
     }
     sentences
+}
+
+/// Says whom a member of the ISR follows after a step in which it applies metadata.
+fn new_leader(trace: &Trace, step: usize) -> Option<String> {
+    let Action::ApplyMetadata { broker, .. } = trace.steps[step - 1].action else { return None };
+    let steps = trace.steps[..step].iter();
+    let view = steps.fold(ClusterView::first(trace), |view, step| view.after(step));
+    let Role::Follower { leader: Some(leader), .. } = view.broker(broker).role else { return None };
+    let hw = view.hw(broker);
+    view.controller.image.isr.contains(&broker).then(|| {
+        format!(
+            "b{broker} is in the ISR, and follows the leader b{leader} with high watermark {hw}."
+        )
+    })
 }
 
 /// Tries each fault in the trace's header by itself, and returns one that diverges in this step.

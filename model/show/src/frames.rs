@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use klog_trace::open::action::Node;
 use klog_trace::open::property::violations;
-use klog_trace::open::{Role, Trace, World as _};
+use klog_trace::open::{Action, Role, Trace, World as _};
 
 use crate::gist::gist;
 use crate::lanes::svg::{Picture, STYLE, wrap};
@@ -131,6 +131,11 @@ fn follows_while_behind(before: &Scene, after: &Scene) -> Option<Turn> {
     })
 }
 
+fn is_in_whole_isr(Scene { view, .. }: &Scene, value: u8) -> bool {
+    let has = |node: &Node| view.broker(*node).records().any(|(_, record)| record.value == value);
+    view.controller.image.isr.iter().all(has)
+}
+
 /// Describes a step and its effects.
 pub(crate) fn sentence(trace: &Trace, scenes: &[Scene], step: usize) -> String {
     let Some(before) = step.checked_sub(1) else { return "The initial state.".to_owned() };
@@ -142,6 +147,17 @@ pub(crate) fn sentence(trace: &Trace, scenes: &[Scene], step: usize) -> String {
         return format!(
             "b{follower} becomes a follower of b{leader}. Its high watermark is only {hw}, {verb} \
              value {value}."
+        );
+    }
+    if let (Action::Verdict { broker }, [response]) = (taken.action, &taken.answers[..])
+        && response.error == 0
+        && is_in_whole_isr(scene, response.value)
+        && scene.view.leads_now(broker)
+        && violations(&scene.view).next().is_none()
+    {
+        return format!(
+            "The whole ISR has value {}, and the leader b{broker} acknowledges it to the producer.",
+            response.value
         );
     }
     let lost =

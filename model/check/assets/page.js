@@ -105,7 +105,11 @@ function play() {
     // An idle cluster stays in play, so that it goes on after the user's next move.
     if (one("[data-idle]")) return;
     const isShown = await show(fields(isFree() ? { run: "on" } : { go: String(at + 1) }), "replaceState");
-    if (timer === mine) isShown ? play() : pause();
+    if (timer !== mine) return;
+    if (isShown && !one("[data-waits]")) return play();
+    pause();
+    // A cluster that waits for the user goes on after the next move.
+    isHeld = !isShown;
   }, isFree() ? FREE_STEP_MS : Math.min(800 + 28 * letters, 5000));
   timer = mine;
 }
@@ -165,7 +169,7 @@ addEventListener("submit", async (event) => {
   if (button?.dataset.key === "loss") more.play = "on";
   if (!(await show(fields(more), "pushState"))) return;
   if (goesOn) play();
-  const result = one(".map") ?? one("pre.warning") ?? (more.play || more.compare ? one(".cluster") : null);
+  const result = one(".map") ?? one("pre.warning") ?? (more.play || more.compare ? one(".compared .step") ?? one(".cluster") : null);
   if (result) reveal(result);
 });
 

@@ -15,6 +15,16 @@ pub const SCENARIO: &str = "two-crashes";
 /// The promise to the producer, which only truncation by leader epoch keeps.
 pub const PROPERTY: Property = Property::AcknowledgedSurvives;
 
+/// The scenario in a newcomer's words.
+pub const SETTING: &str = "A leader and two followers are in sync: they form the ISR. With min ISR \
+                           2, a producer writes one record with acks=all, and two brokers crash.";
+
+/// The title and the truncation rule of [`without_epochs`], and those of [`with_epochs`].
+pub const SIDES: [(&str, &str); 2] = [
+    ("Without epochs", "A follower truncates to its own high watermark, which lags."),
+    ("With epochs", "A follower truncates only where its leader's log diverges."),
+];
+
 /// The shortest trace in which truncating without leader epochs loses a record.
 pub const TRACE_WITHOUT_EPOCHS: &str = "traces/diverge/without-epochs.jsonl";
 

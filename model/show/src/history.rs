@@ -19,6 +19,8 @@ pub struct History {
     pub last: Option<(usize, Node)>,
     pub unapplied: Unapplied,
     pub producer: Producer,
+    /// The brokers that are down, in the order in which they went down.
+    pub down: Vec<Node>,
     appended: Appended,
     /// The fate of each record, in the order of `appended`.
     fates: Vec<Fate>,
@@ -66,6 +68,8 @@ impl History {
         let mut next = self.clone();
         next.last = Some((step.step, node_of(step.action)));
         next.unapplied.advance(step);
+        next.down.retain(|node| !after.is_up(*node));
+        next.down.extend(after.nodes().filter(|node| before.is_up(*node) && !after.is_up(*node)));
         next.appended.advance(before, step, after);
         if let (Some(new), Action::Produce { broker, .. } | Action::Send { broker, .. }) =
             (next.appended.records().get(next.fates.len()), step.action)

@@ -8,8 +8,7 @@ use klog_check::account::blame::Blame;
 use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::navigator_for;
 use klog_check::explorer::navigator::Navigator as _;
-use klog_check::{question, sweep};
-use klog_model::open::search::text::thousands;
+use klog_check::question;
 use klog_trace::open::property::Property;
 use klog_trace::open::{Action, Connection, Trace};
 use tempfile::TempDir;
@@ -361,17 +360,21 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     let explorer = Explorer::start("check");
     let page = explorer.get("/").1;
     let parts = [
-        "<h1>Do committed records survive with epoch-based truncation",
+        "<h1>Do acknowledged records survive with epoch-based truncation",
         "Without epochs",
-        "✗ Committed value 1 is lost",
+        "✗ An acknowledged record is lost",
+        "b1 and b2 have it on disk, but truncate it",
         "With epochs",
-        "✓ Committed records survive",
+        "✓ The record survives",
+        "b3 keeps its copy",
         "How replication works",
         "Gaps confirmed in Apache Kafka",
     ];
     let places = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("no {part}: {page}")));
     assert!(places.is_sorted(), "{places:?}");
-    let states = thousands(sweep::size(question::SCENARIO, "klog"));
+    let searched = run("check", &["run", "--scenario", question::SCENARIO]).out;
+    let states = between(&searched, "exhausted: ", " states");
+    assert_eq!(states, "229,722", "the manual quotes this count");
     assert!(page.contains(&format!(" in all {states} states")), "{page}");
     // Both buttons play the trace that `check` prints by default. Only the first ends in data loss.
     let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");

@@ -26,6 +26,7 @@ mod extending;
 mod failures;
 mod first_screen;
 mod formats;
+mod free_play;
 mod help_pages;
 mod judge;
 mod kafka;

@@ -3,22 +3,28 @@
 use klog_check::account::{self, Account};
 use klog_check::explorer::library::Library as _;
 use klog_check::explorer::link::StepCode;
-use klog_check::explorer::models::Models;
+use klog_check::explorer::models::{Models, navigator_for};
+use klog_check::explorer::navigator::Navigator as _;
 use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
-use klog_check::question::TRACE_WITHOUT_EPOCHS;
+use klog_check::explorer::search::SearchResult;
+use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use klog_model::open::system::System;
 use klog_show::scene::Scene;
 use klog_trace::open::bounds::Bounds;
-use klog_trace::open::{Trace, World as _};
+use klog_trace::open::{ClusterView, Role, Trace, World as _};
 
 fn models() -> Models {
     Models::new("one-crash", Bounds::NOTHING)
 }
 
+fn stored(path: &str) -> Trace {
+    klog_check::cli::traces::read_trace(path.as_ref()).unwrap()
+}
+
 /// Returns the names of the stories, and of the trace that answers the main question.
 fn names(models: &Models) -> Vec<String> {
-    let trace = klog_check::cli::traces::read_trace(TRACE_WITHOUT_EPOCHS.as_ref()).unwrap();
+    let trace = stored(TRACE_WITHOUT_EPOCHS);
     let stories = models.stories().iter().map(|story| story.name.clone());
     stories.chain([models.import(&trace).unwrap()]).collect()
 }
@@ -130,6 +136,65 @@ fn a_comparison_that_ends_differently_names_the_difference() {
     assert_eq!(stalls, 3);
 }
 
+#[test]
+fn only_the_comparison_of_the_main_question_is_headed_by_epochs() {
+    let models = models();
+    for (trace, with, headings) in [
+        (TRACE_WITHOUT_EPOCHS, "klog", ["Without epochs", "With epochs"]),
+        (TRACE_WITH_EPOCHS, "klog+KIP-101", ["With epochs", "Without epochs"]),
+        (TRACE_WITH_EPOCHS, "kafka-4.x", ["klog", "kafka-4.x"]),
+    ] {
+        let name = models.import(&stored(trace)).unwrap();
+        assert_eq!(texts(&page(&models, &name, 0, Some(with)).1, "<h2>"), headings);
+    }
+}
+
+#[test]
+fn the_table_of_the_main_question_fits_and_marks_its_key_steps() {
+    let table = klog_show::table::table(&stored(TRACE_WITHOUT_EPOCHS));
+    let rows: Vec<&str> = table.lines().collect();
+    assert!(rows.iter().all(|row| row.len() <= klog_check::screen::WIDTH), "{table}");
+    for (step, word, isr) in
+        [(8, "ACKNOWLEDGED", "  b1 b2 b3"), (12, "TRUNCATES", "  b2 b3"), (14, "LOST", "  b3")]
+    {
+        assert!(rows[step].contains(word) && rows[step].ends_with(isr), "{table}");
+    }
+    assert!(include_str!("../../../docs/tutorial.md").contains(&table), "{table}");
+}
+
+/// The account follows one recovery. This test searches all of them.
+#[test]
+fn no_recovery_saves_the_copies_on_the_crashed_brokers() {
+    let trace = stored(TRACE_WITHOUT_EPOCHS);
+    let navigator = navigator_for(&trace).unwrap();
+    let path = StepCode::path(&trace.steps);
+    let is_saved = |view: &ClusterView| {
+        let has_role = |node| view.is_up(node) && view.broker(node).role != Role::None;
+        view.nodes().any(|node| has_role(node) && !view.log(node).is_empty())
+    };
+    assert!(matches!(navigator.find(&path, 100_000, &is_saved), SearchResult::Exhausted(_)));
+    let is_gone = |view: &ClusterView| view.nodes().all(|node| view.log(node).is_empty());
+    assert!(matches!(navigator.find(&path, 100_000, &is_gone), SearchResult::Path(_)));
+}
+
+#[test]
+fn the_fate_of_the_copies_follows_from_the_rules() {
+    let other = "traces/diverge/hw-under-min-isr.jsonl";
+    for (trace, rules, said) in [
+        (TRACE_WITHOUT_EPOCHS, "klog+KIP-101", "In step 14, after it was acknowledged."),
+        (TRACE_WITHOUT_EPOCHS, "klog+KIP-101", "b1 and b2 have it on disk, but truncate it"),
+        (other, "klog+hw-under-min-isr", "b1 has it on disk, but truncates it"),
+        (other, "klog+hw-under-min-isr+stay-out-of-range+(diverging: false)", "b1 keeps it"),
+    ] {
+        let trace = stored(trace);
+        let actions: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
+        let system = System::new(klog_check::names::protocol(rules).unwrap(), &trace);
+        let account = account::of_path(&system, &actions).unwrap();
+        let lost = account.row(klog_show::account::LOST).unwrap();
+        assert!(lost.contains(said), "{rules}: {lost}");
+    }
+}
+
 fn check(words: &[&str]) -> String {
     crate::support::run("check", words).out
 }
@@ -150,6 +215,16 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
     let (models, folder, mut told) = (models(), tempfile::tempdir().unwrap(), 0);
     let site = folder.path().to_str().unwrap();
     assert!(check(&["site", site]).starts_with("wrote 20 pages"));
+    let index = std::fs::read_to_string(folder.path().join("index.html")).unwrap();
+    let opening = [
+        "An acknowledged record is lost",
+        "Step 12: truncated",
+        "b1 and b2 have it on disk",
+        "in all 229,722 states",
+        "Step 12: kept",
+        "How replication works",
+    ];
+    assert!(opening.map(|part| index.find(part).expect(part)).is_sorted());
     for story in models.stories() {
         let navigator = models.open(&story.name, &story.rules).unwrap();
         let trace: Trace = navigator.record(&story.path);

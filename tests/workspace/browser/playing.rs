@@ -99,6 +99,59 @@ fn free_play_runs_by_itself_and_goes_on_after_each_move() {
     assert_eq!(chromium.violations(&explorer.host), Vec::<String>::new());
 }
 
+/// The screens of a small laptop and of a small phone.
+const SMALL_SCREENS: [(u32, u32); 2] = [(1366, 768), (390, 664)];
+
+fn assert_in_view(chromium: &mut Chromium, selector: &str, context: &str) {
+    let script = format!(
+        "(box => box.height > 0 && box.top >= 0 && box.left >= 0 && box.right <= innerWidth && \
+         box.bottom <= document.querySelector('.player').getBoundingClientRect().top)\
+         (document.querySelector('{selector}').getBoundingClientRect())"
+    );
+    assert_eq!(chromium.eval(&script), true, "{selector} is out of view: {context}");
+}
+
+#[test]
+fn the_comparison_is_explained_without_scrolling_at_every_step() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page("");
+    let link = chromium.text("document.querySelector('.hero p a').href").replace("&play=on", "");
+    for (width, height) in SMALL_SCREENS {
+        chromium.resize(width, height);
+        for step in 0..=14 {
+            chromium.open(&format!("{link}&at={step}"));
+            for part in [".caption", ".divergence", ".sides h2"] {
+                assert_in_view(&mut chromium, part, &format!("step {step} at {width}"));
+            }
+        }
+        let explanation = chromium.text("document.querySelector('.divergence').innerText");
+        assert!(explanation.contains("Without epochs, b3 truncates"), "{explanation}");
+        assert!(explanation.contains("With epochs, b3 keeps"), "{explanation}");
+    }
+}
+
+#[test]
+fn free_play_waits_for_the_second_move_of_its_recipe() {
+    let explorer = Explorer::start();
+    let mut chromium = explorer.page("");
+    chromium.call("Page.addScriptToEvaluateOnNewDocument", &json!({"source": HURRY}));
+    for (button, loses) in [("[aria-label=\"Kill b2\"]", true), ("[data-key=play]", false)] {
+        follow(&mut chromium, "a[href*=free-play][href*=truncate]");
+        chromium.wait("document.querySelector('[data-idle]')");
+        click(&mut chromium, "[aria-label=\"Kill b1\"]");
+        chromium.wait("document.querySelector('[data-waits]')");
+        // This is a minute of the page's time.
+        chromium.eval("new Promise(go => setTimeout(go, 60000))");
+        for (width, height) in SMALL_SCREENS {
+            chromium.resize(width, height);
+            assert_in_view(&mut chromium, "[data-waits]", &format!("at {width}"));
+        }
+        click(&mut chromium, button);
+        chromium.wait("document.querySelector('[data-idle]')");
+        assert_eq!(chromium.eval("!!document.querySelector('.account')"), loses, "{button}");
+    }
+}
+
 #[test]
 fn a_pasted_file_is_kept_when_refused_and_leads_to_each_group() {
     let explorer = Explorer::start();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::drill::Drill;
-use klog_show::export::html::{AnnotatedTrace, article, page};
+use klog_show::export::html::{AnnotatedTrace, article, key_steps, page};
 use klog_trace::open::Trace;
 use klog_trace::open::bounds::Bounds;
 use maud::{Markup, html};
@@ -14,17 +14,19 @@ use super::exit::{self, CommandResult};
 use super::report::annotate;
 use super::traces::read_trace;
 use crate::explorer::library::{Library as _, Story};
-use crate::explorer::models::Models;
-use crate::question::{SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
+use crate::explorer::loss::without_and_with_epochs;
+use crate::explorer::models::{Models, navigator_for};
+use crate::explorer::page::question::verdict;
+use crate::question::{SCENARIO, SETTING, SIDES, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 
-const TITLE: &str = "kaen-log: can replication lose a committed record?";
+const TITLE: &str = "kaen-log: can replication lose an acknowledged record?";
 const INDEX: &str = "index.html";
 
 /// The name, title and trace of each answer to the main question.
 const QUESTION: [(&str, &str, &str); 2] = [
     (
         "without-epochs",
-        "Without leader epochs, a follower truncates the last copy",
+        "Without leader epochs, a follower truncates an acknowledged record",
         TRACE_WITHOUT_EPOCHS,
     ),
     ("with-epochs", "With leader epochs, the same steps keep the record", TRACE_WITH_EPOCHS),
@@ -41,12 +43,15 @@ pub fn site(Args { folder }: &Args) -> CommandResult {
     let unwritable = |error| format!("{}: {error}; name a writable folder", folder.display());
     fs::create_dir_all(folder).map_err(unwritable)?;
     let models = Models::new(SCENARIO, Bounds::NOTHING);
-    let mut pages = vec![(INDEX.to_owned(), page(TITLE, &index(&models)))];
-    for (name, title, file) in QUESTION {
+    let mut pages = Vec::new();
+    let mut answers = Vec::new();
+    for (side, (name, title, file)) in QUESTION.into_iter().enumerate() {
         let trace = read_trace(file.as_ref())?;
         let part = annotate(&trace, vec![("Play it", format!("check explore {file}"))]);
+        answers.push(answer(side, name, &part)?);
         pages.push(story_page(name, &AnnotatedTrace { title: title.to_owned(), ..part }));
     }
+    pages.push((INDEX.to_owned(), page(TITLE, &index(&models, &answers))));
     for story in models.stories() {
         let trace: Trace = models.open(&story.name, &story.rules)?.record(&story.path);
         let play =
@@ -66,18 +71,29 @@ fn story_page(name: &str, part: &AnnotatedTrace<'_>) -> (String, String) {
     (format!("{name}.html"), page(&part.title, &body))
 }
 
-fn index(models: &Models) -> Markup {
+/// Tells one side of the main question, whose own page has this name.
+fn answer(side: usize, name: &str, part: &AnnotatedTrace<'_>) -> Result<Markup, String> {
+    let (title, rule) = SIDES[side];
+    Ok(html! {
+        h2 { (title) }
+        (verdict(&without_and_with_epochs()?[side], &navigator_for(part.trace)?))
+        p { (rule) " " a href={ (name) ".html" } { "See every step " (title.to_lowercase()) } }
+        (key_steps(part))
+        @if let Some(account) = &part.account { (account.html(&html! {})) }
+    })
+}
+
+fn index(models: &Models, answers: &[Markup]) -> Markup {
     let (gaps, others): (Vec<&Story>, Vec<&Story>) =
         models.stories().iter().map(AsRef::as_ref).partition(|story| story.gap.is_some());
     let link = |name: &str, title: &str| html! { li { a href={ (name) ".html" } { (title) } } };
     html! {
         h1 { (TITLE) }
         p {
-            "kaen-log model-checks Kafka-style log replication. Each story is a run of its model, "
-            "drawn step by step."
+            (SETTING) " kaen-log tries every order of these events in a model of Kafka-style "
+            "replication, without leader epochs (KIP-101) and with them."
         }
-        h2 { "With and without leader epochs" }
-        ul { @for (name, title, _) in QUESTION { (link(name, title)) } }
+        @for answer in answers { (answer) }
         h2 { "How replication works, and how it went wrong" }
         ul { @for story in others { (link(&story.name, &story.title)) } }
         h2 { "Gaps confirmed in Apache Kafka 4.4" }

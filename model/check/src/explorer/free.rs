@@ -2,12 +2,14 @@
 //!
 //! A pause is no step of the model. The steps of a paused broker are just not chosen.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use klog_show::scene::node_of;
+use klog_show::history::{Fate, Removal};
+use klog_show::scene::{Scene, node_of};
 use klog_trace::open::action::Node;
 use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::{Acks, Action, ClusterView, World as _};
+use klog_trace::open::{Acks, Action, ClusterView, Message, Step, World as _};
 
 use super::navigator::Successor;
 
@@ -35,121 +37,84 @@ pub fn bounds() -> Bounds {
 }
 
 /// Returns the step that the cluster takes by itself, or `None` if it is idle.
-pub fn automatic(view: &ClusterView, next: &[Successor], paused: &Paused) -> Option<Action> {
-    let changing = next.iter().filter(|next| next.same_as.is_none()).map(|next| next.step.action);
-    let running = changing.filter(|action| !paused.contains(&node_of(*action)));
+pub fn automatic(scene: &Scene, next: &[Successor], paused: &Paused) -> Option<Action> {
+    let changing = next.iter().filter(|next| next.same_as.is_none()).map(|next| &next.step);
+    let running = changing.filter(|step| !paused.contains(&node_of(step.action)));
     running
-        .filter_map(|action| Some((urgency(view, action, paused)?, action)))
+        .filter_map(|step| Some((urgency(scene, step, paused)?, step.action)))
         .min()
         .map(|(_, action)| action)
 }
 
-/// Orders the steps as time would: a message is fast, and a session takes long to expire. Returns
-/// `None` for a step that only the user takes.
-fn urgency(view: &ClusterView, action: Action, paused: &Paused) -> Option<u8> {
+/// Returns the follower that has just truncated an acknowledged record, if it can be elected and
+/// is about to fetch the record again. That moment is too short for a person, so the page waits.
+pub fn exposed_follower(Scene { view, history, .. }: &Scene, paused: &Paused) -> Option<Node> {
+    let (step, follower) = history.last?;
     let image = &view.controller.image;
-    match action {
-        Action::ApplyMetadata { .. } | Action::Verdict { .. } => Some(0),
-        Action::DeliverFetch { from, .. } => (!paused.contains(&from)).then_some(2),
-        Action::Unfence { broker } => (!paused.contains(&broker)).then_some(3),
-        Action::Fence { .. } => Some(4),
-        // The producer sends one record at a time, and waits while it would be rejected.
-        Action::Produce { broker, .. } => {
-            let is_ready = view.leads_now(broker) && view.broker(broker).waiting.is_empty();
-            (is_ready && image.isr.len() >= image.min_isr.into()).then_some(5)
+    let leader = image.leader.filter(|leader| view.is_up(*leader) && !paused.contains(leader))?;
+    let is_candidate = image.isr.contains(&follower) || image.elr.contains(&follower);
+    let is_exposed = |fate: &Fate| {
+        fate.acknowledged.is_some()
+            && fate.copy_on(leader).is_some_and(|copy| copy.gone.is_none())
+            && fate.copy_on(follower).and_then(|copy| copy.gone) == Some((step, Removal::Truncated))
+    };
+    (is_candidate && history.fates().iter().any(is_exposed)).then_some(follower)
+}
+
+/// The order in which time would bring steps about: a message is fast, and a session takes long to
+/// expire.
+///
+/// The followers fetch in rounds, and the producer has its next record ready for each round. So, as
+/// on a busy partition, the follower that fetches first is always one high watermark behind.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Local,
+    Control,
+    Unfence,
+    Produce,
+    Replicate { leo: usize, is_response: bool, follower: Reverse<Node> },
+    FenceDead { order_of_death: usize },
+    FencePaused,
+}
+
+/// Returns `None` for a step that the cluster does not take by itself now.
+fn urgency(Scene { view, history, .. }: &Scene, step: &Step, paused: &Paused) -> Option<Urgency> {
+    let replicate = |follower, is_response| Urgency::Replicate {
+        leo: view.log(follower).len(),
+        is_response,
+        follower: Reverse(follower),
+    };
+    match step.action {
+        Action::ApplyMetadata { .. } | Action::Verdict { .. } => Some(Urgency::Local),
+        Action::DeliverFetch { from, .. } => {
+            (!paused.contains(&from) && !is_long_poll(step)).then(|| replicate(from, false))
         }
-        Action::FenceRunning { broker } => paused.contains(&broker).then_some(6),
+        Action::DeliverFetchAnswer { from, to } => view.is_up(from).then(|| replicate(to, true)),
+        Action::Unfence { broker } => (!paused.contains(&broker)).then_some(Urgency::Unfence),
+        Action::Fence { broker } => {
+            let order_of_death = history.down.iter().position(|dead| *dead == broker)?;
+            Some(Urgency::FenceDead { order_of_death })
+        }
+        Action::Produce { broker, .. } => is_ready(view, broker).then_some(Urgency::Produce),
+        Action::FenceRunning { broker } => paused.contains(&broker).then_some(Urgency::FencePaused),
         Action::Restart { .. } => None,
-        _ => Budget::spent_by(action).is_none().then_some(1),
+        action => Budget::spent_by(action).is_none().then_some(Urgency::Control),
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::explorer::link::StepCode;
-    use crate::explorer::models::ModelSide;
-    use crate::explorer::navigator::{CachingNavigator, Navigator};
+/// Whether the whole ISR has the producer's last record, and the leader would accept the next.
+fn is_ready(view: &ClusterView, leader: Node) -> bool {
+    let image = &view.controller.image;
+    view.leads_now(leader)
+        && image.isr.len() >= image.min_isr.into()
+        && image.isr.iter().all(|member| view.log(*member).len() >= view.log(leader).len())
+}
 
-    struct Game {
-        navigator: CachingNavigator<ModelSide>,
-        path: Vec<StepCode>,
-        paused: Paused,
-    }
-
-    impl Game {
-        fn new(rules: &str) -> Self {
-            let navigator =
-                CachingNavigator::new(ModelSide::new(rules, SCENARIO, bounds()).unwrap());
-            Self { navigator, path: Vec::new(), paused: Paused::new() }
-        }
-
-        fn scene(&self) -> klog_show::scene::Scene {
-            self.navigator.follow(&self.path, 0).scene
-        }
-
-        fn acknowledged(&self) -> usize {
-            self.scene().history.fates().iter().filter(|fate| fate.acknowledged.is_some()).count()
-        }
-
-        /// Runs until `stops`, or until the cluster is idle.
-        fn run(&mut self, stops: impl Fn(&Self) -> bool) {
-            while !stops(self) {
-                let next = self.navigator.next(&self.path);
-                let Some(action) = automatic(&self.scene().view, &next, &self.paused) else {
-                    return;
-                };
-                self.path.push(StepCode::of(action));
-                assert!(self.path.len() < 1000, "the cluster never becomes idle");
-            }
-        }
-
-        fn take(&mut self, actions: &[Action]) {
-            self.path.extend(actions.iter().copied().map(StepCode::of));
-            assert_eq!(self.navigator.follow(&self.path, 0).first_skipped, None, "{actions:?}");
-        }
-    }
-
-    #[test]
-    fn any_broker_can_fail_at_any_moment_and_every_record_is_still_sent() {
-        let mut calm = Game::new("klog");
-        calm.run(|_| false);
-        assert_eq!(calm.acknowledged(), 6);
-        for (at, broker) in (0..25).flat_map(|at| (1..=3).map(move |broker| (at, broker))) {
-            for failure in
-                [None, Some(Action::Crash { broker }), Some(Action::PowerLoss { broker, keep: 0 })]
-            {
-                calm.path.truncate(0);
-                calm.run(|game| game.path.len() == at);
-                calm.take(failure.as_slice());
-                calm.paused.extend(failure.is_none().then_some(broker));
-                calm.run(|_| false);
-                calm.paused.clear();
-                calm.take(failure.map(|_| Action::Restart { broker }).as_slice());
-                calm.run(|_| false);
-                let scene = calm.scene();
-                let context = format!("{failure:?} of b{broker} after {at} steps");
-                assert_eq!(scene.view.controller.image.isr.len(), 3, "{context}");
-                assert!(calm.acknowledged() >= 5 && scene.history.harms().is_empty(), "{context}");
-            }
-        }
-    }
-
-    /// These are the moves that the page suggests.
-    #[test]
-    fn the_suggested_moves_lose_a_record_only_without_epochs() {
-        for (rules, loses) in [("klog+truncate-to-hw", true), ("klog", false)] {
-            let mut game = Game::new(rules);
-            game.run(|game| game.acknowledged() == 1);
-            for broker in [3, 2] {
-                game.take(&[Action::Crash { broker }]);
-                game.run(|game| !game.scene().view.controller.image.is_active(broker));
-            }
-            game.run(|_| false);
-            game.take(&[Action::Restart { broker: 2 }]);
-            game.paused.insert(1);
-            game.run(|_| false);
-            assert_eq!(game.scene().history.has_grave_harm(), loses, "{rules}");
-        }
-    }
+/// Whether a fetch tells the leader nothing and finds no record. It then waits for one.
+fn is_long_poll(step: &Step) -> bool {
+    let [response] = &step.sent[..] else { return false };
+    let Message::FetchAnswer { error: 0, diverging: None, records, .. } = &*response.message else {
+        return false;
+    };
+    step.brokers.is_empty() && records.is_empty()
 }

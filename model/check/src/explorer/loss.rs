@@ -1,8 +1,11 @@
 //! Finds the shortest counterexample, either in the open scenario or in a sweep over many
 //! scenarios.
 
+use std::sync::{Arc, OnceLock};
+
 use klog_model::open::protocol::Protocol;
 use klog_model::open::search::report::{Job, Report, run};
+use klog_model::open::search::scenario::by_name;
 use klog_model::open::search::text::thousands;
 use klog_model::open::search::{Checks, Files, Limits, ModelPanic};
 use klog_model::open::system::System;
@@ -10,21 +13,21 @@ use klog_trace::open::Action;
 use klog_trace::open::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
-use super::search::{SearchResult, cancellation};
+use super::search::{SearchResult, cancellation, with_cancellation};
 use crate::parallel::threads;
-use crate::refusal;
 use crate::sweep::{self, DEFAULT_SCENARIO, Sweep};
+use crate::{question, refusal};
 
 /// Limits the search to a few seconds.
 const MAX_STATES: u64 = 3_000_000;
 
 /// Returns a shortest counterexample. Prefers a loss that violates the durability guarantee, then
 /// any other loss, then any violation. Fails if a custom rule aborts the search first.
-pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<SearchResult, String> {
+pub fn shortest_counterexample(system: &System) -> Result<SearchResult, String> {
     let search = |only, states| {
         let job = Job::new(String::new(), system.protocol.clone(), system.scope())
             .only(only)
-            .symmetry(symmetry && system.protocol.asymmetric_rule().is_none());
+            .symmetry(system.protocol.asymmetric_rule().is_none());
         run(&job, &limits(states), &Files::default()).expect("only files can fail")
     };
     // Search only for a lost record first. That is usually quick, because most losses need few
@@ -33,8 +36,30 @@ pub fn shortest_counterexample(system: &System, symmetry: bool) -> Result<Search
     if path(&report).is_none() {
         report = search(None, MAX_STATES);
     }
+    result_of(&report)
+}
+
+/// Answers the main [`question`] without and with epochs, and caches the results. The second search
+/// checks every invariant, so it counts the states that `check run` does. Among the invariants is
+/// that committed records survive, and every acknowledged record counts as committed.
+pub fn without_and_with_epochs() -> Result<&'static [SearchResult; 2], String> {
+    static RESULTS: OnceLock<Result<[SearchResult; 2], String>> = OnceLock::new();
+    let search = |protocol, only| {
+        let bounds = by_name(question::SCENARIO).expect("a scenario").bounds;
+        let job = Job::new(question::SCENARIO, protocol, bounds).only(only).symmetry(true);
+        result_of(&run(&job, &limits(MAX_STATES), &Files::default()).expect("only files can fail"))
+    };
+    let both = || {
+        let without = search(question::without_epochs(), Some(question::PROPERTY.id()))?;
+        Ok([without, search(question::with_epochs(), None)?])
+    };
+    // A client that disconnects must not cancel a search whose result is cached.
+    RESULTS.get_or_init(|| with_cancellation(Arc::default(), both)).as_ref().map_err(String::clone)
+}
+
+fn result_of(report: &Report) -> Result<SearchResult, String> {
     let states = report.unique as usize;
-    match (path(&report), &report.panic) {
+    match (path(report), &report.panic) {
         (Some(path), _) => Ok(SearchResult::Path(path.iter().copied().map(StepCode::of).collect())),
         (None, Some(panic)) => Err(refused(panic)),
         (None, None) if report.exhausted() => Ok(SearchResult::Exhausted(states)),
@@ -126,7 +151,6 @@ fn path(report: &Report) -> Option<&Vec<Action>> {
 #[cfg(test)]
 mod tests {
     use klog_model::open::protocol::fault::Fault;
-    use klog_model::open::search::scenario::by_name;
 
     use super::*;
     use crate::account::blame::Blame;

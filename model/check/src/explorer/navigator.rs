@@ -386,7 +386,7 @@ impl<S: Side> Navigator for CachingNavigator<S> {
     }
 
     fn counterexample(&self) -> Result<SearchResult, String> {
-        shortest_counterexample(self.side.system(), true)
+        shortest_counterexample(self.side.system())
     }
 
     fn blame(&self, path: &[StepCode], harm: Harm) -> Blame {

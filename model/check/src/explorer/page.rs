@@ -11,7 +11,7 @@ mod free;
 pub mod home;
 mod menus;
 mod next;
-mod question;
+pub mod question;
 mod rule;
 mod sides;
 mod tools;
@@ -33,9 +33,6 @@ use super::query::{FIND_EXAMPLE, PageState, Query, RULE_EXAMPLE, WATCH_EXAMPLE, 
 
 /// How many of the last steps are shown.
 const HISTORY_STEPS: usize = 8;
-
-/// The least distance between two labels of the timeline, in percent of its length.
-const LABEL_DISTANCE: usize = 16;
 
 /// Renders the whole HTML document.
 pub fn document(library: &dyn Library, query: &Query) -> Result<Markup, String> {
@@ -70,6 +67,7 @@ pub fn fragment(page: &PageState) -> Markup {
     let states = here.states();
     let next = page.navigator.next(page.here());
     let picture = brokers::picture(page, &here, &next);
+    let sides = page.with.as_ref().map(|with| sides::sides(page, with.as_ref(), &picture));
     let violated: Vec<_> = violations(&here.scene.view).collect();
     let end = (page.at < page.path.len()).then(|| page.navigator.follow(&page.path, 0).scene);
     html! {
@@ -78,19 +76,17 @@ pub fn fragment(page: &PageState) -> Markup {
                 // Pressing Enter in a text field triggers the form's first button.
                 button hidden {}
                 div hidden { (page.hidden()) }
-                @if page.is_free_play() { (free::controls(page, &here.scene.view, &next)) }
+                @if page.is_free_play() { (free::controls(page, &here.scene, &next)) }
                 section.cluster aria-label="cluster" {
-                    @if let Some(with) = &page.with {
-                        (sides::sides(page, with.as_ref(), &picture))
-                    } @else { (picture) }
+                    (sides.as_ref().map_or(&picture, |sides| &sides.pictures))
                     (legend(&here.scene))
                 }
                 (player(page, &end.as_ref().unwrap_or(&here.scene).history))
                 div.side {
-                    @if page.is_free_play() { (free::hint(page, &here.scene.view, &next)) }
                     div.told aria-live="polite" {
                         (notices(page, &here))
                         (step(page, &here, &states))
+                        @if let Some(sides) = &sides { (sides.explanation) }
                         // List violations, unless a loss or divergence is explained below.
                         @if !here.scene.history.has_grave_harm() {
                             (broken(&here.scene.view, &violated))
@@ -144,7 +140,7 @@ fn player(page: &PageState, end: &History) -> Markup {
     let mut labels: Vec<(usize, &str)> = Vec::new();
     for (step, word) in end.milestones().into_iter().take(3) {
         let percent = 100 * step / all.max(1);
-        if labels.iter().all(|other| other.0.abs_diff(percent) >= LABEL_DISTANCE) {
+        if labels.iter().all(|other| are_apart(*other, (percent, word))) {
             labels.push((percent, word));
         }
     }
@@ -179,6 +175,14 @@ fn player(page: &PageState, end: &History) -> Markup {
             span.count { "step " (at) " of " (all) " " }
         }
     }
+}
+
+/// Whether two labels at these percentages of the timeline fit on a phone, where a letter takes two
+/// percent. A label is centred, except that at the end only two letters stand out.
+fn are_apart(one: (usize, &str), other: (usize, &str)) -> bool {
+    let reach =
+        |(at, word): (usize, &str)| if at == 100 { 2 * (word.len() - 2) } else { word.len() };
+    one.0.abs_diff(other.0) > reach(one) + reach(other)
 }
 
 /// Renders search results and warnings.

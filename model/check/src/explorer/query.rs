@@ -251,7 +251,8 @@ impl PageState {
         if !self.is_free_play() {
             return;
         }
-        let view = self.navigator.follow(self.here(), 0).scene.view;
+        let scene = self.navigator.follow(self.here(), 0).scene;
+        let view = &scene.view;
         let was_paused =
             |node: Node| query.paused.iter().any(|all| all.contains(&node.to_string()));
         let is_paused =
@@ -262,7 +263,7 @@ impl PageState {
         }
         if query.run.is_some() {
             let automatic =
-                || free::automatic(&view, &self.navigator.next(self.here()), &self.paused);
+                || free::automatic(&scene, &self.navigator.next(self.here()), &self.paused);
             let step = self.path.get(self.at).copied().or_else(|| automatic().map(StepCode::of));
             self.advance(step.as_slice());
         }

@@ -1,6 +1,6 @@
 //! The Explorer's HTTP server: the page, its assets, and trace upload and download.
 
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,6 +20,7 @@ use levelwise::panic_message;
 use tokio::net::TcpListener;
 
 use super::library::Library;
+use super::loss::without_and_with_epochs;
 use super::page::config::form::Fields;
 use super::page::home::home;
 use super::page::{self, document, fragment};
@@ -71,6 +72,10 @@ impl Server {
     /// Serves until the process ends.
     pub fn serve(self, library: Arc<dyn Library>) -> Result<(), String> {
         let Self { listener, address } = self;
+        // A person takes longer to open the address than the home page's searches take.
+        if io::stdout().is_terminal() {
+            std::thread::spawn(without_and_with_epochs);
+        }
         let run = || {
             let runtime = tokio::runtime::Builder::new_multi_thread().enable_io().build()?;
             let router = router(library, address);

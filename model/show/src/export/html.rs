@@ -27,7 +27,8 @@ section>*{flex:1 1 340px;min-width:0}pre{overflow-x:auto}.lanes{max-width:520px}
 .key>div{display:grid;grid-row:span 3;grid-template-rows:subgrid;align-items:start;
 margin-bottom:16px}
 .key p{margin:2px 0 8px;font-size:14px}
-.bad{color:var(--klog-bad);font-weight:600}.terms{padding-left:18px;font-size:14px}
+.good{color:var(--klog-good);font-weight:600}.verdict{margin:0;font-size:17px}
+.bad,.harm{color:var(--klog-bad);font-weight:600}.terms{padding-left:18px;font-size:14px}
 .source{display:grid;grid-template-columns:auto minmax(0,1fr);gap:4px 12px;font-size:14px}
 .source dt{font-weight:600}.source dd{margin:0}
 .wide{overflow-x:auto}summary{cursor:pointer}
@@ -122,17 +123,7 @@ pub fn article(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
         h1 id=(id(number, 0)) { (part.title) }
         @if let Some(account) = &part.account { (account.html(&html! {})) }
         h2 { "The key steps" }
-        div.key {
-            @for (step, word) in decisive_steps(&scenes) {
-                @let caption = step.checked_sub(1).and_then(|at| part.captions.get(at));
-                div {
-                    h3 { "Step " (step) ": " (word) }
-                    @if let Some(caption) = caption { p { (caption) } }
-                    @else { p { (capitalized(&sentence(trace, &scenes, step))) } }
-                    (PreEscaped(svg::draw(&scenes[step])))
-                }
-            }
-        }
+        (key_steps(part))
         details { summary { "Legend: what the labels mean" } (legend(&scenes)) }
         @if !part.source.is_empty() {
             h2 { "Source" }
@@ -154,6 +145,25 @@ pub fn article(number: usize, part: &AnnotatedTrace<'_>) -> Markup {
             div.wide tabindex="0" { (PreEscaped(sequence(trace))) }
         }
         @for at in 0..trace.steps.len() { (step(number, part, &scenes, at)) }
+    }
+}
+
+/// Draws the decisive steps side by side.
+pub fn key_steps(part: &AnnotatedTrace<'_>) -> Markup {
+    let trace = part.trace;
+    let scenes: Vec<Scene> = Scene::along(trace).collect();
+    html! {
+        div.key {
+            @for (step, word) in decisive_steps(&scenes) {
+                @let caption = step.checked_sub(1).and_then(|at| part.captions.get(at));
+                div {
+                    h3 { "Step " (step) ": " (word) }
+                    @if let Some(caption) = caption { p { (caption) } }
+                    @else { p { (capitalized(&sentence(trace, &scenes, step))) } }
+                    (PreEscaped(svg::draw(&scenes[step])))
+                }
+            }
+        }
     }
 }
 

@@ -7,37 +7,75 @@ use maud::{Markup, PreEscaped, html};
 
 use super::twin;
 use crate::explorer::comparison::{Comparison, Difference};
+use crate::explorer::models::protocol_spec;
 use crate::explorer::navigator::{Navigator, ReplayedStep};
 use crate::explorer::query::PageState;
+use crate::question::{SIDES, with_epochs, without_epochs};
 
 /// The number of differing fields to list if none of them affects a record.
 const MAX_FIELDS: usize = 3;
 
+/// What the page calls one side.
+struct Label<'a> {
+    protocol: &'a str,
+    /// The title and the rule, if the two sides are those of the main question.
+    of_question: Option<(&'static str, &'static str)>,
+}
+
+impl<'a> Label<'a> {
+    fn of(protocols: [&'a str; 2]) -> [Self; 2] {
+        let asked = [without_epochs(), with_epochs()].map(|protocol| protocol_spec(&protocol));
+        let is_question = asked.iter().all(|name| protocols.contains(&name.as_str()));
+        protocols.map(|protocol| {
+            let side = asked.iter().position(|name| is_question && name == protocol);
+            Self { protocol, of_question: side.map(|side| SIDES[side]) }
+        })
+    }
+
+    fn heading(&self) -> &str {
+        self.of_question.map_or(self.protocol, |(title, _)| title)
+    }
+
+    /// Begins a sentence about this side.
+    fn opening(&self) -> Markup {
+        html! { @if self.of_question.is_none() { "Under " } b { (self.heading()) } }
+    }
+}
+
+/// The two parts of a comparison, which have different places on the page.
+pub struct Sides {
+    pub pictures: Markup,
+    pub explanation: Markup,
+}
+
 /// Renders the comparison. `picture` is the drawing of the page's main protocol.
-pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Markup {
+pub fn sides(page: &PageState, other: &dyn Navigator, picture: &Markup) -> Sides {
     let comparison = Comparison::of([page.navigator.as_ref(), other], page.here());
-    let names = [page.navigator.name(), other.name()];
+    let labels = Label::of([page.navigator.name(), other.name()]);
     let there = &comparison.sides[1];
     let stall = page.harms(&comparison.sides[0].scene).first().and_then(|(_, harm)| match harm {
         Harm::Stalled { value } => Some(*value),
         _ => None,
     });
-    html! {
+    let pictures = html! {
         div.sides {
-            div { (outcome(&comparison, 0, names[0], stall)) (picture) }
+            div { (outcome(&comparison, 0, labels[0].heading(), stall)) (picture) }
             div {
-                (outcome(&comparison, 1, names[1], stall))
+                (outcome(&comparison, 1, labels[1].heading(), stall))
                 (PreEscaped(svg::draw(&there.scene)))
                 (twin(&there.scene))
             }
         }
+    };
+    let explanation = html! {
         p.divergence {
-            (difference(&comparison.difference, names))
-            (shared_losses(&comparison, names[1]))
-            @if let Some(at) = there.first_skipped { (skipped(page, at, names[1])) }
+            (difference(&comparison.difference, &labels))
+            (shared_losses(&comparison, &labels[1]))
+            @if let Some(at) = there.first_skipped { (skipped(page, at, other.name())) }
             button.link name="compare" value="off" { "Stop comparing" }
         }
-    }
+    };
+    Sides { pictures, explanation }
 }
 
 /// `stall` is the value whose commit stalls, if that is how the page's story ends.
@@ -45,6 +83,8 @@ fn outcome(comparison: &Comparison, side: usize, name: &str, stall: Option<u8>) 
     let ending = &comparison.sides[side];
     let is_committed = |value: &u8| ending.scene.view.ghost.committed.contains(&Some(*value));
     let spared = match stall {
+        // The remaining copies are no good news while an invariant is violated.
+        None if ending.alarm().is_some() => Vec::new(),
         None => comparison.spared(side),
         Some(value) if is_committed(&value) => vec![format!("value {value} is committed")],
         Some(_) => Vec::new(),
@@ -80,21 +120,27 @@ fn skipped(page: &PageState, at: usize, name: &str) -> Markup {
     }
 }
 
-fn difference(difference: &Difference, names: [&str; 2]) -> Markup {
+fn difference(difference: &Difference, labels: &[Label<'_>; 2]) -> Markup {
     html! {
         @match difference {
             Difference::None => "Both sides agree in every state so far. ",
             Difference::Internal { step, lines } => {
                 "They differ from step " (step) " on, but so far in nothing that affects a "
-                "record. Each arrow leads from " (names[0]) " to " (names[1]) ": "
+                "record. Each arrow leads from " (labels[0].protocol)
+                " to " (labels[1].protocol) ": "
                 @for line in lines.iter().take(MAX_FIELDS) { small { (line) } }
             }
             Difference::Records(partings) => @for (number, parting) in partings.iter().enumerate() {
                 @if number == 0 { "They first differ in step " }
                 @else { "Their logs differ from step " }
                 (parting.step) ": "
-                @for (name, phrases) in names.iter().zip(&parting.sides) {
-                    span.side-by-side { "Under " b { (name) } ", " (phrases.join("; ")) ". " }
+                @for (label, phrases) in labels.iter().zip(&parting.sides) {
+                    span.side-by-side {
+                        (label.opening()) ", " (phrases.join("; ")) ". "
+                        @if let Some((_, rule)) = label.of_question.filter(|_| number == 0) {
+                            span.quiet { (rule) " " }
+                        }
+                    }
                 }
             },
         }
@@ -102,7 +148,7 @@ fn difference(difference: &Difference, names: [&str; 2]) -> Markup {
 }
 
 /// Lists the records that both protocols lose, and how the second protocol lost them.
-fn shared_losses(comparison: &Comparison, name: &str) -> Markup {
+fn shared_losses(comparison: &Comparison, label: &Label<'_>) -> Markup {
     let [ours, theirs] = comparison.sides.each_ref().map(|side| &side.scene);
     let shared = theirs.history.harms().into_iter().filter_map(|(step, harm)| {
         let Harm::Lost { value, .. } = harm else { return None };
@@ -111,8 +157,8 @@ fn shared_losses(comparison: &Comparison, name: &str) -> Markup {
     });
     html! {
         @for (value, account) in shared {
-            "Value " (value) " is lost on both sides. Under " (name) ": \
-             " (account.row(LOST).unwrap_or_default()) " "
+            "Value " (value) " is lost on both sides. " (label.opening()) ": "
+            (account.row(LOST).unwrap_or_default()) " "
         }
     }
 }

@@ -101,7 +101,7 @@ fn any_broker_can_fail_at_any_moment_and_every_record_is_still_sent() {
     }
 }
 
-/// Plays both recipes after each of the `first` waits, with each of the `later` waits between moves.
+/// Plays both recipes after each `first` wait, with each `later` wait between the moves.
 fn assert_recipes_work(first: &[usize], later: &[usize]) {
     for (rules, loses) in [("klog+truncate-to-hw", true), ("klog", false)] {
         let mut game = Game::new(rules);

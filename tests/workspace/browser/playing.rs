@@ -272,8 +272,10 @@ const OUT_OF_SIGHT: &str = "(() => { \
 fn every_loss_is_answered_on_the_first_screen_of_a_laptop_and_a_phone() {
     let explorer = Explorer::start();
     let mut chromium = explorer.page("");
-    let stories =
-        chromium.eval("[...document.querySelectorAll('.stories a')].map(it => it.search)");
+    let stories = chromium.eval(
+        "[document.querySelector('.hero .primary'), ...document.querySelectorAll('.stories a')]\
+         .map(link => link.search.replace('&play=on', ''))",
+    );
     let stories = stories.as_array().expect("links").iter().filter_map(|it| it.as_str());
     let mut losses = 0;
     for page in stories.map(|it| format!("{it}&at=99")).chain([format!("{SCENARIO}&go=loss")]) {

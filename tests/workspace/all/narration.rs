@@ -183,6 +183,8 @@ fn the_fate_of_the_copies_follows_from_the_rules() {
     for (trace, rules, said) in [
         (TRACE_WITHOUT_EPOCHS, "klog+KIP-101", "In step 14, after it was acknowledged."),
         (TRACE_WITHOUT_EPOCHS, "klog+KIP-101", "b1 and b2 have it on disk, but truncate it"),
+        // This rule aborts the model at the first restart.
+        (TRACE_WITHOUT_EPOCHS, "klog+KIP-101+(hw_at_restart: leo + 255)", "b3 leads without it"),
         (other, "klog+hw-under-min-isr", "b1 has it on disk, but truncates it"),
         (other, "klog+hw-under-min-isr+stay-out-of-range+(diverging: false)", "b1 keeps it"),
     ] {

@@ -2,6 +2,7 @@
 //! recover without another failure.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_model::open::search::record::split_enabled;
 use klog_model::open::system::System;
@@ -21,6 +22,12 @@ const MAX_STEPS: usize = 500;
 /// Returns `None` if none of them has it, or if they do not all follow a leader and do the same.
 pub fn on_return(system: &System, actions: &[Action], harm: Harm) -> Option<String> {
     let Harm::Lost { value, .. } = harm else { return None };
+    // A broken rule may abort the model after the path's end, which must not cost the account.
+    let system = system.for_thread();
+    catch_unwind(AssertUnwindSafe(|| fate_of(&system, actions, value))).ok()?
+}
+
+fn fate_of(system: &System, actions: &[Action], value: u8) -> Option<String> {
     let taken = split_enabled(system, actions).0.into_iter();
     let end = taken.fold(system.initial(), |state, action| system.step(&state, action).row);
     let has = |state: &State<'_>, broker: Node| {

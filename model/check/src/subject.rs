@@ -8,8 +8,10 @@ use klog_model::open::search::{Engine, Files, Limits, Observer, scenario};
 use klog_model::open::system::scope::Scope;
 use klog_trace::open::Acks;
 use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::property::Property::{DataLoss, ReadDataLoss};
-use klog_trace::open::witness::Witness::{self, Acknowledged, AnsweredByAppend, ReadToTheEnd};
+use klog_trace::open::property::Property::{self, DataLoss, ReadDataLoss};
+use klog_trace::open::witness::Witness::{
+    self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
+};
 
 use crate::screen::listed;
 
@@ -101,7 +103,23 @@ pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
     } else if may_pass && is_idle && !asks_for_a_write(job) && !is_about_metadata(&run) {
         run.unreached.push(Acknowledged.id());
     }
+    if may_pass && missing_flag(job.only, &job.scope()).is_some() {
+        run.unreached.extend(job.only);
+    }
     run
+}
+
+/// If a property is about something that the scope lacks, returns the flag that adds it.
+pub fn missing_flag(property: Option<&str>, scope: &Scope) -> Option<&'static str> {
+    let (is_there, flag) = match Property::by_id(property?)? {
+        Property::AcknowledgedSurvives => (needs_acks_all(&scope.bounds), "--acks all"),
+        Property::NoDuplicates | Property::NoGaps => (scope.bounds.sends > 1, "--sends 2"),
+        Property::NoFalseAlarm => (scope.wrong_disks.is_some(), "--wrong-disks 0"),
+        Property::KnownCommittedKept => (scope.wrong_disks.is_some(), "--wrong-disks 1"),
+        Property::DisputeLosesNothing => (scope.wrong_disks > Some(0), "--wrong-disks 1"),
+        _ => return None,
+    };
+    (!is_there).then_some(flag)
 }
 
 /// Marks a run as bounded, because its verdict needs another search that did not finish.
@@ -137,11 +155,17 @@ const ANY_FAILURE: &str = "failure";
 
 /// Says why a run is vacuous, if it is.
 pub fn vacuity(run: &Report) -> Option<String> {
-    let bounds = run.scope()?.bounds;
+    let scope = run.scope()?;
+    let bounds = &scope.bounds;
     let mut reasons = Vec::new();
     if run.unreached.contains(&Acknowledged.id()) {
-        let acks = if needs_acks_all(&bounds) { " with acks=all" } else { "" };
-        reasons.push(format!("no write{acks} ever succeeds here"));
+        let how =
+            if needs_acks_all(bounds) { "with acks=all ever succeeds" } else { "is committed" };
+        reasons.push(format!("no write {how} here"));
+    }
+    for id in &run.unreached {
+        let flag = missing_flag(Some(id), &scope);
+        reasons.extend(flag.map(|flag| format!("{id} has nothing to check without {flag}")));
     }
     if run.unreached.contains(&ANY_FAILURE) {
         reasons.push("no failure can happen here".into());
@@ -204,16 +228,15 @@ fn needs_acks_all(bounds: &Bounds) -> bool {
     bounds.acks.contains(&Acks::All) || bounds.sends > 0
 }
 
-/// Whether a write succeeded with the strongest `acks` of the bounds.
+/// Whether a write succeeded with acks=all or, if no producer waits for that, was committed.
 fn has_written(run: &Report, bounds: &Bounds) -> bool {
     let shows = |witness: Witness| {
         run.properties.iter().any(|row| row.id == witness.id() && row.result == Outcome::Witnessed)
     };
-    // No produce is delayed here, and one with acks=0 gets no response.
-    if !needs_acks_all(bounds) || bounds.replicas() == 1 {
-        return shows(AnsweredByAppend) || shows(ReadToTheEnd);
-    }
-    shows(Acknowledged) || bounds.acks == [Acks::All] && shows(AnsweredByAppend)
+    let is_never_delayed = !needs_acks_all(bounds) || bounds.replicas() == 1;
+    shows(Acknowledged)
+        || bounds.acks == [Acks::All] && shows(AnsweredByAppend)
+        || is_never_delayed && (shows(ReadToTheEnd) || shows(LagOfOneRound))
 }
 
 /// Whether this is a named scenario that has no records by design. Its subject is the metadata, and

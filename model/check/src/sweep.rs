@@ -133,7 +133,8 @@ impl Sweep {
             let bounds = &stage.scope.bounds;
             let can_fail = !Failure::allowed_in(&stage.scope).is_empty();
             let is_valid = bounds.spares < bounds.brokers && bounds.never_spent().next().is_none();
-            if can_fail && is_valid && stages.iter().all(|known| known.scope != stage.scope) {
+            let has_subject = can_fail && subject::missing_flag(self.only, &stage.scope).is_none();
+            if has_subject && is_valid && stages.iter().all(|known| known.scope != stage.scope) {
                 stages.push(stage);
             }
         }

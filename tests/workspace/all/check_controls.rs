@@ -122,6 +122,26 @@ fn a_requested_failure_must_happen() {
 }
 
 #[test]
+fn a_property_does_not_pass_without_what_it_is_about() {
+    for (flags, remedy) in [
+        ("acknowledged-survives --acks 1", "--acks all"),
+        ("no-duplicates", "--sends 2"),
+        ("no-gaps", "--sends 2"),
+        ("no-false-alarm", "--wrong-disks 0"),
+        ("known-committed-kept --crashes 1", "--wrong-disks 1"),
+        ("dispute-loses-nothing --crashes 1", "--wrong-disks 1"),
+    ] {
+        let line = format!("run --records 1 --property {flags}");
+        assert_says(&check(&line), 15, &format!("nothing to check without {remedy}"));
+        assert_says(&check(&format!("{line} {remedy}")), 0, "holds");
+    }
+    let swept = check("run --fault KIP-101 --acks 1 --property acknowledged-survives");
+    assert_says(&swept, 2, "add --acks all");
+    let uncommitted = check("run --failures 0 --acks 1 --rule advanced_hw:hw");
+    assert_says(&uncommitted, 15, "no write is committed");
+}
+
+#[test]
 fn a_pass_names_the_failures_that_were_tried() {
     for kind in Budget::ALL.into_iter().filter(|kind| *kind != Budget::Sends) {
         let flag = kind.label().to_lowercase().replace(' ', "-");

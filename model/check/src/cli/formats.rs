@@ -131,7 +131,8 @@ pub struct Document<'a> {
     pub runs: &'a [Report],
     /// The verdict of each run, in sentences. A loss appears in its run as the witness `data-loss`.
     pub answers: Vec<String>,
-    /// The verdict of the command.
+    /// The verdict of the command. A run's `unreached` may also name its only property, if the
+    /// bounds give that nothing to check.
     pub result: Verdict,
     /// The exit code of the command; see docs/checking.md.
     pub exit: u8,

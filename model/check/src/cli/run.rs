@@ -84,7 +84,10 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     if let Some(sweep) = sweep_of(command, job) {
         let stages = sweep.stages(&|bounds| command.model.apply(bounds));
         if stages.is_empty() {
-            return Err("these flags forbid every failure; allow one, or add --failures 0".into());
+            let flag = subject::missing_flag(only, &job.scope()).unwrap_or("a failure");
+            return Err(format!(
+                "these flags leave no scenario with anything to check; add {flag}"
+            ));
         }
         let runs = run_sweep(&sweep, stages, mode, &limits, &search)?;
         return Ok(conclude(command, &protocol, Criterion::Sweep, runs));

@@ -126,7 +126,7 @@ impl Criterion {
     }
 
     fn failure(self, run: &Report, row: &Row) -> Option<Verdict> {
-        let is_unreached = run.unreached.contains(&row.id);
+        let is_unreached = row.result == Outcome::NotFound && run.unreached.contains(&row.id);
         if self == Self::Expectations {
             let is_decided = row.result == Outcome::Violated || run.complete();
             let differs = is_unreached || is_decided && !row.as_expected();

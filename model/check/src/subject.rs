@@ -183,6 +183,15 @@ pub fn vacuity(run: &Report) -> Option<String> {
 
 /// Names the failures that happened in the searches of one question, as in "with up to 2 crashes".
 pub fn with_failures(runs: &[Report]) -> String {
+    let failures = failures_of(runs);
+    match runs[0].scope().map_or(0, |scope| scope.bounds.leader_epochs) {
+        0 => failures,
+        1 => format!("{failures}, as long as the leader NEVER changes"),
+        epochs => format!("{failures}, in the first {epochs} leader epochs"),
+    }
+}
+
+fn failures_of(runs: &[Report]) -> String {
     let most = |kind: Failure| {
         let trying = runs.iter().filter(|run| run.tried.contains(&kind.action()));
         trying.filter_map(Report::scope).map(|scope| kind.most(&scope)).max().unwrap_or(0)

@@ -132,7 +132,9 @@ impl Sweep {
         for stage in small.into_iter().chain(self.resized_scenarios(resize)).chain(large) {
             let bounds = &stage.scope.bounds;
             let can_fail = !Failure::allowed_in(&stage.scope).is_empty();
-            let is_valid = bounds.spares < bounds.brokers && bounds.never_spent().next().is_none();
+            let is_valid = bounds.spares < bounds.brokers
+                && bounds.never_spent().next().is_none()
+                && (bounds.sends == 0 || bounds.acks.contains(&Acks::All));
             let has_subject = can_fail && subject::missing_flag(self.only, &stage.scope).is_none();
             if has_subject && is_valid && stages.iter().all(|known| known.scope != stage.scope) {
                 stages.push(stage);

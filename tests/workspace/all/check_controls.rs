@@ -119,6 +119,7 @@ fn a_requested_failure_must_happen() {
     }
     let ran = check("run --records 1 --crashes 1 --sends 2 --wrong-disks 1");
     assert_says(&ran, 2, "no wrong disks with an idempotent producer");
+    assert_says(&check("run --moves 1 --sends 2 --acks 1"), 2, "always has acks=all");
 }
 
 #[test]
@@ -152,6 +153,7 @@ fn a_pass_names_the_failures_that_were_tried() {
     }
     for (flags, failures) in [
         ("--brokers 3", "while NOTHING fails."),
+        ("--crashes 1 --leader-epochs 1", "with up to 1 crash, as long as the leader NEVER"),
         ("--sends 2", "with up to 1 retry."),
         ("--protocol kafka-4.x", "with up to 1 move and 1 crash."),
         ("--failures 1 --min-isr 2", "with any 1 failure."),

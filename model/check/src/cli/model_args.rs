@@ -146,7 +146,7 @@ pub struct ModelArgs {
     /// Budget of requests that start, replace or cancel a reassignment (KIP-455).
     #[arg(long, help_heading = FAILURES, value_parser = in_range(0..=20))]
     pub reassignments: Option<u8>,
-    /// Budget of batches that an idempotent producer sends, retries included; it replaces --acks.
+    /// Budget of batches that an idempotent producer sends, retries included; it has acks=all.
     #[arg(long, help_heading = CLUSTER, value_parser = in_range(0..=20))]
     pub sends: Option<u8>,
     /// How many of the brokers have no replica at the start.
@@ -312,6 +312,13 @@ impl ModelArgs {
         match self.failures {
             Some(total) => bounds = self.apply(Scope::each_kind(&bounds, total)),
             None => validate_clock(&bounds)?,
+        }
+        let has_weak_acks = self.acks.iter().any(|acks| *acks != Acks::All);
+        if has_weak_acks && bounds.sends > 0 && self.failures.is_none() {
+            return Err(
+                "an idempotent producer always has acks=all; remove --acks, or use --sends 0"
+                    .into(),
+            );
         }
         if bounds.spares >= bounds.brokers {
             return Err("every broker is a spare; lower --spares or raise --brokers".into());

@@ -251,6 +251,9 @@ pub fn shortfall(run: &Report) -> String {
             let ids: Vec<&str> = missing.map(|row| row.id).collect();
             format!("NOT AS EXPECTED: the search does not show {}.", ids.join(", "))
         }
+        _ if !run.complete() && run.violated().next().is_some() => {
+            format!("The search is {}.", text::verdict(run))
+        }
         _ if !run.complete() => format!("No violation found so far: {}.", text::verdict(run)),
         Verdict::Error => "The audit FAILED, so this result cannot be trusted.".into(),
         _ => "No violation found, but some steps exceed the bounds.".into(),

@@ -336,6 +336,13 @@ mod tests {
     }
 
     #[test]
+    fn an_interrupted_search_does_not_deny_its_violation() {
+        let mut run = loss();
+        run.bounded_by = Some("interruption");
+        assert_eq!(shortfall(&run), "The search is bounded by interruption.");
+    }
+
+    #[test]
     fn format_names_are_unique() {
         for format in FORMATS {
             assert_eq!(

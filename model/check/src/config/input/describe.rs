@@ -14,6 +14,13 @@ pub fn is_heading(line: &str) -> bool {
     line.starts_with("Topic:") || is_of_settings || heading_of_klog(line).is_some()
 }
 
+/// Whether this line says that a Kafka tool has failed.
+pub fn is_error(line: &str) -> bool {
+    ["Error while executing ", "Exception in thread \"main\""]
+        .iter()
+        .any(|start| line.starts_with(start))
+}
+
 /// Returns the name and the rest of a line such as `topic orders, id X, min.insync.replicas=2`.
 fn heading_of_klog(line: &str) -> Option<(&str, &str)> {
     line.strip_prefix("topic ")?.split_once(", id ")

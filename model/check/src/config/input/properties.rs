@@ -45,6 +45,10 @@ pub fn read(sources: &mut Sources, file: &str, first: usize, text: &str) -> Resu
             return Err(format!(
                 "{place}: a partition's line must begin with `Topic:`; restore it"
             ));
+        } else if describe::is_error(line) {
+            sources
+                .warn(format!("{place}: the tool failed, so its output may be cut; run it again"));
+            continue;
         } else {
             vec![pair(line)]
         };

@@ -320,6 +320,14 @@ fn klogs_description_of_a_topic_reads_like_kafkas() {
 }
 
 #[test]
+fn the_output_of_a_tool_that_failed_gets_a_warning() {
+    let topic = "Topic: a Partition: 0 Leader: 1 Replicas: 1,2,3 Isr: 1,2,3 Elr:\n";
+    assert_warns(&of(topic), &[]);
+    let failed = format!("{topic}Error while executing topic command : timeout");
+    assert_warns(&of(&failed), &["line 2: the tool failed"]);
+}
+
+#[test]
 fn a_large_block_with_many_instances_is_refused() {
     let attributes: Vec<String> = (0..5000).map(|number| format!("a{number} = 1\n")).collect();
     let topic =

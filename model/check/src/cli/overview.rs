@@ -76,8 +76,8 @@ fn without_epochs(limits: &Limits) -> (Verdict, String) {
     let purpose = Purpose { scenario: SCENARIO, property: PROPERTY.id(), verdict: "violated" };
     let steps = table(&record(&system, path, &purpose));
     let loss = format!(
-        "An acknowledged record is LOST in {} steps. (A fenced broker is one that is known to be \
-         down.)",
+        "An acknowledged record is LOST in {} steps. A crashed broker can be elected until \
+         its crash is noticed, which fences it.",
         path.len()
     );
     // The next part has the fix, and the table shows who held the record.
@@ -158,7 +158,7 @@ fn klog(runs: &[Report]) -> String {
     let correct = || runs.iter().filter(|run| is_of_klog(run) && run.faults.is_empty());
     let violated = correct().filter(|run| is_violated(run)).count();
     format!(
-        "Our protocol, klog, passes {} of them, and {violated} shows a known loss of its own \
+        "Our protocol, klog, passes {} searches, and {violated} more shows its known loss \
          (docs/limits.md).",
         correct().count() - violated
     )
@@ -171,11 +171,11 @@ fn bugs(runs: &[Report]) -> String {
     let mut releases: Vec<_> =
         violated().filter(|run| !is_of_klog(run)).map(|run| &run.protocol).collect();
     releases.dedup();
+    let caught = Fault::ALL.iter().filter(is_caught).count();
     format!(
-        "The others catch {} of {} planted bugs, and a bug in each of {} Kafka releases \
-         (docs/findings.md).",
-        Fault::ALL.iter().filter(is_caught).count(),
-        Fault::ALL.len(),
+        "The rest catch {caught} planted bugs ({} others do no harm here), and bugs in {} releases \
+         of Kafka.",
+        Fault::ALL.len() - caught,
         releases.len()
     )
 }

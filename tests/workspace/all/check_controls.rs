@@ -213,7 +213,8 @@ fn a_suite_passes_neither_a_loss_nor_a_row_without_a_subject() {
 #[ignore = "slow"]
 fn a_proof_passes_neither_a_loss_nor_rules_that_acknowledge_nothing() {
     assert_says(&check("prove --fault KIP-101"), 12, "LOSES a committed record");
-    assert_says(&check("prove --rule advanced_hw:hw"), 15, "VACUOUS");
+    assert_says(&check("prove --rule admits:refuse"), 15, "VACUOUS");
+    assert_says(&check("prove --rule advanced_hw:hw"), 19, "No write succeeds");
     assert_says(&check("prove --tie wrong-disk"), 2, "the proof has no wrong disks");
 }
 

@@ -373,7 +373,7 @@ fn three_services(fields: &str) -> Plan {
 
 #[test]
 fn the_last_override_counts_in_every_form_of_a_command() {
-    let list = START.replace(' ', ", ");
+    let words = START.replace(' ', ", ");
     let last = "min.insync.replicas=3";
     let script = format!(
         "# it's a comment\nexec {START} --override a=$(b -c) \\\n --override '{last}' \
@@ -384,7 +384,7 @@ fn the_last_override_counts_in_every_form_of_a_command() {
     };
     for plan in [
         three_services(&format!("command: {START} --override {last}")),
-        three_services(&format!("command: [{list}, --override={last}]")),
+        three_services(&format!("command: [{words}, --override={last}]")),
         three_services(&format!("command: [--override, {last}], entrypoint: {START}")),
         three_services(&format!(
             "entrypoint: bash -c 'sleep 1 && {START} --override {last}; true'"
@@ -392,7 +392,7 @@ fn the_last_override_counts_in_every_form_of_a_command() {
         three_services(&format!("command: '{START} --override min.insync.replicas=${{N:-3}}'")),
         kubernetes(format!("command: [sh, -exc]\n          args: [{script:?}]")),
         kubernetes(format!(
-            "args: [{list}, --override, min.insync.replicas=$(KAFKA_DEFAULT_REPLICATION_FACTOR)]"
+            "args: [{words}, --override, min.insync.replicas=$(KAFKA_DEFAULT_REPLICATION_FACTOR)]"
         )),
     ] {
         assert_eq!(rows(&plan), ["3 3 all false 1 none"]);

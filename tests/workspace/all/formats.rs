@@ -288,8 +288,8 @@ fn against_junit(node: Node<'_, '_>) -> Vec<String> {
 #[ignore = "slow"]
 fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
     for (command, code, marks) in [
-        (LOSS, 12, &["failure"][..]),
-        (CUT, 3, &["skipped"]),
+        (LOSS, 12, &["failure", "skipped"][..]),
+        (CUT, 3, &["failure", "skipped"]),
         (ENDLESS, 12, &["failure", "skipped"]),
     ] {
         let ran = run("check", &[&command[..], &["--format", "junit"]].concat());
@@ -310,7 +310,10 @@ fn the_file_of_junit_keeps_to_its_schema_and_counts_right() {
         there.retain(|name| count(name) > 0);
         assert_eq!(there, marks);
         for failure in suite.descendants().filter(|node| node.has_tag_name("failure")) {
-            assert!(failure.text().is_some_and(|steps| steps.starts_with("   1  ")), "no steps");
+            let kind = if code == 3 { "inconclusive" } else { "violation" };
+            assert_eq!(failure.attribute("type"), Some(kind));
+            let has_steps = failure.text().is_some_and(|steps| steps.starts_with("   1  "));
+            assert_eq!(has_steps, kind == "violation");
         }
     }
 }

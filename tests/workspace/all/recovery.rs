@@ -132,7 +132,7 @@ fn no_rule_can_tell_which_of_two_diverged_logs_outside_the_isr_is_committed() {
 #[test]
 #[ignore = "slow"]
 fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
-    let command = "check run --scenario stale-truncation";
+    let command = "check run --scenario stale-truncation --verbose";
     assert!(read("docs/recovery.md").contains(command));
     let result = run("check", &command.split(' ').skip(1).collect::<Vec<_>>());
     let out = unwrapped(&result.out);

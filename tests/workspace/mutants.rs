@@ -108,8 +108,9 @@ fn clients_of_real_processes_lose_what_was_acknowledged_on_append() {
 /// Correct brokers lose nothing that the simulator does not excuse, so this control needs a mutant.
 #[test]
 fn the_simulator_finds_the_loss_of_what_was_acknowledged_on_append() {
-    let report =
-        json("chaos --simulated --mutant acknowledge-on-append --episode kill --episode cut");
+    let report = json(
+        "chaos --simulated --mutant acknowledge-on-append --episode kill --episode cut --seed 1",
+    );
     assert_eq!(report["mutants"][0]["finding"]["kind"], "lost", "{report}");
 }
 

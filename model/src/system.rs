@@ -124,6 +124,9 @@ impl System {
     /// See [`Partition::limits_after`].
     #[must_use]
     pub(crate) fn with_limits_after(self, limits: &[(Goal, u64)]) -> Self {
+        if limits.is_empty() {
+            return self;
+        }
         let mut partition = self.space.system().clone();
         partition.limits_after = limits.to_vec();
         Self::of(self.protocol, partition, self.space.seed())

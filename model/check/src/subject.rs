@@ -7,7 +7,7 @@ use klog_model::open::search::text::{self, counted};
 use klog_model::open::search::{Engine, Files, Limits, Observer, scenario};
 use klog_model::open::system::scope::Scope;
 use klog_trace::open::Acks;
-use klog_trace::open::bounds::{Bounds, Budget};
+use klog_trace::open::bounds::{Bounds, Budget, Clock};
 use klog_trace::open::property::Property::{self, DataLoss, ReadDataLoss};
 use klog_trace::open::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
@@ -87,6 +87,39 @@ impl Failure {
         let leaves_bounds = self == Self::Budgeted(Budget::Moves) && bounds.leader_epochs == 1;
         !leaves_bounds && run.actions.get(self.action()).is_some_and(|count| *count > 0)
     }
+}
+
+/// Rejects a scope that asks for something that the model cannot do there.
+pub fn validate(scope: &Scope) -> Result<(), String> {
+    let bounds = &scope.bounds;
+    if bounds.spares >= bounds.brokers {
+        return Err("every broker is a spare; lower --spares or raise --brokers".into());
+    }
+    // Any N failures take several searches, each of which has the kinds that fit it.
+    if scope.failures.is_some() {
+        return Ok(());
+    }
+    if bounds.sends > 0 && scope.wrong_disks > Some(0) {
+        let remedy = "use --sends 0 or --wrong-disks 0";
+        return Err(format!("the model has no wrong disks with an idempotent producer; {remedy}"));
+    }
+    validate_clock(bounds)
+}
+
+/// Rejects a budget for steps that cannot occur with the chosen `--clock`. The report would
+/// otherwise list failures that were never explored.
+fn validate_clock(bounds: &Bounds) -> Result<(), String> {
+    let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
+    if budget == Budget::Deletions {
+        return Err("retries with deletions require --acks all and at most 5 records; \
+                    use these, or use --sends 0"
+            .into());
+    }
+    let (clock, remedy) = match bounds.clock {
+        Clock::Slow => ("a slow", "add --clock exact"),
+        Clock::Exact => ("an exact", "use --lag-checks 0, and --clock-jumps 1 to let time pass"),
+    };
+    Err(format!("there are no {} with {clock} clock; {remedy}", budget.label()))
 }
 
 /// Notes in the report which failures happened, and whether no write succeeded.

@@ -130,17 +130,29 @@ impl Sweep {
             any_failures(resize).into_iter().partition(Stage::is_large);
         let mut stages: Vec<Stage> = Vec::new();
         for stage in small.into_iter().chain(self.resized_scenarios(resize)).chain(large) {
-            let bounds = &stage.scope.bounds;
-            let can_fail = !Failure::allowed_in(&stage.scope).is_empty();
-            let is_valid = bounds.spares < bounds.brokers
-                && bounds.never_spent().next().is_none()
-                && (bounds.sends == 0 || bounds.acks.contains(&Acks::All));
-            let has_subject = can_fail && subject::missing_flag(self.only, &stage.scope).is_none();
-            if has_subject && is_valid && stages.iter().all(|known| known.scope != stage.scope) {
+            if self.has_subject(&stage) && stages.iter().all(|known| known.scope != stage.scope) {
                 stages.push(stage);
             }
         }
         stages
+    }
+
+    /// Returns the scenarios that [`Self::stages`] has only without the user's sizes and settings.
+    pub fn left_out(&self, resize: &Resize<'_>) -> Vec<String> {
+        let names = |resize: &Resize<'_>| {
+            let stages = self.resized_scenarios(resize).into_iter();
+            stages.filter(|stage| self.has_subject(stage)).map(|stage| stage.name)
+        };
+        let kept: Vec<String> = names(resize).collect();
+        names(&|bounds| bounds).filter(|name| !kept.contains(name)).collect()
+    }
+
+    fn has_subject(&self, Stage { scope, .. }: &Stage) -> bool {
+        let has_producer = scope.bounds.sends == 0 || scope.bounds.acks.contains(&Acks::All);
+        has_producer
+            && subject::validate(scope).is_ok()
+            && !Failure::allowed_in(scope).is_empty()
+            && subject::missing_flag(self.only, scope).is_none()
     }
 
     /// A further broker or record multiplies the states, so a scenario grows only if it catches a

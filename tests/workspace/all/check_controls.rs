@@ -61,6 +61,22 @@ fn every_format_of_a_run_gives_the_same_verdict() {
 }
 
 #[test]
+fn a_sweep_leaves_out_a_scenario_whose_failure_the_flags_rule_out_and_says_so() {
+    let line = "run --fault obey-any-leader --max-states 5";
+    let searches_a_wrong_disk = |line: &str| {
+        document(line)["runs"].as_array().unwrap().iter().any(|run| run["scenario"] == "wrong-disk")
+    };
+    assert!(searches_a_wrong_disk(line));
+    assert!(!check(line).out.contains("NOT tried"));
+
+    let line = format!("{line} --sends 2 --verbose");
+    assert!(!searches_a_wrong_disk(&line));
+    let text = unwrapped(&check(&line).out);
+    let (_, left_out) = text.split_once("NOT tried with your sizes").expect(&text);
+    assert!(left_out.contains("wrong-disk"), "{text}");
+}
+
+#[test]
 fn a_run_in_which_no_write_succeeds_is_vacuous() {
     for flags in [
         "--failures 1 --min-isr 2",

@@ -217,7 +217,7 @@ fn chaos_notices_a_power_loss_of_all_brokers() {
     assert!(ran.out.contains("FAILED: 1 of 1 runs failed"), "{}", ran.out);
     assert!(ran.out.contains(", acknowledged at offsets "), "{}", ran.out);
     assert!(!ran.out.contains("acknowledged records lost: 0\n"), "{}", ran.out);
-    let again = ran.out.split("--schedule ").nth(1).and_then(|it| it.split(' ').next());
+    let again = ran.out.split("--schedule ").nth(1).and_then(|rest| rest.split(' ').next());
     assert_eq!(Schedule::read(Path::new(again.expect("a command"))), Schedule::read(file.as_ref()));
 }
 

@@ -155,8 +155,13 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
     });
     let report = klog_model::open::search::report::run(&job, &Limits::default(), &Files::default());
     let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
-    let results =
-        Results { runs: &runs, criterion, verdict: criterion.verdict(&runs), verbose: false };
+    let results = Results {
+        runs: &runs,
+        left_out: &[],
+        criterion,
+        verdict: criterion.verdict(&runs),
+        verbose: false,
+    };
     let written = |format| Format::by_name(format).expect("a format").write(&results);
     assert_eq!(results.verdict.exit(), 70);
     assert!(written("human").contains("the model PANICKED: a bug"));

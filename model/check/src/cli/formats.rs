@@ -25,6 +25,8 @@ use super::verdict::{Criterion, RowStatus, Verdict};
 pub struct Results<'a> {
     /// The reports; there is at least one.
     pub runs: &'a [Report],
+    /// The scenarios of a sweep that do not fit the user's sizes and settings.
+    pub left_out: &'a [String],
     pub criterion: Criterion,
     pub verdict: Verdict,
     /// Whether plain text lists every property and counter.
@@ -321,6 +323,7 @@ mod tests {
         run.scenario = "100 %, a:b\r\n::error::".to_owned();
         let runs = [run];
         let results = Results {
+            left_out: &[],
             runs: &runs,
             criterion: Criterion::Properties,
             verdict: Verdict::Violated,

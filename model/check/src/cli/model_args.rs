@@ -17,7 +17,7 @@ use super::exit::UsageError;
 use crate::names;
 use crate::protocol_file::ProtocolFile;
 use crate::rule::{Line, caveat};
-use crate::subject::Failure;
+use crate::subject::{self, Failure};
 
 pub use crate::sweep::DEFAULT_SCENARIO;
 
@@ -309,9 +309,8 @@ impl ModelArgs {
         let default = if is_custom { names::CUSTOM } else { DEFAULT_SCENARIO };
         let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
         let mut bounds = self.apply(scenario.bounds.clone());
-        match self.failures {
-            Some(total) => bounds = self.apply(Scope::each_kind(&bounds, total)),
-            None => validate_clock(&bounds)?,
+        if let Some(total) = self.failures {
+            bounds = self.apply(Scope::each_kind(&bounds, total));
         }
         let has_weak_acks = self.acks.iter().any(|acks| *acks != Acks::All);
         if has_weak_acks && bounds.sends > 0 && self.failures.is_none() {
@@ -320,9 +319,7 @@ impl ModelArgs {
                     .into(),
             );
         }
-        if bounds.spares >= bounds.brokers {
-            return Err("every broker is a spare; lower --spares or raise --brokers".into());
-        }
+        subject::validate(&Scope::new(bounds.clone(), self.failures))?;
         Ok((scenario, protocol, bounds))
     }
 
@@ -410,24 +407,6 @@ impl ModelArgs {
         }
         bounds
     }
-}
-
-/// Rejects a budget for steps that cannot occur with the chosen `--clock`. The report would
-/// otherwise list failures that were never explored.
-fn validate_clock(bounds: &Bounds) -> Result<(), UsageError> {
-    let Some(budget) = bounds.never_spent().next() else { return Ok(()) };
-    if budget == bounds::Budget::Deletions {
-        return Err("retries with deletions require --acks all and at most 5 records; \
-                    use these, or use --sends 0"
-            .into());
-    }
-    let (clock, remedy) = match bounds.clock {
-        bounds::Clock::Slow => ("a slow", "add --clock exact"),
-        bounds::Clock::Exact => {
-            ("an exact", "use --lag-checks 0, and --clock-jumps 1 to let time pass")
-        }
-    };
-    Err(format!("there are no {} with {clock} clock; {remedy}", budget.label()))
 }
 
 /// Returns the flags of `check run` and `check explore` for these rules and bounds.

@@ -48,11 +48,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let mut jobs = Vec::new();
     for scope in command.model.scopes(bounds) {
         let scope = scope.with_wrong_disks(command.wrong_disks.or(scenario.scope().wrong_disks));
-        if scope.wrong_disks > Some(0) && scope.failures.is_none() && scope.bounds.sends > 0 {
-            return Err("the model has no wrong disks with an idempotent producer; use --sends 0 \
-                        or --wrong-disks 0"
-                .into());
-        }
+        subject::validate(&scope)?;
         let is_plain = scope.failures.is_none() && command.wrong_disks.is_none();
         let expected = expected.clone().filter(|_| is_plain);
         let job = Job::new(scenario.name, protocol.clone(), scope);
@@ -82,7 +78,8 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     };
     let mode = command.options.show_progress;
     if let Some(sweep) = sweep_of(command, job) {
-        let stages = sweep.stages(&|bounds| command.model.apply(bounds));
+        let resize = |bounds| command.model.apply(bounds);
+        let stages = sweep.stages(&resize);
         if stages.is_empty() {
             let flag = subject::missing_flag(only, &job.scope()).unwrap_or("a failure");
             return Err(format!(
@@ -90,7 +87,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
             ));
         }
         let runs = run_sweep(&sweep, stages, mode, &limits, &search)?;
-        return Ok(conclude(command, &protocol, Criterion::Sweep, runs));
+        return Ok(conclude(command, &protocol, Criterion::Sweep, runs, &sweep.left_out(&resize)));
     }
     let search = |job: &Job, limits: &Limits| {
         let mut report = subject::review(job, search(job, limits)?, limits);
@@ -101,7 +98,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     };
     let answer = |mut runs: Vec<Report>| {
         subject::require(&command.model.requested(&job.scope()), &mut runs);
-        conclude(command, &protocol, Criterion::Properties, runs)
+        conclude(command, &protocol, Criterion::Properties, runs, &[])
     };
     if jobs.len() > 1 {
         return run_each(&jobs, mode, &limits, &search).map(answer);
@@ -212,6 +209,7 @@ fn conclude(
     protocol: &Protocol,
     criterion: Criterion,
     mut runs: Vec<Report>,
+    left_out: &[String],
 ) -> (u8, String) {
     let at = if criterion == Criterion::Sweep {
         decisive(&runs).and_then(|shown| runs.iter().position(|run| std::ptr::eq(run, shown)))
@@ -229,7 +227,10 @@ fn conclude(
     }
     let verdict = if error.is_some() { Verdict::Error } else { criterion.verdict(&runs) };
     let options = &command.options;
-    render(&Results { runs: &runs, criterion, verdict, verbose: options.verbose }, options.format)
+    render(
+        &Results { runs: &runs, left_out, criterion, verdict, verbose: options.verbose },
+        options.format,
+    )
 }
 
 /// Looks up a property or witness: its id and kind.
@@ -424,7 +425,10 @@ pub fn finish(
 /// Returns the exit code and the output for these runs.
 pub fn evaluate(runs: &[Report], criterion: Criterion, options: &SearchOptions) -> (u8, String) {
     let verdict = criterion.verdict(runs);
-    render(&Results { runs, criterion, verdict, verbose: options.verbose }, options.format)
+    render(
+        &Results { runs, left_out: &[], criterion, verdict, verbose: options.verbose },
+        options.format,
+    )
 }
 
 fn render(results: &Results<'_>, format: Format) -> (u8, String) {

@@ -24,7 +24,7 @@ pub fn brief<'a>(all: &'a [Replayed], verdict: &Verdict) -> (String, Vec<&'a str
     }
     failures.sort_by_key(|it| it.steps);
     let text = headline + &summary(all, &failures);
-    (text, failures.iter().take(1).map(|it| it.report.as_str()).collect())
+    (text, failures.iter().take(1).map(|failure| failure.report.as_str()).collect())
 }
 
 /// A row for each trace on each kind of disk, and the totals.

@@ -32,7 +32,7 @@ pub fn text(results: &Results<'_>) -> String {
     let broken = runs.iter().find(|run| Verdict::of_search(run) == Verdict::Error);
     match decisive(runs).or(broken).or(Some(last).filter(|_| runs.len() == 1 || found_goal)) {
         Some(run) => of_run(run, results),
-        None => of_clean_sweep(runs, results.verbose),
+        None => of_clean_sweep(results),
     }
 }
 
@@ -190,7 +190,8 @@ fn elsewhere(shown: &Report, runs: &[Report]) -> Option<String> {
 }
 
 /// Formats a sweep in which the changed rules caused no violation and no loss.
-fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
+fn of_clean_sweep(results: &Results<'_>) -> String {
+    let &Results { runs, left_out, verbose, .. } = results;
     let mut text = format!("{} in each scenario\n\n", text::protocol(&runs[0]));
     if verbose {
         text += &(table(runs, false) + "\n");
@@ -209,6 +210,12 @@ fn of_clean_sweep(runs: &[Report], verbose: bool) -> String {
     }
     sentences.extend(exempt(runs));
     sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });
+    if !left_out.is_empty() {
+        let count = counted(left_out.len() as u64, "scenarios");
+        let is_named = verbose || left_out.len() <= 3;
+        let names = if is_named { left_out.join(", ") } else { "--verbose names them".into() };
+        sentences.push(format!("NOT tried with your sizes and settings: {count} ({names})."));
+    }
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
 }
 

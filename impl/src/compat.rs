@@ -3,11 +3,13 @@
 //! Each module here is re-exported by the module it is named after. This module uses the rest of
 //! the crate, and never the other way around.
 
-pub mod replica_io;
 pub mod wire;
 
-use crate::replica::log_state::EpochCache;
-use crate::types::{Epoch, Offset};
+use klog_core::compat::{Effect, Input};
+
+use crate::replica::Replica;
+use crate::replica::io::ReplicaEffect;
+use crate::witness::Watch;
 
 pub mod root {
     pub use crate::cli::{compare, demo, dump, operator};
@@ -126,11 +128,11 @@ pub mod replica {
     }
 }
 
-impl EpochCache {
-    /// Former name of [`Self::end_offset_for_peer`].
-    #[deprecated(note = "renamed to `end_offset_for_peer`")]
-    pub fn answer_end_offset(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
-        self.end_offset_for_peer(epoch, leo)
+impl Watch<'_> {
+    /// [`Self::handled`] for the closed [`Input`] and [`Effect`].
+    pub fn step(self, input: &Input, records: &[u8], effects: &[Effect], after: &Replica) {
+        let effects: Vec<_> = effects.iter().cloned().map(ReplicaEffect::from).collect();
+        self.handled(&input.clone().into(), records, &effects, after);
     }
 }
 

@@ -1,7 +1,7 @@
 //! A replica of one Kafka partition: protocol core, log, wire codecs and the I/O code (the shell)
 //! around them.
 //!
-//! The core ([`replica`], [`controller`]) makes the decisions and touches no clock, file or socket.
+//! `klog-core` ([`replica`], [`controller`]) decides, and touches no clock, file or socket.
 //! [`storage`] keeps the records, and [`wire`] encodes Kafka's messages. [`server`] is the broker
 //! around them, and [`node`] is the same broker reduced to one partition. [`cli`] has the
 //! subcommands of `klog`.
@@ -13,17 +13,32 @@
 pub mod cli;
 pub mod client;
 mod compat;
-pub mod controller;
 mod groups;
 pub mod node;
 mod partition;
 mod properties;
-pub mod replica;
 pub mod security;
 pub mod server;
 pub mod storage;
-pub mod types;
 pub mod wire;
 pub mod witness;
 
+#[doc(hidden)]
 pub use compat::root::*;
+#[doc(inline)]
+pub use klog_core::{controller, types};
+
+/// One replica of one partition, from `klog-core`.
+pub mod replica {
+    pub use klog_core::replica::*;
+
+    #[doc(hidden)]
+    pub use crate::compat::replica::*;
+
+    /// The inputs and effects of a replica.
+    pub mod io {
+        #[doc(hidden)]
+        pub use klog_core::compat::*;
+        pub use klog_core::replica::io::*;
+    }
+}

@@ -204,7 +204,7 @@ impl<D: Disk> Node<D> {
         now_ms: i64,
         out: &mut Vec<Outgoing>,
     ) {
-        self.step(ReplicaInput::Metadata { now_ms, image, notice }, now_ms, out);
+        self.step(ReplicaInput::metadata(now_ms, image, notice), now_ms, out);
     }
 
     /// Completes the delayed produces whose outcome is known (rules V1 to V3).
@@ -227,23 +227,23 @@ impl<D: Disk> Node<D> {
 
     /// Resends a lost AlterPartition request, byte for byte (rule R4).
     pub fn resend_proposal(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(ReplicaInput::ResendProposal { now_ms }, now_ms, out);
+        self.step(ReplicaInput::resend_proposal(now_ms), now_ms, out);
     }
 
     /// Checks for lagging followers, and tries to advance the high watermark (rule S1, gaps X4,
     /// X5).
     pub fn check_lag(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(ReplicaInput::CheckLag { now_ms }, now_ms, out);
+        self.step(ReplicaInput::check_lag(now_ms), now_ms, out);
     }
 
     /// Fails the delayed produces that have timed out (rule V4).
     pub fn expire_produces(&mut self, now_ms: i64, out: &mut Vec<Outgoing>) {
-        self.step(ReplicaInput::ExpireProduces { now_ms }, now_ms, out);
+        self.step(ReplicaInput::expire_produces(now_ms), now_ms, out);
     }
 
     /// Deletes the records below `to`, unless `to` is above the high watermark (rule G5).
     pub fn delete_records(&mut self, to: Offset, out: &mut Vec<Outgoing>) {
-        self.step(ReplicaInput::AdvanceLogStart { to }, NO_TIME, out);
+        self.step(ReplicaInput::advance_log_start(to), NO_TIME, out);
     }
 
     /// Flushes the log and notifies the replica state machine. A failed flush counts as a failed

@@ -75,10 +75,8 @@ impl<D: Disk> Partition<D> {
         let (first, records) =
             (if is_checked { self.producers.check(header)? } else { None }, header.records);
         Ok(match first {
-            Some(first) => {
-                ReplicaInput::Retry { now_ms, request, base: first.start, records, timeout_ms }
-            }
-            None => ReplicaInput::Produce { now_ms, request, acks, records, timeout_ms },
+            Some(first) => ReplicaInput::retry(now_ms, request, first.start, records, timeout_ms),
+            None => ReplicaInput::produce(now_ms, request, acks, records, timeout_ms),
         })
     }
 
@@ -107,7 +105,7 @@ impl<D: Disk> Partition<D> {
                     self.failure.get_or_insert(why);
                     // The recursion ends here, because a failed replica writes nothing.
                     return self.step(
-                        ReplicaInput::AppendFailed,
+                        ReplicaInput::append_failed(),
                         Payload::None,
                         watch,
                         keep,
@@ -120,6 +118,7 @@ impl<D: Disk> Partition<D> {
     }
 
     /// Executes the effect if it is a write. Returns false for any other effect.
+    #[deny(clippy::wildcard_enum_match_arm, reason = "a new effect must get an arm")]
     fn write(
         &mut self,
         effect: &ReplicaEffect,
@@ -127,24 +126,24 @@ impl<D: Disk> Partition<D> {
         keep: &mut Keep<'_, D>,
     ) -> Result<bool, WriteFailure> {
         match *effect {
-            ReplicaEffect::Append { request: _, base, epoch } => {
+            ReplicaEffect::Append { base, epoch, .. } => {
                 self.append(base, epoch, payload)?;
             }
-            ReplicaEffect::AppendReplicated { ref batches } => {
+            ReplicaEffect::AppendReplicated { ref batches, .. } => {
                 self.append_replicated(batches, payload)?;
             }
-            ReplicaEffect::Truncate { to } => {
+            ReplicaEffect::Truncate { to, .. } => {
                 keep(&self.replica, &self.log, to)?;
                 self.truncate(to)?;
             }
-            ReplicaEffect::TruncateFully { start_at } => {
+            ReplicaEffect::TruncateFully { start_at, .. } => {
                 keep(&self.replica, &self.log, self.log.start())?;
                 self.log.truncate_fully(start_at)?;
                 self.producers.read(&self.log, start_at)?;
             }
-            ReplicaEffect::AdvanceLogStart { to } => self.advance_start(to)?,
-            ReplicaEffect::Flush => _ = self.log.flush()?,
-            ReplicaEffect::StoreEpochs { ref entries, when: _ } => {
+            ReplicaEffect::AdvanceLogStart { to, .. } => self.advance_start(to)?,
+            ReplicaEffect::Flush { .. } => _ = self.log.flush()?,
+            ReplicaEffect::StoreEpochs { ref entries, .. } => {
                 let start = |&(epoch, start)| EpochStart { epoch, start };
                 self.log.set_epochs(&entries.iter().map(start).collect::<Vec<_>>())?;
             }
@@ -154,6 +153,7 @@ impl<D: Disk> Partition<D> {
             | ReplicaEffect::AnswerProduce { .. }
             | ReplicaEffect::AnswerEndOffset { .. }
             | ReplicaEffect::AnswerListOffset { .. } => return Ok(false),
+            _ => unreachable!("{effect:?} may be a write, which must not be skipped"),
         }
         Ok(true)
     }

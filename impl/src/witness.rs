@@ -172,7 +172,7 @@ impl Watch<'_> {
         // The offsets and epochs after the step show these two writes. A notice follows from the
         // controller's events, so the judge derives it and does not rely on the broker's word.
         let logged = effects.iter().filter(|effect| {
-            !matches!(effect, ReplicaEffect::StoreEpochs { .. } | ReplicaEffect::Flush)
+            !matches!(effect, ReplicaEffect::StoreEpochs { .. } | ReplicaEffect::Flush { .. })
         });
         let mut took = input.clone();
         if let ReplicaInput::Metadata { notice, .. } = &mut took {

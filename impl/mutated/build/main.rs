@@ -1,5 +1,5 @@
-//! Copies the sources of `klog` to `OUT_DIR` and weaves in the mutants, which are deliberate bugs
-//! that each sit behind a run-time switch.
+//! Copies the sources of `klog` and `klog-core` to `OUT_DIR` and weaves in the mutants, which are
+//! deliberate bugs that each sit behind a run-time switch.
 //!
 //! `klog` itself is compiled from the unchanged files.
 
@@ -14,36 +14,40 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The source directory of `klog`. In a checkout this is a relative path, which stays valid if the
-/// checkout is copied along with `target/`. In a package, `klog`'s build script supplies the path.
-fn klog_sources() -> Result<PathBuf, std::env::VarError> {
-    if Path::new("../src/replica.rs").exists() {
-        return Ok("../src".into());
-    }
-    std::env::var("DEP_KLOG_SRC").map(PathBuf::from)
-}
+/// The folder of each crate in `OUT_DIR`, of its sources in a checkout, and the variable that has
+/// that of a package. A relative path stays valid if the checkout is copied along with `target/`.
+const CRATES: [(&str, &str, &str); 2] =
+    [("core", "../core/src", "DEP_KLOG_CORE_SRC"), ("klog", "../src", "DEP_KLOG_SRC")];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build");
     if std::env::var("PROFILE")? == "release" {
         return fail("the feature `mutants` adds deliberate bugs: build it without --release");
     }
-    let sources = klog_sources()?;
-    println!("cargo::rerun-if-changed={}", sources.display());
-    let out = PathBuf::from(std::env::var("OUT_DIR")?).join("klog");
-    let mut files = Vec::new();
-    list(&sources, &mut files)?;
+    let is_checkout = Path::new("../core/src/replica.rs").exists();
+    let mut owners = Vec::new();
     let mut texts = Vec::new();
-    for path in &files {
-        let name = path.strip_prefix(&sources)?.to_string_lossy().replace('\\', "/");
-        texts.push((name, fs::read_to_string(path)?));
+    for (owner, relative, variable) in CRATES {
+        let sources = if is_checkout { relative.into() } else { std::env::var(variable)? };
+        println!("cargo::rerun-if-changed={sources}");
+        let mut files = Vec::new();
+        list(Path::new(&sources), &mut files)?;
+        for path in &files {
+            let name = path.strip_prefix(&sources)?.to_string_lossy().replace('\\', "/");
+            owners.push(owner);
+            texts.push((name, fs::read_to_string(path)?));
+        }
     }
     let names = match mutate(&mut texts) {
         Ok(names) => names,
         Err(message) => return fail(&message),
     };
-    for (name, text) in texts {
-        let target = out.join(&name);
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    for (owner, (name, text)) in owners.into_iter().zip(texts) {
+        // The two crates become one, in which the core is a module.
+        let root_of_core = if owner == "core" { "crate::" } else { "klog_core::" };
+        let text = text.replace(root_of_core, "crate::klog_core::");
+        let target = out.join(owner).join(&name);
         fs::create_dir_all(target.parent().unwrap_or(&out))?;
         fs::write(target, if name == "lib.rs" { without_crate_docs(&text) } else { text })?;
     }
@@ -58,7 +62,7 @@ fn mutate(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
     let names = table::names(changes);
     for table::Change { mutant, file, .. } in changes {
         if !texts.iter().any(|(name, _)| name == file) {
-            return Err(format!("{mutant}: there is no impl/src/{file}; name the file it is in"));
+            return Err(format!("{mutant}: neither crate has src/{file}; name the file it is in"));
         }
     }
     for (file, text) in texts {

@@ -27,7 +27,7 @@ pub fn weave(file: &str, text: &str, changes: &[Change], names: &[&str]) -> Resu
         if next.from < one.upto && next.upto > one.upto {
             let (one, next) = (one.change.mutant, next.change.mutant);
             return Err(format!(
-                "{one} and {next} change parts of impl/src/{file} that overlap; nest one in the \
+                "{one} and {next} change parts of src/{file} that overlap; nest one in the \
                  other"
             ));
         }
@@ -42,7 +42,7 @@ fn locate<'a>(text: &str, change: &'a Change) -> Result<Site<'a>, String> {
         ref found => {
             let first = was.lines().next().unwrap_or_default();
             return Err(format!(
-                "{mutant}: the text `{first}` occurs {} times in impl/src/{file}, not once; \
+                "{mutant}: the text `{first}` occurs {} times in src/{file}, not once; \
                  update its row in impl/mutated/build/table.rs",
                 found.len()
             ));

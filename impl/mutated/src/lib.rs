@@ -18,4 +18,10 @@
 
 pub mod mutant;
 
+mod klog_core {
+    use crate::mutant;
+
+    include!(concat!(env!("OUT_DIR"), "/core/lib.rs"));
+}
+
 include!(concat!(env!("OUT_DIR"), "/klog/lib.rs"));

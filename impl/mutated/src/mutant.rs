@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// All mutants; a mutant's number is its index.
-pub const NAMES: &[&str] = include!(concat!(env!("OUT_DIR"), "/klog/names.rs"));
+pub const NAMES: &[&str] = include!(concat!(env!("OUT_DIR"), "/names.rs"));
 
 /// A pseudo-mutant that disables the invariant checks, so that another mutant's consequences can be
 /// observed instead of a panic.

@@ -85,7 +85,7 @@ impl<D: Disk> Node<D> {
             Some(InFlightRequest::AlterPartition(proposal)) => {
                 let answer = AlterPartitionResponse::Lost;
                 self.step(
-                    ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer },
+                    ReplicaInput::alter_partition_answer(now_ms, proposal, answer),
                     now_ms,
                     out,
                 );
@@ -141,7 +141,7 @@ impl<D: Disk> Node<D> {
                 let answer = self.alter_partition_result(response).map_err(incomplete)?;
                 self.in_flight.remove(correlation_id);
                 self.step(
-                    ReplicaInput::AlterPartitionAnswer { now_ms, proposal, answer },
+                    ReplicaInput::alter_partition_answer(now_ms, proposal, answer),
                     now_ms,
                     out,
                 );

@@ -269,8 +269,7 @@ impl Worker {
                 let is_accepted = matches!(answer, AlterPartitionResponse::Accepted { .. });
                 if expands { &metrics.isr_expands } else { &metrics.isr_shrinks }
                     .inc_by(is_accepted.into());
-                let input =
-                    ReplicaInput::AlterPartitionAnswer { now_ms: round.now_ms, proposal, answer };
+                let input = ReplicaInput::alter_partition_answer(round.now_ms, proposal, answer);
                 if let Some(hosted) = self.shard.touch(partition) {
                     hosted.step(input, round);
                 }

@@ -269,9 +269,9 @@ mod tests {
         let of = (TopicId([1; 16]), 2);
         let event = Event::ReplicaStep(ReplicaStep {
             of,
-            took: ReplicaInput::AdvanceLogStart { to: Offset(3) },
+            took: ReplicaInput::advance_log_start(Offset(3)),
             crcs: vec![4],
-            did: vec![ReplicaEffect::AdvanceLogStart { to: Offset(3) }],
+            did: serde_json::from_str(r#"[{"AdvanceLogStart":{"to":3}}]"#).unwrap(),
             log: Offsets::default(),
             followers: vec![Follower::default()],
             waiting: 5,

@@ -229,7 +229,7 @@ const TRUNCATION: &[Case] = &[
         title: "a truncation decided before a leader change is still carried out",
         report: "KAFKA-13207",
         how: Coverage::Test(
-            "impl/src/replica/tests/scenarios.rs::\
+            "impl/core/src/replica/tests/scenarios.rs::\
              b10_a_late_response_does_not_truncate_a_new_leader",
         ),
     },
@@ -256,14 +256,14 @@ const TRUNCATION: &[Case] = &[
         title: "a failed read overwrites the follower's progress at the leader",
         report: "KAFKA-8400",
         how: Coverage::Test(
-            "impl/src/replica/tests/scenarios.rs::b15_a_failed_fetch_leaves_progress_unchanged",
+            "impl/core/src/replica/tests/scenarios.rs::b15_a_failed_fetch_leaves_progress_unchanged",
         ),
     },
     Case {
         code: "B16",
         title: "a fetch is checked in the wrong order and gets the wrong error",
         report: "KAFKA-13837, KAFKA-14078",
-        how: Coverage::Test("impl/src/replica/tests/leader.rs::fetch_checks_run_in_order"),
+        how: Coverage::Test("impl/core/src/replica/tests/leader.rs::fetch_checks_run_in_order"),
     },
     Case {
         code: "B18",
@@ -282,7 +282,7 @@ const TRUNCATION: &[Case] = &[
         title: "a leader without epochs returns its log end for an undefined epoch",
         report: "KAFKA-6857",
         how: Coverage::Test(
-            "impl/src/replica/tests/log_state.rs::both_lookups_agree_with_the_records",
+            "impl/core/src/replica/tests/log_state.rs::both_lookups_agree_with_the_records",
         ),
     },
     Case {
@@ -317,7 +317,7 @@ const TRUNCATION: &[Case] = &[
         title: "a test double of the epoch cache keeps entries that the real one drops",
         report: "KAFKA-10511",
         how: Coverage::Test(
-            "impl/src/replica/tests/log_state.rs::\
+            "impl/core/src/replica/tests/log_state.rs::\
              assigning_an_epoch_removes_conflicting_entries",
         ),
     },
@@ -325,14 +325,14 @@ const TRUNCATION: &[Case] = &[
         code: "B25",
         title: "a past epoch's end is reported under the latest epoch; a future epoch gets an end",
         report: "Redpanda #11864, Redpanda #12063",
-        how: Coverage::Test("impl/src/replica/tests/log_state.rs::epoch_lookup_examples"),
+        how: Coverage::Test("impl/core/src/replica/tests/log_state.rs::epoch_lookup_examples"),
     },
     Case {
         code: "B26",
         title: "a non-leader reports an epoch's end offset from its lagging log",
         report: "Redpanda #5435, Redpanda #6400",
         how: Coverage::Test(
-            "impl/src/replica/tests/leader.rs::only_the_leader_serves_offset_for_leader_epoch",
+            "impl/core/src/replica/tests/leader.rs::only_the_leader_serves_offset_for_leader_epoch",
         ),
     },
     Case {
@@ -340,7 +340,7 @@ const TRUNCATION: &[Case] = &[
         title: "clean leader changes skip the divergence check, leaving a diverged log in the ISR",
         report: "Fluss #4269",
         how: Coverage::Test(
-            "impl/src/replica/tests/follower.rs::\
+            "impl/core/src/replica/tests/follower.rs::\
              a_follower_truncates_exactly_where_the_logs_diverge",
         ),
     },
@@ -355,7 +355,7 @@ const TRUNCATION: &[Case] = &[
         title: "a follower that is ahead of an uncleanly elected leader exits",
         report: "KAFKA-7414",
         how: Coverage::Test(
-            "impl/src/replica/tests/follower.rs::the_hw_of_a_diverging_response_is_ignored",
+            "impl/core/src/replica/tests/follower.rs::the_hw_of_a_diverging_response_is_ignored",
         ),
     },
     Case {
@@ -364,7 +364,7 @@ const TRUNCATION: &[Case] = &[
         report: "KAFKA-16452",
         how: Coverage::NotHere {
             why: "there is no tiered storage, so the log start is an offset on the disk",
-            nearest: "impl/src/replica/tests/log_state.rs::\
+            nearest: "impl/core/src/replica/tests/log_state.rs::\
              the_hw_checkpoint_is_clamped_to_the_log",
         },
     },
@@ -412,7 +412,7 @@ const ISR_CHANGES: &[Case] = &[
         title: "an idle follower, or one that trails by a single fetch, is removed from the ISR",
         report: "KAFKA-7152, KAFKA-4485",
         how: Coverage::Test(
-            "impl/src/replica/tests/isr.rs::\
+            "impl/core/src/replica/tests/isr.rs::\
          a_follower_is_caught_up_by_offset_or_by_time",
         ),
     },
@@ -421,7 +421,7 @@ const ISR_CHANGES: &[Case] = &[
         title: "a new leader treats followers that have not fetched yet as lagging",
         report: "Fluss #3698, Fluss #3702",
         how: Coverage::Test(
-            "impl/src/replica/tests/isr.rs::a_member_that_never_fetched_gets_the_full_lag_time",
+            "impl/core/src/replica/tests/isr.rs::a_member_that_never_fetched_gets_the_full_lag_time",
         ),
     },
     Case {
@@ -438,14 +438,14 @@ const ISR_CHANGES: &[Case] = &[
         title: "leader and controller hold different ISRs under one version, and never converge",
         report: "RocketMQ #6342",
         how: Coverage::Test(
-            "impl/src/replica/tests/scenarios.rs::b43_one_partition_epoch_has_one_isr",
+            "impl/core/src/replica/tests/scenarios.rs::b43_one_partition_epoch_has_one_isr",
         ),
     },
     Case {
         code: "B45",
         title: "an ISR with members outside the assignment blocks the leader, or brings them back",
         report: "KAFKA-9672",
-        how: Coverage::Test("impl/src/replica/tests/follower.rs::an_invalid_image_is_ignored"),
+        how: Coverage::Test("impl/core/src/replica/tests/follower.rs::an_invalid_image_is_ignored"),
     },
     Case {
         code: "B112",
@@ -609,7 +609,7 @@ const HIGH_WATERMARK: &[Case] = &[
         title: "a consumer between high watermark and log end gets an error instead of nothing",
         report: "KAFKA-725, KAFKA-14255",
         how: Coverage::Test(
-            "impl/src/replica/tests/leader.rs::\
+            "impl/core/src/replica/tests/leader.rs::\
              a_consumer_reads_what_is_committed_and_a_follower_all",
         ),
     },
@@ -829,7 +829,7 @@ const CLOCKS_AND_WIRE: &[Case] = &[
         title: "a clock that jumps back keeps a lease valid, or a lagging replica in sync",
         report: "tikv #964, nebula #2723, hashicorp/raft #108, d-engine #158",
         how: Coverage::Test(
-            "impl/src/replica/tests/leader.rs::a_clock_that_jumps_back_keeps_no_one_in_sync",
+            "impl/core/src/replica/tests/leader.rs::a_clock_that_jumps_back_keeps_no_one_in_sync",
         ),
     },
     Case {

@@ -194,8 +194,8 @@ fn protocol_code_is_deterministic() {
 #[test]
 fn the_protocol_has_no_exemption() {
     let core = [
-        "impl/src/replica",
-        "impl/src/controller",
+        "impl/core/src/replica",
+        "impl/core/src/controller",
         "impl/src/storage/log",
         "impl/src/wire",
         "impl/src/node",

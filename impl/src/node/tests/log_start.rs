@@ -183,7 +183,7 @@ fn a_cleaning_is_not_given_segments_that_its_round_deletes() {
     assert_eq!([(); 3].map(|()| pair.write(&batch_of(1))), [1, 2, 3]);
     pair.replicate();
     let hosted = pair.node(1).hosted_mut();
-    hosted.step(ReplicaInput::AdvanceLogStart { to: Offset(1) }, &round_at(NOW));
+    hosted.step(ReplicaInput::advance_log_start(Offset(1)), &round_at(NOW));
     let order = hosted.plan_cleaning(NOW, 1 << 20).expect("a cleaning is due");
     hosted.delete_segments();
     assert_eq!(order.disk.list().unwrap(), hosted.log().disk().list().unwrap());

@@ -104,6 +104,7 @@ fn tell(shared: &Shared, (topic, index): PartitionId, objection: Objection) {
         Grounds::NewerEpoch(newer) => {
             format!("the log has records of leader epoch {newer}, which the metadata has forgotten")
         }
+        _ => unreachable!("a new variant needs an arm here"),
     };
     let message = format!("{}-{index}: {what}; this broker keeps its log, and objects", topic.name);
     let facts = json!({"topic": &*topic.name, "partition": index, "grounds": objection.grounds});

@@ -337,10 +337,8 @@ impl<D: Disk> Hosted<D> {
             it.error == ErrorCode::None && it.diverging.is_none() && it.batches.is_empty()
         });
         let input = match response {
-            Some(answer) => {
-                ReplicaInput::FetchAnswer { now_ms: round.now_ms, from, request, answer }
-            }
-            None => ReplicaInput::FetchLost { from, request },
+            Some(answer) => ReplicaInput::fetch_answer(round.now_ms, from, request, answer),
+            None => ReplicaInput::fetch_lost(from, request),
         };
         let (backoff_ms, committed) = (self.backoff_ms, self.replica().hw());
         let payload = Payload::Fetched { bytes: &frame[records], spans: &spans };
@@ -375,9 +373,9 @@ impl<D: Disk> Hosted<D> {
             expires = leader.waiting.values().any(|it| it.deadline_ms <= now_ms);
         }
         let due = [
-            (resends, ReplicaInput::ResendProposal { now_ms }),
-            (checks_lag && replica.leader().is_some(), ReplicaInput::CheckLag { now_ms }),
-            (expires, ReplicaInput::ExpireProduces { now_ms }),
+            (resends, ReplicaInput::resend_proposal(now_ms)),
+            (checks_lag && replica.leader().is_some(), ReplicaInput::check_lag(now_ms)),
+            (expires, ReplicaInput::expire_produces(now_ms)),
         ];
         let mut was_due = self.fetches_at().is_some_and(|at| at <= now_ms)
             || self.must_flush(now_ms)
@@ -395,7 +393,7 @@ impl<D: Disk> Hosted<D> {
     pub fn complete_produces(&mut self, round: &Round<'_>) {
         let (leader, hw) = (self.replica().leader(), self.replica().hw());
         if leader.is_some_and(|leader| leader.waiting.values().any(|it| it.required <= hw)) {
-            self.step(ReplicaInput::CompleteProduces { now_ms: round.now_ms }, round);
+            self.step(ReplicaInput::complete_produces(round.now_ms), round);
         }
     }
 
@@ -412,15 +410,15 @@ impl<D: Disk> Hosted<D> {
         let mut held = std::mem::take(&mut self.held);
         for message in held.drain(..) {
             match message {
-                ReplicaEffect::AnswerProduce { request, error, base_offset: offset } => {
+                ReplicaEffect::AnswerProduce { request, error, base_offset: offset, .. } => {
                     let log_start = offset.and(Some(self.log().start()));
                     self.acknowledge(request, Outcome { offset, log_start, ..error.into() }, round);
                 }
-                ReplicaEffect::SendAlterPartition { proposal: request } => {
+                ReplicaEffect::SendAlterPartition { proposal: request, .. } => {
                     let (partition, expands) = (self.id, request.isr.len() > isr);
                     round.out.push(Output::Proposal(Proposal { partition, request, expands }));
                 }
-                ReplicaEffect::SendFetch { to, fetch } => {
+                ReplicaEffect::SendFetch { to, fetch, .. } => {
                     let at = round.now_ms.saturating_add(self.backoff_ms);
                     self.backed_off = Some((at, to, fetch));
                 }

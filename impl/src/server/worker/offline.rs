@@ -99,11 +99,11 @@ impl Worker {
                 // step drops are therefore saved in a stray directory.
                 hosted.keeping.iter_mut().for_each(|it| it.has_leader = false);
                 hosted.step(
-                    ReplicaInput::Metadata {
-                        now_ms: round.now_ms,
-                        image: controller.image(),
-                        notice: controller.notice(hosted.replica().id()),
-                    },
+                    ReplicaInput::metadata(
+                        round.now_ms,
+                        controller.image(),
+                        controller.notice(hosted.replica().id()),
+                    ),
                     round,
                 );
             }

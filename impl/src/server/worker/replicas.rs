@@ -158,7 +158,7 @@ impl Worker {
             hosted.keeping = Some(keeping);
             let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
             if is_new || known.is_none_or(differs) {
-                hosted.step(ReplicaInput::Metadata { now_ms, image, notice }, round);
+                hosted.step(ReplicaInput::metadata(now_ms, image, notice), round);
                 hosted.delete_if_allowed(round);
                 hosted.doubt_start();
             }

@@ -82,7 +82,7 @@ impl<D: Disk> Hosted<D> {
         let to = deletable.map_or(planned.start, |deletable| deletable.min(planned.start));
         self.planned = (to < planned.start).then_some(planned);
         if to > from {
-            self.step(ReplicaInput::AdvanceLogStart { to }, round);
+            self.step(ReplicaInput::advance_log_start(to), round);
         }
         if to.min(planned.expired) > from {
             let (name, offsets) = (self.name.clone(), from..to.min(planned.expired));

@@ -33,7 +33,7 @@ impl<D: Disk> Hosted<D> {
         if let Some(follower) = fetch.replica_id.filter(|it| replicas.contains(it)) {
             self.follower_starts.insert(follower, (fetch.current_epoch, fetch.log_start));
         }
-        self.step(ReplicaInput::Fetch { now_ms: round.now_ms, request, fetch }, round);
+        self.step(ReplicaInput::fetch(round.now_ms, request, fetch), round);
         (request, self.respond(&fetch, room, round))
     }
 
@@ -44,7 +44,7 @@ impl<D: Disk> Hosted<D> {
         room: Room,
         round: &Round<'_>,
     ) -> Fetched {
-        self.step(ReplicaInput::Reread { request, fetch }, round);
+        self.step(ReplicaInput::reread(request, fetch), round);
         self.respond(&fetch, room, round)
     }
 
@@ -58,8 +58,9 @@ impl<D: Disk> Hosted<D> {
 
     /// Takes the replica state machine's response to a fetch, and reads the records that it names.
     fn respond(&mut self, fetch: &FetchRequest, room: Room, round: &Round<'_>) -> Fetched {
-        let Some(ReplicaEffect::AnswerFetch { request, error, hw, log_start, diverging, read }) =
-            self.held.pop()
+        let Some(ReplicaEffect::AnswerFetch {
+            request, error, hw, log_start, diverging, read, ..
+        }) = self.held.pop()
         else {
             unreachable!("a fetch ends in its response")
         };
@@ -139,7 +140,7 @@ impl<D: Disk> Hosted<D> {
     pub fn look_up(&mut self, lookup: Lookup, slot: Slot, round: &mut Round<'_>) {
         let request = self.next_request();
         let list =
-            |current_epoch, wanted| ReplicaInput::ListOffset { request, current_epoch, wanted };
+            |current_epoch, wanted| ReplicaInput::list_offset(request, current_epoch, wanted);
         let log_end = Outcome { offset: Some(self.log().leo()), ..ErrorCode::None.into() };
         let outcome = match lookup {
             Lookup::Offset(epoch, wanted) => self.ask_core(list(epoch, wanted), round),
@@ -150,7 +151,7 @@ impl<D: Disk> Hosted<D> {
                 }
             }
             Lookup::EpochEnd(current_epoch, epoch) => {
-                self.ask_core(ReplicaInput::EndOffset { request, current_epoch, epoch }, round)
+                self.ask_core(ReplicaInput::end_offset(request, current_epoch, epoch), round)
             }
             // Look up the earliest offset and discard it, so that the replica state machine checks
             // the role and the epoch. That lookup does not depend on the high watermark.

@@ -55,7 +55,7 @@ fn drops_and_then(
     let mut image = Controller::new(vec![LEADER, me], 1, Elr::On).image();
     (image.partition.leader_epoch, image.partition.isr) = (Epoch(1), [LEADER].into());
     image.partition.replicas.retain(|it| *it == LEADER || response.is_some());
-    hosted.step(ReplicaInput::Metadata { now_ms: 0, image, notice: Notice::NONE }, round);
+    hosted.step(ReplicaInput::metadata(0, image, Notice::NONE), round);
     if let Some(ReplicaEffect::SendFetch { fetch, .. }) = hosted.held.pop() {
         hosted.fetched((LEADER, Answer { response, ..Answer::lost((id, fetch)) }, &[]), 0, round);
     }
@@ -85,7 +85,7 @@ fn a_report_claims_no_epoch_for_a_gap_at_the_log_start() {
     let mut hosted = Hosted::new(((TopicId([1; 16]), 0), ("t".to_owned(), 0)), partition, round);
     let mut image = Controller::new(vec![LEADER], 1, Elr::On).image();
     (image.partition.leader, image.partition.leader_epoch) = (None, Epoch(2));
-    hosted.step(ReplicaInput::Metadata { now_ms: 0, image, notice: Notice::NONE }, round);
+    hosted.step(ReplicaInput::metadata(0, image, Notice::NONE), round);
     assert_eq!(LogReport::of(hosted.replica()).unwrap().epochs, [(Epoch(1), Offset(74))]);
     assert_eq!(hosted.report().holding.unwrap().1.epochs, [(Epoch(1), Offset(93))]);
 }
@@ -125,10 +125,10 @@ fn commit_another_record(hosted: &mut Hosted<FsDisk>, round: &mut Round<'_>) {
     let partition = &mut image.partition;
     (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
     (partition.leader_epoch, partition.partition_epoch) = (Epoch(2), PartitionEpoch(1));
-    hosted.step(ReplicaInput::Metadata { now_ms: 0, image, notice: Notice::NONE }, round);
+    hosted.step(ReplicaInput::metadata(0, image, Notice::NONE), round);
     let bytes = &batch::build(&[NewRecord::default()]).unwrap();
     let (request, payload) = (RequestId(0), Payload::Produced { bytes, records: 1 });
-    let produce = ReplicaInput::Produce { now_ms: 0, request, acks: 0, records: 1, timeout_ms: 0 };
+    let produce = ReplicaInput::produce(0, request, 0, 1, 0);
     hosted.partition.step(produce, payload, None, &mut |_, _, _| Ok(()), &mut Vec::new());
     hosted.tell_strays(round);
 }

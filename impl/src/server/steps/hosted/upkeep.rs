@@ -55,10 +55,10 @@ impl<D: Disk> Hosted<D> {
     /// (rule D6).
     pub fn flushed(&mut self, result: Result<Offset, String>, round: &Round<'_>) {
         let input = match result {
-            Ok(upto) => ReplicaInput::Flushed { upto },
+            Ok(upto) => ReplicaInput::flushed(upto),
             Err(why) => {
                 self.partition.failure.get_or_insert(why);
-                ReplicaInput::AppendFailed
+                ReplicaInput::append_failed()
             }
         };
         self.step(input, round);

@@ -152,7 +152,8 @@ impl Controller {
 
     /// Returns the ISR members that remain, if the reassignment waits only for them to flush
     /// (rule J11). A cancellation does not wait for an original replica to catch up.
-    pub(crate) fn relied_on(&self) -> BTreeSet<BrokerId> {
+    #[doc(hidden)]
+    pub fn relied_on(&self) -> BTreeSet<BrokerId> {
         let Reassignment { adding, removing } = &self.reassignment;
         if self.safeguards.is_none() || removing.is_empty() {
             return BTreeSet::new();
@@ -164,14 +165,16 @@ impl Controller {
         &self.partition.isr - removing
     }
 
-    pub(crate) fn needs_flush(&self, report: FlushReport) -> bool {
+    #[doc(hidden)]
+    pub fn needs_flush(&self, report: FlushReport) -> bool {
         report.partition_epoch == self.partition.partition_epoch
             && self.awaits_flush_of(report.broker)
     }
 
     /// Whether the reassignment relies on this replica, which has not reported for the current
     /// partition epoch.
-    pub(crate) fn awaits_flush_of(&self, broker: BrokerId) -> bool {
+    #[doc(hidden)]
+    pub fn awaits_flush_of(&self, broker: BrokerId) -> bool {
         let Some(safeguards) = &self.safeguards else { return false };
         self.relied_on().contains(&broker)
             && safeguards.flushing.get(&broker) != Some(&self.partition.partition_epoch)

@@ -16,7 +16,8 @@ mod registry;
 pub use checks::{CheckInput, Objection};
 pub use dispute::{Accusation, Accused, Dispute};
 pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
-pub(crate) use recovery::Awaited;
+#[doc(hidden)]
+pub use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};
 
 use crate::replica::io::{

@@ -23,7 +23,6 @@ pub mod log_state;
 mod metadata;
 mod objection;
 
-pub use crate::compat::replica::*;
 pub use leader::Leader;
 pub use metadata::Registration;
 pub use objection::Grounds;

@@ -9,7 +9,8 @@ impl Controller {
     /// Creates a controller without replicas, which only keeps the broker registry. Each
     /// partition's controller has its own copy of the registry. The copies agree because every
     /// input about a broker goes to all controllers.
-    pub(crate) fn registry() -> Self {
+    #[doc(hidden)]
+    pub fn registry() -> Self {
         let mut registry = Self::new(vec![BrokerId(0)], 1, Elr::On);
         registry.brokers.clear();
         registry.last_epoch = BrokerEpoch(0);
@@ -19,13 +20,15 @@ impl Controller {
     }
 
     /// Removes a fenced broker from the registry.
-    pub(crate) fn forget(&mut self, broker: BrokerId) {
+    #[doc(hidden)]
+    pub fn forget(&mut self, broker: BrokerId) {
         self.brokers.remove(&broker);
     }
 
     /// Creates a partition on this registry's brokers. Its active replicas form the ISR, and the
     /// first of them leads epoch 0. Returns `None` if no replica is active.
-    pub(crate) fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {
         let active = || replicas.iter().copied().filter(|id| self.is_active(*id));
         let (leader, isr) = (Some(active().next()?), active().collect());
         let partition =
@@ -35,7 +38,9 @@ impl Controller {
 
     /// Creates a partition whose only replica has a log from another cluster. `broker` becomes the
     /// leader when it is next unfenced, in a leader epoch above `epoch`.
-    pub(crate) fn adopted_partition(&self, broker: BrokerId, min_isr: u32, epoch: Epoch) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn adopted_partition(&self, broker: BrokerId, min_isr: u32, epoch: Epoch) -> Self {
         let partition = PartitionImage {
             leader: None,
             leader_epoch: epoch,

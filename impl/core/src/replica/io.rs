@@ -9,7 +9,6 @@
 //! Both enums and their variants are open to additions. The records that they embed are released
 //! and exhaustive, so a new fact becomes a field of the variant.
 
-pub use crate::compat::replica_io::*;
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,10 +119,52 @@ pub enum ReplicaInput {
     Retry { now_ms: i64, request: RequestId, base: Offset, records: u32, timeout_ms: i32 },
 }
 
+/// A variant can gain fields, so other crates create it with one of these.
 impl ReplicaInput {
+    /// A [`Self::Metadata`].
+    pub fn metadata(now_ms: i64, image: MetadataImage, notice: Notice) -> Self {
+        Self::Metadata { now_ms, image, notice }
+    }
+
+    /// A [`Self::Produce`].
+    pub fn produce(
+        now_ms: i64,
+        request: RequestId,
+        acks: i16,
+        records: u32,
+        timeout_ms: i32,
+    ) -> Self {
+        Self::Produce { now_ms, request, acks, records, timeout_ms }
+    }
+
     /// A [`Self::Fetch`].
     pub fn fetch(now_ms: i64, request: RequestId, fetch: FetchRequest) -> Self {
         Self::Fetch { now_ms, request, fetch }
+    }
+
+    /// A [`Self::Reread`].
+    pub fn reread(request: RequestId, fetch: FetchRequest) -> Self {
+        Self::Reread { request, fetch }
+    }
+
+    /// A [`Self::FetchAnswer`].
+    pub fn fetch_answer(
+        now_ms: i64,
+        from: BrokerId,
+        request: FetchRequest,
+        answer: FetchResponse,
+    ) -> Self {
+        Self::FetchAnswer { now_ms, from, request, answer }
+    }
+
+    /// A [`Self::FetchLost`].
+    pub fn fetch_lost(from: BrokerId, request: FetchRequest) -> Self {
+        Self::FetchLost { from, request }
+    }
+
+    /// An [`Self::EndOffset`].
+    pub fn end_offset(request: RequestId, current_epoch: Option<Epoch>, epoch: Epoch) -> Self {
+        Self::EndOffset { request, current_epoch, epoch }
     }
 
     /// A [`Self::ListOffset`].
@@ -133,6 +174,61 @@ impl ReplicaInput {
         wanted: OffsetSpec,
     ) -> Self {
         Self::ListOffset { request, current_epoch, wanted }
+    }
+
+    /// An [`Self::AlterPartitionAnswer`].
+    pub fn alter_partition_answer(
+        now_ms: i64,
+        proposal: AlterPartitionRequest,
+        answer: AlterPartitionResponse,
+    ) -> Self {
+        Self::AlterPartitionAnswer { now_ms, proposal, answer }
+    }
+
+    /// A [`Self::CompleteProduces`].
+    pub fn complete_produces(now_ms: i64) -> Self {
+        Self::CompleteProduces { now_ms }
+    }
+
+    /// A [`Self::CheckLag`].
+    pub fn check_lag(now_ms: i64) -> Self {
+        Self::CheckLag { now_ms }
+    }
+
+    /// A [`Self::ResendProposal`].
+    pub fn resend_proposal(now_ms: i64) -> Self {
+        Self::ResendProposal { now_ms }
+    }
+
+    /// An [`Self::ExpireProduces`].
+    pub fn expire_produces(now_ms: i64) -> Self {
+        Self::ExpireProduces { now_ms }
+    }
+
+    /// An [`Self::AdvanceLogStart`].
+    pub fn advance_log_start(to: Offset) -> Self {
+        Self::AdvanceLogStart { to }
+    }
+
+    /// A [`Self::Flushed`].
+    pub fn flushed(upto: Offset) -> Self {
+        Self::Flushed { upto }
+    }
+
+    /// An [`Self::AppendFailed`].
+    pub fn append_failed() -> Self {
+        Self::AppendFailed
+    }
+
+    /// A [`Self::Retry`].
+    pub fn retry(
+        now_ms: i64,
+        request: RequestId,
+        base: Offset,
+        records: u32,
+        timeout_ms: i32,
+    ) -> Self {
+        Self::Retry { now_ms, request, base, records, timeout_ms }
     }
 }
 

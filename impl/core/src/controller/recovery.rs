@@ -44,7 +44,8 @@ pub enum RecoveryInput {
 
 /// What a partition without a leader waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Awaited {
+#[doc(hidden)]
+pub enum Awaited {
     /// Any one of these eligible replicas.
     AnyOf(Vec<BrokerId>),
     /// A log report from each of these replicas.
@@ -90,7 +91,9 @@ impl LogReport {
     /// Drops the epoch information below `base`, the offset of the log's first batch. That
     /// information may be wrong: if compaction left a gap before the batch, a follower assigns the
     /// gap to the batch's epoch (rule T1). Another log that ends in the gap would seem to diverge.
-    pub(crate) fn since(mut self, base: Offset) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn since(mut self, base: Offset) -> Self {
         if let Some(covering) = self.epochs.iter().rposition(|it| it.1 <= base) {
             self.epochs.drain(..covering);
             self.epochs[0].1 = base;
@@ -227,7 +230,8 @@ impl Controller {
 
     /// Whether `unclean.leader.election.enable` asks for a forced election. That is so in a dispute
     /// that the logs of all active replicas have not settled.
-    pub(crate) fn awaits_forced_election(&self) -> bool {
+    #[doc(hidden)]
+    pub fn awaits_forced_election(&self) -> bool {
         self.is_disputed()
             && self.unclean == UncleanElection::Allowed
             && self.reported().next().is_some()
@@ -250,13 +254,15 @@ impl Controller {
 
     /// Whether the controller still needs this report. The report must come from the current
     /// incarnation of an active replica, and belong to the current leader epoch (rule Y4).
-    pub(crate) fn needs(&self, report: &LogReport) -> bool {
+    #[doc(hidden)]
+    pub fn needs(&self, report: &LogReport) -> bool {
         self.needs_report_of(report.broker)
             && self.is_current_epoch(report.broker, report.broker_epoch)
             && report.leader_epoch == self.partition.leader_epoch
     }
 
-    pub(crate) fn needs_report_of(&self, broker: BrokerId) -> bool {
+    #[doc(hidden)]
+    pub fn needs_report_of(&self, broker: BrokerId) -> bool {
         self.partition.leader.is_none()
             && self.is_active(broker)
             && self.unreported().contains(&broker)
@@ -358,7 +364,8 @@ impl Controller {
     }
 
     /// What the partition waits for, or `None` if it has a leader.
-    pub(crate) fn awaited(&self) -> Option<Awaited> {
+    #[doc(hidden)]
+    pub fn awaited(&self) -> Option<Awaited> {
         let (partition, unreported) = (&self.partition, self.unreported());
         partition.leader.is_none().then(|| match () {
             () if !partition.elr.is_empty() => {

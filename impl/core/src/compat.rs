@@ -8,8 +8,8 @@ use crate::replica::io::{
     MetadataImage, Notice, OffsetSpec, ReadRange, ReplicaEffect, ReplicaInput, RequestId,
     StoreWhen,
 };
+use crate::replica::log_state::EpochCache;
 use crate::types::{BrokerId, Epoch, ErrorCode, Offset};
-use crate::witness::Watch;
 
 pub use crate::replica::io::AlterPartitionResponse as AlterPartitionAnswer;
 
@@ -17,6 +17,7 @@ pub use crate::replica::io::AlterPartitionResponse as AlterPartitionAnswer;
 #[deprecated(note = "renamed to `FetchResponse`")]
 pub type FetchAnswer = FetchResponse;
 
+#[doc(hidden)]
 impl Replica {
     /// [`Self::handle`] for the closed [`Input`] and [`Effect`].
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
@@ -29,11 +30,12 @@ impl Replica {
     }
 }
 
-impl Watch<'_> {
-    /// [`Self::handled`] for the closed [`Input`] and [`Effect`].
-    pub fn step(self, input: &Input, records: &[u8], effects: &[Effect], after: &Replica) {
-        let effects: Vec<_> = effects.iter().cloned().map(ReplicaEffect::from).collect();
-        self.handled(&input.clone().into(), records, &effects, after);
+#[doc(hidden)]
+impl EpochCache {
+    /// Former name of [`Self::end_offset_for_peer`].
+    #[deprecated(note = "renamed to `end_offset_for_peer`")]
+    pub fn answer_end_offset(&self, epoch: Epoch, leo: Offset) -> Option<(Epoch, Offset)> {
+        self.end_offset_for_peer(epoch, leo)
     }
 }
 

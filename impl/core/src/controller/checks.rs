@@ -136,7 +136,8 @@ impl Controller {
     }
 
     /// Whether [`Self::check`] would accept this input.
-    pub(crate) fn needs_check(&self, input: CheckInput) -> bool {
+    #[doc(hidden)]
+    pub fn needs_check(&self, input: CheckInput) -> bool {
         let Some(history) = self.history() else { return false };
         match input {
             CheckInput::AllowDeletion { leader_epoch, below } => {
@@ -218,7 +219,8 @@ impl Controller {
 
     /// Stops trusting this metadata, which may lack the latest changes (rule W9). Every broker is
     /// fenced, the logs decide the next leader, and no epoch of the lost changes is issued again.
-    pub(crate) fn distrust_history(&mut self) {
+    #[doc(hidden)]
+    pub fn distrust_history(&mut self) {
         self.sessions.clear();
         for broker in self.brokers.values_mut() {
             broker.state = BrokerState::Fenced;

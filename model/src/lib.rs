@@ -1,7 +1,7 @@
 //! A model of Kafka-style log replication for one partition. It shares no logic with `klog`.
 //!
-//! New code imports from [`open`], whose types can grow. Every other path of this crate belongs to
-//! a release whose types cannot, and converts to the open ones.
+//! Import from [`open`], whose types can grow. The paths of the releases up to 0.2 still work, but
+//! are not shown here. The code is in `model/protocol` and `model/search`.
 
 /// The model: brokers, a controller and clients as stateright actors, with messages in flight,
 /// stale leaders, crashes and power losses.
@@ -12,24 +12,32 @@
 /// | module | contents |
 /// |---|---|
 /// | [`protocol`](open::protocol) | the rules, the actors that apply them, and the faults |
-/// | [`actor_model`](open::actor_model) | those actors in stateright's own `ActorModel` |
 /// | [`system`](open::system) | the global state, the network, and the steps between states |
 /// | [`search`](open::search) | the search of a scenario, and its report |
 /// | [`studies`](open::studies) | the suite, bug reports, mutants, and a TLA+ port |
-#[path = ""]
 pub mod open {
-    pub mod actor_model;
-    pub mod protocol;
-    pub mod search;
-    pub mod studies;
-    pub mod system;
+    #[doc(inline)]
+    pub use klog_search::{studies, system};
+
+    /// The rules, the brokers and the controller that apply them, and the faults.
+    pub mod protocol {
+        #[doc(inline)]
+        pub use klog_protocol::{
+            CustomRules, FORMER_RULES, KAFKA, KAFKA_ALONE, KAFKA_RECOVERY, LADDER, Protocol,
+            Version, broker, controller, fault, goal, node, proposed, rules,
+        };
+    }
+
+    /// Searching a scenario: the goals, the engine and its limits, and the result.
+    pub mod search {
+        #[doc(inline)]
+        pub use klog_search::{
+            CheckpointConfig, Checks, Confinement, Engine, Files, Goal, Identity, Limits,
+            ModelPanic, Observer, SearchResult, Statistics, across, bfs, by_stateright, distinct,
+            record, report, scenario, search, search_confined, search_with, text,
+        };
+    }
 }
 
-mod compat;
-
-pub use compat::*;
-
-/// The allocator that `check` uses, which makes the tests' searches faster too.
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+#[doc(hidden)]
+pub use klog_search::compat::*;

@@ -11,9 +11,9 @@ use std::path::Path;
 use std::time::Instant;
 
 use klog::storage::disk::MemDisk;
-use klog_conform::open::files;
-use klog_conform::open::replay::{StaleCheck, replay};
-use klog_trace::open::Trace;
+use klog_harness::files;
+use klog_replay::replay::{StaleCheck, replay};
+use klog_terms::Trace;
 use mimalloc::MiMalloc;
 
 /// The allocator that `conform` uses.

@@ -7,12 +7,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use klog_model::open::system::Outcome;
-use klog_model::open::system::network;
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::action::Node;
-use klog_trace::open::view::Outcome as ProposalOutcome;
-use klog_trace::open::{
+use klog_search::system::Outcome;
+use klog_search::system::network;
+use klog_search::system::state::{State, StateExt as _};
+use klog_terms::action::Node;
+use klog_terms::view::Outcome as ProposalOutcome;
+use klog_terms::{
     Acks, Action, BrokerView, ClientResponse, Envelope, Image, Message, ProcessState, Role,
 };
 

@@ -32,13 +32,13 @@ use klog::storage::disk::{FsDisk, MemDisk};
 use klog_check::names::arguments::respell;
 use klog_check::names::{fault, scenario};
 use klog_check::refusal;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::scenario::Scenario;
-use klog_trace::open::usage::{one_line, print_error};
+use klog_protocol::fault::Fault;
+use klog_replay::adapter::Storage as _;
+use klog_search::scenario::Scenario;
+use klog_terms::usage::{one_line, print_error};
 use serde::Serialize;
 
-use crate::open::adapter::Storage as _;
-use crate::open::files;
+use crate::files;
 use verdict::Verdict;
 
 /// Exit code for a usage error or unreadable input.

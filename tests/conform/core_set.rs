@@ -9,21 +9,21 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::scenario::{Scenario, standard};
-use klog_model::open::studies::catalogue::{Entry, TraceFile, catalogue};
-use klog_model::open::system::state::StateExt as _;
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::trace::Divergence;
-use klog_trace::open::{Acks, Action, Expect, Trace};
+use klog_protocol::Protocol;
+use klog_search::record::{Purpose, record};
+use klog_search::scenario::{Scenario, standard};
+use klog_search::studies::catalogue::{Entry, TraceFile, catalogue};
+use klog_search::system::state::StateExt as _;
+use klog_search::system::{Outcome, System};
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Budget};
+use klog_terms::trace::Divergence;
+use klog_terms::{Acks, Action, Expect, Trace};
 
-use crate::open::class::Class;
-use crate::open::files;
-use crate::open::graph::Graph;
-use crate::open::script::{TraceBuilder, with_fingerprint};
+use crate::class::Class;
+use crate::files;
+use crate::graph::Graph;
+use crate::script::{TraceBuilder, with_fingerprint};
 pub(crate) use search::WalkOptions;
 use search::{ClassifiedStep, PathFinder, greedy_walk};
 

@@ -6,16 +6,15 @@
 use std::collections::BTreeMap;
 
 use klog::storage::disk::MemDisk;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::step_of;
-use klog_model::open::system::System;
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::action::Node;
-use klog_trace::open::trace::Start;
-use klog_trace::open::{BrokerView, Header, Step, Trace, check_header};
+use klog_protocol::Protocol;
+use klog_replay::replay::{StaleCheck, replay, shows_last_known_elr};
+use klog_search::record::step_of;
+use klog_search::system::System;
+use klog_search::system::state::StateExt as _;
+use klog_terms::action::Node;
+use klog_terms::trace::Start;
+use klog_terms::{BrokerView, Header, Step, Trace, check_header};
 use serde_json::Value;
-
-use crate::open::replay::{StaleCheck, replay, shows_last_known_elr};
 
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

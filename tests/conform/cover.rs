@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use klog_model::open::system::System;
-use klog_trace::open::Action;
+use klog_replay::adapter::Storage;
+use klog_replay::replay::{StaleCheck, replay};
+use klog_search::system::System;
+use klog_terms::Action;
 
-use crate::open::adapter::Storage;
-use crate::open::lockstep::Difference;
-use crate::open::replay::{StaleCheck, replay};
-use crate::open::script::{TraceBuilder, with_fingerprint};
+use crate::lockstep::Difference;
+use crate::script::{TraceBuilder, with_fingerprint};
 
 /// Paths from the initial state that together take every edge.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,17 +11,16 @@ use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use klog::storage::disk::MemDisk;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::action::Node as Id;
-use klog_trace::open::bounds::{Bounds, Flush};
-use klog_trace::open::{Action, BrokerView, EpochStart, ProcessState, Trace};
-
-use crate::open::adapter::{
+use klog_protocol::Protocol;
+use klog_replay::adapter::{
     AdapterError, Cluster, CrashKind, IdleSource, Recovery, SnapshotDisk, recover,
 };
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::system::state::{State, StateExt as _};
+use klog_terms::action::Node as Id;
+use klog_terms::bounds::{Bounds, Flush};
+use klog_terms::{Action, BrokerView, EpochStart, ProcessState, Trace};
 
 /// The numbers of crash points and recoveries that [`check`] tested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

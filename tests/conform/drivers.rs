@@ -14,6 +14,5 @@ pub mod fluss;
 mod java;
 pub mod kafka;
 pub mod klog;
-pub mod process;
 mod wire;
 mod zookeeper;

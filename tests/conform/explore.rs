@@ -9,12 +9,12 @@ use klog::storage::disk::MemDisk;
 use klog_check::explorer::library::{Item, Library, NavigatorCache, Story};
 use klog_check::explorer::models::{ModelSide, Models};
 use klog_check::explorer::navigator::{Navigator, Side};
-use klog_model::open::system::System;
-use klog_trace::open::trace::Start;
-use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
+use klog_replay::adapter::{AdapterError, Cluster};
+use klog_search::system::System;
+use klog_terms::trace::Start;
+use klog_terms::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
-use crate::open::adapter::{AdapterError, Cluster};
-use crate::open::lockstep::discarded;
+use crate::lockstep::discarded;
 
 /// The name of the real code in the protocol menu and in links.
 pub const CODE: &str = klog_check::explorer::CODE;

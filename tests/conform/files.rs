@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use klog_check::cli::traces as embedded;
-use klog_trace::open::Trace;
+use klog_terms::Trace;
 
 /// The subfolders that `check record` writes.
 const FOLDERS: [&str; 3] = ["conform", "core", "diverge"];

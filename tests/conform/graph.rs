@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::system::state::State;
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::Action;
+use klog_search::bfs::Bfs;
+use klog_search::system::state::State;
+use klog_search::system::{Outcome, System};
+use klog_terms::Action;
 
 /// The target of an edge that leaves the bounds.
 pub const OUTSIDE: u32 = u32::MAX;

@@ -6,7 +6,7 @@
 //! is sampled: if two paths to a model state leave the cluster in different states, even where no
 //! view shows it, both are explored.
 //!
-//! [`walk`] tests `klog`; [`crate::open::own`] tests user-supplied brokers. A graph with billions
+//! [`walk`] tests `klog`; [`crate::own`] tests user-supplied brokers. A graph with billions
 //! of edges is beyond it, so `walk_paths` runs only the paths to the graph's distinct steps.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,19 +14,19 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use klog::storage::disk::MemDisk;
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::search::distinct::Indices;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::trace::DiscardedMessage;
-use klog_trace::open::{Action, Expect, Trace};
+use klog_replay::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
+use klog_replay::replay::{Failure, FailureKind, StaleCheck, replay};
+use klog_search::bfs::Bfs;
+use klog_search::distinct::Indices;
+use klog_search::record::{Purpose, record};
+use klog_search::system::state::{State, StateExt as _};
+use klog_search::system::{Outcome, System};
+use klog_terms::trace::DiscardedMessage;
+use klog_terms::{Action, Expect, Trace};
 use rayon::ThreadPoolBuilder;
 use rayon::prelude::*;
 
-use crate::open::adapter::{AdapterError, Cluster, FingerprintScope, Memo, Pool, StepOutput};
-use crate::open::replay::{Failure, FailureKind, StaleCheck, replay};
-use crate::open::script::with_fingerprint;
+use crate::script::with_fingerprint;
 
 /// The result of a lockstep walk.
 #[derive(Debug, Default)]
@@ -81,7 +81,7 @@ pub fn walk_with_progress(
     progress: &mut dyn FnMut(u64),
 ) -> Result<WalkSummary, AdapterError> {
     let memo = with_memo.then(|| Arc::new(Memo::default()));
-    let mut cluster = Cluster::<MemDisk>::for_system(system)?;
+    let mut cluster = cluster_for(system)?;
     if let Some(memo) = &memo {
         cluster = cluster.with_memo(Arc::clone(memo));
     }
@@ -99,7 +99,7 @@ pub(crate) fn walk_paths(
     threads: usize,
     progress: &(dyn Fn(usize) + Sync),
 ) -> Result<Option<Difference>, AdapterError> {
-    let start = (system.initial().row(), Cluster::<MemDisk>::for_system(system)?);
+    let start = (system.initial().row(), cluster_for(system)?);
     let walk = |paths: &[Indices]| {
         let mut trail =
             Trail { system: system.for_thread(), taken: Vec::new(), states: vec![start.clone()] };
@@ -388,4 +388,10 @@ fn difference_at(system: &System, path: &[Action]) -> Difference {
         Failure::at(path.len(), path.last().copied(), FailureKind::Hidden(what.to_owned()))
     });
     Difference { trace, failure }
+}
+
+/// Creates the cluster whose code has the rules of the version that this model is based on.
+pub(crate) fn cluster_for(system: &System) -> Result<Cluster<MemDisk>, AdapterError> {
+    let version = if system.protocol.has_former_rules() { 2 } else { 3 };
+    Cluster::within(&system.bounds, system.scope().wrong_disks, version)
 }

@@ -19,7 +19,7 @@
 //! The validator discards no stale messages and merges no steps, as with `--interleaving full`.
 //!
 //! These logs have no event for the election that compares the replicas' logs, so the model and the
-//! code both recover as at metadata version 1. [`judge`](crate::open::judge) validates whole
+//! code both recover as at metadata version 1. [`judge`](klog_sim::judge) validates whole
 //! brokers, including that election.
 
 pub mod batch;

@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 
 use klog::mutant::{self, NAMES, UNWATCHED};
-use klog_model::open::protocol::fault::Fault;
+use klog_protocol::fault::Fault;
 
 /// The faults that have a mutant, in the model's order.
 pub fn mutants() -> impl Iterator<Item = Fault> {

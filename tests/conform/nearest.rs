@@ -4,13 +4,12 @@
 use std::fmt;
 
 use klog::storage::disk::MemDisk;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::diff::diff;
-use klog_trace::open::{Action, Trace};
-
-use crate::open::adapter::{Cluster, IdleSource};
+use klog_protocol::Protocol;
+use klog_replay::adapter::{Cluster, IdleSource};
+use klog_search::system::state::{State, StateExt as _};
+use klog_search::system::{Outcome, System};
+use klog_terms::diff::diff;
+use klog_terms::{Action, Trace};
 
 /// The step of the model that best matches what the implementation did.
 #[derive(Clone, Debug, PartialEq, Eq)]

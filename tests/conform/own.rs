@@ -15,19 +15,19 @@ use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::text::thousands;
-use klog_model::open::search::{Limits, search};
-use klog_model::open::system::System;
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::{Acks, BrokerView, ClientResponse, Envelope, Image, Message};
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_search::text::thousands;
+use klog_search::{Limits, search};
+use klog_terms::action::Node;
+use klog_terms::bounds::Bounds;
+use klog_terms::{Acks, BrokerView, ClientResponse, Envelope, Image, Message};
 use serde::Serialize;
 
-use crate::open::lockstep::{Difference, WalkSummary, walk_with};
-use crate::open::replay::FailureKind;
+use crate::lockstep::{Difference, WalkSummary, walk_with};
 use brokers::{Brokers, SkippedChecks};
 pub use diagnosis::{Diagnosis, KnownBug, Violation};
+use klog_replay::replay::FailureKind;
 
 /// A broker under test.
 ///

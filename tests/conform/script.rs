@@ -1,11 +1,11 @@
 //! Builds traces of the correct protocol from sequences of actions.
 
-use klog_model::open::search::record::{Purpose, record, step_of};
-use klog_model::open::system::state::State;
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::property::Property;
-use klog_trace::open::trace::LATEST_VERSION;
-use klog_trace::open::{Action, Trace};
+use klog_search::record::{Purpose, record, step_of};
+use klog_search::system::state::State;
+use klog_search::system::{Outcome, System};
+use klog_terms::property::Property;
+use klog_terms::trace::LATEST_VERSION;
+use klog_terms::{Action, Trace};
 
 /// Builds any number of traces of one scenario.
 pub struct TraceBuilder<'a> {

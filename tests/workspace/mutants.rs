@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use klog_conform::open::mutants::bugs::bugs;
-use klog_conform::open::mutants::kill::Corpus;
-use klog_conform::open::mutants::{inconsistencies, mutants, reasons};
 use klog_drill::drill::Drill;
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::property::Property;
+use klog_harness::mutants::bugs::bugs;
+use klog_harness::mutants::kill::Corpus;
+use klog_harness::mutants::{inconsistencies, mutants, reasons};
+use klog_protocol::fault::Fault;
+use klog_terms::property::Property;
 use serde_json::Value;
 
 fn root() -> &'static Path {

@@ -5,14 +5,14 @@ pub mod blame;
 pub mod cause;
 pub mod copies;
 
-use klog_model::open::system::System;
+use klog_search::system::System;
 pub use klog_show::account::Account;
 use klog_show::account::LOST;
 use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::text::capitalized;
-use klog_trace::open::property::Property;
-use klog_trace::open::{Action, ClusterView};
+use klog_terms::property::Property;
+use klog_terms::{Action, ClusterView};
 
 use crate::screen::wrap;
 use blame::Blame;

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::CommandFactory;
-use klog_trace::open::usage::{one_line, print_error};
+use klog_terms::usage::{one_line, print_error};
 use levelwise::panic_message;
 
 use crate::names::arguments::respell;

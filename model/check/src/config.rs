@@ -38,11 +38,11 @@ mod versions;
 
 use std::cell::LazyCell;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::{Limits, Observer};
-use klog_model::open::system::System;
-use klog_trace::open::Acks;
-use klog_trace::open::property::Property;
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_search::{Limits, Observer};
+use klog_terms::Acks;
+use klog_terms::property::Property;
 use serde::Serialize;
 
 use crate::account::blame::Blame;

@@ -25,7 +25,7 @@ pub mod stories;
 pub mod subject;
 pub mod sweep;
 
-// Keep these paths stable, because users of `klog_conform::open::explore::WithCode` import them.
+// Keep these paths stable, because users of `klog_harness::explore::WithCode` import them.
 pub use explorer::{library, models, serve};
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.

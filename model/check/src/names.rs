@@ -8,15 +8,15 @@ pub mod arguments;
 use std::cmp::Reverse;
 use std::path::Path;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules::Rules;
-use klog_model::open::protocol::{KAFKA, LADDER, Protocol};
-use klog_model::open::search::scenario::{self, Scenario};
-use klog_model::open::studies::cases::{Coverage, cases};
+use klog_protocol::fault::Fault;
+use klog_protocol::rules::Rules;
+use klog_protocol::{KAFKA, LADDER, Protocol};
+use klog_search::scenario::{self, Scenario};
+use klog_search::studies::cases::{Coverage, cases};
 use klog_show::predicate::{any_of, suggestions};
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::usage::spelled;
+use klog_terms::Acks;
+use klog_terms::bounds::Bounds;
+use klog_terms::usage::spelled;
 
 use crate::protocol_file::{ProtocolFile, SHIPPED};
 use crate::rule::{Line, replaces};

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use klog_trace::open::usage::plain_text;
+use klog_terms::usage::plain_text;
 use schemars::JsonSchema;
 use serde::Deserialize;
 

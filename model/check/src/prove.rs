@@ -10,15 +10,15 @@ mod tests;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules::Rules;
-use klog_model::open::search::report::{Report, Row};
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::Spec;
-use klog_trace::open::property::Property::CommittedSurvives;
-use klog_trace::open::property::Property::OneCopySuffices;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_protocol::rules::Rules;
+use klog_search::report::{Report, Row};
+use klog_terms::property::Property::CommittedSurvives;
+use klog_terms::property::Property::OneCopySuffices;
 
 use crate::account::cause::gap;
 use crate::names;

@@ -6,15 +6,15 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::OnceLock;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::report::{Job, Report};
-use klog_model::open::search::{Limits, ModelPanic};
-use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::Action;
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_search::report::{Job, Report};
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::system::state::StateExt as _;
+use klog_search::{Limits, ModelPanic};
+use klog_terms::Action;
+use klog_terms::bounds::Budget;
+use klog_terms::usage::print_error;
 use levelwise::{ResumeError, panic_message};
 
 use crate::rule;

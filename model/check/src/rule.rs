@@ -12,14 +12,14 @@ pub(crate) mod tests;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules::ControllerFacts;
 use klog_proof::line as proof;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_protocol::rules::ControllerFacts;
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
-use klog_trace::open::EpochStart;
-use klog_trace::open::view::Session;
+use klog_terms::EpochStart;
+use klog_terms::view::Session;
 
 use crate::names;
 use facts::{ERRORS, Fact, Gives};
@@ -136,7 +136,7 @@ impl Line {
 
     /// Whether a message that this rule rejects for an old leader epoch stays rejected in every
     /// later state. The search relies on that when it drops such messages
-    /// (`model/src/system/reduce.rs`).
+    /// (`model/search/src/system/reduce.rs`).
     fn keeps_rejecting(&self) -> bool {
         // The largest bound on leader epochs or on records that the command line accepts.
         const MAX: u8 = 20;

@@ -5,8 +5,8 @@
 
 use std::sync::LazyLock;
 
-use klog_trace::open::Action;
-use klog_trace::open::bounds::Bounds;
+use klog_terms::Action;
+use klog_terms::bounds::Bounds;
 use serde::Deserialize;
 
 /// The name and content of each story, in menu order.
@@ -117,11 +117,11 @@ pub fn saved_by(fault: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::protocol::Protocol;
-    use klog_model::open::system::System;
+    use klog_protocol::Protocol;
+    use klog_search::system::System;
     use klog_show::predicate::Predicate;
     use klog_show::scene::Scene;
-    use klog_trace::open::{Acks, Action, ClusterView};
+    use klog_terms::{Acks, Action, ClusterView};
 
     use super::{StoryFile, stories};
     use crate::account::cause::{Cause, ending, gap};
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn every_claim_of_a_story_holds() {
-        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
             let end = navigator.follow(&story.path, usize::MAX);
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_comparison_protocol_avoids_the_final_violation() {
-        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let other = models.open(&story.name, &story.compare_with).expect("it can be opened");
             let end = other.follow(&story.path, 0).scene.view;
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn the_last_step_names_the_cause_that_the_story_declares() {
-        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let html = fragment(&last_step(&models, story).0).into_string();
             let why = html
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn without_its_cause_a_story_does_no_harm() {
-        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for (story, file) in models.stories().iter().zip(stories()) {
             let (page, scene) = last_step(&models, story);
             let (name, harm) = (&story.name, page.harms(&scene).first().map(|it| it.1));
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_milestones_of_every_step_are_in_a_possible_order() {
-        let models = Models::new("one-crash", klog_trace::open::bounds::Bounds::NOTHING);
+        let models = Models::new("one-crash", klog_terms::bounds::Bounds::NOTHING);
         for story in models.stories() {
             let navigator = models.open(&story.name, &story.rules).expect("it can be opened");
             for at in 0..=story.path.len() {

@@ -2,14 +2,14 @@
 //!
 //! Properties hold trivially in a search that did not, so such a search is *vacuous*.
 
-use klog_model::open::search::report::{self, Job, Outcome, Report};
-use klog_model::open::search::text::{self, counted};
-use klog_model::open::search::{Engine, Files, Limits, Observer, scenario};
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::{Bounds, Budget, Clock};
-use klog_trace::open::property::Property::{self, DataLoss, ReadDataLoss};
-use klog_trace::open::witness::Witness::{
+use klog_search::report::{self, Job, Outcome, Report};
+use klog_search::system::scope::Scope;
+use klog_search::text::{self, counted};
+use klog_search::{Engine, Files, Limits, Observer, scenario};
+use klog_terms::Acks;
+use klog_terms::bounds::{Bounds, Budget, Clock};
+use klog_terms::property::Property::{self, DataLoss, ReadDataLoss};
+use klog_terms::witness::Witness::{
     self, Acknowledged, AnsweredByAppend, LagOfOneRound, ReadToTheEnd,
 };
 

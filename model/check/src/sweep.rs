@@ -11,19 +11,19 @@
 //! succeed in every scenario. The change must also cause no new loss, even after
 //! failures that the durability guarantee does not cover.
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules::{RuleInfo, Rules};
-use klog_model::open::search::report::{self, Job, Outcome, Report, Row};
-use klog_model::open::search::scenario::{self, Scenario};
-use klog_model::open::search::{Checks, Files, Goal, Limits, Observer};
-use klog_model::open::studies::suite::{self, SuiteRun};
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::property::Kind;
-use klog_trace::open::property::Property;
-use klog_trace::open::property::Property::CommittedSurvives;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_protocol::rules::{RuleInfo, Rules};
+use klog_search::report::{self, Job, Outcome, Report, Row};
+use klog_search::scenario::{self, Scenario};
+use klog_search::studies::suite::{self, SuiteRun};
+use klog_search::system::scope::Scope;
+use klog_search::{Checks, Files, Goal, Limits, Observer};
+use klog_terms::Acks;
+use klog_terms::bounds::Bounds;
+use klog_terms::property::Kind;
+use klog_terms::property::Property;
+use klog_terms::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
 
 use crate::subject::{self, Failure};

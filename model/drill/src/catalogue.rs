@@ -1,7 +1,7 @@
 //! The drills of every fault and protocol together.
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
 
 use crate::cluster::{Backlog, Cluster, system};
 use crate::drill::{Drill, parse};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::open::protocol::{LADDER, Protocol};
-use klog_model::open::system::state::StateExt as _;
-use klog_model::open::system::{System, Walk};
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::view::{ProcessState, Session};
-use klog_trace::open::{Acks, Action, World as _};
+use klog_protocol::{LADDER, Protocol};
+use klog_search::system::state::StateExt as _;
+use klog_search::system::{System, Walk};
+use klog_terms::action::Node;
+use klog_terms::bounds::Bounds;
+use klog_terms::view::{ProcessState, Session};
+use klog_terms::{Acks, Action, World as _};
 
 use crate::drill::{BROKERS, MIN_ISR, Operation, Promise, Situation};
 

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use klog_trace::open::action::Node;
+use klog_terms::action::Node;
 use serde::{Deserialize, Serialize};
 
 pub const BROKERS: Node = 3;

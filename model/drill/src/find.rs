@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::system::System;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::system::System;
 
 use crate::cluster::{Backlog, Cluster, Schedule, system};
 use crate::drill::{Drill, Operation, Promise, Step, recovery};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::open::protocol::Protocol;
+use klog_protocol::Protocol;
 use serde::Serialize;
 
 use crate::cluster::{Backlog, Cluster, Moment, Restless, Timers, system};

@@ -17,10 +17,10 @@ mod network;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::system::state::State;
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::Action;
+use klog_search::bfs::Bfs;
+use klog_search::system::state::State;
+use klog_search::system::{Outcome, System};
+use klog_terms::Action;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::spec::Spec;

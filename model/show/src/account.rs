@@ -3,7 +3,7 @@
 //! The command line, the Explorer and the exports all show these rows. `klog-check` adds the cause
 //! and the fix, because it takes the protocol's rules to find them.
 
-use klog_trace::open::{ClusterView, World as _};
+use klog_terms::{ClusterView, World as _};
 use maud::{Markup, html};
 
 use crate::harm::Harm;

@@ -6,7 +6,7 @@ mod itf;
 
 use std::fmt;
 
-use klog_trace::open::{Expect, Trace};
+use klog_terms::{Expect, Trace};
 
 use crate::sequence::{sequence, title};
 

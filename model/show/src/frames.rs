@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::open::action::Node;
-use klog_trace::open::property::violations;
-use klog_trace::open::{Action, Role, Trace, World as _};
+use klog_terms::action::Node;
+use klog_terms::property::violations;
+use klog_terms::{Action, Role, Trace, World as _};
 
 use crate::gist::gist;
 use crate::lanes::svg::{Picture, STYLE, wrap};
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn every_trace_shows_its_loss_or_else_its_end() {
         for (name, trace) in committed() {
-            let losses = klog_trace::open::acks::losses_in(&trace);
+            let losses = klog_terms::acks::losses_in(&trace);
             let step = losses.first().map_or(trace.steps.len(), |loss| loss.step);
             let headings = headings(&frames(&trace));
             let is_shown = headings.iter().any(|it| it.starts_with(&format!("Step {step}: ")));

@@ -1,10 +1,10 @@
 //! A plain-language summary of a step, limited to what matters for a lost record: logs, high
 //! watermarks, leadership and ISR. [`crate::text::changes`] has every field.
 
-use klog_trace::open::action::Node;
-use klog_trace::open::message::Image;
-use klog_trace::open::view::{BrokerView, ProcessState, Role, World as _};
-use klog_trace::open::{ClusterView, Record, Step};
+use klog_terms::action::Node;
+use klog_terms::message::Image;
+use klog_terms::view::{BrokerView, ProcessState, Role, World as _};
+use klog_terms::{ClusterView, Record, Step};
 
 use crate::text::{log, node, produce_outcome, session};
 

@@ -3,10 +3,10 @@
 //!
 //! A history is updated step by step, and its size does not depend on the length of the path.
 
-use klog_trace::open::acks::{Appended, Loss};
-use klog_trace::open::action::Node;
-use klog_trace::open::property::{Property, Reason};
-use klog_trace::open::{Action, ClusterView, Step, World as _};
+use klog_terms::acks::{Appended, Loss};
+use klog_terms::action::Node;
+use klog_terms::property::{Property, Reason};
+use klog_terms::{Action, ClusterView, Step, World as _};
 
 use crate::harm::Harm;
 use crate::in_flight::{Unapplied, node_of};
@@ -278,7 +278,7 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use klog_trace::open::acks::losses_in;
+    use klog_terms::acks::losses_in;
 
     use crate::harm::Harm;
     use crate::scene::Scene;

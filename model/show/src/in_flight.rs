@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use klog_trace::open::action::{CONTROLLER, Connection, Node};
-use klog_trace::open::message::Kind;
-use klog_trace::open::trace::DiscardedMessage;
-use klog_trace::open::{Action, Envelope, ProcessState, Step, Trace};
+use klog_terms::action::{CONTROLLER, Connection, Node};
+use klog_terms::message::Kind;
+use klog_terms::trace::DiscardedMessage;
+use klog_terms::{Action, Envelope, ProcessState, Step, Trace};
 
 use crate::text;
 
@@ -220,7 +220,7 @@ fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
 
 #[cfg(test)]
 mod tests {
-    use klog_trace::open::Message;
+    use klog_terms::Message;
 
     use super::*;
     use crate::tests::committed;

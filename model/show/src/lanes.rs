@@ -8,10 +8,10 @@ pub mod svg;
 
 use std::fmt::{self, Write as _};
 
-use klog_trace::open::action::Node;
-use klog_trace::open::property::violations;
-use klog_trace::open::view::{FollowerState, Outcome};
-use klog_trace::open::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
+use klog_terms::action::Node;
+use klog_terms::property::violations;
+use klog_terms::view::{FollowerState, Outcome};
+use klog_terms::{BrokerView, ClusterView, Image, ProcessState, Record, Role, World as _};
 
 use crate::harm::Harm;
 use crate::text::session;

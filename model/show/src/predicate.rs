@@ -21,9 +21,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 
-use klog_trace::open::World;
-use klog_trace::open::action::Node;
-use klog_trace::open::property::Property;
+use klog_terms::World;
+use klog_terms::action::Node;
+use klog_terms::property::Property;
 
 use parse::Parser;
 pub use parse::{ParseError, any_of, suggestions};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::open::action::Node;
-use klog_trace::open::{Acks, Action, Step};
+use klog_terms::action::Node;
+use klog_terms::{Acks, Action, Step};
 
 use crate::in_flight::node_of;
 

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::{ClusterView, Connection, Envelope, Trace, World as _};
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::{ClusterView, Connection, Envelope, Trace, World as _};
 
 use crate::harm::Harm;
 use crate::history::History;

@@ -3,9 +3,9 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::open::action::Node;
-use klog_trace::open::view::{BrokerView, Role};
-use klog_trace::open::{Step, Trace};
+use klog_terms::action::Node;
+use klog_terms::view::{BrokerView, Role};
+use klog_terms::{Step, Trace};
 
 use crate::in_flight::{self, Delivery, InFlight, PendingMessage};
 use crate::text;

@@ -1,7 +1,7 @@
 //! A trace as a table: each replica's role, log and high watermark, and the ISR, after every step.
 
-use klog_trace::open::action::Node;
-use klog_trace::open::{Action, ClusterView, ProcessState, Role, Trace, World as _};
+use klog_terms::action::Node;
+use klog_terms::{Action, ClusterView, ProcessState, Role, Trace, World as _};
 
 use crate::history::{History, Removal};
 use crate::scene::Scene;

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::diff::diff;
-use klog_trace::open::view::Session;
-use klog_trace::open::{
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::diff::diff;
+use klog_terms::view::Session;
+use klog_terms::{
     BrokerView, ClusterView, ControllerView, Message, Record, Step, Trace, World as _,
 };
 
@@ -43,8 +43,8 @@ pub fn trace(trace: &Trace) -> String {
         view = view.after(step);
     }
     match &h.expect {
-        klog_trace::open::Expect::Conform => text += "\nthe real code must agree in every step\n",
-        klog_trace::open::Expect::Diverge(d) => {
+        klog_terms::Expect::Conform => text += "\nthe real code must agree in every step\n",
+        klog_terms::Expect::Diverge(d) => {
             let who = if d.node == 0 { "the controller".into() } else { format!("b{}", d.node) };
             let _ = writeln!(
                 text,
@@ -144,7 +144,7 @@ pub fn message(message: &Message) -> String {
 }
 
 /// Formats the outcome of a produce, as a phrase.
-pub fn produce_outcome(response: klog_trace::open::ClientResponse) -> String {
+pub fn produce_outcome(response: klog_terms::ClientResponse) -> String {
     match (response.error, response.offset) {
         (0, Some(offset)) => format!("acknowledged at offset {offset}"),
         (error, _) => format!("failed with error {error}"),

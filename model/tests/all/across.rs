@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::across::Peers;
-use klog_model::open::search::scenario;
-use klog_model::open::search::{Engine, Goal, Limits, SearchResult, search};
-use klog_model::open::system::System;
-use klog_trace::open::bounds::Bounds;
+use klog_protocol::Protocol;
+use klog_search::across::Peers;
+use klog_search::scenario;
+use klog_search::system::System;
+use klog_search::{Engine, Goal, Limits, SearchResult, search};
+use klog_terms::bounds::Bounds;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
 fn lengths(found: &SearchResult) -> Vec<(Goal, usize)> {

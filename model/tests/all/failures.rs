@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::search::record::{Purpose, record, split_enabled};
-use klog_model::open::search::report::{Job, Report, run, run_twice};
-use klog_model::open::search::{Files, Limits};
-use klog_model::open::system::System;
-use klog_model::open::system::scope::{Scope, never_together};
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::bounds::{Bounds, Budget, Clock, Elr, Unclean};
-use klog_trace::open::{Acks, Action};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::bfs::Bfs;
+use klog_search::record::{Purpose, record, split_enabled};
+use klog_search::report::{Job, Report, run, run_twice};
+use klog_search::system::System;
+use klog_search::system::scope::{Scope, never_together};
+use klog_search::system::state::StateExt as _;
+use klog_search::{Files, Limits};
+use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_terms::{Acks, Action};
 use levelwise::fingerprint::{mix, of_value};
 
 fn cluster(records: u8) -> Bounds {

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::rules::isr::{Join, joins};
-use klog_model::open::protocol::rules::{BrokerFacts, Rules};
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::report::{Job, run};
-use klog_model::open::search::{Files, Goal, Limits};
-use klog_model::open::search::{scenario, text};
-use klog_model::open::studies::suite;
-use klog_model::open::system::System;
-use klog_trace::open::property::Property::CommittedSurvives;
-use klog_trace::open::trace::Expect;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_protocol::rules::isr::{Join, joins};
+use klog_protocol::rules::{BrokerFacts, Rules};
+use klog_search::record::{Purpose, record};
+use klog_search::report::{Job, run};
+use klog_search::studies::suite;
+use klog_search::system::System;
+use klog_search::{Files, Goal, Limits};
+use klog_search::{scenario, text};
+use klog_terms::property::Property::CommittedSurvives;
+use klog_terms::trace::Expect;
 
 /// A follower joins at any offset, as under the fault `join-isr-by-lag-time-only`.
 fn join_anywhere(protocol: Protocol) -> Protocol {
@@ -49,7 +49,7 @@ fn custom_rules_are_searched_and_recorded_under_their_own_name() {
     let trace = record(&system, path, &purpose);
     assert_eq!(trace.header.faults, ["own:join-anywhere"]);
     assert!(matches!(trace.header.expect, Expect::Diverge(_)));
-    klog_trace::open::check_header(&trace).expect("the header is true");
+    klog_terms::check_header(&trace).expect("the header is true");
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! A reduced search reports what the unreduced search reports.
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::split_enabled;
-use klog_model::open::search::report::{Audit, Job, Report, run, run_twice};
-use klog_model::open::search::{Checks, Files, Limits, search};
-use klog_model::open::studies::suite::suite;
-use klog_model::open::system::System;
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::Bounds;
+use klog_protocol::Protocol;
+use klog_search::record::split_enabled;
+use klog_search::report::{Audit, Job, Report, run, run_twice};
+use klog_search::studies::suite::suite;
+use klog_search::system::System;
+use klog_search::{Checks, Files, Limits, search};
+use klog_terms::Acks;
+use klog_terms::bounds::Bounds;
 
 fn bounds(brokers: u8) -> Bounds {
     Bounds { brokers, min_isr: 2, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING }

@@ -5,19 +5,19 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{LADDER, Protocol};
-use klog_model::open::search::scenario;
-use klog_model::open::search::{
+use klog_protocol::fault::Fault;
+use klog_protocol::{LADDER, Protocol};
+use klog_search::scenario;
+use klog_search::system::state::{State, StateExt as _};
+use klog_search::system::{Partition, System};
+use klog_search::{
     Checks, Engine, Files, Goal, Limits, SearchResult, Statistics, search, search_with,
 };
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_model::open::system::{Partition, System};
-use klog_trace::open::bounds::{Bounds, Interleaving};
-use klog_trace::open::progress::Progress;
-use klog_trace::open::property::Property;
-use klog_trace::open::witness::Witness;
-use klog_trace::open::{Acks, Action, Connection};
+use klog_terms::bounds::{Bounds, Interleaving};
+use klog_terms::progress::Progress;
+use klog_terms::property::Property;
+use klog_terms::witness::Witness;
+use klog_terms::{Acks, Action, Connection};
 use levelwise::Bound;
 use levelwise::system::System as _;
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Add;
 
-use klog_trace::open::action::Node;
+use klog_terms::action::Node;
 
 /// A class of anomaly. A value is *observed* at an offset if it was acknowledged there with
 /// acks=all, or polled there.

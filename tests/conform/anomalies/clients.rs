@@ -26,16 +26,16 @@ use std::fmt;
 
 use klog::storage::disk::MemDisk;
 use klog_check::explorer::models::trace_protocol_spec;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::{Purpose, record_corrected};
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_model::open::system::{self, System};
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::{Bounds, Elr};
-use klog_trace::open::{Acks, Action, BrokerView, ClientResponse, ClusterView, Trace, World};
+use klog_protocol::Protocol;
+use klog_replay::adapter::{AdapterError, Cluster, IdleSource, Storage};
+use klog_search::record::{Purpose, record_corrected};
+use klog_search::system::state::{State, StateExt as _};
+use klog_search::system::{self, System};
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Elr};
+use klog_terms::{Acks, Action, BrokerView, ClientResponse, ClusterView, Trace, World};
 
 use super::checker::{Anomaly, Consumer, History, Outcome, Record, check};
-use crate::open::adapter::{AdapterError, Cluster, IdleSource, Storage};
 
 /// Kafka's `OFFSET_OUT_OF_RANGE`.
 const OUT_OF_RANGE: i16 = 1;

@@ -2,17 +2,17 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::scenario;
-use klog_model::open::system::System;
-use klog_trace::open::{Action, Trace};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_replay::adapter::fingerprint;
+use klog_search::bfs::Bfs;
+use klog_search::record::{Purpose, record};
+use klog_search::scenario;
+use klog_search::system::System;
+use klog_terms::{Action, Trace};
 
 use super::checker::{Class, check};
 use super::clients::{Clients, after_model_step};
-use crate::open::adapter::fingerprint;
 
 /// A fault and the scenario in which to search for its anomalies.
 #[derive(Clone, Debug)]

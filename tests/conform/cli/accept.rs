@@ -6,17 +6,17 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::System;
-use klog_trace::open::usage::{plain_text, print_error};
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_sim::judge::{self, Allowed, JudgeError};
+use klog_terms::usage::{plain_text, print_error};
 use serde::Serialize;
 
 use super::{DIFFERS, Format, UNEXPECTED, USAGE, Verdict};
-use crate::open::judge::{self, Allowed, JudgeError};
-use crate::open::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
-use crate::open::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
-use crate::open::log_validation::logs::{Log, Run};
-use crate::open::log_validation::validator::{Validator, Verdict as Validation};
+use crate::log_validation::batch::{CpuTimer, MAX_CACHED_STATES};
+use crate::log_validation::corrupt::{Change, Controls, UNEXPLAINED, control};
+use crate::log_validation::logs::{Log, Run};
+use crate::log_validation::validator::{Validator, Verdict as Validation};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

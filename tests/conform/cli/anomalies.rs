@@ -3,20 +3,20 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::acks::losses_in;
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{Action, Trace};
+use klog_protocol::fault::Fault;
+use klog_terms::acks::losses_in;
+use klog_terms::usage::print_error;
+use klog_terms::{Action, Trace};
 use serde_json::{Value, json};
 
 use super::{
     DIFFERS, Format, NO_REPLAY, USAGE, Verdict, complain, exit_after_output, find_traces,
     print_text,
 };
-use crate::open::anomalies::checker::{Anomaly, Class};
-use crate::open::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
-use crate::open::anomalies::faults::{FaultSearch, why_never};
-use crate::open::files;
+use crate::anomalies::checker::{Anomaly, Class};
+use crate::anomalies::clients::{TraceAnomalies, TraceError, check_trace};
+use crate::anomalies::faults::{FaultSearch, why_never};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -239,7 +239,7 @@ fn run_mutant(_: &FaultSearch, _: &[(Class, Trace)], _: u64) -> Option<MutantRes
 /// Runs the mutants of the searched faults. Returns `None` if a fault has no mutant.
 #[cfg(feature = "mutants")]
 fn run_mutant(search: &FaultSearch, traces: &[(Class, Trace)], runs: u64) -> Option<MutantResult> {
-    use crate::open::mutants::bugs::{compare_histories, count_anomalies};
+    use crate::mutants::bugs::{compare_histories, count_anomalies};
 
     let runs = count_anomalies(&search.faults, runs)?.into_iter().collect();
     let differs = traces.iter().find_map(|(class, trace)| {

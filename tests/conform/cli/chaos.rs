@@ -16,14 +16,14 @@ use std::{fs, io, thread};
 use clap::value_parser;
 use klog_check::cli::invocation::{IS_RELEASE, quoted};
 use klog_check::screen::wrap;
-use klog_trace::open::usage::print_error;
+use klog_sim::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
+use klog_sim::reach::{Reach, named};
+use klog_sim::simulator::EVERYTHING;
+use klog_terms::usage::print_error;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{DIFFERS, Format, INTERNAL, Verdict, complain, print_text, progress};
-use crate::open::chaos::{self, Counts, Finding, Kind, Launcher, Options, Report, Schedule};
-use crate::open::reach::{Reach, named};
-use crate::open::simulator::EVERYTHING;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -5,14 +5,14 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use klog_model::open::search::scenario::{Scenario, standard};
-use klog_trace::open::usage::print_error;
+use klog_search::scenario::{Scenario, standard};
+use klog_terms::usage::print_error;
 use serde::Serialize;
 
 use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
-use crate::open::class::{Class, uncovered_values};
-use crate::open::core_set::{CoreSet, core_set, default_scenarios};
-use crate::open::files;
+use crate::class::{Class, uncovered_values};
+use crate::core_set::{CoreSet, core_set, default_scenarios};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use klog::storage::disk::MemDisk;
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{Expect, Trace, check_header};
+use klog_replay::replay::{StaleCheck, replay};
+use klog_terms::usage::print_error;
+use klog_terms::{Expect, Trace, check_header};
 use serde::Serialize;
 
 use super::{Format, UNEXPECTED, Verdict, complain, cores};
-use crate::open::corrupt::{Change, Detection, Survey, reason, survey};
-use crate::open::files;
-use crate::open::replay::{StaleCheck, replay};
+use crate::corrupt::{Change, Detection, Survey, reason, survey};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

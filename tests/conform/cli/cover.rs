@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::scenario::Scenario;
-use klog_model::open::search::{Limits, search};
-use klog_model::open::system::System;
-use klog_trace::open::Action;
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_search::scenario::Scenario;
+use klog_search::system::System;
+use klog_search::{Limits, search};
+use klog_terms::Action;
+use klog_terms::usage::print_error;
 use serde::Serialize;
 
 use super::{DiskKind, Format, INTERNAL, Threads, Verdict, complain, edges};
-use crate::open::cover::{Cover, CoverSummary, cover, replay_paths};
-use crate::open::graph::{Graph, OUTSIDE};
-use crate::open::script::{TraceBuilder, with_fingerprint};
+use crate::cover::{Cover, CoverSummary, cover, replay_paths};
+use crate::graph::{Graph, OUTSIDE};
+use crate::script::{TraceBuilder, with_fingerprint};
 
 /// Longer paths are split, because a trace is held in memory with all its states.
 const MAX_TRACE_STEPS: usize = 1_000;

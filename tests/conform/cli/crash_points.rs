@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use klog_trace::open::Expect;
-use klog_trace::open::usage::print_error;
+use klog_replay::adapter::AdapterError;
+use klog_terms::Expect;
+use klog_terms::usage::print_error;
 use serde::Serialize;
 
 use super::{DIFFERS, Format, INTERNAL, Verdict, complain, find_traces};
-use crate::open::adapter::AdapterError;
-use crate::open::crash_points::{CrashPointCounts, CrashPointError, check};
-use crate::open::files;
+use crate::crash_points::{CrashPointCounts, CrashPointError, check};
+use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

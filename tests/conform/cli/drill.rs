@@ -14,17 +14,17 @@ use klog_check::protocol_file::read_json;
 use klog_drill::catalogue;
 use klog_drill::drill::{self, Drill};
 use klog_drill::forecast::{Prediction, predict};
-use klog_model::open::protocol::Protocol;
+use klog_protocol::Protocol;
+use klog_sim::chaos::Launcher;
 
 use super::{INTERNAL, complain, exit_after_output, print_text, progress};
-use crate::open::chaos::Launcher;
-use crate::open::drill::driver::Driver;
-use crate::open::drill::protocol::schema;
-use crate::open::drill::trial::Plan;
-use crate::open::drivers::kafka::{Kafka, Release};
-use crate::open::drivers::klog::Klog;
-use crate::open::drivers::{cluster, fluss};
-use crate::open::pipe::shell;
+use crate::drill::driver::Driver;
+use crate::drill::protocol::schema;
+use crate::drill::trial::Plan;
+use crate::drivers::kafka::{Kafka, Release};
+use crate::drivers::klog::Klog;
+use crate::drivers::{cluster, fluss};
+use crate::pipe::shell;
 use report::{Report, Row};
 
 /// Longer than a parked fetch and the backoff after a failed one, with Kafka's defaults.
@@ -142,7 +142,7 @@ impl BuiltIn {
             }
             System::Klog => {
                 #[cfg(feature = "mutants")]
-                crate::open::mutants::switches(&super::faults(&self.mutant)?)?;
+                crate::mutants::switches(&super::faults(&self.mutant)?)?;
                 [vec!["klog".to_owned()], self.mutant_flags()].concat()
             }
         };

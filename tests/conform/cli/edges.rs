@@ -9,22 +9,22 @@ use std::time::Instant;
 
 use klog_check::cli::model_args::in_range;
 use klog_check::{names, refusal};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::distinct::{DistinctSteps, distinct_steps};
-use klog_model::open::search::scenario::standard;
-use klog_model::open::search::text::{self, thousands};
-use klog_model::open::search::{Limits, Observer, Statistics, search};
-use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_replay::adapter;
+use klog_search::distinct::{DistinctSteps, distinct_steps};
+use klog_search::scenario::standard;
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::text::{self, thousands};
+use klog_search::{Limits, Observer, Statistics, search};
+use klog_terms::Acks;
+use klog_terms::bounds::Bounds;
+use klog_terms::usage::print_error;
 use serde::Serialize;
 
 use super::replay::nearest_step;
 use super::{Format, INTERNAL, Threads, Verdict, complain, faults, progress, scenarios};
-use crate::open::adapter;
-use crate::open::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
+use crate::lockstep::{Difference, WalkSummary, walk_paths, walk_with_progress};
 
 const ANY: &str = "Every combination of failures";
 
@@ -141,7 +141,7 @@ pub fn run(args: &Args) -> u8 {
     };
     #[cfg(feature = "mutants")]
     if args.in_both
-        && let Err(what) = crate::open::mutants::activate(&faults)
+        && let Err(what) = crate::mutants::activate(&faults)
     {
         return complain(&what);
     }

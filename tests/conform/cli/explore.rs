@@ -10,8 +10,8 @@ use klog_check::explorer::serve::Server;
 
 use super::complain;
 use super::scenario;
-use crate::open::explore::{CODE, WithCode};
-use crate::open::files;
+use crate::explore::{CODE, WithCode};
+use crate::files;
 
 /// The arguments of `conform explore`.
 #[derive(Debug, clap::Args)]

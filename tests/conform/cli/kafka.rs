@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::{fs, process};
 
 use clap::Subcommand;
-use klog_model::open::protocol::Protocol;
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{Action, Trace};
+use klog_protocol::Protocol;
+use klog_terms::usage::print_error;
+use klog_terms::{Action, Trace};
 
 use super::core_set::sync_folder;
 use super::{DIFFERS, INTERNAL, Threads, UNEXPECTED, complain, exit_after_output, help};
-use crate::open::class::Class;
-use crate::open::files;
-use crate::open::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
-use crate::open::kafka::findings::{Finding, cause, findings, gap_of};
-use crate::open::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
-use crate::open::kafka::traces::{self, classes};
+use crate::class::Class;
+use crate::files;
+use crate::kafka::driver::{Driver as _, Kafka, checkout, java_command, obstacle};
+use crate::kafka::findings::{Finding, cause, findings, gap_of};
+use crate::kafka::replay::{Replay, Verdict, action_of, corrupt, replay, rules_of};
+use crate::kafka::traces::{self, classes};
 
 /// The scripted traces and the core set of `kafka-4.x`, relative to the checkout.
 const TRACES: &str = "traces/kafka";
@@ -189,7 +189,7 @@ fn replay_traces(args: &ReplayArgs, root: &Path, out: &mut impl Write) -> Result
             writeln!(out, "  on Kafka, after step {step}, {finding}")?;
         }
         if replayed.verdict.mismatch().is_none() {
-            for loss in klog_trace::open::acks::losses_in(&replayed.trace) {
+            for loss in klog_terms::acks::losses_in(&replayed.trace) {
                 writeln!(out, "  on Kafka, after step {}, {loss}", loss.step)?;
             }
         }

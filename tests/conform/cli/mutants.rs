@@ -1,15 +1,15 @@
 //! `conform mutants`: reports which checks kill each mutant of the implementation.
 
 use clap::ValueEnum;
-use klog_trace::open::usage::print_error;
+use klog_terms::usage::print_error;
 use serde_json::{Map, Value, json};
 
 use super::{NO_REPLAY, Threads, complain, exit_after_output, print_text};
-use crate::open::mutants::bugs::{Bug, bugs};
-use crate::open::mutants::kill::{self, Check, Corpus, Verdict};
-use crate::open::mutants::reasons::NO_MUTANT;
-use crate::open::mutants::report::{self, Figures};
-use crate::open::mutants::{inconsistencies, mutants, syntax};
+use crate::mutants::bugs::{Bug, bugs};
+use crate::mutants::kill::{self, Check, Corpus, Verdict};
+use crate::mutants::reasons::NO_MUTANT;
+use crate::mutants::report::{self, Figures};
+use crate::mutants::{inconsistencies, mutants, syntax};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

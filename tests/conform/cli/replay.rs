@@ -7,17 +7,17 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{Trace, check_header};
+use klog_replay::adapter::Storage;
+use klog_replay::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
+use klog_terms::usage::print_error;
+use klog_terms::{Trace, check_header};
 use serde::Serialize;
 
 use super::{
     DIFFERS, DiskKind, Format, INTERNAL, NO_REPLAY, USAGE, Verdict, complain, find_traces,
 };
-use crate::open::adapter::Storage;
-use crate::open::files;
-use crate::open::nearest::nearest;
-use crate::open::replay::{Failure, FailureKind, ReplaySummary, StaleCheck, replay};
+use crate::files;
+use crate::nearest::nearest;
 
 /// When replays fail in different ways, the first of these exit codes wins.
 const PRIORITY: [u8; 4] = [INTERNAL, DIFFERS, NO_REPLAY, USAGE];
@@ -208,7 +208,7 @@ fn summarize(failure: &Failure) -> FailureSummary {
         FailureKind::Differs(mismatch) => &mismatch.differences[..],
         _ => &[],
     };
-    let row = |d: &crate::open::replay::NodeDifference| FieldDifference {
+    let row = |d: &klog_replay::replay::NodeDifference| FieldDifference {
         node: d.node,
         field: d.difference.field.clone(),
         trace: d.difference.left.clone(),

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::builder::PossibleValuesParser;
-use klog_model::open::search::text::thousands;
-use klog_trace::open::usage::print_error;
+use klog_search::text::thousands;
+use klog_terms::usage::print_error;
 use serde_json::Value;
 
 use super::{UNEXPECTED, complain, exit_after_output, print_text};

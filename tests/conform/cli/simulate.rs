@@ -8,21 +8,21 @@ use std::time::Instant;
 use std::{fs, io};
 
 use klog_check::screen::wrap;
-use klog_trace::open::Action;
-use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::usage::print_error;
+use klog_replay::adapter::AdapterError;
+use klog_sim::reach::named;
+use klog_terms::Action;
+use klog_terms::bounds::{Bounds, Budget};
+use klog_terms::usage::print_error;
 use serde_json::json;
 
 use super::{
     DIFFERS, Format, INTERNAL, Threads, USAGE, Verdict, complain, exit_after_output, print_text,
 };
-use crate::open::adapter::AdapterError;
-use crate::open::core_set;
-use crate::open::log_validation::batch::{self, Batch, RejectedRun, Tally};
-use crate::open::log_validation::bounds;
-use crate::open::log_validation::coverage::{Coverage, Schedule, measure};
-use crate::open::log_validation::logs::{Logs, log_file_name};
-use crate::open::reach::named;
+use crate::core_set;
+use crate::log_validation::batch::{self, Batch, RejectedRun, Tally};
+use crate::log_validation::bounds;
+use crate::log_validation::coverage::{Coverage, Schedule, measure};
+use crate::log_validation::logs::{Logs, log_file_name};
 
 const SCHEMA: &str = "klog-conform-simulate/1";
 

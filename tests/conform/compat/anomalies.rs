@@ -3,10 +3,10 @@
 pub mod checker {
     use std::collections::{BTreeMap, BTreeSet};
 
-    pub use crate::open::anomalies::checker::*;
+    pub use crate::anomalies::checker::*;
 
     impl History {
-        renamed! {
+        klog_terms::renamed! {
             #[must_use]
             fn alone => only(self: &Self, consumer: Consumer) -> Self;
             fn places => offsets_by_value(self: &Self) -> BTreeMap<u8, BTreeSet<u8>>;
@@ -15,17 +15,17 @@ pub mod checker {
 }
 
 pub mod clients {
-    use klog_model::system::{Outcome, System};
-    use klog_trace::action::Node;
-    use klog_trace::trace::Bounds;
-    use klog_trace::{Action, ClientResponse, Released as _, Trace, World, open_world};
+    use klog_search::compat::system::{Outcome, System};
+    use klog_terms::compat::action::Node;
+    use klog_terms::compat::trace::Bounds;
+    use klog_terms::compat::{Action, ClientResponse, Released as _, Trace, World, open_world};
 
     use super::checker::History;
-    use crate::compat::adapter::{AdapterError, Cluster, Storage};
-    use crate::open::anomalies::clients as open;
-    pub use crate::open::anomalies::clients::{
+    use crate::anomalies::clients as today;
+    pub use crate::anomalies::clients::{
         Clients, ClusterClients, PollResponse, TraceAnomalies, TraceError,
     };
+    use crate::compat::adapter::{AdapterError, Cluster, Storage};
 
     #[derive(Clone, Copy, Debug)]
     pub struct Step<'a> {
@@ -43,11 +43,11 @@ pub mod clients {
             poll: impl FnMut(Node, u8) -> Result<PollResponse, E>,
         ) -> Result<(), E> {
             let Step { action, answers, produced } = step;
-            let step = open::Step { action: action.to_open(), answers, produced };
+            let step = today::Step { action: action.to_open(), answers, produced };
             self.record_step(step, &open_world(world), poll)
         }
 
-        renamed! {
+        klog_terms::renamed! {
             fn is_over => is_outside_claim(self: &Self) -> bool;
             fn look => after_step<E>(
                 self: &mut Self,
@@ -77,7 +77,7 @@ pub mod clients {
             self.record_step(&mut cluster.0, action.to_open(), answers)
         }
 
-        renamed! {
+        klog_terms::renamed! {
             fn looked => polled_steps(self: &Self) -> usize;
             fn look => after_step<D: Storage>(
                 self: &mut Self,
@@ -88,8 +88,8 @@ pub mod clients {
         }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn model_history(system: &System as open_system, actions: &[Action] as open_slice)
             -> Result<History, String>;
         fn code_history<D: Storage>(trace: &Trace as open_ref, on_ready: impl FnOnce())
@@ -105,26 +105,26 @@ pub mod clients {
         outcome: &Outcome<'_>,
     ) {
         let outcome = system.open_outcome(outcome);
-        open::after_model_step(clients, system.as_open(), action.to_open(), &outcome);
+        today::after_model_step(clients, system.as_open(), action.to_open(), &outcome);
     }
 
     #[inline]
     pub fn system_of(trace: &Trace) -> Result<System, String> {
-        let system = System::of_open(&open::system_of(&trace.to_open())?);
+        let system = System::of_open(&today::system_of(&trace.to_open())?);
         system.ok_or_else(|| "the trace has a newer fault; use the `open` module".to_owned())
     }
 }
 
 pub mod faults {
-    use klog_model::fault::Fault;
-    use klog_model::system::System;
-    use klog_trace::{Action, Released as _, Trace};
+    use klog_search::compat::fault::Fault;
+    use klog_search::compat::system::System;
+    use klog_terms::compat::{Action, Released as _, Trace};
 
     use super::checker::Class;
-    pub use crate::open::anomalies::faults::why_never;
-    use crate::open::anomalies::faults::{self as open, FaultSearch as Open};
+    pub use crate::anomalies::faults::why_never;
+    use crate::anomalies::faults::{self as today, FaultSearch as Open};
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
         pub struct FaultSearch for Open {
             faults: Vec<Fault> as open,
@@ -133,7 +133,7 @@ pub mod faults {
     }
 
     impl FaultSearch {
-        delegate! {
+        klog_terms::delegate! {
             to Open;
             fn of(fault: Fault as open) -> Self as open;
             fn shortest_traces(self: &Self as open_ref, wanted: &[Class], max_states: usize)
@@ -145,14 +145,14 @@ pub mod faults {
             System::of_open(&self.to_open().system()).expect("only faults of the release")
         }
 
-        renamed! {
+        klog_terms::renamed! {
             fn ways => shortest_traces(self: &Self, wanted: &[Class], max_states: usize)
                 -> Vec<(Class, Trace)>;
         }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn shortest(system: &System as open_system, wanted: &[Class], max_states: usize)
             -> Vec<(Class, Vec<Action>)> as open;
     }

@@ -1,14 +1,14 @@
 //! The conversions that leave out what the release did not have. Each module is a mark of
-//! [`klog_trace::closed`].
+//! [`klog_terms::closed`].
 
 /// A list of faults, without the newer ones and those of recovery.
 pub mod known_faults {
-    use klog_model::fault::Fault;
-    use klog_model::open::protocol::fault as open;
-    pub use klog_trace::all_open as to_open;
+    use klog_protocol::fault as today;
+    use klog_search::compat::fault::Fault;
+    pub use klog_terms::compat::all_open as to_open;
 
     #[inline]
-    pub fn from_open(faults: &[open::Fault]) -> Vec<Fault> {
+    pub fn from_open(faults: &[today::Fault]) -> Vec<Fault> {
         faults.iter().filter_map(|fault| Fault::by_name(fault.info().name)).collect()
     }
 }
@@ -16,16 +16,17 @@ pub mod known_faults {
 /// A trace that a check recorded. The release did not list the faults of recovery that a version
 /// of Kafka implies.
 pub mod recorded {
-    use klog_model::protocol::Protocol;
-    use klog_trace::{Released as _, Trace, open, released};
+    use klog_search::compat::protocol::Protocol;
+    use klog_terms as today;
+    use klog_terms::compat::{Released as _, Trace, released};
 
     #[inline]
-    pub fn to_open(trace: &Trace) -> open::Trace {
+    pub fn to_open(trace: &Trace) -> today::Trace {
         trace.to_open()
     }
 
     #[inline]
-    pub fn from_open(open: &open::Trace) -> Trace {
+    pub fn from_open(open: &today::Trace) -> Trace {
         let mut trace: Trace = released(open);
         let is_signed = trace.header.fingerprint == trace.fingerprint();
         let version = Protocol { name: trace.header.protocol.clone(), ..Protocol::klog() };

@@ -1,20 +1,18 @@
 //! The replay of closed traces on Kafka.
 
 pub mod driver {
-    use klog_trace::trace::CommittedRecord;
-    use klog_trace::{
+    use klog_terms::compat::trace::CommittedRecord;
+    use klog_terms::compat::{
         BrokerView, ClientResponse, ClusterView, ControllerView, Envelope, Released as _, Step,
         Trace, released,
     };
     use serde::Deserialize;
     use serde_json::{Value, json};
 
-    use crate::open::kafka::driver::{
-        self as open, Observation as OpenObservation, Run as OpenRun,
-    };
-    pub use crate::open::kafka::driver::{Kafka, checkout, java_command};
+    use crate::kafka::driver::{self as today, Observation as OpenObservation, Run as OpenRun};
+    pub use crate::kafka::driver::{Kafka, checkout, java_command};
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub struct Observation for OpenObservation {
@@ -29,14 +27,14 @@ pub mod driver {
     }
 
     impl Observation {
-        delegate! {
+        klog_terms::delegate! {
             to OpenObservation;
             #[must_use]
             fn after(self: &Self as open_ref, step: &Step as open_ref) -> Self as open;
         }
     }
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug, Deserialize)]
         pub struct Run for OpenRun {
             #[serde(rename = "seen")]
@@ -46,7 +44,7 @@ pub mod driver {
     }
 
     impl Run {
-        delegate! {
+        klog_terms::delegate! {
             to OpenRun;
             fn of(trace: &Trace as open_ref) -> Self as open;
             fn states(self: &Self as open_ref, trace: &Trace as open_ref)
@@ -61,13 +59,13 @@ pub mod driver {
 
     #[inline]
     pub fn instruction(step: &Step) -> Value {
-        let mut instruction = open::instruction(&step.to_open());
+        let mut instruction = today::instruction(&step.to_open());
         instruction["action"] = json!(step.action);
         instruction
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn obstacle(trace: &Trace as open_ref) -> Option<String>;
         fn check_size(trace: &Trace as open_ref) -> Result<(), String>;
     }
@@ -79,7 +77,7 @@ pub mod driver {
     impl Driver for Kafka {
         #[inline]
         fn run(&mut self, trace: &Trace) -> Result<Run, String> {
-            released(&open::Driver::run(self, &trace.to_open()))
+            released(&today::Driver::run(self, &trace.to_open()))
         }
     }
 }
@@ -87,17 +85,17 @@ pub mod driver {
 pub mod findings {
     use std::collections::BTreeMap;
 
-    use klog_model::fault::Fault;
-    use klog_trace::property::Property;
-    use klog_trace::{Released as _, Trace, released};
+    use klog_search::compat::fault::Fault;
+    use klog_terms::compat::property::Property;
+    use klog_terms::compat::{Released as _, Trace, released};
 
     use super::driver::Run;
     use crate::compat::convert::{known_faults, recorded};
-    use crate::open::kafka::findings as open;
+    use crate::kafka::findings as today;
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Finding for open::Finding {
+        pub enum Finding for today::Finding {
             Violated(property: Property as open),
             Stalled,
             Leaderless,
@@ -106,9 +104,9 @@ pub mod findings {
 
     display_as_open!(Finding);
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
-        pub struct Cause for open::Cause {
+        pub struct Cause for today::Cause {
             trace: Trace as recorded,
             faults: Vec<Fault> as known_faults,
         }
@@ -116,62 +114,62 @@ pub mod findings {
 
     #[inline]
     pub fn findings(trace: &Trace, run: &Run) -> BTreeMap<Finding, usize> {
-        let mut found = open::findings(&trace.to_open(), &run.to_open());
+        let mut found = today::findings(&trace.to_open(), &run.to_open());
         found.retain(|finding, _| match finding {
-            open::Finding::Violated(property) => Property::by_id(property.id()).is_some(),
-            open::Finding::Stalled | open::Finding::Leaderless => true,
+            today::Finding::Violated(property) => Property::by_id(property.id()).is_some(),
+            today::Finding::Stalled | today::Finding::Leaderless => true,
         });
         found.iter().map(|(finding, step)| (released(finding), *step)).collect()
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn cause(finding: Finding as open, trace: &Trace as open_ref) -> Option<Cause> as open;
         fn gap_of(fault: Fault as open) -> Option<&'static str>;
     }
 }
 
 pub mod limits {
-    use klog_model::state::State;
-    use klog_trace::{Action, Released as _, Trace};
+    use klog_search::compat::state::State;
+    use klog_terms::compat::{Action, Released as _, Trace};
 
     use super::driver::Run;
     use super::replay::Mismatch;
     use crate::compat::class::Opened;
-    use crate::open::kafka::limits as open;
-    pub use crate::open::kafka::limits::{LIMITS, Limit};
+    use crate::kafka::limits as today;
+    pub use crate::kafka::limits::{LIMITS, Limit};
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn of(trace: &Trace as open_ref, run: &Run as open_ref, mismatch: &Mismatch)
             -> Option<&'static Limit>;
     }
 
     #[inline]
     pub fn is_skipped(state: &State<'_>, action: Action) -> bool {
-        open::is_skipped_in(&Opened::new(state), action.to_open())
+        today::is_skipped_in(&Opened::new(state), action.to_open())
     }
 
     #[inline]
     pub fn may_reach_limit(state: &State<'_>, action: Action) -> bool {
-        open::may_reach_limit_in(&Opened::new(state), action.to_open())
+        today::may_reach_limit_in(&Opened::new(state), action.to_open())
     }
 }
 
 pub mod replay {
-    use klog_model::fault::Fault;
-    use klog_trace::{Action, Released, Trace, released};
+    use klog_search::compat::fault::Fault;
+    use klog_terms::compat::{Action, Released, Trace, released};
 
     use super::driver::{Driver, Run};
     use super::limits::Limit;
     use crate::compat::convert::{known_faults, recorded};
-    use crate::open::kafka::driver;
-    pub use crate::open::kafka::replay::Mismatch;
-    use crate::open::kafka::replay::{self as open, Replay as Open};
+    use crate::kafka::driver;
+    pub use crate::kafka::replay::Mismatch;
+    use crate::kafka::replay::{self as today, Replay as Open};
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
-        pub enum Verdict for open::Verdict {
+        pub enum Verdict for today::Verdict {
             Agrees,
             Differs(mismatch: Mismatch, faults: Vec<Fault> as known_faults),
             NotApplicable(mismatch: Mismatch, limit: &'static Limit),
@@ -190,7 +188,7 @@ pub mod replay {
         }
     }
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
         pub struct Replay for Open {
             trace: Trace as recorded,
@@ -201,7 +199,7 @@ pub mod replay {
     }
 
     impl Replay {
-        delegate! {
+        klog_terms::delegate! {
             to Open;
             fn agreed(self: &Self as open_ref) -> usize;
             fn is_unexplained(self: &Self as open_ref) -> bool;
@@ -219,12 +217,12 @@ pub mod replay {
     }
 
     pub fn replay(trace: Trace, driver: &mut impl Driver) -> Result<Replay, String> {
-        let replay = open::replay(trace.to_open(), &mut Opened(driver))?;
+        let replay = today::replay(trace.to_open(), &mut Opened(driver))?;
         Ok(Replay { trace, ..released(&replay) })
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn compare(trace: &Trace as open_ref, run: &Run as open_ref) -> Option<Mismatch>;
         fn action_of(trace: &Trace as open_ref, step: usize) -> Option<Action> as open;
         fn rules_of(action: Action as open) -> &'static str;
@@ -235,16 +233,16 @@ pub mod replay {
 pub mod traces {
     use std::collections::BTreeMap;
 
-    use klog_model::system::System;
-    use klog_trace::trace::Bounds;
-    use klog_trace::{Action, Trace};
+    use klog_search::compat::system::System;
+    use klog_terms::compat::trace::Bounds;
+    use klog_terms::compat::{Action, Trace};
 
+    use crate::class::Class;
     use crate::compat::convert::recorded;
-    use crate::open::class::Class;
-    use crate::open::kafka::traces as open;
+    use crate::kafka::traces as today;
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn follow(system: &System as open_system, actions: &[Action] as open_slice)
             -> Trace as recorded;
         fn actions(trace: &Trace as open_ref) -> Vec<Action> as open;
@@ -256,12 +254,12 @@ pub mod traces {
 
     #[inline]
     pub fn core_set(threads: usize) -> (BTreeMap<Class, u64>, Vec<Trace>) {
-        let (classes, traces) = open::core_set(threads);
+        let (classes, traces) = today::core_set(threads);
         (classes, traces.iter().map(recorded::from_open).collect())
     }
 
     #[inline]
     pub fn scripted() -> Vec<(&'static str, Trace)> {
-        open::scripted().iter().map(|(name, trace)| (*name, recorded::from_open(trace))).collect()
+        today::scripted().iter().map(|(name, trace)| (*name, recorded::from_open(trace))).collect()
     }
 }

@@ -1,14 +1,14 @@
 //! The simulation and the validation of logs, in closed actions.
 
-pub use crate::open::log_validation::{bounds, coverage};
+pub use crate::log_validation::{bounds, coverage};
 
 pub mod batch {
     use std::time::Duration;
 
-    pub use crate::open::log_validation::batch::*;
+    pub use crate::log_validation::batch::*;
 
     impl CpuTimer {
-        renamed! {
+        klog_terms::renamed! {
             fn begin => start() -> Self;
             fn done => elapsed(self: &Self) -> Duration;
         }
@@ -20,16 +20,16 @@ pub mod corrupt {
 
     use super::logs::Logs;
     use super::validator::Validator;
-    use crate::open::log_validation::corrupt as open;
-    pub use crate::open::log_validation::corrupt::{Change, Controls, EditableLogs, UNEXPLAINED};
+    use crate::log_validation::corrupt as today;
+    pub use crate::log_validation::corrupt::{Change, Controls, EditableLogs, UNEXPLAINED};
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn control(validator: &mut Validator<'_> as inner_mut, logs: &Logs) -> Controls;
     }
 
     impl EditableLogs {
-        renamed! {
+        klog_terms::renamed! {
             fn apart => parse(logs: &Logs) -> Self;
             fn retold => rewritten(self: &Self, edit: impl FnMut(&mut Value)) -> Logs;
         }
@@ -37,14 +37,14 @@ pub mod corrupt {
 }
 
 pub mod logs {
-    use klog_trace::action::Node;
-    use klog_trace::released;
+    use klog_terms::compat::action::Node;
+    use klog_terms::compat::released;
 
     use super::validator::Rejection;
-    pub use crate::open::log_validation::logs::*;
+    pub use crate::log_validation::logs::*;
 
     impl EventKind {
-        renamed! {
+        klog_terms::renamed! {
             fn is_meeting => is_shared(self: Self) -> bool;
             fn names => named_processes(self: Self) -> Option<[Node; 2]>;
             fn needs => requires(self: Self, process: Node, brokers: Node) -> bool;
@@ -52,7 +52,7 @@ pub mod logs {
     }
 
     impl Log {
-        renamed! { fn shows => state(self: &Self, event: usize) -> &str; }
+        klog_terms::renamed! { fn shows => state(self: &Self, event: usize) -> &str; }
     }
 
     impl Run {
@@ -62,26 +62,28 @@ pub mod logs {
             self.cross_check().map_err(|rejection| released(&rejection))
         }
 
-        renamed! { fn met => participants(self: &Self, took: EventKind) -> &[(Node, usize)]; }
+        klog_terms::renamed! {
+            fn met => participants(self: &Self, took: EventKind) -> &[(Node, usize)];
+        }
     }
 }
 
 pub mod simulator {
-    use klog_trace::Action;
-    use klog_trace::trace::Bounds;
+    use klog_terms::compat::Action;
+    use klog_terms::compat::trace::Bounds;
 
     use super::logs::Logs;
+    use crate::anomalies::clients::ClusterClients;
     use crate::compat::adapter::{AdapterError, Cluster, Storage};
-    use crate::open::anomalies::clients::ClusterClients;
-    use crate::open::log_validation::simulator::Simulation as Open;
-    pub use crate::open::log_validation::simulator::{Outputs, Recorder};
-    use crate::open::rng::SplitMix64;
+    use crate::log_validation::simulator::Simulation as Open;
+    pub use crate::log_validation::simulator::{Outputs, Recorder};
+    use klog_sim::rng::SplitMix64;
 
     #[derive(Clone)]
     pub struct Simulation(Open);
 
     impl Simulation {
-        delegate! {
+        klog_terms::delegate! {
             to Open;
             fn new(run: &str, bounds: &Bounds) -> Result<Self, AdapterError> as wrapped;
             fn unlogged(bounds: &Bounds) -> Result<Self, AdapterError> as wrapped;
@@ -104,7 +106,7 @@ pub mod simulator {
                 -> Result<bool, AdapterError>;
         }
 
-        renamed! {
+        klog_terms::renamed! {
             fn quiet => unlogged(bounds: &Bounds) -> Result<Self, AdapterError>;
             fn watched => with_clients(self: Self) -> Result<Self, AdapterError>;
             fn watch => clients(self: &Self) -> Option<&ClusterClients>;
@@ -128,27 +130,27 @@ pub mod simulator {
 pub mod validator {
     use std::panic::{RefUnwindSafe, UnwindSafe};
 
-    use klog_model::system::{System, Walk, WalkOutput};
-    use klog_trace::action::Node;
-    use klog_trace::trace::Bounds;
-    use klog_trace::{Action, released};
+    use klog_search::compat::system::{System, Walk, WalkOutput};
+    use klog_terms::compat::action::Node;
+    use klog_terms::compat::trace::Bounds;
+    use klog_terms::compat::{Action, released};
 
     use super::logs::Run;
-    use crate::open::log_validation::validator::{
-        self as open, Rejection as OpenRejection, Validator as OpenValidator,
+    use crate::log_validation::validator::{
+        self as today, Rejection as OpenRejection, Validator as OpenValidator,
     };
-    pub use crate::open::log_validation::validator::{MAX_REORDER_STATES, Reason};
+    pub use crate::log_validation::validator::{MAX_REORDER_STATES, Reason};
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Verdict for open::Verdict {
+        pub enum Verdict for today::Verdict {
             Allowed { events: usize, searched: usize },
             Refused(rejection: Box<Rejection> as open),
             Unreadable(what: String),
         }
     }
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct Rejection for OpenRejection {
             process: Node,
@@ -162,7 +164,7 @@ pub mod validator {
     }
 
     impl Rejection {
-        delegate! {
+        klog_terms::delegate! {
             to OpenRejection;
             fn new(process: Node, event: usize, why: Reason) -> Self as open;
             fn headline(self: &Self as open_ref, run: &Run) -> String;
@@ -184,7 +186,7 @@ pub mod validator {
             Self(OpenValidator::new(system.as_open()), system)
         }
 
-        delegate! {
+        klog_terms::delegate! {
             to OpenValidator;
             fn bounds(self: &Self as inner_ref) -> &'a Bounds;
             fn cached_states(self: &Self as inner_ref) -> usize;
@@ -203,7 +205,7 @@ pub mod validator {
             }))
         }
 
-        renamed! {
+        klog_terms::renamed! {
             fn remembers => cached_states(self: &Self) -> usize;
             fn follow => validate(self: &mut Self, run: &Run, visit: &mut StepVisitor<'_, 'a>)
                 -> Verdict;

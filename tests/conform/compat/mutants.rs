@@ -1,19 +1,19 @@
 //! The mutants of the closed faults.
 
-use klog_model::fault::Fault;
+use klog_search::compat::fault::Fault;
 
 use super::convert::known_faults;
-use crate::open::mutants as open;
-pub use crate::open::mutants::{inconsistencies, inconsistencies as gaps};
+use crate::mutants as today;
+pub use crate::mutants::{inconsistencies, inconsistencies as gaps};
 pub use {activate as make, switches as mistakes};
 
 #[inline]
 pub fn mutants() -> impl Iterator<Item = Fault> {
-    known_faults::from_open(&open::mutants().collect::<Vec<_>>()).into_iter()
+    known_faults::from_open(&today::mutants().collect::<Vec<_>>()).into_iter()
 }
 
-delegate! {
-    to open;
+klog_terms::delegate! {
+    to today;
     fn switches(faults: &[Fault] as open_slice) -> Result<Vec<&'static str>, String>;
     fn activate(faults: &[Fault] as open_slice) -> Result<(), String>;
 }
@@ -21,15 +21,15 @@ delegate! {
 pub mod bugs {
     use std::collections::BTreeMap;
 
-    use klog_trace::Trace;
+    use klog_terms::compat::Trace;
 
     use super::kill::NamedTrace;
     use super::{Fault, known_faults};
-    use crate::open::anomalies::checker::Class;
-    use crate::open::mutants::bugs::{self as open, Bug as Open};
-    use crate::open::replay::FollowSummary;
+    use crate::anomalies::checker::Class;
+    use crate::mutants::bugs::{self as today, Bug as Open};
+    use klog_replay::replay::FollowSummary;
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
         pub struct Bug for Open {
             trace: String,
@@ -43,16 +43,16 @@ pub mod bugs {
     }
 
     impl Bug {
-        delegate! {
+        klog_terms::delegate! {
             to Open;
             fn is_reproduced(self: &Self as open_ref) -> bool;
         }
 
-        renamed! { fn is_shown => is_reproduced(self: &Self) -> bool; }
+        klog_terms::renamed! { fn is_shown => is_reproduced(self: &Self) -> bool; }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn bugs(traces: &[NamedTrace] as open_slice) -> Vec<Bug> as open;
         fn compare_histories(trace: &Trace as open_ref) -> Result<(), String>;
         fn count_anomalies(faults: &[Fault] as open_slice, runs: u64)
@@ -64,24 +64,24 @@ pub mod kill {
     use std::path::Path;
     use std::sync::Arc;
 
-    use klog_model::system::System;
-    use klog_trace::{Released as _, Trace, all_open, released};
+    use klog_search::compat::system::System;
+    use klog_terms::compat::{Released as _, Trace, all_open, released};
 
     use super::{Fault, graphs};
-    use crate::open::mutants::kill::{self as open, Corpus as OpenCorpus, Verdict as OpenVerdict};
-    pub use crate::open::mutants::kill::{Check, Kill, SCENARIOS};
+    use crate::mutants::kill::{self as today, Corpus as OpenCorpus, Verdict as OpenVerdict};
+    pub use crate::mutants::kill::{Check, Kill, SCENARIOS};
 
     pub type Graph = (&'static str, Arc<System>);
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
-        pub struct NamedTrace for open::NamedTrace {
+        pub struct NamedTrace for today::NamedTrace {
             name: String,
             trace: Trace as open,
         }
     }
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         pub struct Corpus for OpenCorpus {
             random: Vec<NamedTrace> as open,
             committed: Vec<NamedTrace> as open,
@@ -91,7 +91,7 @@ pub mod kill {
     }
 
     impl Corpus {
-        delegate! {
+        klog_terms::delegate! {
             to OpenCorpus;
             fn load(here: &Path) -> Result<Self, String> as open;
         }
@@ -101,10 +101,10 @@ pub mod kill {
             Ok(graphs::from_open(&self.to_open().graphs_for(fault.to_open())?))
         }
 
-        renamed! { fn gather => load(here: &Path) -> Result<Self, String>; }
+        klog_terms::renamed! { fn gather => load(here: &Path) -> Result<Self, String>; }
     }
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
         pub struct Verdict for OpenVerdict {
             fault: Fault as open,
@@ -113,15 +113,15 @@ pub mod kill {
     }
 
     impl Verdict {
-        delegate! {
+        klog_terms::delegate! {
             to OpenVerdict;
             fn survives(self: &Self as open_ref) -> bool;
             fn is_unexpected(self: &Self as open_ref) -> bool;
         }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn total_steps(traces: &[NamedTrace] as open_slice) -> usize;
     }
 
@@ -132,41 +132,41 @@ pub mod kill {
         on_result: impl Fn(&Verdict),
     ) -> Result<Vec<Verdict>, String> {
         let on_result = |verdict: &OpenVerdict| on_result(&released(verdict));
-        released(&open::run(&all_open(faults), &corpus.to_open(), threads, on_result))
+        released(&today::run(&all_open(faults), &corpus.to_open(), threads, on_result))
     }
 }
 
 mod graphs {
     use std::sync::Arc;
 
-    use klog_model::system::System;
+    use klog_search::compat::system::System;
 
     use super::kill::Graph;
-    use crate::open::mutants::kill as open;
+    use crate::mutants::kill as today;
 
     #[inline]
-    pub fn to_open(graphs: &[Graph]) -> Vec<open::Graph> {
+    pub fn to_open(graphs: &[Graph]) -> Vec<today::Graph> {
         graphs.iter().map(|(name, system)| (*name, Arc::clone(system.as_open()))).collect()
     }
 
     #[inline]
-    pub fn from_open(graphs: &[open::Graph]) -> Vec<Graph> {
+    pub fn from_open(graphs: &[today::Graph]) -> Vec<Graph> {
         let closed = |system| System::of_open(system).expect("only faults of the release");
         graphs.iter().map(|(name, system)| (*name, Arc::new(closed(system)))).collect()
     }
 }
 
 pub mod reasons {
-    pub use crate::open::mutants::reasons::{NO_MUTANT as NO_PLACE, *};
+    pub use crate::mutants::reasons::{NO_MUTANT as NO_PLACE, *};
 }
 
 pub mod report {
-    use klog_trace::{Released as _, all_open};
+    use klog_terms::compat::{Released as _, all_open};
 
     use super::bugs::Bug;
     use super::kill::{Corpus, Verdict};
-    use crate::open::mutants::report as open;
-    pub use crate::open::mutants::report::{Figures, summary};
+    use crate::mutants::report as today;
+    pub use crate::mutants::report::{Figures, summary};
 
     impl Figures {
         /// [`Self::new`] for closed results.
@@ -176,8 +176,8 @@ pub mod report {
         }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn unexpected(verdicts: &[Verdict] as open_slice, bugs: &[Bug] as open_slice)
             -> Vec<String>;
         fn describe_verdict(verdict: &Verdict as open_ref) -> String;
@@ -191,11 +191,11 @@ pub mod report {
 }
 
 pub mod syntax {
-    use klog_trace::Released as _;
+    use klog_terms::compat::Released as _;
 
     use super::kill::{Corpus, Graph};
-    use crate::open::mutants::syntax as open;
-    pub use crate::open::mutants::syntax::{Outcome as Fate, describe as told, *};
+    use crate::mutants::syntax as today;
+    pub use crate::mutants::syntax::{Outcome as Fate, describe as told, *};
     pub use run as judge;
 
     pub fn run(
@@ -204,7 +204,7 @@ pub mod syntax {
         threads: usize,
         on_result: impl Fn(&Change),
     ) -> Vec<Change> {
-        open::run(&corpus.to_open(), &super::graphs::to_open(graphs), threads, on_result)
+        today::run(&corpus.to_open(), &super::graphs::to_open(graphs), threads, on_result)
     }
 }
 

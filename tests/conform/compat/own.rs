@@ -1,15 +1,15 @@
 //! A user's broker that has the closed state, and its check against the rules of the release.
 
-use klog_model::open::protocol::Protocol;
-use klog_trace::action::Node;
-use klog_trace::property::{Property, Reason};
-use klog_trace::trace::Bounds;
-use klog_trace::{Acks, Action, BrokerView, Image, Message, Released as _, released};
+use klog_protocol::Protocol;
+use klog_terms::compat::action::Node;
+use klog_terms::compat::property::{Property, Reason};
+use klog_terms::compat::trace::Bounds;
+use klog_terms::compat::{Acks, Action, BrokerView, Image, Message, Released as _, released};
 
 use super::lockstep::{Difference, WalkSummary};
 use super::nearest::NearestStep;
-use crate::open::own::{self as open, CheckReport as Open};
-pub use crate::open::own::{ConsumerOffsets as Consumers, ConsumerOffsets, NotSupported, Output};
+use crate::own::{self as today, CheckReport as Open};
+pub use crate::own::{ConsumerOffsets as Consumers, ConsumerOffsets, NotSupported, Output};
 pub use {CheckReport as Checked, Diagnosis as Found, KnownBug as Mistake, Violation as Loss};
 
 pub trait Broker: Clone + std::hash::Hash + Send + Sync {
@@ -38,13 +38,13 @@ macro_rules! inputs {
         impl<B: Broker> Opened<B> {
             fn pass(
                 &mut self,
-                input: open::Input<'_>,
+                input: today::Input<'_>,
                 out: &mut Output,
             ) -> Result<(), NotSupported> {
                 let input = match input {
-                    open::Input::Metadata(image) => Input::Metadata(&released(image)),
-                    open::Input::Message(from, message) => Input::Message(from, message),
-                    $(open::Input::$variant $({ $($field),* })? =>
+                    today::Input::Metadata(image) => Input::Metadata(&released(image)),
+                    today::Input::Message(from, message) => Input::Message(from, message),
+                    $(today::Input::$variant $({ $($field),* })? =>
                         Input::$variant $({ $($field),* })?,)*
                 };
                 self.0.take(input, out)
@@ -59,14 +59,14 @@ inputs! {
     ClockSetback, Crash, PowerLoss { keep: u8 }, Stop, Restart { broker_epoch: u8 },
 }
 
-impl<B: Broker> open::Broker for Opened<B> {
+impl<B: Broker> today::Broker for Opened<B> {
     const NOT_KEPT: &'static [&'static str] = B::NOT_KEPT;
 
-    fn take(&mut self, input: open::Input<'_>, output: &mut Output) -> Result<(), NotSupported> {
+    fn take(&mut self, input: today::Input<'_>, output: &mut Output) -> Result<(), NotSupported> {
         self.pass(input, output)
     }
 
-    fn view(&self) -> klog_trace::open::BrokerView {
+    fn view(&self) -> klog_terms::BrokerView {
         self.0.view().to_open()
     }
 
@@ -77,10 +77,10 @@ impl<B: Broker> open::Broker for Opened<B> {
 
 #[inline]
 pub fn new_view(me: Node) -> BrokerView {
-    released(&open::new_view(me))
+    released(&today::new_view(me))
 }
 
-klog_trace::closed! {
+klog_terms::closed! {
     #[derive(Debug)]
     pub struct CheckReport for Open {
         walked: WalkSummary as open,
@@ -91,17 +91,17 @@ klog_trace::closed! {
     }
 }
 
-klog_trace::closed! {
+klog_terms::closed! {
     #[derive(Debug)]
-    pub struct Diagnosis for open::Diagnosis {
+    pub struct Diagnosis for today::Diagnosis {
         nearest: Option<NearestStep> as open,
         mistake: Option<KnownBug> as open,
     }
 }
 
-klog_trace::closed! {
+klog_terms::closed! {
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub struct KnownBug for open::KnownBug {
+    pub struct KnownBug for today::KnownBug {
         name: &'static str,
         what: String,
         everywhere: bool,
@@ -109,9 +109,9 @@ klog_trace::closed! {
     }
 }
 
-klog_trace::closed! {
+klog_terms::closed! {
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub struct Violation for open::Violation {
+    pub struct Violation for today::Violation {
         property: Property as open,
         reason: Reason as open,
         way: Vec<Action> as open,
@@ -121,7 +121,7 @@ klog_trace::closed! {
 display_as_open!(CheckReport, Diagnosis, KnownBug, Violation);
 
 impl CheckReport {
-    delegate! {
+    klog_terms::delegate! {
         to Open;
         fn agrees(self: &Self as open_ref) -> bool;
     }
@@ -133,7 +133,7 @@ impl CheckReport {
 
 pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
     let klog = Protocol::klog().with_former_rules();
-    let mut report = open::check_under(klog, bounds, threads, |id| Opened(make(id)));
+    let mut report = today::check_under(klog, bounds, threads, |id| Opened(make(id)));
     if let Some(bug) = report.found.as_mut().and_then(|found| found.mistake.as_mut()) {
         bug.loss.take_if(|loss| Property::by_id(loss.property.id()).is_none());
     }

@@ -1,15 +1,15 @@
 //! The closed traces and graphs that the checks follow, and the classes of their steps.
 
 pub mod class {
-    use klog_model::network;
-    use klog_model::state::{State, StateExt as _};
-    use klog_model::system::Outcome;
-    use klog_trace::action::Node;
-    use klog_trace::open::{self, BrokerView, Image, Message};
-    use klog_trace::{Action, Released, released};
+    use klog_search::compat::network;
+    use klog_search::compat::state::{State, StateExt as _};
+    use klog_search::compat::system::Outcome;
+    use klog_terms::compat::action::Node;
+    use klog_terms::compat::{Action, Released, released};
+    use klog_terms::{self as today, BrokerView, Image, Message};
 
-    use crate::open::class::Snapshot;
-    pub use crate::open::class::{uncovered_values as never, *};
+    use crate::class::Snapshot;
+    pub use crate::class::{uncovered_values as never, *};
 
     /// The release counted the election by logs as a tick.
     impl Released for Class {
@@ -70,7 +70,7 @@ pub mod class {
             self.brokers[usize::from(broker) - 1].1.get(position)
         }
 
-        fn delivered_by(&self, action: open::Action) -> Option<&Message> {
+        fn delivered_by(&self, action: today::Action) -> Option<&Message> {
             Some(&network::delivered(self.state, released(&action))?.envelope.message)
         }
     }
@@ -80,18 +80,18 @@ pub mod core_set {
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::Path;
 
-    use klog_model::catalogue::catalogue;
-    use klog_model::scenario::Scenario;
-    use klog_trace::trace::Bounds;
-    use klog_trace::{Action, Trace, all_open, released};
+    use klog_search::compat::catalogue::catalogue;
+    use klog_search::compat::scenario::Scenario;
+    use klog_terms::compat::trace::Bounds;
+    use klog_terms::compat::{Action, Trace, all_open, released};
 
     use super::class::Class;
     use crate::compat::convert::recorded;
-    pub use crate::open::core_set::NAME;
-    use crate::open::core_set::{self as open, ClassifiedPath as Open};
+    pub use crate::core_set::NAME;
+    use crate::core_set::{self as today, ClassifiedPath as Open};
     pub use ClassifiedPath as Way;
 
-    klog_trace::closed! {
+    klog_terms::closed! {
         #[derive(Clone, Debug)]
         pub struct ClassifiedPath for Open {
             bounds: Bounds,
@@ -100,23 +100,24 @@ pub mod core_set {
     }
 
     mod classified {
-        use klog_trace::{Action, Released as _, open, released};
+        use klog_terms as today;
+        use klog_terms::compat::{Action, Released as _, released};
 
         use super::Class;
 
         #[inline]
-        pub fn to_open(steps: &[(Action, Class)]) -> Vec<(open::Action, Class)> {
+        pub fn to_open(steps: &[(Action, Class)]) -> Vec<(today::Action, Class)> {
             steps.iter().map(|(action, class)| (action.to_open(), *class)).collect()
         }
 
         #[inline]
-        pub fn from_open(steps: &[(open::Action, Class)]) -> Vec<(Action, Class)> {
+        pub fn from_open(steps: &[(today::Action, Class)]) -> Vec<(Action, Class)> {
             steps.iter().map(|(action, class)| (released(action), released(class))).collect()
         }
     }
 
     impl ClassifiedPath {
-        delegate! {
+        klog_terms::delegate! {
             to Open;
             fn trace(self: &Self as open_ref) -> Trace as open;
         }
@@ -131,7 +132,7 @@ pub mod core_set {
 
     #[inline]
     pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
-        let set = open::core_set(&all_open(scenarios), threads);
+        let set = today::core_set(&all_open(scenarios), threads);
         let mut classes = BTreeMap::new();
         for (class, edges) in &set.classes {
             *classes.entry(released(class)).or_default() += edges;
@@ -142,28 +143,28 @@ pub mod core_set {
         CoreSet { classes, ways: released(&set.ways), untold: untold.collect() }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn default_scenarios() -> Vec<Scenario> as open;
         fn classes_of(trace: &Trace as open_ref) -> Vec<Class> as open;
     }
 
     #[inline]
     pub fn committed(here: &Path) -> Result<BTreeSet<Class>, String> {
-        Ok(open::committed(here)?.iter().map(released).collect())
+        Ok(today::committed(here)?.iter().map(released).collect())
     }
 }
 
 pub mod files {
     use std::path::Path;
 
-    use klog_trace::Trace;
+    use klog_terms::compat::Trace;
 
-    use crate::open::files as open;
-    pub use crate::open::files::{checkout_around, committed, find};
+    use crate::files as today;
+    pub use crate::files::{checkout_around, committed, find};
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn read(path: &Path) -> Result<Trace, String> as open;
     }
 }
@@ -171,12 +172,12 @@ pub mod files {
 pub mod graph {
     use std::ops::Range;
 
-    use klog_model::state::State;
-    use klog_model::system::{Outcome, System};
-    use klog_trace::{Action, released};
+    use klog_search::compat::state::State;
+    use klog_search::compat::system::{Outcome, System};
+    use klog_terms::compat::{Action, released};
 
-    use crate::open::graph::Graph as Open;
-    pub use crate::open::graph::OUTSIDE;
+    use crate::graph::Graph as Open;
+    pub use crate::graph::OUTSIDE;
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct Edge<M> {
@@ -216,7 +217,7 @@ pub mod graph {
             &self.1
         }
 
-        delegate! {
+        klog_terms::delegate! {
             to Open;
             fn states(self: &Self as inner_ref) -> usize;
             fn span(self: &Self as inner_ref, state: u32) -> Range<usize>;
@@ -226,23 +227,23 @@ pub mod graph {
 }
 
 pub mod script {
-    use klog_model::state::State;
-    use klog_model::system::{Outcome, System};
-    use klog_trace::{Action, Released as _, Trace, released};
+    use klog_search::compat::state::State;
+    use klog_search::compat::system::{Outcome, System};
+    use klog_terms::compat::{Action, Released as _, Trace, released};
 
     use crate::compat::convert::recorded;
-    use crate::open::script as open;
+    use crate::script as today;
     pub use {TraceBuilder as Scribe, with_fingerprint as sign};
 
     pub struct TraceBuilder<'a> {
         system: &'a System,
-        open: open::TraceBuilder<'a>,
+        open: today::TraceBuilder<'a>,
     }
 
     impl<'a> TraceBuilder<'a> {
         #[inline]
         pub fn new(system: &'a System, scenario: &str) -> Self {
-            Self { system, open: open::TraceBuilder::new(system.as_open(), scenario) }
+            Self { system, open: today::TraceBuilder::new(system.as_open(), scenario) }
         }
 
         pub fn build(
@@ -257,7 +258,7 @@ pub mod script {
             }))
         }
 
-        renamed! {
+        klog_terms::renamed! {
             fn write => build(
                 self: &Self,
                 actions: impl IntoIterator<Item = Action>,
@@ -266,8 +267,8 @@ pub mod script {
         }
     }
 
-    delegate! {
-        to open;
+    klog_terms::delegate! {
+        to today;
         fn with_fingerprint(trace: Trace as open) -> Trace as open;
     }
 }

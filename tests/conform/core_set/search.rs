@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow::{Break, Continue};
 
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::system::System;
-use klog_model::open::system::state::State;
-use klog_trace::open::Action;
+use klog_search::bfs::Bfs;
+use klog_search::system::System;
+use klog_search::system::state::State;
+use klog_terms::Action;
 
-use crate::open::class::Class;
-use crate::open::graph::{Edge, Graph, OUTSIDE};
+use crate::class::Class;
+use crate::graph::{Edge, Graph, OUTSIDE};
 
 /// A greedy walk stops at this length, so that its trace stays readable.
 const MAX_LENGTH: usize = 100;

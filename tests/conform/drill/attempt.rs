@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use klog_drill::drill::{self, BROKERS, Drill, MIN_ISR, Operation, Situation, Step};
-use klog_trace::open::action::Node;
+use klog_terms::action::Node;
 use serde::Serialize;
 
 use super::driver::{Driver, Obstacle, Status};

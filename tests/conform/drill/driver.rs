@@ -5,10 +5,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use klog_drill::drill::BROKERS;
-use klog_trace::open::action::Node;
+use klog_terms::action::Node;
 
 use super::protocol::{Greeting, Request, Response, VERSION};
-use crate::open::pipe::{Pipe, shortened};
+use crate::pipe::{Pipe, shortened};
 
 /// Why an attempt cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq)]

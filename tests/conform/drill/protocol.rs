@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use klog_trace::open::action::Node;
+use klog_terms::action::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

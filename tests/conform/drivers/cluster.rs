@@ -9,20 +9,20 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use klog_host::os::ReservedPort;
-use klog_trace::open::action::Node;
+use klog_sim::process::{Process, escaped};
+use klog_terms::action::Node;
 use rustix::process::Signal;
 
-use super::process::Process;
 use super::wire::Client;
 use super::zookeeper::ZooKeeper;
-use crate::open::drill::protocol::{Greeting, Request, Response, VERSION};
+use crate::drill::protocol::{Greeting, Request, Response, VERSION};
 
 pub const CONTROLLER: Node = 9;
 const ZOOKEEPER: Node = 0;
@@ -108,15 +108,6 @@ impl Layout {
         fs::write(&file, common + own)?;
         Ok(file)
     }
-}
-
-/// Returns a path as a value in a properties file.
-pub fn escaped(path: &Path) -> String {
-    let escape = |unit: u16| match char::from_u32(unit.into()) {
-        Some(plain) if plain.is_ascii_graphic() && plain != '\\' => plain.to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    path.to_string_lossy().encode_utf16().map(escape).collect()
 }
 
 /// Speaks the driver protocol on standard input and output, until the input ends.

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use super::java;
 
 const FILES: [(&str, &str); 3] = [
-    ("driver.sh", include_str!("../../drivers/fluss/driver.sh")),
-    ("Driver.java", include_str!("../../drivers/fluss/Driver.java")),
-    ("pom.xml", include_str!("../../drivers/fluss/pom.xml")),
+    ("driver.sh", include_str!("fluss/driver.sh")),
+    ("Driver.java", include_str!("fluss/Driver.java")),
+    ("pom.xml", include_str!("fluss/pom.xml")),
 ];
 
 /// Checks the JDK, and returns the driver's script.

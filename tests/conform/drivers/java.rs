@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use klog_trace::open::usage::print_error;
+use klog_terms::usage::print_error;
 
 /// Returns the `java` of `JAVA_HOME`, or else of `PATH`, if the system runs on it.
 pub fn find(system: &str, versions: &RangeInclusive<u32>) -> Result<PathBuf, String> {

@@ -6,9 +6,10 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 
-use klog_trace::open::action::Node;
+use klog_sim::process::escaped;
+use klog_terms::action::Node;
 
-use super::cluster::{CONTROLLER, Layout, System, escaped};
+use super::cluster::{CONTROLLER, Layout, System};
 use super::java;
 
 /// The release that each series stands for.

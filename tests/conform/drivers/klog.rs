@@ -3,10 +3,10 @@
 use std::io;
 use std::process::Command;
 
-use klog_trace::open::action::Node;
+use klog_sim::chaos::Launcher;
+use klog_terms::action::Node;
 
 use super::cluster::{Layout, System};
-use crate::open::chaos::Launcher;
 
 pub struct Klog {
     pub name: String,

@@ -6,10 +6,10 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use klog_trace::open::message::Kind;
-use klog_trace::open::trace::{CommittedRecord, DiscardedMessage, fnv1a};
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{
+use klog_terms::message::Kind;
+use klog_terms::trace::{CommittedRecord, DiscardedMessage, fnv1a};
+use klog_terms::usage::print_error;
+use klog_terms::{
     BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Step, Trace,
 };
 use serde::Deserialize;
@@ -239,7 +239,7 @@ impl Drop for Kafka {
 /// The checkout that this binary was built from, which holds the Java sources and Kafka's traces.
 /// Returns a one-line error if it is gone.
 pub fn checkout() -> Result<&'static Path, String> {
-    require_checkout(Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace"))
+    require_checkout(Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a workspace"))
 }
 
 fn require_checkout(root: &Path) -> Result<&Path, String> {

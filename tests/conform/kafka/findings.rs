@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use klog_model::open::protocol::broker::isr::maybe_advance_hw;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::node::NodeActor;
-use klog_model::open::protocol::rules::{Rules, Trigger};
-use klog_model::open::protocol::{KAFKA_RECOVERY, Protocol};
-use klog_model::open::system::System;
-use klog_trace::open::bounds::{Bounds, Unclean};
-use klog_trace::open::property::Property;
-use klog_trace::open::{Action, ClusterView, Image, Trace, World as _};
+use klog_protocol::broker::isr::maybe_advance_hw;
+use klog_protocol::fault::Fault;
+use klog_protocol::node::NodeActor;
+use klog_protocol::rules::{Rules, Trigger};
+use klog_protocol::{KAFKA_RECOVERY, Protocol};
+use klog_search::system::System;
+use klog_terms::bounds::{Bounds, Unclean};
+use klog_terms::property::Property;
+use klog_terms::{Action, ClusterView, Image, Trace, World as _};
 
 use super::driver::Run;
 use super::traces::{actions, follow, stored};

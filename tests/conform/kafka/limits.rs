@@ -1,14 +1,14 @@
 //! The *limits* of the model: known differences between the protocol `kafka-4.x` and Apache Kafka,
 //! each with its reason.
 
-use klog_model::open::system::state::State;
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::view::Session;
-use klog_trace::open::{Action, BrokerView, Connection, Role, Trace};
+use klog_search::system::state::State;
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::view::Session;
+use klog_terms::{Action, BrokerView, Connection, Role, Trace};
 
 use super::driver::{Observation, Run};
 use super::replay::Mismatch;
-use crate::open::class::Snapshot;
+use crate::class::Snapshot;
 
 /// A known difference between the model and Kafka. It is defined narrowly, so as to hide no others.
 #[derive(Debug)]

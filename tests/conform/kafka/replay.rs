@@ -7,17 +7,17 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::system::System;
-use klog_trace::open::diff::{Difference, diff};
-use klog_trace::open::{Action, Step, Trace};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::system::System;
+use klog_terms::diff::{Difference, diff};
+use klog_terms::{Action, Step, Trace};
 use serde_json::{Value, json};
 
 use super::driver::{Driver, Observation, Run, instruction, observations};
 use super::limits::{self, Limit};
 use super::traces::{actions, follow};
-use crate::open::corrupt::value_corruptions;
+use crate::corrupt::value_corruptions;
 
 /// The first step after which a run differs from its trace.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,28 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::{Purpose, record, split_enabled};
-use klog_model::open::system::System;
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::Action::{
+use klog_protocol::Protocol;
+use klog_search::record::{Purpose, record, split_enabled};
+use klog_search::system::System;
+use klog_search::system::state::StateExt as _;
+use klog_sim::rng::SplitMix64;
+use klog_terms::Action::{
     self, ChangeMinIsr, Crash, DeleteRecords, Fence, FenceRunning, LagCheck, Move, PowerLoss,
     Resend, Reset, Restart, Unfence, Verdict,
 };
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::{Bounds, Budget, Clock, Interleaving};
-use klog_trace::open::property::Property;
-use klog_trace::open::{Acks, Connection, Trace};
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Budget, Clock, Interleaving};
+use klog_terms::property::Property;
+use klog_terms::{Acks, Connection, Trace};
 
 use super::driver::Run;
 use super::findings::{Finding, findings, is_leaderless};
 use super::limits;
-use crate::open::class::Class;
-use crate::open::core_set::{
+use crate::class::Class;
+use crate::core_set::{
     NAME, WalkOptions, classes_along, core_set_of, default_scenarios, widened, with_budgets,
 };
-use crate::open::rng::SplitMix64;
-use crate::open::script::TraceBuilder;
+use crate::script::TraceBuilder;
 
 /// The maximum length of a walk. A step raises an epoch by at most 1, so this limit keeps every
 /// epoch within the byte in which the model stores it.

@@ -4,18 +4,18 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::System;
-use klog_trace::open::bounds::{Bounds, Budget, Interleaving};
-use klog_trace::open::trace::fnv1a;
+use klog_protocol::Protocol;
+use klog_replay::adapter::AdapterError;
+use klog_search::system::System;
+use klog_sim::reach::Reach;
+use klog_sim::rng::SplitMix64;
+use klog_terms::bounds::{Bounds, Budget, Interleaving};
+use klog_terms::trace::fnv1a;
 
 use super::logs::{Logs, parse_run};
 use super::simulator::Simulation;
 use super::validator::{Validator, Verdict};
-use crate::open::adapter::AdapterError;
-use crate::open::anomalies::checker::{Anomaly, check};
-use crate::open::reach::Reach;
-use crate::open::rng::SplitMix64;
+use crate::anomalies::checker::{Anomaly, check};
 
 /// A validator is replaced once it has cached this many node states, to bound memory.
 pub const MAX_CACHED_STATES: usize = 200_000;

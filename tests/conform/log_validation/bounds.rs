@@ -1,7 +1,7 @@
 //! Bounds for simulations, which run far longer than an exhaustive search could.
 
-use klog_trace::open::Acks;
-use klog_trace::open::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_terms::Acks;
+use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use serde_json::{Map, Value};
 
 /// Three brokers and a budget for most kinds of failure, enough for a thousand steps or more.
@@ -69,8 +69,7 @@ pub fn change(bounds: &Bounds, flag: &str) -> Result<Bounds, String> {
         return Err("bounds are not plain data; report this".to_owned());
     };
     let known = names();
-    let name =
-        klog_trace::open::usage::spelled(name, known.iter().map(String::as_str)).unwrap_or(name);
+    let name = klog_terms::usage::spelled(name, known.iter().map(String::as_str)).unwrap_or(name);
     let value = &value.trim().to_ascii_lowercase().replace(['_', ' '], "-");
     let word = |word: &str| word.parse().map_or_else(|_| Value::from(word), |n: u8| Value::from(n));
     let value = match name {

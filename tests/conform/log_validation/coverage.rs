@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::{System, Walk};
-use klog_trace::open::Action;
-use klog_trace::open::bounds::{Bounds, Interleaving};
+use klog_protocol::Protocol;
+use klog_replay::adapter::AdapterError;
+use klog_search::system::{System, Walk};
+use klog_sim::rng::SplitMix64;
+use klog_terms::Action;
+use klog_terms::bounds::{Bounds, Interleaving};
 
 use super::simulator::Simulation;
-use crate::open::adapter::AdapterError;
-use crate::open::class::Class;
-use crate::open::rng::SplitMix64;
+use crate::class::Class;
 
 const STEPS_PER_RUN: usize = 1000;
 

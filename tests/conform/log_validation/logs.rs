@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::bounds::{Bounds, Budget, Clock};
-use klog_trace::open::{Acks, ClientResponse, Message};
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::bounds::{Bounds, Budget, Clock};
+use klog_terms::{Acks, ClientResponse, Message};
 use serde::{Deserialize, Serialize};
 
 use super::validator::{Reason, Rejection};

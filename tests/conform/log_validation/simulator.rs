@@ -4,10 +4,12 @@
 //! never consulted.
 
 use klog::storage::disk::MemDisk;
-use klog_trace::open::action::{CONTROLLER, Connection, Node};
-use klog_trace::open::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
-use klog_trace::open::view::Session;
-use klog_trace::open::{
+use klog_replay::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, StepOutput, Storage};
+use klog_sim::rng::SplitMix64;
+use klog_terms::action::{CONTROLLER, Connection, Node};
+use klog_terms::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
+use klog_terms::view::Session;
+use klog_terms::{
     Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, ProcessState, Role,
 };
 use serde::Serialize;
@@ -16,9 +18,7 @@ use super::logs::{
     EventData, EventKind, FORMAT, Footer, Header, HeartbeatKind, Logs, SentMessage, VERSION,
     write_event, write_line,
 };
-use crate::open::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, StepOutput, Storage};
-use crate::open::anomalies::clients::ClusterClients;
-use crate::open::rng::SplitMix64;
+use crate::anomalies::clients::ClusterClients;
 
 /// A run stops at this epoch, because the log format stores epochs in a byte.
 const MAX_EPOCH: u8 = 250;
@@ -189,9 +189,8 @@ impl Simulation {
             let acks = self.bounds.acks.iter();
             actions.extend(acks.map(|&acks| Action::Produce { broker: id, acks }));
         }
-        let lags = |f: &&klog_trace::open::view::FollowerState| {
-            isr.contains(&f.broker) && f.leo != Some(end)
-        };
+        let lags =
+            |f: &&klog_terms::view::FollowerState| isr.contains(&f.broker) && f.leo != Some(end);
         match self.bounds.clock {
             Clock::Exact => actions.push(Action::Tick { broker: id }),
             Clock::Slow => {

@@ -13,14 +13,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 
-use klog_model::open::system::network::InFlight;
-use klog_model::open::system::state::StateExt as _;
-use klog_model::open::system::{System, Walk, WalkOutput};
-use klog_trace::open::action::{CONTROLLER, Connection, Node};
-use klog_trace::open::bounds::{Bounds, Budget, Clock};
-use klog_trace::open::diff::{Difference, diff};
-use klog_trace::open::message::Kind;
-use klog_trace::open::{Action, ClientResponse, ControllerView, Envelope, Message};
+use klog_search::system::network::InFlight;
+use klog_search::system::state::StateExt as _;
+use klog_search::system::{System, Walk, WalkOutput};
+use klog_terms::action::{CONTROLLER, Connection, Node};
+use klog_terms::bounds::{Bounds, Budget, Clock};
+use klog_terms::diff::{Difference, diff};
+use klog_terms::message::Kind;
+use klog_terms::{Action, ClientResponse, ControllerView, Envelope, Message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

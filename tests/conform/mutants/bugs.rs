@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 
 use klog::mutant::{self, NAMES, UNWATCHED};
 use klog::storage::disk::MemDisk;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::{Action, Expect, Trace};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_replay::replay::{FollowSummary, StaleCheck, follow, replay};
+use klog_sim::rng::SplitMix64;
+use klog_terms::{Action, Expect, Trace};
 
 use super::kill::NamedTrace;
 use super::{catch_panic, silence_panics, switches};
-use crate::open::anomalies::checker::{Class, check};
-use crate::open::anomalies::clients::{code_history, model_history, system_of};
-use crate::open::log_validation::batch::bounds_of;
-use crate::open::log_validation::bounds;
-use crate::open::log_validation::simulator::Simulation;
-use crate::open::replay::{FollowSummary, StaleCheck, follow, replay};
-use crate::open::rng::SplitMix64;
+use crate::anomalies::checker::{Class, check};
+use crate::anomalies::clients::{code_history, model_history, system_of};
+use crate::log_validation::batch::bounds_of;
+use crate::log_validation::bounds;
+use crate::log_validation::simulator::Simulation;
 
 const STEPS_PER_RUN: usize = 1000;
 
@@ -48,7 +48,7 @@ impl Bug {
     /// code diverged as predicted. For a liveness property no violation is required, because a
     /// trace does not record one.
     pub fn is_reproduced(&self) -> bool {
-        let is_safety = klog_trace::open::progress::Progress::by_id(&self.property).is_none();
+        let is_safety = klog_terms::progress::Progress::by_id(&self.property).is_none();
         let violates = |followed: &FollowSummary| {
             !is_safety || followed.broken.iter().any(|(id, _)| *id == self.property)
         };

@@ -9,21 +9,21 @@ use std::thread::scope;
 
 use klog::mutant;
 use klog::storage::disk::MemDisk;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::search::bfs::Bfs;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::scenario;
-use klog_model::open::system::System;
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::{Action, Trace};
+use klog_protocol::Protocol;
+use klog_protocol::fault::{Detection, Fault};
+use klog_replay::adapter::{self, Cluster};
+use klog_replay::replay::{StaleCheck, replay};
+use klog_search::bfs::Bfs;
+use klog_search::record::{Purpose, record};
+use klog_search::scenario;
+use klog_search::system::System;
+use klog_search::system::state::{State, StateExt as _};
+use klog_sim::rng::XorShift;
+use klog_terms::{Action, Trace};
 
 use super::{catch_panic, reasons, silence_panics};
-use crate::open::adapter::{self, Cluster};
-use crate::open::files;
-use crate::open::lockstep::{WalkSummary, agrees, walk};
-use crate::open::replay::{StaleCheck, replay};
-use crate::open::rng::XorShift;
+use crate::files;
+use crate::lockstep::{WalkSummary, agrees, walk};
 
 /// The scenarios that every mutant runs in, smallest first. Before these, a mutant runs in the
 /// scenario that catches its fault in the model.
@@ -304,7 +304,7 @@ pub(super) fn first_difference(
     steps: Steps,
 ) -> Result<Option<usize>, adapter::AdapterError> {
     let row = system.initial().row();
-    let start = (system.space().fingerprint(&row), (row, Cluster::<MemDisk>::for_system(system)?));
+    let start = (system.space().fingerprint(&row), (row, crate::lockstep::cluster_for(system)?));
     let mut actions = Vec::new();
     Ok(Bfs::default().explore(start, |(row, cluster), at| {
         let before = system.state(&row);

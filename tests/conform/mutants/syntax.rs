@@ -7,12 +7,12 @@ use std::fmt::Write as _;
 
 use klog::mutant::{self, NAMES};
 use klog::storage::disk::MemDisk;
+use klog_replay::replay::{StaleCheck, replay};
 use serde::Serialize;
 
 use super::kill::{Corpus, Graph, NamedTrace, Steps, find_first, first_difference};
 use super::{catch_panic, silence_panics};
-use crate::open::lockstep::walk;
-use crate::open::replay::{StaleCheck, replay};
+use crate::lockstep::walk;
 
 /// What kills a generated mutant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -4,20 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klog_model::open::system::network::{self, InFlight};
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::diff::diff;
-use klog_trace::open::message::Kind;
-use klog_trace::open::{Action, BrokerView, Connection, Envelope, World};
+use klog_replay::adapter::{FingerprintScope, fingerprint};
+use klog_replay::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
+use klog_search::system::network::{self, InFlight};
+use klog_search::system::state::{State, StateExt as _};
+use klog_search::system::{Outcome, System};
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::bounds::Bounds;
+use klog_terms::diff::diff;
+use klog_terms::message::Kind;
+use klog_terms::{Action, BrokerView, Connection, Envelope, World};
 
 use super::{Broker, ConsumerOffsets, Input, NotSupported, Output};
-use crate::open::adapter::{FingerprintScope, fingerprint};
-use crate::open::lockstep::{Difference, StepOutcome, SystemUnderTest, trace_of};
-use crate::open::nearest::{self, NearestStep};
-use crate::open::replay::{Failure, FailureKind, Mismatch, NodeDifference, compare_field};
+use crate::lockstep::{Difference, StepOutcome, SystemUnderTest, trace_of};
+use crate::nearest::{self, NearestStep};
 
 /// The brokers under test, in order of id.
 #[derive(Clone)]

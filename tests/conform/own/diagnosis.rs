@@ -4,21 +4,21 @@
 use std::fmt;
 use std::sync::Arc;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{LADDER, Protocol};
-use klog_model::open::search::text::path;
-use klog_model::open::search::{Goal, Limits, search};
-use klog_model::open::system::state::StateExt as _;
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::action::Node;
-use klog_trace::open::property::{Property, Reason};
-use klog_trace::open::view::Policy;
-use klog_trace::open::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
+use klog_protocol::fault::Fault;
+use klog_protocol::{LADDER, Protocol};
+use klog_search::system::state::StateExt as _;
+use klog_search::system::{Outcome, System};
+use klog_search::text::path;
+use klog_search::{Goal, Limits, search};
+use klog_terms::action::Node;
+use klog_terms::property::{Property, Reason};
+use klog_terms::view::Policy;
+use klog_terms::{Action, BrokerView, ClusterView, ControllerView, Ghost, World};
 
 use super::brokers::Brokers;
 use super::{Broker, ConsumerOffsets};
-use crate::open::lockstep::walk_with;
-use crate::open::nearest::NearestStep;
+use crate::lockstep::walk_with;
+use crate::nearest::NearestStep;
 
 /// Likely explanations of a difference.
 #[derive(Debug)]

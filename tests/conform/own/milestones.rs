@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::{Action, BrokerView};
+use klog_search::system::state::{State, StateExt as _};
+use klog_search::system::{Outcome, System};
+use klog_terms::{Action, BrokerView};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Milestone {

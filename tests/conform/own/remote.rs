@@ -9,14 +9,14 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::{BrokerView, ClientResponse, Message};
+use klog_terms::action::Node;
+use klog_terms::bounds::Bounds;
+use klog_terms::{BrokerView, ClientResponse, Message};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Broker, ConsumerOffsets, Input, NotSupported, Output, new_view};
-use crate::open::pipe::{Pipe, shell, shortened};
+use crate::pipe::{Pipe, shell, shortened};
 
 const VERSION: u32 = 1;
 const GREETING_PATIENCE: Duration = Duration::from_secs(120);

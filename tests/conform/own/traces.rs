@@ -5,17 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::split_enabled;
-use klog_model::open::system::System;
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::{Action, Trace};
+use klog_protocol::Protocol;
+use klog_replay::replay::Failure;
+use klog_search::record::split_enabled;
+use klog_search::system::System;
+use klog_terms::bounds::Budget;
+use klog_terms::{Action, Trace};
 
 use super::brokers::{Brokers, Disagreement};
 use super::diagnosis::known_bugs;
 use super::milestones::{self, Milestone};
 use super::remote::{Remote, Shared};
-use crate::open::replay::Failure;
 
 /// The most differing traces on which every known bug is tried.
 const SAMPLE: usize = 12;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use klog_model::open::protocol::fault::Fault;
+use klog_protocol::fault::Fault;
 
 use crate::support::{read, run, unwrapped};
 

@@ -5,16 +5,14 @@ use std::fs;
 
 use Outcome::{Acknowledged, Refused, Unknown};
 use klog::storage::disk::{FsDisk, MemDisk};
-use klog_conform::open::anomalies::checker::{
-    Anomaly, Class, Consumer, History, Outcome, Record, check,
-};
-use klog_conform::open::anomalies::clients::{TraceAnomalies, check_trace, code_history};
-use klog_conform::open::anomalies::faults::{FaultSearch, why_never};
-use klog_conform::open::log_validation::batch::Batch;
-use klog_conform::open::log_validation::{batch, bounds};
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::{Acks, Action, Trace};
+use klog_harness::anomalies::checker::{Anomaly, Class, Consumer, History, Outcome, Record, check};
+use klog_harness::anomalies::clients::{TraceAnomalies, check_trace, code_history};
+use klog_harness::anomalies::faults::{FaultSearch, why_never};
+use klog_harness::log_validation::batch::Batch;
+use klog_harness::log_validation::{batch, bounds};
+use klog_protocol::fault::Fault;
+use klog_terms::bounds::Bounds;
+use klog_terms::{Acks, Action, Trace};
 use tempfile::TempDir;
 
 use crate::support::{committed, conforming, is_conform, run};

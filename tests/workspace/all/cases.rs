@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::studies::cases::{self, Case, Coverage, cases};
-use klog_model::open::studies::scripts::scripts;
+use klog_protocol::fault::{Detection, Fault};
+use klog_search::studies::cases::{self, Case, Coverage, cases};
+use klog_search::studies::scripts::scripts;
 
 use crate::support::{edited, files, read, root};
 
@@ -43,7 +43,7 @@ fn has_test(source: &str, name: &str) -> bool {
 /// Returns whether `path/to/file.rs::name` is a test of the real code.
 fn is_test(named: &str) -> bool {
     let Some((path, name)) = named.split_once("::") else { return false };
-    path.starts_with("impl/src/") && root().join(path).is_file() && has_test(&read(path), name)
+    path.starts_with("impl/") && root().join(path).is_file() && has_test(&read(path), name)
 }
 
 fn is_script(name: &str) -> bool {

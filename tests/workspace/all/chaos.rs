@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use klog_conform::open::chaos::{Schedule, Step, generate};
+use klog_sim::chaos::{Schedule, Step, generate};
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use klog_model::open::protocol::LADDER;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::scenario::{scenarios, with_wrong_disks};
-use klog_trace::open::progress::PROGRESS;
-use klog_trace::open::property::Property;
-use klog_trace::open::witness::WITNESSES;
+use klog_protocol::LADDER;
+use klog_protocol::fault::Fault;
+use klog_search::scenario::{scenarios, with_wrong_disks};
+use klog_terms::progress::PROGRESS;
+use klog_terms::property::Property;
+use klog_terms::witness::WITNESSES;
 use serde_json::Value;
 
 use crate::support::{CommandResult, files, golden, read, run};
@@ -507,9 +507,9 @@ fn the_lists_name_what_there_is() {
     for (what, count) in [
         ("faults", Fault::ALL.len()),
         ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
-        ("cases", klog_model::open::studies::cases::cases().count()),
+        ("cases", klog_search::studies::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
-        ("actions", klog_trace::open::Action::KINDS.len()),
+        ("actions", klog_terms::Action::KINDS.len()),
         ("traces", recorded().len()),
     ] {
         let (code, out, err) = check(&["list", what]);
@@ -574,7 +574,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let document = document(&[]);
     assert_eq!(document["exit"], 0);
     let runs = document["runs"].as_array().expect("a list of runs");
-    for kind in klog_trace::open::Action::KINDS {
+    for kind in klog_terms::Action::KINDS {
         assert!(runs.iter().any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
     }
     let columns = ["scenario", "protocol", "verdict", "unique", "outside_claim", "depth"];

@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::bounds::Budget;
+use klog_protocol::fault::Fault;
+use klog_terms::bounds::Budget;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -103,7 +103,7 @@ fn a_run_in_which_no_write_succeeds_is_vacuous() {
 
 #[test]
 fn only_one_scenario_may_lack_a_write_and_it_claims_nothing_about_a_loss() {
-    let mut scenarios = klog_model::open::search::scenario::scenarios();
+    let mut scenarios = klog_search::scenario::scenarios();
     scenarios.retain(|scenario| scenario.bounds.records == 0);
     let names: Vec<_> = scenarios.iter().map(|scenario| scenario.name).collect();
     assert_eq!(names, ["reassign-twice"]);
@@ -164,7 +164,7 @@ fn a_pass_names_the_failures_that_were_tried() {
         let flag = kind.label().to_lowercase().replace(' ', "-");
         let clock = if flag.starts_with("clock") { "exact" } else { "slow" };
         let ran = check(&format!("run --records 1 --min-isr 2 --clock {clock} --{flag} 1"));
-        let singular = klog_model::open::search::text::counted(1, kind.label());
+        let singular = klog_search::text::counted(1, kind.label());
         assert_says(&ran, 0, &format!("no record can be lost with up to {singular}."));
     }
     for (flags, failures) in [

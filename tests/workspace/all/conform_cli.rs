@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use klog_conform::open::files;
-use klog_trace::open::{Action, Trace};
+use klog_harness::files;
+use klog_terms::{Action, Trace};
 use tempfile::TempDir;
 
 use crate::support::{CommandResult, conforming, root, run, run_in};

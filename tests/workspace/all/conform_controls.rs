@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::Path;
 
-use klog_conform::open::chaos::{Schedule, Step};
-use klog_trace::open::Trace;
+use klog_sim::chaos::{Schedule, Step};
+use klog_terms::Trace;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 

@@ -1,12 +1,12 @@
 //! Negative controls: a trace with one wrong value, in a step or in its header, is rejected.
 
 use klog::storage::disk::MemDisk;
-use klog_conform::open::core_set;
-use klog_conform::open::corrupt::{self, Detection, reason, survey};
-use klog_conform::open::replay::{Failure, FailureKind, StaleCheck, replay};
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::trace::Start;
-use klog_trace::open::{Acks, Action, Step, Trace, check_header};
+use klog_harness::core_set;
+use klog_harness::corrupt::{self, Detection, reason, survey};
+use klog_replay::replay::{Failure, FailureKind, StaleCheck, replay};
+use klog_terms::bounds::Bounds;
+use klog_terms::trace::Start;
+use klog_terms::{Acks, Action, Step, Trace, check_header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -339,7 +339,7 @@ fn every_committed_header_is_true_of_its_lines() {
 
 /// Updates the header's fingerprint and then checks the header, so that the check can fail only on
 /// the result that the header states.
-fn claim_of(trace: &mut Trace) -> Result<(), klog_trace::open::TraceError> {
+fn claim_of(trace: &mut Trace) -> Result<(), klog_terms::TraceError> {
     trace.header.fingerprint = trace.fingerprint();
     check_header(trace)
 }
@@ -362,7 +362,7 @@ fn a_claim_that_the_lines_do_not_show_is_refused() {
         // A shortest trace reaches its verdict only in the last step, so without that step its
         // header must be rejected. Skip progress properties, which cannot be checked from the steps
         // alone.
-        let shown = klog_trace::open::progress::Progress::by_id(&trace.header.property).is_none();
+        let shown = klog_terms::progress::Progress::by_id(&trace.header.property).is_none();
         let is_scripted = trace.header.scenario == "script" || named.name.contains("wrong-disk-");
         if shown && trace.header.verdict != "holds" && !is_scripted {
             trace.steps.pop();

@@ -5,69 +5,106 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::{metadata, read, root};
+use crate::support::{files, metadata, read, root};
 
 /// The workspace members (and `stateright`) that each member may depend on, by kind of dependency.
-/// Only `klog-conform` depends on both the model and the implementation.
+/// Only the crates in tests/ depend on both the model and the implementation.
 const ALLOWED: &[(&str, Kind, &[&str])] = &[
-    ("klog", Kind::Normal, &["klog-host", "klog-quorum"]),
-    ("klog", Kind::Dev, &[]),
+    ("klog", Kind::Normal, &["klog-core", "klog-host", "klog-quorum"]),
+    ("klog-core", Kind::Normal, &[]),
     ("klog-host", Kind::Normal, &[]),
-    ("klog-host", Kind::Dev, &[]),
+    ("klog-mutated", Kind::Normal, &["klog", "klog-core", "klog-host", "klog-quorum"]),
     ("klog-quorum", Kind::Normal, &["klog-host"]),
     ("klog-quorum", Kind::Dev, &["stateright"]),
-    ("klog-mutated", Kind::Normal, &["klog", "klog-host", "klog-quorum"]),
-    ("klog-mutated", Kind::Dev, &[]),
-    ("klog-trace", Kind::Normal, &[]),
-    ("klog-trace", Kind::Dev, &[]),
-    ("klog-model", Kind::Normal, &["klog-trace", "levelwise", "levelwise-timely", "stateright"]),
-    ("klog-model", Kind::Dev, &[]),
-    ("klog-model-tests", Kind::Dev, &["klog-model", "klog-trace", "levelwise", "levelwise-timely"]),
+    ("klog-model", Kind::Normal, &["klog-protocol", "klog-search"]),
+    ("klog-model", Kind::Dev, &["klog-trace"]),
+    ("levelwise-timely", Kind::Normal, &["levelwise"]),
+    ("levelwise-timely", Kind::Dev, &["stateright"]),
     (
         "klog-check",
         Kind::Normal,
         &[
             "klog-drill",
-            "klog-model",
             "klog-proof",
+            "klog-protocol",
+            "klog-search",
             "klog-show",
+            "klog-terms",
             "klog-trace",
             "levelwise",
             "levelwise-timely",
             "stateright",
         ],
     ),
-    ("klog-check", Kind::Dev, &[]),
-    ("klog-drill", Kind::Normal, &["klog-model", "klog-trace"]),
-    ("klog-drill", Kind::Dev, &[]),
-    ("klog-proof", Kind::Normal, &["klog-model", "klog-show", "klog-trace"]),
-    ("klog-proof", Kind::Dev, &[]),
-    ("klog-show", Kind::Normal, &["klog-trace"]),
-    ("klog-show", Kind::Dev, &[]),
+    ("klog-drill", Kind::Normal, &["klog-protocol", "klog-search", "klog-terms"]),
     ("levelwise", Kind::Normal, &["stateright"]),
-    ("levelwise", Kind::Dev, &[]),
     ("levelwise-tests", Kind::Dev, &["levelwise", "stateright"]),
-    ("levelwise-timely", Kind::Normal, &["levelwise"]),
-    ("levelwise-timely", Kind::Dev, &["stateright"]),
+    ("klog-proof", Kind::Normal, &["klog-protocol", "klog-search", "klog-show", "klog-terms"]),
+    ("klog-protocol", Kind::Normal, &["klog-terms", "stateright"]),
+    (
+        "klog-search",
+        Kind::Normal,
+        &["klog-protocol", "klog-terms", "levelwise", "levelwise-timely", "stateright"],
+    ),
+    ("klog-show", Kind::Normal, &["klog-terms"]),
+    (
+        "klog-model-tests",
+        Kind::Dev,
+        &["klog-protocol", "klog-search", "klog-terms", "levelwise", "levelwise-timely"],
+    ),
+    ("klog-conform", Kind::Normal, &["klog-harness", "klog-mutated", "klog-replay", "klog-sim"]),
     (
         "klog-conform",
+        Kind::Dev,
+        &[
+            "klog",
+            "klog-check",
+            "klog-drill",
+            "klog-host",
+            "klog-proof",
+            "klog-protocol",
+            "klog-search",
+            "klog-show",
+            "klog-terms",
+            "klog-trace",
+            "stateright",
+        ],
+    ),
+    (
+        "klog-harness",
+        Kind::Normal,
+        &[
+            "klog",
+            "klog-check",
+            "klog-drill",
+            "klog-host",
+            "klog-mutated",
+            "klog-protocol",
+            "klog-replay",
+            "klog-search",
+            "klog-sim",
+            "klog-terms",
+        ],
+    ),
+    ("klog-replay", Kind::Normal, &["klog", "klog-mutated", "klog-protocol", "klog-terms"]),
+    (
+        "klog-sim",
         Kind::Normal,
         &[
             "klog",
             "klog-host",
-            "klog-quorum",
-            "klog-trace",
-            "klog-check",
-            "klog-drill",
-            "klog-model",
             "klog-mutated",
+            "klog-protocol",
+            "klog-quorum",
+            "klog-terms",
             "stateright",
         ],
     ),
-    ("klog-conform", Kind::Dev, &["klog-proof", "klog-show"]),
+    ("klog-trace", Kind::Normal, &["klog-terms"]),
+    ("klog-terms", Kind::Normal, &[]),
 ];
 
-/// The only external crates that `klog-trace` may depend on.
+/// The only external crates that `klog-terms` may depend on.
 const TRACE_OUTSIDE: &[&str] = &["schemars", "serde", "serde_json", "thiserror"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,7 +151,7 @@ fn forbidden_edges(metadata: &Value) -> Vec<String> {
         if watched && !allowed {
             wrong.push(format!("{from} may not depend on {to} ({kind:?})"));
         }
-        let outside = !watched && from == "klog-trace" && kind == Kind::Normal;
+        let outside = !watched && from == "klog-terms" && kind == Kind::Normal;
         if outside && !TRACE_OUTSIDE.contains(&to.as_str()) {
             wrong.push(format!("{from} takes {to}, which is more than it needs to describe"));
         }
@@ -138,6 +175,16 @@ fn model_and_code_meet_in_one_place() {
 }
 
 #[test]
+fn the_core_needs_only_serde_and_thiserror() {
+    let manifest = read("impl/core/Cargo.toml");
+    let (shipped, _) = manifest.split_once("[dev-dependencies]").unwrap();
+    assert_eq!(
+        entries(shipped, "dependencies"),
+        [("serde.workspace", "true"), ("thiserror.workspace", "true")]
+    );
+}
+
+#[test]
 fn a_planted_edge_is_found() {
     let with = |from: &str, kind: Value, to: &str| {
         let package = |name: &str| {
@@ -145,21 +192,21 @@ fn a_planted_edge_is_found() {
             let all = if name == from { vec![edge] } else { vec![] };
             json!({"name": name, "dependencies": all})
         };
-        let names = ["klog", "klog-trace", "klog-model", "klog-conform"];
+        let names = ["klog", "klog-terms", "klog-protocol", "klog-replay"];
         json!({"packages": names.map(package)})
     };
-    assert_eq!(forbidden_edges(&with("klog-model", Value::Null, "klog-trace")).len(), 0);
-    assert_eq!(forbidden_edges(&with("klog-conform", Value::Null, "klog-model")).len(), 0);
+    assert_eq!(forbidden_edges(&with("klog-protocol", Value::Null, "klog-terms")).len(), 0);
+    assert_eq!(forbidden_edges(&with("klog-replay", Value::Null, "klog-protocol")).len(), 0);
     assert_eq!(forbidden_edges(&with("klog", Value::Null, "serde")).len(), 0);
     let forbidden = [
-        ("klog", Value::Null, "klog-trace"),
-        ("klog", json!("dev"), "klog-model"),
+        ("klog", Value::Null, "klog-terms"),
+        ("klog", json!("dev"), "klog-protocol"),
         ("klog", json!("build"), "stateright"),
-        ("klog-model", json!("dev"), "klog"),
-        ("klog-model", Value::Null, "klog-conform"),
-        ("klog-trace", Value::Null, "klog-model"),
-        ("klog-trace", Value::Null, "clap"),
-        ("klog-conform", json!("build"), "klog-model"),
+        ("klog-protocol", json!("dev"), "klog"),
+        ("klog-protocol", Value::Null, "klog-replay"),
+        ("klog-terms", Value::Null, "klog-protocol"),
+        ("klog-terms", Value::Null, "clap"),
+        ("klog-replay", json!("build"), "klog-protocol"),
     ];
     for (from, kind, to) in forbidden {
         assert_eq!(forbidden_edges(&with(from, kind, to)).len(), 1, "{from} -> {to}");
@@ -188,29 +235,18 @@ fn is_from_table(name: &str, value: &str) -> bool {
 #[test]
 fn every_dependency_comes_from_the_table_of_the_workspace() {
     let mut used = BTreeSet::new();
-    for folder in [
-        "impl",
-        "impl/mutated",
-        "impl/quorum",
-        "model",
-        "model/across",
-        "model/check",
-        "model/engine",
-        "model/show",
-        "tests",
-        "traces",
-    ] {
-        let manifest = read(&format!("{folder}/Cargo.toml"));
+    for file in files("/Cargo.toml") {
+        let manifest = read(&file);
         let all = entries(&manifest, "dependencies");
-        assert!(!all.is_empty(), "{folder} depends on nothing?");
+        assert!(!all.is_empty(), "{file} depends on nothing?");
         for (name, value) in all {
-            assert!(is_from_table(name, value), "{folder}: `{name} = {value}`");
+            assert!(is_from_table(name, value), "{file}: `{name} = {value}`");
             used.insert(name.trim_end_matches(".workspace").to_owned());
         }
     }
     let manifest = read("Cargo.toml");
     for (name, _) in entries(&manifest, "workspace.dependencies") {
-        let own = name == "klog-conform";
+        let own = ["klog-conform", "klog-model"].contains(&name);
         assert!(own || used.contains(name), "nobody uses `{name}` of the table");
     }
 }

@@ -60,8 +60,15 @@ const HARMLESS: [&str; 6] = [
 ];
 
 /// The folders that are checked.
-const SWEPT: [&str; 5] =
-    ["impl/src/", "model/check/src/", "model/show/src/", "model/src/", "traces/src/"];
+const SWEPT: [&str; 7] = [
+    "impl/core/src/",
+    "impl/src/",
+    "model/check/src/",
+    "model/protocol/src/",
+    "model/search/src/",
+    "model/show/src/",
+    "traces/terms/src/",
+];
 
 /// The exemptions: a path prefix, the impurity and the reason. An unused entry fails the test.
 const EXEMPT: &[(&str, Impurity, &str)] = &[
@@ -108,24 +115,24 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("impl/src/witness/file.rs", Impurity::File, "writes the process log"),
     ("impl/src/main.rs", Impurity::File, "reads a password from standard input"),
     ("impl/src/main.rs", Impurity::Process, "ends the process with a code"),
-    ("model/src/search.rs", Impurity::Clock, "hands a search its --max-seconds"),
-    ("model/src/search/by_stateright.rs", Impurity::Clock, "ends a search at its --max-seconds"),
+    ("model/search/src/lib.rs", Impurity::Clock, "hands a search its --max-seconds"),
+    ("model/search/src/by_stateright.rs", Impurity::Clock, "ends a search at its --max-seconds"),
     ("model/check/src/cli/report.rs", Impurity::Environment, "names the version of the program"),
     (
-        "model/src/search/identity.rs",
+        "model/search/src/identity.rs",
         Impurity::Environment,
         "has the version, which is told when it is compiled",
     ),
     (
-        "model/src/search/bfs.rs",
+        "model/search/src/bfs.rs",
         Impurity::Thread,
         "expands a level on threads, and visits it in order",
     ),
-    ("model/src/studies/twin/run.rs", Impurity::Clock, "measures how long a run took"),
-    ("model/src/studies/bench.rs", Impurity::Clock, "measures how long a run took"),
-    ("model/src/search/report.rs", Impurity::Clock, "measures how long a run took"),
-    ("model/src/compat/report.rs", Impurity::Clock, "passes on when a run started"),
-    ("model/src/search/memory.rs", Impurity::File, "reads how much memory the process used"),
+    ("model/search/src/studies/twin/run.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/search/src/studies/bench.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/search/src/report.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/search/src/compat/report.rs", Impurity::Clock, "passes on when a run started"),
+    ("model/search/src/memory.rs", Impurity::File, "reads how much memory the process used"),
     ("model/check/src/", Impurity::Clock, "turns --max-seconds into a deadline"),
     (
         "model/check/src/",
@@ -200,12 +207,12 @@ fn the_protocol_has_no_exemption() {
         "impl/src/wire",
         "impl/src/node",
         "impl/src/server/steps",
-        "model/src/protocol/rules",
-        "model/src/protocol/broker",
-        "model/src/protocol/controller",
-        "model/src/system",
-        "model/src/system/network",
-        "traces/src",
+        "model/protocol/src/rules",
+        "model/protocol/src/broker",
+        "model/protocol/src/controller",
+        "model/search/src/system",
+        "model/search/src/system/network",
+        "traces/terms/src",
     ];
     let all = swept();
     for part in core {
@@ -369,9 +376,11 @@ fn files_of_tests_are_recognised_by_path() {
     ] {
         assert!(is_test_file(name), "{name}");
     }
-    for name in
-        ["tests/conform/adapter/network.rs", "model/src/system/state.rs", "model/examples/size.rs"]
-    {
+    for name in [
+        "tests/replay/src/adapter/network.rs",
+        "model/search/src/system/state.rs",
+        "model/examples/size.rs",
+    ] {
         assert!(!is_test_file(name), "{name}");
     }
 }

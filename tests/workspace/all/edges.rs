@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::LazyLock;
 
-use klog_conform::open::class::Class;
-use klog_conform::open::core_set::{NAME, classes_of};
-use klog_conform::open::files;
-use klog_conform::open::graph::Graph;
-use klog_conform::open::script::{TraceBuilder, with_fingerprint};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::scenario;
-use klog_model::open::system::System;
-use klog_trace::open::{Expect, Trace};
+use klog_harness::class::Class;
+use klog_harness::core_set::{NAME, classes_of};
+use klog_harness::files;
+use klog_harness::graph::Graph;
+use klog_harness::script::{TraceBuilder, with_fingerprint};
+use klog_protocol::Protocol;
+use klog_search::scenario;
+use klog_search::system::System;
+use klog_terms::{Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -5,7 +5,7 @@ use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::ModelSide;
 use klog_check::explorer::navigator::{CachingNavigator, Navigator as _};
 use klog_show::scene::Scene;
-use klog_trace::open::{Action, World as _};
+use klog_terms::{Action, World as _};
 
 /// More steps than the cluster takes before it is idle.
 const LONG: usize = 500;

@@ -15,7 +15,7 @@ use std::fs;
 use klog::types::BrokerId;
 use klog::wire;
 use klog::witness::{End, Witness, end_log, replace_disk};
-use klog_conform::open::judge::judge;
+use klog_sim::judge::judge;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

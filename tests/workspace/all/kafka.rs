@@ -4,20 +4,20 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use klog_conform::open::files;
-use klog_conform::open::kafka::driver::{Driver, Run, instruction, obstacle};
-use klog_conform::open::kafka::findings::{Finding, cause, findings, gap_of};
-use klog_conform::open::kafka::limits::LIMITS;
-use klog_conform::open::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
-use klog_conform::open::kafka::traces::{actions, follow, scripted, stored, walk};
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{KAFKA_ALONE, Protocol};
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::system::System;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::property::Property;
-use klog_trace::open::view::Session;
-use klog_trace::open::{Action, Trace, check_header};
+use klog_harness::files;
+use klog_harness::kafka::driver::{Driver, Run, instruction, obstacle};
+use klog_harness::kafka::findings::{Finding, cause, findings, gap_of};
+use klog_harness::kafka::limits::LIMITS;
+use klog_harness::kafka::replay::{Replay, Verdict, compare, corrupt, replay};
+use klog_harness::kafka::traces::{actions, follow, scripted, stored, walk};
+use klog_protocol::fault::Fault;
+use klog_protocol::{KAFKA_ALONE, Protocol};
+use klog_search::record::{Purpose, record};
+use klog_search::system::System;
+use klog_terms::bounds::Bounds;
+use klog_terms::property::Property;
+use klog_terms::view::Session;
+use klog_terms::{Action, Trace, check_header};
 
 use crate::support::{CommandResult, binary, root, run};
 

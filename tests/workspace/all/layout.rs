@@ -1,6 +1,5 @@
 //! The broker's modules are layered. A parent module's comment lists its submodules in a table, and
-//! each submodule may use only those listed below it. The model's protocol uses nothing from
-//! the search, and no code uses the facades in `compat`.
+//! each submodule may use only those listed below it. No code uses the facades in `compat`.
 
 use crate::support::{files, read};
 
@@ -51,26 +50,8 @@ fn a_file_of_the_broker_uses_only_those_below_it() {
     }
 }
 
-#[test]
-fn the_protocol_does_not_use_the_rest_of_the_model() {
-    let mut found = Vec::new();
-    for file in files(".rs").iter().filter(|file| file.starts_with("model/src/protocol")) {
-        let code = without_comments(&read(file));
-        let used = names_after(&code, "crate::open::").into_iter();
-        let foreign = used.filter(|name| *name != "protocol");
-        found.extend(foreign.map(|name| format!("{file} uses {name}")));
-    }
-    // The one exception: the macro that defines the rules also generates their mutants, so that no
-    // rule can lack them.
-    assert_eq!(found, ["model/src/protocol/rules.rs uses studies"]);
-}
-
-/// The crates whose released paths all belong to the facade, with their source folders.
-const WITH_OPEN: [(&str, &str); 3] = [
-    ("klog_trace", "traces/src/"),
-    ("klog_model", "model/src/"),
-    ("klog_conform", "tests/conform/"),
-];
+/// The released crates that only re-export.
+const REEXPORTING: [&str; 3] = ["klog_trace::", "klog_model::", "klog_conform::"];
 
 /// The facade of `klog` shares its modules with the core. These are its closed and moved items.
 const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
@@ -81,11 +62,12 @@ const CLOSED_IN_KLOG: [(&str, &[&str]); 4] = [
 ];
 
 /// The files that may use a facade, by the start of their path.
-const MAY_USE_A_FACADE: [(&str, &str); 7] = [
+const MAY_USE_A_FACADE: [(&str, &str); 8] = [
+    ("model/show/src/export.rs", "it writes a test for a user's crate"),
     ("impl/src/witness/line.rs", "a process log stores the closed inputs and effects"),
-    ("tests/conform/judge", "it reads process logs"),
-    ("tests/conform/simulator/copies.rs", "it reads process logs"),
-    ("tests/conform/simulator/run/cluster.rs", "it reads process logs"),
+    ("tests/simulator/src/judge", "it reads process logs"),
+    ("tests/simulator/src/simulator/copies.rs", "it reads process logs"),
+    ("tests/simulator/src/simulator/run/cluster.rs", "it reads process logs"),
     ("tests/workspace/all/judge", "it writes process logs"),
     ("impl/src/node/error.rs", "the released `NodeError` has the closed `Api`"),
     ("impl/src/wire/tests/released.rs", "it tests the facade"),
@@ -93,7 +75,8 @@ const MAY_USE_A_FACADE: [(&str, &str); 7] = [
 
 /// Returns each item of a facade that a file names. A module may re-export its own facade.
 fn facade_items(file: &str, text: &str) -> Vec<String> {
-    let is_reexport = |line: &&str| line.starts_with("pub use ") && line.contains("compat::");
+    let is_reexport =
+        |line: &&str| line.trim().starts_with("pub use ") && line.contains("compat::");
     let lines: Vec<_> = text.lines().filter(|line| !is_reexport(line)).collect();
     let code = without_comments(&lines.join("\n"));
     let mut found = Vec::new();
@@ -102,12 +85,9 @@ fn facade_items(file: &str, text: &str) -> Vec<String> {
         found.extend(names.map(|name| format!("{file} uses {prefix}{name}")));
     };
     note("compat::", &|_| true);
-    for (name, folder) in WITH_OPEN {
-        let is_facade = |name: &str| !["open", "main"].contains(&name);
-        note(&format!("{name}::"), &is_facade);
-        if file.starts_with(folder) {
-            note("crate::", &is_facade);
-        }
+    for prefix in REEXPORTING {
+        // The examples of those crates are written as a user would write them.
+        note(prefix, &|name| name != if file.contains("/examples/") { "open" } else { "main" });
     }
     for (prefix, closed) in CLOSED_IN_KLOG {
         let prefix =
@@ -141,7 +121,8 @@ fn nothing_uses_a_facade_without_a_reason() {
 #[test]
 fn a_planted_use_of_a_facade_is_found() {
     for (file, code) in [
-        ("model/src/search.rs", "use crate::fault::Fault;"),
+        ("model/search/src/lib.rs", "use klog_protocol::compat::fault::Fault;"),
+        ("model/check/src/cli.rs", "use klog_trace::open::Action;"),
         ("model/check/src/cli.rs", "use klog_trace::Action;"),
         ("impl/src/node.rs", "use crate::wire::{self, Api};"),
         ("impl/src/node.rs", "use crate::log::Log;"),

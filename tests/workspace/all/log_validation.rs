@@ -3,18 +3,18 @@
 use std::fs;
 use std::path::Path;
 
-use klog_conform::open::log_validation::batch;
-use klog_conform::open::log_validation::batch::{Batch, Tally, bounds_of, simulate};
-use klog_conform::open::log_validation::bounds;
-use klog_conform::open::log_validation::corrupt::{Controls, EditableLogs, UNEXPLAINED, control};
-use klog_conform::open::log_validation::coverage::{Coverage, Schedule, measure};
-use klog_conform::open::log_validation::logs::{Logs, parse_run};
-use klog_conform::open::log_validation::simulator::Simulation;
-use klog_conform::open::log_validation::validator::{Validator, Verdict};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::System;
-use klog_trace::open::bounds::{Bounds, Interleaving};
-use klog_trace::open::{Acks, Action};
+use klog_harness::log_validation::batch;
+use klog_harness::log_validation::batch::{Batch, Tally, bounds_of, simulate};
+use klog_harness::log_validation::bounds;
+use klog_harness::log_validation::corrupt::{Controls, EditableLogs, UNEXPLAINED, control};
+use klog_harness::log_validation::coverage::{Coverage, Schedule, measure};
+use klog_harness::log_validation::logs::{Logs, parse_run};
+use klog_harness::log_validation::simulator::Simulation;
+use klog_harness::log_validation::validator::{Validator, Verdict};
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_terms::bounds::{Bounds, Interleaving};
+use klog_terms::{Acks, Action};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
-use klog_conform::open::files;
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::acks::losses_in;
-use klog_trace::open::check_header;
+use klog_harness::files;
+use klog_protocol::fault::Fault;
+use klog_terms::acks::losses_in;
+use klog_terms::check_header;
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 

@@ -46,8 +46,8 @@ fn mutants_can_nest() {
 #[test]
 fn a_mutant_that_no_longer_fits_is_one_line() {
     let refused = [
-        (woven(&[("one", "b + 2", "b")]), "one: the text `b + 2` occurs 0 times in impl/src/a.rs"),
-        (woven(&[("one", "x", "y")]), "one: the text `x` occurs 2 times in impl/src/a.rs"),
+        (woven(&[("one", "b + 2", "b")]), "one: the text `b + 2` occurs 0 times in src/a.rs"),
+        (woven(&[("one", "x", "y")]), "one: the text `x` occurs 2 times in src/a.rs"),
         (woven(&[("one", "b + 1", "b"), ("two", "1; c", "")]), "one and two change parts"),
     ];
     for (woven, begins) in refused {

@@ -9,10 +9,10 @@ use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
 use klog_check::explorer::search::SearchResult;
 use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use klog_model::open::system::System;
+use klog_search::system::System;
 use klog_show::scene::Scene;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::{ClusterView, Role, Trace, World as _};
+use klog_terms::bounds::Bounds;
+use klog_terms::{ClusterView, Role, Trace, World as _};
 
 fn models() -> Models {
     Models::new("one-crash", Bounds::NOTHING)

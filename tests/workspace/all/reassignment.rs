@@ -1,19 +1,19 @@
 //! Reassignments (KIP-455), in the model and on the real code.
 
 use klog::storage::disk::MemDisk;
-use klog_conform::open::crash_points;
-use klog_conform::open::kafka::driver::check_size;
-use klog_conform::open::log_validation::bounds;
-use klog_conform::open::replay::{StaleCheck, replay};
-use klog_conform::open::rng::XorShift;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::{Purpose, record, split_enabled};
-use klog_model::open::search::{scenario, text};
-use klog_model::open::system::System;
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::bounds::{Bounds, Budget, Elr, Interleaving};
-use klog_trace::open::property::violations;
-use klog_trace::open::{Acks, Action, Connection, Trace};
+use klog_harness::crash_points;
+use klog_harness::kafka::driver::check_size;
+use klog_harness::log_validation::bounds;
+use klog_protocol::Protocol;
+use klog_replay::replay::{StaleCheck, replay};
+use klog_search::record::{Purpose, record, split_enabled};
+use klog_search::system::System;
+use klog_search::system::state::StateExt as _;
+use klog_search::{scenario, text};
+use klog_sim::rng::XorShift;
+use klog_terms::bounds::{Bounds, Budget, Elr, Interleaving};
+use klog_terms::property::violations;
+use klog_terms::{Acks, Action, Connection, Trace};
 use serde_json::Value;
 
 use crate::support::{read, run};

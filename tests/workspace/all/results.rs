@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use klog_conform::open::files;
-use klog_model::open::search::scenario::standard;
+use klog_harness::files;
+use klog_search::scenario::standard;
 use tempfile::TempDir;
 
 use crate::support::{CommandResult, read, root, run_in};

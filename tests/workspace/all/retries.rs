@@ -1,12 +1,12 @@
 //! An idempotent producer that retries, in the model and on the real code.
 
-use klog_conform::open::log_validation::bounds;
-use klog_conform::open::rng::XorShift;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::split_enabled;
-use klog_model::open::system::System;
-use klog_trace::open::bounds::{Bounds, Elr};
-use klog_trace::open::{Acks, Action, Connection};
+use klog_harness::log_validation::bounds;
+use klog_protocol::Protocol;
+use klog_search::record::split_enabled;
+use klog_search::system::System;
+use klog_sim::rng::XorShift;
+use klog_terms::bounds::{Bounds, Elr};
+use klog_terms::{Acks, Action, Connection};
 
 use crate::reassignment::{every_edge_agrees, replayed, walk};
 use crate::support::run;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use klog_conform::open::simulator::{self, Plan};
+use klog_sim::simulator::{self, Plan};
 use serde_json::{Value, json};
 
 use crate::support::{CommandResult, files, root, run};
@@ -216,7 +216,7 @@ fn a_wrong_command_or_plan_is_one_line() {
     let ninth = r#"{"at_ms":0,"what":"pause","who":{"broker":9},"partition":0,"for_ms":1}"#;
     let late = ninth.replace("\"at_ms\":0", "\"at_ms\":30001");
     for (text, complaint) in [
-        (klog_conform::open::chaos::generate(0).to_text(), ":1: no header of klog-simulation 1"),
+        (klog_sim::chaos::generate(0).to_text(), ":1: no header of klog-simulation 1"),
         (header.replace("num.io.threads", "num.threads"), ":1: num.io.threads is missing"),
         (header.replace("{\"controller", "{\"foo\":1,\"controller"), "remove `foo`"),
         (header.replace("\"min_isr\":", "\"min_isr\":1"), ":1: the workload is invalid"),

@@ -8,8 +8,8 @@ use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 use std::{env, fs};
 
-use klog_conform::open::{core_set, files};
-use klog_trace::open::{Expect, Trace};
+use klog_harness::{core_set, files};
+use klog_terms::{Expect, Trace};
 use serde_json::Value;
 
 /// Returns the root of the workspace.

@@ -1,10 +1,10 @@
 //! `check run` with a changed rule and no scenario tries one scenario after another.
 
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::{Checks, Files, Limits};
-use klog_model::open::search::{report, scenario};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::{Checks, Files, Limits};
+use klog_search::{report, scenario};
 use serde_json::Value;
 use tempfile::tempdir;
 

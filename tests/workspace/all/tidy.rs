@@ -114,7 +114,7 @@ fn the_house_rules_are_kept() {
 fn the_sweep_sees_the_sources() {
     let rust = files(".rs");
     for file in
-        ["impl/core/src/replica.rs", "model/src/protocol/rules.rs", "tests/workspace/all/tidy.rs"]
+        ["impl/core/src/replica.rs", "model/protocol/src/rules.rs", "tests/workspace/all/tidy.rs"]
     {
         assert!(rust.iter().any(|f| f == file), "{file} is not swept");
     }

@@ -3,15 +3,15 @@
 
 use klog_check::names;
 use klog_check::prove::{EVERY_STEP, KLOG, changes, spec, spec_of};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::search::Goal;
-use klog_model::open::search::scenario::by_name;
-use klog_model::open::system::System;
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Mismatch, Tie, tie};
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::property::Property::CandidatesComplete;
+use klog_protocol::Protocol;
+use klog_protocol::fault::{Detection, Fault};
+use klog_search::Goal;
+use klog_search::scenario::by_name;
+use klog_search::system::System;
+use klog_terms::bounds::Bounds;
+use klog_terms::property::Property::CandidatesComplete;
 
 fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatch> {
     tie(spec, &System::new(protocol.clone(), by_name(scenario).unwrap().bounds))

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::open::assignment::Assignment;
-use klog_trace::open::bounds::{Bounds, Interleaving};
-use klog_trace::open::trace::{DiscardedMessage, Header, Start, Step};
-use klog_trace::open::view::{BrokerState, Role, Session};
-use klog_trace::open::{
+use klog_terms::assignment::Assignment;
+use klog_terms::bounds::{Bounds, Interleaving};
+use klog_terms::trace::{DiscardedMessage, Header, Start, Step};
+use klog_terms::view::{BrokerState, Role, Session};
+use klog_terms::{
     Acks, Action, BrokerView, ClientResponse, Connection, ControllerView, Envelope, Image, Message,
     Trace,
 };

@@ -7,15 +7,15 @@ use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
 use klog::storage::disk::MemDisk;
-use klog_conform::open::replay::{Failure, StaleCheck, replay};
-use klog_conform::open::rng::XorShift;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::record::{Purpose, record, start_of};
-use klog_model::open::system::state::StateExt as _;
-use klog_model::open::system::{Outcome, System};
-use klog_trace::open::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
-use klog_trace::open::{Acks, Action, Expect, Trace};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_replay::replay::{Failure, StaleCheck, replay};
+use klog_search::record::{Purpose, record, start_of};
+use klog_search::system::state::StateExt as _;
+use klog_search::system::{Outcome, System};
+use klog_sim::rng::XorShift;
+use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_terms::{Acks, Action, Expect, Trace};
 
 /// The maximum number of steps in a walk.
 const LENGTH: usize = 60;

@@ -1,13 +1,13 @@
 //! Tests the rules by which replicas check each other, in the model and on the real code.
 
-use klog_conform::open::lockstep;
-use klog_conform::open::rng::XorShift;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::bounds::{Bounds, Budget, Unclean};
-use klog_trace::open::{Acks, Action, Trace};
+use klog_harness::lockstep;
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::system::state::StateExt as _;
+use klog_sim::rng::XorShift;
+use klog_terms::bounds::{Bounds, Budget, Unclean};
+use klog_terms::{Acks, Action, Trace};
 
 use crate::reassignment::replayed;
 use crate::support::{read, run, unwrapped};

@@ -5,9 +5,9 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use klog_conform::open::files;
+use klog_harness::files;
 use klog_show::export::{Format, export};
-use klog_trace::open::Trace;
+use klog_terms::Trace;
 use serde_json::{Value, json};
 
 use crate::chromium::Chromium;

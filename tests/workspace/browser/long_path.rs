@@ -5,8 +5,8 @@ use klog_check::explorer::link::StepCode;
 use klog_check::explorer::models::Models;
 use klog_check::explorer::page::fragment;
 use klog_check::explorer::query::{PageState, Query};
-use klog_model::open::search::scenario::scenarios;
-use klog_trace::open::{Action, Connection};
+use klog_search::scenario::scenarios;
+use klog_terms::{Action, Connection};
 
 /// A page with its own state cache.
 pub struct Page {

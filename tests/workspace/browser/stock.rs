@@ -6,9 +6,9 @@ use std::sync::Arc;
 use klog_check::explorer::stock::StockModel;
 use klog_check::question;
 use klog_host::os::ReservedPort;
-use klog_model::open::search::scenario::by_name;
-use klog_model::open::system::System;
-use klog_trace::open::property::Property;
+use klog_search::scenario::by_name;
+use klog_search::system::System;
+use klog_terms::property::Property;
 use stateright::Model as _;
 
 use crate::chromium::Chromium;

@@ -1,14 +1,14 @@
 //! Finds the cause of a *harm* (a lost record, diverged logs or a stalled commit) or of a
 //! violation, by replaying its steps with fewer faults.
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::record::split_enabled;
-use klog_model::open::system::System;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::record::split_enabled;
+use klog_search::system::System;
 use klog_show::harm::Harm;
 use klog_show::history::History;
-use klog_trace::open::property::Property;
-use klog_trace::open::{Action, ClusterView};
+use klog_terms::property::Property;
+use klog_terms::{Action, ClusterView};
 
 use super::cause::{Cause, ending, gap, violation_after};
 use crate::names;

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::Goal;
-use klog_model::open::search::record::{split_enabled, start_of, step_of};
-use klog_model::open::system::System;
+use klog_protocol::fault::Fault;
+use klog_search::Goal;
+use klog_search::record::{split_enabled, start_of, step_of};
+use klog_search::system::System;
 use klog_show::history::{Fate, History, Removal, Replica};
-use klog_trace::open::acks::Loss;
-use klog_trace::open::bounds::{Elr, Unclean};
-use klog_trace::open::property::{Property, Reason};
-use klog_trace::open::{Acks, Action, ClusterView};
+use klog_terms::acks::Loss;
+use klog_terms::bounds::{Elr, Unclean};
+use klog_terms::property::{Property, Reason};
+use klog_terms::{Acks, Action, ClusterView};
 
 /// A failure or setting that loses a record although every rule is followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_model::open::search::record::split_enabled;
-use klog_model::open::system::System;
-use klog_model::open::system::state::{State, StateExt as _};
+use klog_search::record::split_enabled;
+use klog_search::system::System;
+use klog_search::system::state::{State, StateExt as _};
 use klog_show::harm::Harm;
 use klog_show::text::node;
-use klog_trace::open::action::Node;
-use klog_trace::open::progress::Progress;
-use klog_trace::open::{Action, ProcessState, Role};
+use klog_terms::action::Node;
+use klog_terms::progress::Progress;
+use klog_terms::{Action, ProcessState, Role};
 
 use crate::screen::listed;
 

@@ -6,16 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
-use klog_model::open::search::text::{self, counted};
-use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::acks::{Loss, weak_acks};
-use klog_trace::open::ghost::Exemption;
-use klog_trace::open::progress::PROGRESS;
-use klog_trace::open::property::Property::CommittedSurvives;
-use klog_trace::open::property::{Kind, Property};
-use klog_trace::open::{Acks, Action};
+use klog_search::report::{Outcome, Report, Row, RunBounds};
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::text::{self, counted};
+use klog_terms::acks::{Loss, weak_acks};
+use klog_terms::ghost::Exemption;
+use klog_terms::progress::PROGRESS;
+use klog_terms::property::Property::CommittedSurvives;
+use klog_terms::property::{Kind, Property};
+use klog_terms::{Acks, Action};
 
 use super::verdict::{Criterion, Verdict, is_missing};
 use crate::account::CAUSE;

@@ -354,7 +354,7 @@ pub enum ShowProgress {
     None,
 }
 
-/// See [`klog_model::open::search::Engine`].
+/// See [`klog_search::Engine`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Engine {
     /// This project's parallel breadth-first checker.

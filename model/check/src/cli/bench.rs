@@ -8,13 +8,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::{Limits, search};
-use klog_model::open::studies::bench::{
-    BENCHES, Case, Measurement, Reference, Searcher, partition,
-};
-use klog_model::open::system::System;
-use klog_trace::open::usage::{print_error, spelled};
+use klog_protocol::Protocol;
+use klog_search::studies::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
+use klog_search::system::System;
+use klog_search::{Limits, search};
+use klog_terms::usage::{print_error, spelled};
 use serde::Serialize;
 
 use super::args::{self, BenchFormat};

@@ -6,12 +6,12 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{LADDER, Protocol};
+use klog_protocol::fault::Fault;
+use klog_protocol::{LADDER, Protocol};
 use klog_show::lanes::lanes_text;
 use klog_show::text::indented;
-use klog_trace::open::Trace;
-use klog_trace::open::trace::Header;
+use klog_terms::Trace;
+use klog_terms::trace::Header;
 
 use super::args::Compare;
 use super::exit::{self, CommandResult};

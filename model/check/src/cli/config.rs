@@ -8,12 +8,12 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::Limits;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::system::System;
-use klog_trace::open::property::Property;
-use klog_trace::open::usage::{plain_text, print_error};
+use klog_protocol::Protocol;
+use klog_search::Limits;
+use klog_search::record::{Purpose, record};
+use klog_search::system::System;
+use klog_terms::property::Property;
+use klog_terms::usage::{plain_text, print_error};
 use serde_json::json;
 
 use super::args::{BenchFormat as Format, ShowProgress, count};

@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use klog_model::open::search::report::{Outcome, Report, Row};
-use klog_model::open::search::{scenario, text};
-use klog_model::open::system::scope::Scope;
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::system::scope::Scope;
+use klog_search::{scenario, text};
 use klog_show::gist::gist;
-use klog_trace::open::acks::losses;
-use klog_trace::open::property::{Reason, violations};
-use klog_trace::open::{Action, ClusterView, Step};
+use klog_terms::acks::losses;
+use klog_terms::property::{Reason, violations};
+use klog_terms::{Action, ClusterView, Step};
 use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, quoted};

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use klog_drill::drill::{self, Drill, Promise, Situation};
 use klog_drill::find::{Findings, find};
 use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS, catalogue};
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{LADDER, Protocol};
-use klog_model::open::search::text::{align, counted};
+use klog_protocol::fault::Fault;
+use klog_protocol::{LADDER, Protocol};
+use klog_search::text::{align, counted};
 use serde::Serialize;
 
 use super::args::BenchFormat as Format;

@@ -11,8 +11,8 @@ use std::fmt;
 use std::io::IsTerminal;
 
 use clap::builder::styling::{AnsiColor, Style};
-use klog_model::open::search::report::{Outcome, Report, Row};
-use klog_model::open::search::text;
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -300,9 +300,9 @@ pub(super) fn verdict(row: &Row) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::search::report::{Job, run};
-    use klog_model::open::search::scenario;
-    use klog_model::open::search::{Files, Limits};
+    use klog_search::report::{Job, run};
+    use klog_search::scenario;
+    use klog_search::{Files, Limits};
 
     use super::*;
 
@@ -310,7 +310,7 @@ mod tests {
         let scenario = scenario::by_name("one-crash").expect("a scenario");
         let job = Job::new(
             scenario.name,
-            klog_model::open::protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
+            klog_protocol::Protocol::by_name("kafka-0.10").expect("a protocol"),
             scenario.bounds,
         )
         .only(Some("committed-survives"));

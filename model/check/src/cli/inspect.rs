@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klog_model::open::search::text::{self, excluded};
-use klog_model::open::system::System;
-use klog_model::open::system::scope::Scope;
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::text::{self, excluded};
 use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{ClusterView, Step, Trace};
+use klog_terms::bounds::Bounds;
+use klog_terms::usage::print_error;
+use klog_terms::{ClusterView, Step, Trace};
 use stateright::Model as _;
 
 use super::args::{Explain, Explore, Export, Find, Show, ShowAs};

@@ -55,7 +55,7 @@ impl Invocation {
 /// Returns the workspace root if `package` lies in a checkout.
 fn checkout(package: &Path) -> Option<PathBuf> {
     let root = package.ancestors().nth(2)?;
-    root.join("tests/conform/main.rs").is_file().then(|| root.to_owned())
+    root.join("tests/src/main.rs").is_file().then(|| root.to_owned())
 }
 
 /// Quotes a path for a POSIX shell, if it needs quoting.

@@ -2,17 +2,17 @@
 
 use std::fmt::Write as _;
 
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::protocol::rules::{RuleInfo, Rules};
-use klog_model::open::protocol::{LADDER, Protocol};
-use klog_model::open::search::scenario::STALE_TRUNCATION;
-use klog_model::open::search::scenario::{self, Scenario, Suite};
-use klog_model::open::search::text;
-use klog_model::open::studies::cases;
-use klog_trace::open::Action;
-use klog_trace::open::progress::{PROGRESS, Progress, Requirement};
-use klog_trace::open::property::{Checked, Kind, Property};
-use klog_trace::open::witness::WITNESSES;
+use klog_protocol::fault::{Detection, Fault};
+use klog_protocol::rules::{RuleInfo, Rules};
+use klog_protocol::{LADDER, Protocol};
+use klog_search::scenario::STALE_TRUNCATION;
+use klog_search::scenario::{self, Scenario, Suite};
+use klog_search::studies::cases;
+use klog_search::text;
+use klog_terms::Action;
+use klog_terms::progress::{PROGRESS, Progress, Requirement};
+use klog_terms::property::{Checked, Kind, Property};
+use klog_terms::witness::WITNESSES;
 
 use super::args::{List, ListFormat, Topic};
 use super::exit::{self, CommandResult};

@@ -5,12 +5,11 @@ use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::scenario::Scenario;
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::bounds::{self, Bounds};
-
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_search::scenario::Scenario;
+use klog_search::system::scope::Scope;
+use klog_terms::bounds::{self, Bounds};
+use klog_terms::usage::print_error;
 use serde_json::Value;
 
 use super::exit::UsageError;
@@ -264,7 +263,7 @@ choice! {
     }
 }
 
-/// See [`klog_trace::open::Acks`].
+/// See [`klog_terms::Acks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Acks {
     /// Do not wait for a response.
@@ -397,9 +396,9 @@ impl ModelArgs {
         bounds.interleaving = self.interleaving.map_or(bounds.interleaving, Into::into);
         if !self.acks.is_empty() {
             let acks = self.acks.iter().map(|acks| match acks {
-                Acks::None => klog_trace::open::Acks::None,
-                Acks::Leader => klog_trace::open::Acks::Leader,
-                Acks::All => klog_trace::open::Acks::All,
+                Acks::None => klog_terms::Acks::None,
+                Acks::Leader => klog_terms::Acks::Leader,
+                Acks::All => klog_terms::Acks::All,
             });
             bounds.acks = acks.collect();
             bounds.acks.sort_unstable();
@@ -468,7 +467,7 @@ fn override_flags(from: &Bounds, to: &Bounds) -> String {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use klog_model::open::search::scenario::scenarios;
+    use klog_search::scenario::scenarios;
 
     use super::*;
 

@@ -5,15 +5,15 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use klog_model::open::actor_model::{self, Answer};
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::report::{Job, Report, run};
-use klog_model::open::search::scenario;
-use klog_model::open::search::text::{self, thousands};
-use klog_model::open::search::{Files, Limits};
-use klog_model::open::system::System;
+use klog_protocol::Protocol;
+use klog_protocol::actor_model::{self, Answer};
+use klog_protocol::fault::Fault;
+use klog_search::record::{Purpose, record};
+use klog_search::report::{Job, Report, run};
+use klog_search::scenario;
+use klog_search::system::System;
+use klog_search::text::{self, thousands};
+use klog_search::{Files, Limits};
 use klog_show::account::LOST;
 use klog_show::table::table;
 
@@ -208,7 +208,7 @@ fn next(programs: &Invocation) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::studies::suite::suite;
+    use klog_search::studies::suite::suite;
 
     use super::*;
     use crate::cli::traces::read_trace;

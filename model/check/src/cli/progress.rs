@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use klog_model::open::search::Observer;
-use klog_trace::open::usage::print_error;
+use klog_search::Observer;
+use klog_terms::usage::print_error;
 use levelwise::Progress;
 use serde::Serialize;
 

@@ -6,13 +6,13 @@ mod audit;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::report::{Report, run};
-use klog_model::open::search::text::counted;
-use klog_model::open::search::{Checks, Files, Limits};
 use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::{Claim, Spec};
+use klog_protocol::Protocol;
+use klog_search::report::{Report, run};
+use klog_search::text::counted;
+use klog_search::{Checks, Files, Limits};
 
 use super::args::ShowProgress;
 use super::counterexample::{counterexample, follow_up_commands};

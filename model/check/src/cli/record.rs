@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::fs;
 
-use klog_model::open::studies::catalogue::{Entry, TraceFile, catalogue};
-use klog_trace::open::Trace;
+use klog_search::studies::catalogue::{Entry, TraceFile, catalogue};
+use klog_terms::Trace;
 
 use super::args::Record;
 use super::exit::{self, CommandResult, UsageError};

@@ -1,10 +1,10 @@
 //! Adds to a trace what its readers need: a title, the account with its cause, and its source.
 
-use klog_model::open::search::text::within;
-use klog_model::open::system::System;
+use klog_search::system::System;
+use klog_search::text::within;
 use klog_show::export::html::AnnotatedTrace;
 use klog_show::sequence;
-use klog_trace::open::{Action, Step, Trace};
+use klog_terms::{Action, Step, Trace};
 
 use crate::account::blame::Blame;
 use crate::account::cause::gap;

@@ -5,15 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::across::Peers;
-use klog_model::open::search::report::{Job, Report, run, run_twice};
-use klog_model::open::search::{
-    CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer,
-};
-use klog_model::open::studies::suite;
-use klog_trace::open::property::{Kind, Property};
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_search::across::Peers;
+use klog_search::report::{Job, Report, run, run_twice};
+use klog_search::studies::suite;
+use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
+use klog_terms::property::{Kind, Property};
+use klog_terms::usage::print_error;
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 

@@ -5,14 +5,14 @@ use std::io;
 use std::io::Write as _;
 use std::path::Path;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::record::{Purpose, record};
-use klog_model::open::search::report::Report;
-use klog_model::open::search::text;
-use klog_model::open::system::System;
-use klog_trace::open::property::Kind;
-use klog_trace::open::trace::{check_header, fnv1a};
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_search::record::{Purpose, record};
+use klog_search::report::Report;
+use klog_search::system::System;
+use klog_search::text;
+use klog_terms::property::Kind;
+use klog_terms::trace::{check_header, fnv1a};
+use klog_terms::usage::print_error;
 
 use super::exit::UsageError;
 use super::model_args::DEFAULT_SCENARIO;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use klog_drill::catalogue::{self, OBSERVED};
 use klog_drill::drill::Drill;
 use klog_show::export::html::{AnnotatedTrace, article, key_steps, page};
-use klog_trace::open::Trace;
-use klog_trace::open::bounds::Bounds;
+use klog_terms::Trace;
+use klog_terms::bounds::Bounds;
 use maud::{Markup, html};
 
 use super::exit::{self, CommandResult};

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory as _, Parser};
-use klog_model::open::search::report::{Job, Outcome, Report, run, run_twice};
-use klog_model::open::search::text;
-use klog_model::open::search::{Files, Limits};
-use klog_model::open::studies::suite;
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::property::Kind;
-use klog_trace::open::usage::{one_line, print_error, spelled};
+use klog_search::report::{Job, Outcome, Report, run, run_twice};
+use klog_search::studies::suite;
+use klog_search::system::scope::Scope;
+use klog_search::text;
+use klog_search::{Files, Limits};
+use klog_terms::property::Kind;
+use klog_terms::usage::{one_line, print_error, spelled};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -391,7 +391,7 @@ impl SuiteRow {
             row.expected_steps = self.steps;
         }
         if self.expect == Expect::LosesNothing {
-            let lost = klog_trace::open::property::Property::DataLoss.id();
+            let lost = klog_terms::property::Property::DataLoss.id();
             for row in report.properties.iter_mut().filter(|row| row.id == lost) {
                 row.expected = Some(Outcome::NotFound);
             }

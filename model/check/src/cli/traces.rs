@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use klog_trace::open::usage::print_error;
-use klog_trace::open::{Header, Trace};
+use klog_terms::usage::print_error;
+use klog_terms::{Header, Trace};
 
 use super::exit::UsageError;
 use super::foreign::of_kafka;
@@ -32,7 +32,7 @@ pub fn read_trace(path: &Path) -> Result<Trace, UsageError> {
         let message = "a name in line 1 has control characters; record the trace again";
         return Err(format!("{}: {message}", path.display()));
     }
-    if let Err(mismatch) = klog_trace::open::check_header(&trace) {
+    if let Err(mismatch) = klog_terms::check_header(&trace) {
         print_error(&format!("check: note: {}: {mismatch}", path.display()));
     }
     Ok(trace)

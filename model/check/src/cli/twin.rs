@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use klog_model::open::studies::twin::async_isr::{self, AsyncIsr};
-use klog_model::open::studies::twin::run::{Job, Spec, run, run_twice};
-use klog_model::open::studies::twin::{Constants, MODULES, Module, Property, Twin};
-use klog_trace::open::usage::spelled;
+use klog_search::studies::twin::async_isr::{self, AsyncIsr};
+use klog_search::studies::twin::run::{Job, Spec, run, run_twice};
+use klog_search::studies::twin::{Constants, MODULES, Module, Property, Twin};
+use klog_terms::usage::spelled;
 
 use super::args::{self, Engine};
 use super::exit::{CommandResult, UsageError};

@@ -4,9 +4,9 @@
 //! A *witness* is a situation that the search is expected to reach. It does not count as missing if
 //! the search stopped at a limit.
 
-use klog_model::open::search::report::{Audit, Outcome, Report, Row, RunBounds};
-use klog_model::open::search::scenario;
-use klog_trace::open::property::Kind;
+use klog_search::report::{Audit, Outcome, Report, Row, RunBounds};
+use klog_search::scenario;
+use klog_terms::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -164,11 +164,11 @@ pub fn is_named_scenario(run: &Report) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::protocol::Protocol;
-    use klog_model::open::search::report::{Expectation, Job, run};
-    use klog_model::open::search::scenario;
-    use klog_model::open::search::{Files, Limits};
-    use klog_trace::open::witness::Witness;
+    use klog_protocol::Protocol;
+    use klog_search::report::{Expectation, Job, run};
+    use klog_search::scenario;
+    use klog_search::{Files, Limits};
+    use klog_terms::witness::Witness;
 
     use super::*;
     use crate::cli::exit::{INCOMPLETE, INTERRUPTED, NO_WITNESS, OK, UNEXPECTED};

@@ -4,10 +4,10 @@
 //! A change is tried in orderly runs, and in a bounded search of each set that loses a record now.
 //! `check config` with the new settings searches every interleaving.
 
-use klog_model::open::protocol::{KAFKA, Protocol};
-use klog_model::open::search::Limits;
-use klog_trace::open::Acks;
-use klog_trace::open::property::Property;
+use klog_protocol::{KAFKA, Protocol};
+use klog_search::Limits;
+use klog_terms::Acks;
+use klog_terms::property::Property;
 use serde::Serialize;
 
 use super::Analysis;

@@ -3,10 +3,10 @@
 //! The model's budgets only count failures. They cannot express that the brokers of a zone fail
 //! together, that a lost disk keeps no records, or that a replica stays out of sync.
 
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::view::Session;
-use klog_trace::open::{Action, ProcessState};
+use klog_terms::action::Node;
+use klog_terms::bounds::Budget;
+use klog_terms::view::Session;
+use klog_terms::{Action, ProcessState};
 
 use super::failures::{Failure, Failures};
 use super::settings::Settings;

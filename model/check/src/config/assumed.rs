@@ -1,6 +1,6 @@
 //! Says which assumed values decide the answer, so that they can stand beside the verdict.
 
-use klog_model::open::protocol::KAFKA;
+use klog_protocol::KAFKA;
 
 use super::advice::Need;
 use super::overview::Judged;

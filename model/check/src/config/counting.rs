@@ -1,6 +1,6 @@
 //! Tests the analysis against an independent prediction that only counts copies of the record.
 
-use klog_model::open::protocol::{KAFKA, Protocol};
+use klog_protocol::{KAFKA, Protocol};
 
 use super::failures::{FAILURES, Failure, Failures};
 use super::finding::Path;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use klog_trace::open::Acks;
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::{Bounds, Elr, Unclean};
+use klog_terms::Acks;
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Elr, Unclean};
 use serde::Serialize;
 
 use super::settings::Settings;

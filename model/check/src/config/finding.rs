@@ -1,10 +1,10 @@
 //! The result of searching one set of failures for a loss, with the path to that loss.
 
-use klog_model::open::search::record::{start_of, step_of};
-use klog_model::open::system::System;
+use klog_search::record::{start_of, step_of};
+use klog_search::system::System;
 use klog_show::harm::Harm;
-use klog_trace::open::acks::{Loss, losses};
-use klog_trace::open::{Acks, Action, ClusterView};
+use klog_terms::acks::{Loss, losses};
+use klog_terms::{Acks, Action, ClusterView};
 use serde::Serialize;
 
 use super::failures::Failure;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::Acks;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_terms::Acks;
 use serde::Serialize;
 
 use super::internal;

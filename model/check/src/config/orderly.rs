@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use klog_trace::open::Action;
+use klog_terms::Action;
 
 use super::failures::{FAILURES, Failure, Failures};
 use super::settings::Settings;

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::text::thousands;
-use klog_trace::open::Acks;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::text::thousands;
+use klog_terms::Acks;
 
 use super::advice::{Need, falls_short};
 use super::failures::kinds_in;

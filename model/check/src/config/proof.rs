@@ -1,6 +1,6 @@
 //! The sets of failures that the theorems of `check prove` cover.
 
-use klog_trace::open::Acks;
+use klog_terms::Acks;
 
 use super::trial::Trial;
 

@@ -4,8 +4,8 @@
 //! the cluster is run until it is idle after the first failure, and only the later steps are
 //! interleaved. This search can find a loss, but cannot rule one out.
 
-use klog_model::open::search::Limits;
-use klog_trace::open::property::Property;
+use klog_search::Limits;
+use klog_terms::property::Property;
 
 use super::failures::Failure;
 use super::finding::Path;

@@ -1,7 +1,7 @@
 //! Decides which release of Kafka runs, and what follows from that.
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{KAFKA, Protocol};
+use klog_protocol::fault::Fault;
+use klog_protocol::{KAFKA, Protocol};
 
 use super::groups::{ASSUMED, Flags};
 use super::settings::{Key, has_elr};

@@ -1,13 +1,13 @@
 //! A single run of the model. A run *settles* by taking *automatic* steps (metadata updates,
 //! message deliveries and lag checks) until nothing changes.
 
-use klog_model::open::system::System;
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::property::Property;
-use klog_trace::open::view::Session;
-use klog_trace::open::{Action, ProcessState};
+use klog_search::system::System;
+use klog_search::system::state::{State, StateExt as _};
+use klog_terms::action::Node;
+use klog_terms::bounds::Budget;
+use klog_terms::property::Property;
+use klog_terms::view::Session;
+use klog_terms::{Action, ProcessState};
 
 /// Limits the wait for an idle cluster, because a follower can retry forever in an older protocol.
 const MAX_SETTLING_STEPS: usize = 200;

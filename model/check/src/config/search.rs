@@ -1,10 +1,10 @@
 //! Searches all interleavings of one set of failures, under a given protocol and settings.
 
-use klog_model::open::search::{Confinement, Limits, search_confined};
-use klog_model::open::system::System;
-use klog_trace::open::Action;
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::property::Property;
+use klog_search::system::System;
+use klog_search::{Confinement, Limits, search_confined};
+use klog_terms::Action;
+use klog_terms::bounds::Budget;
+use klog_terms::property::Property;
 use levelwise::Verdict;
 
 use super::allowance::{Allowance, Processes};

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_trace::open::Acks;
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_terms::Acks;
 use serde::{Serialize, Serializer};
 
 use crate::names::shown;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use klog_trace::open::Acks;
+use klog_terms::Acks;
 
 use super::internal;
 use super::settings::{Key, Settings, letters};

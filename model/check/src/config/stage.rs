@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::action::Node;
-use klog_trace::open::property::Property;
-use klog_trace::open::view::Session;
-use klog_trace::open::{Acks, Action, ProcessState};
+use klog_search::system::state::StateExt as _;
+use klog_terms::action::Node;
+use klog_terms::property::Property;
+use klog_terms::view::Session;
+use klog_terms::{Acks, Action, ProcessState};
 use serde::Serialize;
 
 use super::allowance::Allowance;

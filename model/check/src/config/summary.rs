@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog_show::text::capitalized;
-use klog_trace::open::Acks;
+use klog_terms::Acks;
 use serde::Serialize;
 
 use super::Analysis;

@@ -1,8 +1,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
-use klog_model::open::protocol::{KAFKA, Protocol};
-use klog_model::open::search::{Limits, Observer, search_confined};
-use klog_trace::open::property::Property::DataLoss;
+use klog_protocol::{KAFKA, Protocol};
+use klog_search::{Limits, Observer, search_confined};
+use klog_terms::property::Property::DataLoss;
 
 use super::allowance::Allowance;
 use super::failures::Failures;

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use klog_model::open::search::text::{align, thousands};
-use klog_trace::open::Acks;
+use klog_search::text::{align, thousands};
+use klog_terms::Acks;
 
 use super::failures::{FAILURES, Failure};
 use super::finding::{Finding, is_race};

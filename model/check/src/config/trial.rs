@@ -1,9 +1,9 @@
 //! A trial combines a set of failures, a protocol and a topic's settings with the starting states.
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::system::System;
-use klog_trace::open::Action;
-use klog_trace::open::property::Property;
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_terms::Action;
+use klog_terms::property::Property;
 
 use super::allowance::Allowance;
 use super::failures::Failures;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use klog_model::open::protocol::fault::Fault;
+use klog_protocol::fault::Fault;
 
 use super::settings::letters;
 use super::sources::{Scope, Stated};

@@ -12,8 +12,8 @@ use klog_show::history::{Fate, History};
 use klog_show::lanes::without_copy;
 use klog_show::scene::Scene;
 use klog_show::text;
-use klog_trace::open::ClusterView;
-use klog_trace::open::property::violations;
+use klog_terms::ClusterView;
+use klog_terms::property::violations;
 
 use super::link::StepCode;
 use super::navigator::Navigator;

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use klog_show::history::{Fate, Removal};
 use klog_show::scene::{Scene, node_of};
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::{Bounds, Budget};
-use klog_trace::open::{Acks, Action, ClusterView, Message, Step, World as _};
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Budget};
+use klog_terms::{Acks, Action, ClusterView, Message, Step, World as _};
 
 use super::navigator::Successor;
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_trace::open::Trace;
+use klog_terms::Trace;
 
 use super::link::StepCode;
 use super::navigator::{CachingNavigator, Navigator, Side};

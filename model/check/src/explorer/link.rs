@@ -7,9 +7,9 @@
 use std::any::type_name;
 use std::fmt;
 
-use klog_trace::open::action::CONTROLLER;
-use klog_trace::open::trace::fnv1a;
-use klog_trace::open::{Action, ClusterView, Connection, Step, view};
+use klog_terms::action::CONTROLLER;
+use klog_terms::trace::fnv1a;
+use klog_terms::{Action, ClusterView, Connection, Step, view};
 
 /// The URL-safe Base64 alphabet.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
@@ -201,7 +201,7 @@ mod tests {
             let reads = (1..=20).map(|records| Action::ApplyMetadata { broker, records });
             let deletes = (1..=20).map(|to| Action::DeleteRecords { broker, to });
             let fetches = (1..=5).flat_map(|to| {
-                use klog_trace::open::Connection::{Broken, Open};
+                use klog_terms::Connection::{Broken, Open};
                 [
                     Action::DeliverFetch { from: broker, to, connection: Open },
                     Action::DeliverFetch { from: broker, to, connection: Broken },

@@ -3,14 +3,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::report::{Job, Report, run};
-use klog_model::open::search::scenario::by_name;
-use klog_model::open::search::text::thousands;
-use klog_model::open::search::{Checks, Files, Limits, ModelPanic};
-use klog_model::open::system::System;
-use klog_trace::open::Action;
-use klog_trace::open::property::Property::CommittedSurvives;
+use klog_protocol::Protocol;
+use klog_search::report::{Job, Report, run};
+use klog_search::scenario::by_name;
+use klog_search::system::System;
+use klog_search::text::thousands;
+use klog_search::{Checks, Files, Limits, ModelPanic};
+use klog_terms::Action;
+use klog_terms::property::Property::CommittedSurvives;
 
 use super::link::StepCode;
 use super::search::{SearchResult, cancellation, with_cancellation};
@@ -150,7 +150,7 @@ fn path(report: &Report) -> Option<&Vec<Action>> {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::protocol::fault::Fault;
+    use klog_protocol::fault::Fault;
 
     use super::*;
     use crate::account::blame::Blame;

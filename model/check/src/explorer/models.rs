@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::{FORMER_RULES, LADDER, Protocol};
-use klog_model::open::search::record::{Purpose, record, start_of, step_of};
-use klog_model::open::search::scenario::scenarios;
-use klog_model::open::search::text::any_failures;
-use klog_model::open::system::System;
-use klog_model::open::system::network;
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::trace::{Header, Start};
-use klog_trace::open::{Action, Connection, Envelope, Step, Trace};
+use klog_protocol::fault::Fault;
+use klog_protocol::{FORMER_RULES, LADDER, Protocol};
+use klog_search::record::{Purpose, record, start_of, step_of};
+use klog_search::scenario::scenarios;
+use klog_search::system::System;
+use klog_search::system::network;
+use klog_search::system::scope::Scope;
+use klog_search::text::any_failures;
+use klog_terms::bounds::Bounds;
+use klog_terms::trace::{Header, Start};
+use klog_terms::{Action, Connection, Envelope, Step, Trace};
 
 use super::free;
 use super::library::{Item, Library, NavigatorCache, Story};

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use klog_model::open::system::System;
-use klog_model::open::system::budgets::Budgets;
-use klog_model::open::system::scope::Scope;
+use klog_search::system::System;
+use klog_search::system::budgets::Budgets;
+use klog_search::system::scope::Scope;
 use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::property::{Property, Reason, violations};
-use klog_trace::open::trace::Start;
-use klog_trace::open::witness::{Transition, WITNESSES, Witness};
-use klog_trace::open::{Action, ClusterView, Connection, Envelope, Step, Trace};
+use klog_terms::bounds::Bounds;
+use klog_terms::property::{Property, Reason, violations};
+use klog_terms::trace::Start;
+use klog_terms::witness::{Transition, WITNESSES, Witness};
+use klog_terms::{Action, ClusterView, Connection, Envelope, Step, Trace};
 
 use super::link::StepCode;
 use super::loss::shortest_counterexample;
@@ -465,8 +465,8 @@ pub fn describe_recoverability(
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::search::scenario::by_name;
-    use klog_trace::open::Acks;
+    use klog_search::scenario::by_name;
+    use klog_terms::Acks;
 
     use super::*;
     use crate::explorer::models::ModelSide;

@@ -22,8 +22,8 @@ use klog_show::harm::Harm;
 use klog_show::history::History;
 use klog_show::scene::Scene;
 use klog_show::{lanes, text};
-use klog_trace::open::ClusterView;
-use klog_trace::open::property::{Reason, violations};
+use klog_terms::ClusterView;
+use klog_terms::property::{Reason, violations};
 use maud::{DOCTYPE, Markup, html};
 
 use super::CODE;

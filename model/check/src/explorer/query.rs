@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use klog_model::open::search::text::thousands;
+use klog_search::text::thousands;
 use klog_show::harm::Harm;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
-use klog_trace::open::World as _;
-use klog_trace::open::action::Node;
-use klog_trace::open::property::violations;
-use klog_trace::open::usage::spelled;
+use klog_terms::World as _;
+use klog_terms::action::Node;
+use klog_terms::property::violations;
+use klog_terms::usage::spelled;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -546,7 +546,7 @@ pub fn percent_encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_trace::open::bounds::Bounds;
+    use klog_terms::bounds::Bounds;
 
     use super::*;
     use crate::explorer::models::Models;

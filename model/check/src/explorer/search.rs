@@ -8,11 +8,11 @@ use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog_model::open::search::bfs::Bfs;
-use klog_trace::open::action::Node;
-use klog_trace::open::progress::is_recovered;
-use klog_trace::open::property::violations;
-use klog_trace::open::{ClusterView, Connection, Envelope, Message, Record};
+use klog_search::bfs::Bfs;
+use klog_terms::action::Node;
+use klog_terms::progress::is_recovered;
+use klog_terms::property::violations;
+use klog_terms::{ClusterView, Connection, Envelope, Message, Record};
 
 use super::link::StepCode;
 use super::navigator::Side;
@@ -191,7 +191,7 @@ impl fmt::Display for Recoverability {
                  stopping wherever a record's last copy is lost)",
                 at + 1,
                 recovery.len(),
-                klog_model::open::search::text::counted(*explored as u64, "states")
+                klog_search::text::counted(*explored as u64, "states")
             ),
             Self::Never => write!(f, "within these bounds the partition can never {goal}"),
             Self::Unknown { at, explored } => write!(
@@ -313,10 +313,10 @@ pub(crate) fn map<S: Side>(
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::search::scenario::by_name;
+    use klog_search::scenario::by_name;
     use klog_show::predicate::Watch;
-    use klog_trace::open::property::Property;
-    use klog_trace::open::{Acks, Action};
+    use klog_terms::property::Property;
+    use klog_terms::{Acks, Action};
 
     use super::*;
     use crate::explorer::models::ModelSide;

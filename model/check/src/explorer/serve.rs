@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use klog_show::lanes::svg;
 use klog_show::{account, palette};
-use klog_trace::open::Trace;
+use klog_terms::Trace;
 use levelwise::panic_message;
 use tokio::net::TcpListener;
 

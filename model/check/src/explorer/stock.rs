@@ -4,16 +4,16 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use klog_model::open::search::record::{Purpose, record, start_of, step_of};
-use klog_model::open::system::System;
-use klog_model::open::system::network;
-use klog_model::open::system::state::{State, StateExt as _};
+use klog_search::record::{Purpose, record, start_of, step_of};
+use klog_search::system::System;
+use klog_search::system::network;
+use klog_search::system::state::{State, StateExt as _};
 use klog_show::lanes::lanes_text;
 use klog_show::{sequence, text};
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::property::Kind;
-use klog_trace::open::property::Property;
-use klog_trace::open::{Action, ClusterView, Connection, World as _};
+use klog_terms::bounds::Budget;
+use klog_terms::property::Kind;
+use klog_terms::property::Property;
+use klog_terms::{Action, ClusterView, Connection, World as _};
 use stateright::{Model, Path};
 
 /// The model, adapted to stateright. Its Explorer checks every invariant in each visited state, and
@@ -162,10 +162,10 @@ impl Model for StockModel {
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::search::report::{Job, run};
-    use klog_model::open::search::{Checks, Files, Limits};
-    use klog_trace::open::Acks;
-    use klog_trace::open::bounds::Bounds;
+    use klog_search::report::{Job, run};
+    use klog_search::{Checks, Files, Limits};
+    use klog_terms::Acks;
+    use klog_terms::bounds::Bounds;
     use stateright::Checker as _;
 
     use super::*;

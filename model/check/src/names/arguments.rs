@@ -7,7 +7,7 @@ use std::ffi::OsString;
 
 use clap::builder::PossibleValue;
 use clap::{Arg, Command};
-use klog_trace::open::usage::spelled;
+use klog_terms::usage::spelled;
 
 /// Returns the arguments in the spelling that clap expects. The first word is the program's name.
 pub fn respell(mut command: &Command, words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::search::report::run;
-use klog_model::open::search::scenario::{Scenario, by_name};
-use klog_model::open::search::{Checks, Files, Limits};
-use klog_model::open::studies::mutants::Mutant;
-use klog_model::open::studies::mutants::evaluate::SCENARIOS;
-use klog_model::open::studies::mutants::survivors::reason;
+use klog_protocol::fault::{Detection, Fault};
+use klog_search::report::run;
+use klog_search::scenario::{Scenario, by_name};
+use klog_search::studies::mutants::Mutant;
+use klog_search::studies::mutants::evaluate::SCENARIOS;
+use klog_search::studies::mutants::survivors::reason;
+use klog_search::{Checks, Files, Limits};
 
 use super::*;
 use crate::parallel::threads;

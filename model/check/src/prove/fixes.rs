@@ -1,11 +1,11 @@
 //! Checks the fix that each report in docs/findings/ proposes, on top of Kafka's other rules.
 
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::protocol::proposed::ProposedFix;
-use klog_model::open::search::report::{Job, Report, run};
-use klog_model::open::search::scenario::by_name;
-use klog_model::open::search::{Checks, Files, Goal, Limits};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_protocol::proposed::ProposedFix;
+use klog_search::report::{Job, Report, run};
+use klog_search::scenario::by_name;
+use klog_search::{Checks, Files, Goal, Limits};
 
 pub struct Gap {
     pub name: &'static str,

@@ -1,6 +1,6 @@
 //! Checks the proof's one-line rules against the model's functions.
 
-use klog_model::open::protocol::fault::Fault;
+use klog_protocol::fault::Fault;
 
 use super::*;
 use crate::rule::tests::decides_like;

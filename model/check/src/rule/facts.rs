@@ -1,12 +1,12 @@
 //! The vocabulary of one-line rules: *facts* (the variables that a rule can read), error codes and
 //! result types.
 
-use klog_model::open::protocol::rules::{
+use klog_protocol::rules::{
     self, BrokerFacts, ControllerFacts, FetchCheck, LastResponse, Standing,
 };
 use klog_show::predicate::{Type, Value};
-use klog_trace::open::Acks;
-use klog_trace::open::view::Session;
+use klog_terms::Acks;
+use klog_terms::view::Session;
 
 use Gives::{Number, Optional, Truth, Word};
 

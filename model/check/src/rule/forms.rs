@@ -16,16 +16,16 @@
 
 use std::sync::Arc;
 
-use klog_model::open::protocol::rules::{
+use klog_protocol::rules::{
     Admission, BrokerFacts, Candidate, ControllerFacts, DivergenceAction, FetchCheck, HwFacts,
     IsrChange, Join, LastResponse, LeaderLog, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE,
     ProposalFacts, ProposalStatus, Rules, Standing, isr, leader,
 };
 use klog_show::predicate::Value;
-use klog_trace::open::action::Node;
-use klog_trace::open::message::Member;
-use klog_trace::open::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
-use klog_trace::open::{Acks, EpochStart, Record};
+use klog_terms::action::Node;
+use klog_terms::message::Member;
+use klog_terms::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Session};
+use klog_terms::{Acks, EpochStart, Record};
 
 use super::facts::Gives::{self, Error, Number, Optional, Pair, Truth, Word};
 use super::facts::{Definition, FACTS, Fact};

@@ -1,13 +1,13 @@
 //! Compares one-line rules with the Rust functions, for every combination of small arguments.
 
-use klog_model::open::protocol::rules::{
+use klog_protocol::rules::{
     BrokerFacts, Candidate, FetchCheck, HwFacts, IsrChange, Join, LastResponse, LeaderLog,
     ProposalFacts, Rules, Standing, leader,
 };
-use klog_trace::open::view::{
+use klog_terms::view::{
     BrokerState, DelayedProduce, FetchRecency, FollowerState, Outcome, Proposal, Session,
 };
-use klog_trace::open::{Acks, Record};
+use klog_terms::{Acks, Record};
 
 use super::*;
 

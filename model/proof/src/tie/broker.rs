@@ -1,13 +1,13 @@
 //! Maps a step of a broker in the model to steps of the specification.
 
-use klog_model::open::protocol::broker::follower::{divergence_offset, restarts_at};
-use klog_model::open::protocol::node::Event;
-use klog_model::open::protocol::rules::BrokerFacts;
-use klog_model::open::system::network::{image_of, unread};
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::action::Node;
-use klog_trace::open::view::{BrokerState, FollowerState, Proposal, Role};
-use klog_trace::open::{Acks, Action, BrokerView, Image, Message, ProcessState};
+use klog_protocol::broker::follower::{divergence_offset, restarts_at};
+use klog_protocol::node::Event;
+use klog_protocol::rules::BrokerFacts;
+use klog_search::system::network::{image_of, unread};
+use klog_search::system::state::StateExt as _;
+use klog_terms::action::Node;
+use klog_terms::view::{BrokerState, FollowerState, Proposal, Role};
+use klog_terms::{Acks, Action, BrokerView, Image, Message, ProcessState};
 
 use super::Edge;
 use super::twin::{Followed, Twin, min_isr, or_none};

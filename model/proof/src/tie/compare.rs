@@ -1,10 +1,10 @@
 //! Compares a model state with a state of the specification. A bug in this module could make the
 //! refinement check pass wrongly.
 
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::action::Node;
-use klog_trace::open::view::Role;
-use klog_trace::open::{Acks, Action, BrokerView, ProcessState};
+use klog_search::system::state::{State, StateExt as _};
+use klog_terms::action::Node;
+use klog_terms::view::Role;
+use klog_terms::{Acks, Action, BrokerView, ProcessState};
 
 use super::Edge;
 use super::twin::{Followed, Stop, Twin, min_isr, or_none};

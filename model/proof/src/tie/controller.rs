@@ -1,11 +1,11 @@
 //! Maps a step of the controller in the model to steps of the specification.
 
-use klog_model::open::protocol::controller::reassignment::relied_on;
-use klog_model::open::protocol::rules::recovery::last_known_elr;
-use klog_model::open::protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
-use klog_model::open::system::state::StateExt as _;
-use klog_trace::open::bounds::Unclean;
-use klog_trace::open::{Action, Envelope, Image, Message};
+use klog_protocol::controller::reassignment::relied_on;
+use klog_protocol::rules::recovery::last_known_elr;
+use klog_protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
+use klog_search::system::state::StateExt as _;
+use klog_terms::bounds::Unclean;
+use klog_terms::{Action, Envelope, Image, Message};
 
 use super::Edge;
 use super::twin::{Followed, Twin, min_isr};

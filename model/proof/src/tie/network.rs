@@ -1,13 +1,13 @@
 //! Maps the model's messages to the specification's. Fields are in the order of state.spec.
 
-use klog_model::open::protocol::rules::BrokerFacts;
-use klog_model::open::protocol::rules::OFFSET_OUT_OF_RANGE;
-use klog_model::open::system::network::{delivered, messages};
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::action::Connection;
-use klog_trace::open::message::Member;
-use klog_trace::open::view::Role;
-use klog_trace::open::{Action, Envelope, Message};
+use klog_protocol::rules::BrokerFacts;
+use klog_protocol::rules::OFFSET_OUT_OF_RANGE;
+use klog_search::system::network::{delivered, messages};
+use klog_search::system::state::{State, StateExt as _};
+use klog_terms::action::Connection;
+use klog_terms::message::Member;
+use klog_terms::view::Role;
+use klog_terms::{Action, Envelope, Message};
 
 use super::Edge;
 use super::broker::{follower, pending};

@@ -3,14 +3,14 @@
 use std::iter::successors;
 use std::ops::RangeInclusive;
 
-use klog_model::open::protocol::node::NodeActor;
-use klog_model::open::system::System;
-use klog_model::open::system::network::messages;
-use klog_model::open::system::state::{State, StateExt as _};
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Bounds;
-use klog_trace::open::view::BrokerState;
-use klog_trace::open::{BrokerView, Image, Record};
+use klog_protocol::node::NodeActor;
+use klog_search::system::System;
+use klog_search::system::network::messages;
+use klog_search::system::state::{State, StateExt as _};
+use klog_terms::action::Node;
+use klog_terms::bounds::Bounds;
+use klog_terms::view::BrokerState;
+use klog_terms::{BrokerView, Image, Record};
 
 use crate::evaluate::{Machine, World};
 use crate::spec::{Kind, Spec};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::{Step, Trace};
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::{Step, Trace};
 
 use crate::in_flight::{Delivery, InFlight, node_of};
 use crate::sequence::title;

@@ -1,7 +1,7 @@
 //! A trace as one self-contained HTML file: its account, its key steps, and then every step.
 
-use klog_trace::open::property::violations;
-use klog_trace::open::{ClusterView, Step, Trace};
+use klog_terms::property::violations;
+use klog_terms::{ClusterView, Step, Trace};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::account::{self, Account, with_code};

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::open::message::Member;
-use klog_trace::open::view::{
+use klog_terms::message::Member;
+use klog_terms::view::{
     BrokerState, DelayedProduce, FollowerState, Outcome, PendingFlush, Proposal, Session,
 };
-use klog_trace::open::{
+use klog_terms::{
     Action, BrokerView, ClientResponse, Connection, ControllerView, Image, Message, ProcessState,
     Record, Role, Trace,
 };

@@ -1,6 +1,6 @@
 //! Explains the labels of a drawing.
 
-use klog_trace::open::{Envelope, Message};
+use klog_terms::{Envelope, Message};
 use maud::{Markup, html};
 
 use crate::scene::Scene;

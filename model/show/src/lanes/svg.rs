@@ -6,10 +6,10 @@
 use std::cmp::Reverse;
 use std::fmt::Write as _;
 
-use klog_trace::open::action::{CONTROLLER, Node};
-use klog_trace::open::property::violations;
-use klog_trace::open::view::Session;
-use klog_trace::open::{ClusterView, ControllerView, ProcessState, Record, Role, World as _};
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::property::violations;
+use klog_terms::view::Session;
+use klog_terms::{ClusterView, ControllerView, ProcessState, Record, Role, World as _};
 
 use super::{eligible, hw, leader_of, missing_value, no_violation, role, status, without_copy};
 use crate::palette::EPOCHS;

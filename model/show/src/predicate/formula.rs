@@ -4,7 +4,7 @@
 //!
 //! Names and types are checked at parse time. Arithmetic with `none` gives `none`.
 
-use klog_trace::open::usage::spelled;
+use klog_terms::usage::spelled;
 
 use super::parse::{Parser, Token, check_types};
 use super::{Operator, ParseError, Type, Value, suggestions};

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use klog_trace::open::action::Node;
-use klog_trace::open::property::Property;
-use klog_trace::open::usage::spelled;
+use klog_terms::action::Node;
+use klog_terms::property::Property;
+use klog_terms::usage::spelled;
 
 use super::path::{Name, Path, PathError, Segment, Type, broker, root_names};
 use super::{Expr, Operand, Operator, Value};

@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use klog_trace::open::action::Node;
-use klog_trace::open::usage::spelled;
-use klog_trace::open::{BrokerView, ControllerView, Ghost, Role, World};
+use klog_terms::action::Node;
+use klog_terms::usage::spelled;
+use klog_terms::{BrokerView, ControllerView, Ghost, Role, World};
 use schemars::schema_for;
 use serde_json::Value as Json;
 

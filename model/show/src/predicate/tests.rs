@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use klog_trace::open::ClusterView;
-use klog_trace::open::property::Property;
+use klog_terms::ClusterView;
+use klog_terms::property::Property;
 use serde_json::Value as Json;
 
 use super::parse::KEYWORDS;

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use klog_sim::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
+use klog_sim::simulator::{self, Outcome, Plan, Survival};
 use serde::Serialize;
 use serde_json::json;
 
 use super::{Args, Ran, fail, name, quoted, reach, side_by_side, summary, verdict};
-use crate::open::chaos::{Counts, Finding, Report, SCHEDULE_FILE};
-use crate::open::cli::{Format, complain, progress};
-use crate::open::simulator::{self, Outcome, Plan, Survival};
+use crate::cli::{Format, complain, progress};
 
 /// The number of failed runs that are listed and keep their folder. The others can be repeated from
 /// their seeds.

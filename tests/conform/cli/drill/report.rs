@@ -10,17 +10,17 @@ use klog_check::cli::invocation::quoted;
 use klog_check::screen::wrap;
 use klog_drill::drill::{Drill, Promise};
 use klog_drill::forecast::Prediction;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::search::text::{align, counted};
-use klog_trace::open::usage::print_error;
+use klog_protocol::Protocol;
+use klog_search::text::{align, counted};
+use klog_sim::reach::named;
+use klog_terms::usage::print_error;
 use maud::{PreEscaped, html};
 use serde_json::{Value, json};
 
 use super::Args;
-use crate::open::cli::{DIFFERS, USAGE, Verdict};
-use crate::open::drill::attempt::Record;
-use crate::open::drill::trial::{Fate, Trial};
-use crate::open::reach::named;
+use crate::cli::{DIFFERS, USAGE, Verdict};
+use crate::drill::attempt::Record;
+use crate::drill::trial::{Fate, Trial};
 
 pub struct Row<'a> {
     pub drill: &'a Drill,
@@ -97,7 +97,7 @@ fn loss(record: &Record) -> String {
 }
 
 fn events(record: &Record) -> String {
-    let row = |event: &crate::open::drill::attempt::Event| {
+    let row = |event: &crate::drill::attempt::Event| {
         [format!("{:>7.1} s", event.seconds), event.step.clone(), event.then.clone()]
     };
     align(&record.events.iter().map(row).collect::<Vec<_>>(), &[])

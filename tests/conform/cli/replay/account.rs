@@ -2,16 +2,15 @@
 //! the trace.
 
 use klog::storage::disk::MemDisk;
-use klog_model::open::protocol::Protocol;
-use klog_model::open::protocol::fault::Fault;
-use klog_model::open::search::record::{diverges_at, split_enabled};
-use klog_model::open::system::System;
-use klog_trace::open::action::CONTROLLER;
-use klog_trace::open::diff::Difference;
-use klog_trace::open::property::Property;
-use klog_trace::open::{Action, ClusterView, Header, Record, Role, Trace, World as _};
-
-use crate::open::replay::{NodeDifference, StaleCheck, replay_with_differences};
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_replay::replay::{NodeDifference, StaleCheck, replay_with_differences};
+use klog_search::record::{diverges_at, split_enabled};
+use klog_search::system::System;
+use klog_terms::action::CONTROLLER;
+use klog_terms::diff::Difference;
+use klog_terms::property::Property;
+use klog_terms::{Action, ClusterView, Header, Record, Role, Trace, World as _};
 
 /// A trace's faults are described one by one only if there are at most this many. The model of a
 /// Kafka release exceeds this limit.

@@ -4,15 +4,15 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use klog_check::screen::wrap;
-use klog_model::open::search::text::counted;
-use klog_trace::open::Trace;
+use klog_search::text::counted;
+use klog_sim::reach::named;
+use klog_terms::Trace;
 use serde_json::{Value, json};
 
-use crate::open::cli::{DIFFERS, Format, NO_REPLAY, Verdict, complain};
-use crate::open::files;
-use crate::open::own::milestones::Milestone;
-use crate::open::own::traces::{Ending, Summary, replay_all};
-use crate::open::reach::named;
+use crate::cli::{DIFFERS, Format, NO_REPLAY, Verdict, complain};
+use crate::files;
+use crate::own::milestones::Milestone;
+use crate::own::traces::{Ending, Summary, replay_all};
 
 pub fn run(command: &str, paths: &[PathBuf], format: Format) -> u8 {
     let traces: Result<Vec<Trace>, String> = paths.iter().map(|path| files::read(path)).collect();

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use klog_check::screen::wrap;
-use klog_trace::open::Expect;
+use klog_terms::Expect;
 
 use super::{Outcome, Replayed, Verdict, account};
 

@@ -7,7 +7,7 @@ use klog::controller::{ControllerInput, LogReport, UncleanElection};
 use klog::replica::io::{AlterPartitionResponse, Effect, FetchRequest, Input};
 use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::witness::End;
-use klog_conform::open::judge::JudgeError;
+use klog_sim::judge::JudgeError;
 
 use super::shell::{BROKERS, LAG_MS, Response, Shell};
 

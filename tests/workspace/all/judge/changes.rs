@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use klog_conform::open::judge::judge;
+use klog_sim::judge::judge;
 use serde_json::{Value, json};
 
 use super::Sample;

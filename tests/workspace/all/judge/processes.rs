@@ -11,7 +11,7 @@ use klog::types::{BrokerId, ErrorCode};
 use klog::wire;
 use klog::witness::line::Line;
 use klog::witness::{Event, file_name};
-use klog_conform::open::judge::{JudgeError, ProcessLog, judge, judge_in_memory};
+use klog_sim::judge::{JudgeError, ProcessLog, judge, judge_in_memory};
 
 use crate::process::{Process, eventually};
 use crate::support::{binary, run};

@@ -17,9 +17,7 @@ use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
 use klog::witness::line::{Ending, Line};
 use klog::witness::{End, Event, PartitionId, Watch, Witness};
-use klog_conform::open::judge::{
-    Allowed, JudgeError, ProcessLog, judge, judge_in_memory, write_logs,
-};
+use klog_sim::judge::{Allowed, JudgeError, ProcessLog, judge, judge_in_memory, write_logs};
 
 /// The ids deliberately differ from the model's, and are not ascending.
 pub const BROKERS: [BrokerId; 3] = [BrokerId(700), BrokerId(0), BrokerId(31)];

@@ -6,7 +6,7 @@ use klog::replica::Role;
 use klog::replica::io::{AlterPartitionResponse, BrokerState, FetchRequest, Input, OffsetSpec};
 use klog::types::{BrokerId, Epoch, Offset};
 use klog::witness::End;
-use klog_conform::open::rng::SplitMix64;
+use klog_sim::rng::SplitMix64;
 
 use super::shell::{BROKERS, LAG_MS, Response, Shell};
 

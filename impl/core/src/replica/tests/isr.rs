@@ -45,7 +45,7 @@ fn a_follower_leaves_one_millisecond_after_its_time_is_up() {
 }
 
 #[test]
-fn a_member_that_never_fetched_gets_the_full_lag_time() {
+fn a_member_that_never_fetched_gets_the_lag_time() {
     let isr = state(&[1, 2]);
     assert_eq!(isr.shrink_isr(Offset(0), T0 + LAG, LAG), None);
     assert_eq!(isr.followers[&BrokerId(3)], Progress::default(), "no member, no grace");

@@ -151,7 +151,7 @@ fn b14_a_diverging_fetch_is_not_an_ack() {
 }
 
 #[test]
-fn b15_a_failed_fetch_leaves_progress_unchanged() {
+fn b15_a_failed_fetch_is_no_progress() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.round(2);

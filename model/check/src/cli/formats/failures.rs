@@ -1,10 +1,10 @@
 //! Formats the searches of `check run --failures` as plain text.
 
-use klog_model::open::search::report::{Outcome, Report, Row};
-use klog_model::open::search::text::{self, thousands};
-use klog_model::open::system::scope::Scope;
-use klog_trace::open::bounds::{Budget, Clock};
-use klog_trace::open::property::Kind;
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::system::scope::Scope;
+use klog_search::text::{self, thousands};
+use klog_terms::bounds::{Budget, Clock};
+use klog_terms::property::Kind;
 
 use super::run::{headed, paragraphs, shown_row};
 use crate::cli::answer::{answer_among, exempt, guarantee_holds, has_unknown_violation};

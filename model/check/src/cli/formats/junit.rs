@@ -1,9 +1,9 @@
 //! JUnit XML for Jenkins, GitLab and others: a test suite per run, with a test case per property
 //! and one for the search itself.
 
-use klog_model::open::search::report::{Outcome, Report, Row};
-use klog_model::open::search::text;
-use klog_trace::open::property::{Kind, Property};
+use klog_search::report::{Outcome, Report, Row};
+use klog_search::text;
+use klog_terms::property::{Kind, Property};
 use maud::{Markup, PreEscaped, html};
 
 use super::{Results, title, verdict};

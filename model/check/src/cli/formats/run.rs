@@ -4,12 +4,12 @@
 
 use std::fmt::Write as _;
 
-use klog_model::open::protocol::fault::{Detection, Fault};
-use klog_model::open::search::report::{Outcome, Report, Row, RunBounds};
-use klog_model::open::search::text::{self, counted};
-use klog_model::open::studies::suite;
-use klog_trace::open::property::Kind;
-use klog_trace::open::property::Property::CommittedSurvives;
+use klog_protocol::fault::{Detection, Fault};
+use klog_search::report::{Outcome, Report, Row, RunBounds};
+use klog_search::studies::suite;
+use klog_search::text::{self, counted};
+use klog_terms::property::Kind;
+use klog_terms::property::Property::CommittedSurvives;
 
 use super::Results;
 use super::suite::table;

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use klog_model::open::search::report::Report;
-use klog_model::open::search::text::{self, align, thousands};
-use klog_trace::open::property::Property::CommittedSurvives;
+use klog_search::report::Report;
+use klog_search::text::{self, align, thousands};
+use klog_terms::property::Property::CommittedSurvives;
 
 use super::title;
 use crate::cli::answer::{GUARANTEE, causes, findings};

@@ -3,9 +3,9 @@
 
 use klog_show::lanes::svg::Drawing;
 use klog_show::scene::node_of;
-use klog_trace::open::action::Node;
-use klog_trace::open::bounds::Budget;
-use klog_trace::open::{Action, World as _};
+use klog_terms::action::Node;
+use klog_terms::bounds::Budget;
+use klog_terms::{Action, World as _};
 use maud::{Markup, PreEscaped, html};
 
 use crate::explorer::link::StepCode;

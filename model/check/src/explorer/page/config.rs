@@ -2,8 +2,8 @@
 
 pub mod form;
 
-use klog_model::open::protocol::{KAFKA, LADDER};
-use klog_model::open::search::{Limits, Observer};
+use klog_protocol::{KAFKA, LADDER};
+use klog_search::{Limits, Observer};
 use maud::{Markup, html};
 
 use super::{menus, shell};

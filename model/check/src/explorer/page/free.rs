@@ -1,9 +1,9 @@
 //! The controls of free play: three buttons for each broker, and the choice of truncation rule.
 
-use klog_model::open::protocol::Protocol;
+use klog_protocol::Protocol;
 use klog_show::scene::Scene;
-use klog_trace::open::action::Node;
-use klog_trace::open::{Action, World as _};
+use klog_terms::action::Node;
+use klog_terms::{Action, World as _};
 use maud::{Markup, html};
 
 use crate::explorer::free::{PLENTY, RECORDS, SCENARIO, automatic, exposed_follower};

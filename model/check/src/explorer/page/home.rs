@@ -1,7 +1,7 @@
 //! The home page: the comparison with and without leader epochs, the stories, and forms for
 //! checking a configuration or a custom rule.
 
-use klog_model::open::protocol::KAFKA;
+use klog_protocol::KAFKA;
 use maud::{Markup, html};
 
 use super::config::form::{Fields, forms};

@@ -1,6 +1,6 @@
 //! The page header: the current title, and menus for opening another story, scenario or trace.
 
-use klog_model::open::protocol::rules::Rules;
+use klog_protocol::rules::Rules;
 use maud::{Markup, html};
 
 use super::RULE_EXAMPLE;

@@ -1,10 +1,10 @@
 //! Lists the enabled steps of a state, and the preconditions of the disabled ones.
 
-use klog_model::open::search::text::any_failures;
-use klog_model::open::system::scope::Scope;
+use klog_search::system::scope::Scope;
+use klog_search::text::any_failures;
 use klog_show::gist::gist;
-use klog_trace::open::Action;
-use klog_trace::open::bounds::Budget;
+use klog_terms::Action;
+use klog_terms::bounds::Budget;
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;
@@ -147,7 +147,7 @@ const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
 
 #[cfg(test)]
 mod tests {
-    use klog_model::open::search::scenario::scenarios;
+    use klog_search::scenario::scenarios;
 
     use super::*;
     use crate::explorer::models::ModelSide;

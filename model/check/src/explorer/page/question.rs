@@ -1,6 +1,6 @@
 //! The top of the home page, which shows the same steps with and without epoch-based truncation.
 
-use klog_model::open::search::text::thousands;
+use klog_search::text::thousands;
 use klog_show::account::LOST;
 use klog_show::history::History;
 use klog_show::lanes::svg;

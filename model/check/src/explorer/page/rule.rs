@@ -1,6 +1,6 @@
 //! The form for a custom rule, and the error page for an invalid one.
 
-use klog_model::open::protocol::rules::Rules;
+use klog_protocol::rules::Rules;
 use maud::{Markup, html};
 
 use super::{menus, shell};

@@ -4,8 +4,8 @@ use klog_show::gist::gist;
 use klog_show::lanes::without_copy;
 use klog_show::predicate::Watch;
 use klog_show::scene::Scene;
-use klog_trace::open::ClusterView;
-use klog_trace::open::property::{Property, Reason};
+use klog_terms::ClusterView;
+use klog_terms::property::{Property, Reason};
 use maud::{Markup, html};
 
 use super::{FIND_EXAMPLE, WATCH_EXAMPLE};

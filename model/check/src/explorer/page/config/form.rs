@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use klog_model::open::protocol::LADDER;
+use klog_protocol::LADDER;
 use maud::{Markup, html};
 
 use crate::config::DEFAULT_FAILURES;

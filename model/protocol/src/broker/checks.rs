@@ -1,0 +1,58 @@
+//! A wrong disk, and how a replica checks its leader (rules W1 to W3).
+
+use klog_terms::checks::Grounds;
+use klog_terms::{BrokerView, EpochStart};
+
+use super::follower::{FetchResponse, divergence_offset};
+use super::{delete, leo, shorten_log};
+use crate::controller::checks::are_heard;
+use crate::node::NodeActor;
+use crate::rules::OFFSET_OUT_OF_RANGE;
+
+/// Lists the ways in which the log of a broker that is down can become wrong, as its new start and
+/// end. It loses a suffix, down to nothing at all, or its log start rises.
+#[doc(hidden)]
+pub fn alterations(broker: &BrokerView) -> impl Iterator<Item = (u8, u8)> + use<> {
+    let (start, end) = (broker.log_start, leo(broker));
+    let nothing = (start > 0).then_some((0, 0));
+    let shorter = (start..end).map(move |end| (start, end));
+    let later = (start + 1..=end).map(move |start| (start, end));
+    nothing.into_iter().chain(shorter).chain(later)
+}
+
+/// Leaves only the records from `start` to `end`, flushed or not.
+pub(super) fn alter_disk(actor: &NodeActor, broker: &mut BrokerView, start: u8, end: u8) {
+    shorten_log(actor, broker, end);
+    if start > broker.log_start {
+        delete(broker, start);
+    }
+    broker.epochs.retain(|entry| entry.offset < end);
+    broker.hw_checkpoint = broker.hw_checkpoint.min(end);
+}
+
+/// Returns the grounds on which a follower ignores the response to its current fetch, if any.
+pub(super) fn grounds_against(
+    actor: &NodeActor,
+    broker: &BrokerView,
+    response: &FetchResponse<'_>,
+) -> Option<Grounds> {
+    let checks = broker.checks.filter(|_| are_heard(actor))?;
+    // Rule W2: a follower does not adopt a log start that no deletion explains.
+    let tells_start = [0, OFFSET_OUT_OF_RANGE].contains(&response.error);
+    let is_unexplained = checks.deletable.is_some_and(|below| below < response.log_start);
+    if tells_start && is_unexplained && broker.log_start < response.log_start {
+        return Some(Grounds::LogStart(response.log_start));
+    }
+    // Rule W1: it keeps its committed records, unless an unclean election came after them.
+    let end = response.diverging.filter(|_| response.error == 0)?;
+    let last = broker.hw.checked_sub(1).filter(|last| *last >= broker.log_start)?;
+    let epoch = broker.epochs.iter().rfind(|entry| entry.offset <= last)?.epoch;
+    let is_threatened = divergence_offset(actor, broker, end) <= last;
+    (is_threatened && checks.defends_from? <= epoch)
+        .then_some(Grounds::Committed(EpochStart { epoch, offset: broker.hw }))
+}
+
+/// Rule W3: whether a broker refuses to lead, because it has lost its whole log.
+pub(super) fn refuses_to_lead(actor: &NodeActor, broker: &BrokerView) -> bool {
+    broker.checks.is_some_and(|checks| checks.had_records) && leo(broker) == 0 && are_heard(actor)
+}

@@ -1,0 +1,63 @@
+//! The closed goals.
+
+use klog_terms::compat::Released as _;
+use klog_terms::compat::progress::{PROGRESS, Progress};
+use klog_terms::compat::property::{Kind, PROPERTIES, Property};
+use klog_terms::compat::witness::{WITNESSES, Witness};
+
+use crate::goal::{self as today, Checks};
+
+klog_terms::closed! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Goal for today::Goal {
+        Violate(property: Property as open),
+        Witness(witness: Witness as open),
+        Lose(progress: Progress as open),
+    }
+}
+
+impl Goal {
+    #[inline]
+    pub fn every_row() -> impl Iterator<Item = Self> {
+        let witnesses = WITNESSES.iter().map(|row| Self::Witness(row.0));
+        PROPERTIES.iter().map(|row| Self::Violate(row.0)).chain(witnesses)
+    }
+
+    #[inline]
+    pub fn every_progress() -> impl Iterator<Item = Self> {
+        PROGRESS.iter().map(|row| Self::Lose(row.0))
+    }
+
+    #[inline]
+    pub fn rows(checks: Checks) -> impl Iterator<Item = Self> {
+        today::Goal::rows(checks).filter_map(Self::closed)
+    }
+
+    #[inline]
+    pub fn of(id: &str) -> Option<Self> {
+        Self::every_row().chain(Self::every_progress()).find(|goal| goal.row().0 == id)
+    }
+
+    #[inline]
+    pub fn row(self) -> (&'static str, Kind) {
+        self.to_open().row()
+    }
+
+    #[inline]
+    pub fn needs_graph(goal: Option<Self>, checks: Checks) -> bool {
+        today::Goal::needs_graph(goal.to_open(), checks)
+    }
+
+    #[deprecated(note = "renamed to `needs_graph`")]
+    #[inline]
+    pub fn is_of_graph(goal: Option<Self>, checks: Checks) -> bool {
+        Self::needs_graph(goal, checks)
+    }
+
+    /// The closed goal, if there is one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn closed(goal: today::Goal) -> Option<Self> {
+        Self::of(goal.row().0)
+    }
+}

@@ -1,0 +1,130 @@
+//! The rules and faults of recovery, which the release kept apart from the others.
+
+use klog_terms::action::Node;
+use klog_terms::bounds::{Elr, Unclean};
+use klog_terms::compat::{Image, Released as _};
+use klog_terms::view::Session;
+
+use super::node::NodeActor;
+use super::rules::source;
+use crate::fault::Fault;
+pub use crate::rules::recovery::{Holding, Standing, awaits, elects};
+use crate::rules::{ControllerFacts, recovery};
+
+#[inline]
+pub fn last_known_elr(
+    known: impl IntoIterator<Item = Node>,
+    before: &Image,
+    after: &Image,
+) -> impl Iterator<Item = Node> {
+    let (before, after) = (before.to_open(), after.to_open());
+    recovery::last_known_elr(known, &before, &after).collect::<Vec<_>>().into_iter()
+}
+
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Recovery {
+    pub crash_is_clean: bool,
+    pub is_by_logs: bool,
+    pub awaits: fn(Standing) -> bool,
+    pub elects: fn(&[Holding]) -> Option<Node>,
+}
+
+impl Recovery {
+    pub const CORRECT: Self = Self { crash_is_clean: true, is_by_logs: true, awaits, elects };
+
+    /// Returns whether the controller elects a leader by comparing logs. If so, also disables the
+    /// election of the last known leader in `actor`.
+    #[inline]
+    pub fn takes_over(&self, actor: &mut NodeActor) -> bool {
+        let inactive = [Session::Fenced, Session::ShuttingDown];
+        let takes_over = self.is_by_logs
+            && (actor.policy.elr, actor.policy.unclean) == (Elr::On, Unclean::Forbidden)
+            && !inactive.into_iter().any(actor.rules.last_leader_may);
+        if takes_over {
+            actor.rules.last_leader_may = |_| false;
+        }
+        takes_over
+    }
+
+    #[inline]
+    pub(super) fn with(self, fault: RecoveryFault) -> Self {
+        fn awaits<const FAULT: usize>(standing: Standing) -> bool {
+            source(FAULT, "").awaits_log(standing, ControllerFacts::default())
+        }
+        fn elects<const FAULT: usize>(logs: &[Holding]) -> Option<Node> {
+            source(FAULT, "").leader_by_logs(logs, ControllerFacts::default())
+        }
+        match fault {
+            RecoveryFault::CrashCountsAsPowerLoss => Self { crash_is_clean: false, ..self },
+            RecoveryFault::ElectLastKnownLeader => Self { is_by_logs: false, ..self },
+            RecoveryFault::AwaitOnlyLastKnownElr => {
+                Self { awaits: awaits::<{ Fault::AwaitOnlyLastKnownElr as usize }>, ..self }
+            }
+            RecoveryFault::ElectHighestEpoch => {
+                Self { elects: elects::<{ Fault::ElectHighestEpoch as usize }>, ..self }
+            }
+            RecoveryFault::ElectLongestLog => {
+                Self { elects: elects::<{ Fault::ElectLongestLog as usize }>, ..self }
+            }
+            RecoveryFault::ElectWithinLastKnownElr => {
+                Self { elects: elects::<{ Fault::ElectWithinLastKnownElr as usize }>, ..self }
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RecoveryFaultInfo {
+    pub name: &'static str,
+    pub report: &'static str,
+    pub rule: &'static str,
+    pub sentence: &'static str,
+    pub scenario: &'static str,
+    pub steps: Option<usize>,
+}
+
+klog_terms::closed! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum RecoveryFault for Fault {
+        CrashCountsAsPowerLoss,
+        ElectLastKnownLeader,
+        AwaitOnlyLastKnownElr,
+        ElectHighestEpoch,
+        ElectLongestLog,
+        ElectWithinLastKnownElr,
+    }
+}
+
+impl RecoveryFault {
+    pub const ALL: &'static [Self] = &[
+        Self::CrashCountsAsPowerLoss,
+        Self::ElectLastKnownLeader,
+        Self::AwaitOnlyLastKnownElr,
+        Self::ElectHighestEpoch,
+        Self::ElectLongestLog,
+        Self::ElectWithinLastKnownElr,
+    ];
+
+    pub const OF_KAFKA: [Self; 2] = [Self::CrashCountsAsPowerLoss, Self::ElectLastKnownLeader];
+
+    #[inline]
+    pub fn info(self) -> RecoveryFaultInfo {
+        let info = self.to_open().info();
+        RecoveryFaultInfo {
+            name: info.name,
+            report: info.report,
+            rule: info.rule,
+            sentence: info.sentence,
+            scenario: info.caught.scenario(),
+            steps: info.caught.hit().map(|(_, steps)| steps),
+        }
+    }
+
+    #[inline]
+    pub fn by_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|fault| fault.info().name == name)
+    }
+}

@@ -1,0 +1,515 @@
+//! The controller of one partition: broker registrations, elections and ISR changes.
+
+pub mod checks;
+pub mod reassignment;
+
+use std::sync::Arc;
+
+use klog_terms::action::Node;
+use klog_terms::assignment::{Assignment, BrokerSet};
+use klog_terms::bounds::{Elr, Unclean};
+use klog_terms::checks::History;
+use klog_terms::message::Member;
+use klog_terms::view::{BrokerState, Session};
+use klog_terms::{ControllerView, Image, Message};
+
+use crate::node::{Event, LogReport, NodeActor, Outbox, id};
+use crate::rules::recovery::may_diverge_unseen;
+use crate::rules::recovery::{self, Holding, Standing};
+use crate::rules::{
+    Candidate, ControllerFacts, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
+};
+
+/// Returns the initial state: every broker is registered, active and in sync, and broker 1 leads in
+/// epoch 0.
+pub fn initial(actor: &NodeActor) -> ControllerView {
+    let replicas: Vec<Node> = (1..=actor.replicas).collect();
+    let active = |epoch| BrokerState { epoch, state: Session::Active };
+    let brokers = (1..=actor.brokers).map(active).collect();
+    let mut image = Image::new(Assignment::of(replicas), actor.min_isr, brokers);
+    image.history = actor.keeps_history.then(History::default);
+    checks::allow_deletion(&mut image, 0);
+    ControllerView::new(image, actor.brokers)
+}
+
+/// Handles one event, and publishes any change as one metadata record.
+pub fn on_event(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    src: Node,
+    event: Event,
+    out: &mut Outbox,
+) {
+    let before = controller.image.clone();
+    dispatch(actor, controller, src, event, out);
+    if controller.dispute.is_some() {
+        // Rule W5: having been in the ISR proves nothing.
+        controller.last_known_elr.clear();
+    } else if actor.elects_by_logs() {
+        update_last_known_elr(controller, &before);
+    }
+}
+
+fn dispatch(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    src: Node,
+    event: Event,
+    out: &mut Outbox,
+) {
+    match event {
+        Event::Peer(message) => {
+            let before = controller.image.partition_epoch;
+            let response = alter_partition(actor, controller, src, &Proposal::of(&message));
+            if controller.image.partition_epoch != before {
+                publish(controller, out);
+            }
+            out.send(id(src), Event::Peer(response.into()));
+        }
+        Event::TakeOver => controller.old = Some(controller.image.clone()),
+        Event::AskOld(message) => {
+            let response =
+                alter_partition_at_deposed(actor, controller, src, &Proposal::of(&message));
+            out.send(id(src), Event::Peer(response.into()));
+        }
+        Event::StepDown => controller.old = None,
+        Event::Register { marker } => register(actor, controller, src, marker, out),
+        Event::Fence { broker } => deactivate(actor, controller, broker, Session::Fenced, out),
+        Event::ShutDown { broker } => {
+            deactivate(actor, controller, broker, Session::ShuttingDown, out);
+        }
+        Event::Unfence { broker } => {
+            state_of(controller, broker).state = Session::Active;
+            if controller.image.leader.is_none() {
+                let isr = controller.image.isr.clone();
+                change(actor, controller, isr, &[], Election::IfNeeded);
+            }
+            publish(controller, out);
+        }
+        Event::Move { to } => elect(actor, controller, to, out),
+        Event::ElectByLogs(reports) => elect_by_logs(actor, controller, &reports, out),
+        Event::ChangeMinIsr { to } => {
+            change_min_isr(actor, controller, to);
+            publish(controller, out);
+        }
+        Event::Reassign { to } => {
+            if to == BrokerSet::EMPTY {
+                reassignment::cancel(actor, controller);
+            } else {
+                reassignment::reassign(actor, controller, to.into());
+            }
+            publish(controller, out);
+        }
+        Event::CompleteReassignment => {
+            reassignment::complete(actor, controller);
+            publish(controller, out);
+        }
+        Event::Object(grounds) => {
+            checks::open_dispute(controller, grounds);
+            publish(controller, out);
+        }
+        Event::AllowDeletion { below } => {
+            checks::allow_deletion(&mut controller.image, below);
+            publish(controller, out);
+        }
+        Event::HasRecords => {
+            controller.image.history.iter_mut().for_each(|history| history.had_records = true);
+            publish(controller, out);
+        }
+        _ => unreachable!("the system sends the controller no {event:?}"),
+    }
+}
+
+/// Makes this broker the leader. The caller knows it to be eligible.
+fn elect(actor: &NodeActor, controller: &mut ControllerView, leader: Node, out: &mut Outbox) {
+    let isr = controller.image.isr.clone();
+    change(actor, controller, isr, &[], Election::This(leader));
+    publish(controller, out);
+}
+
+/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7, Y9, W3, W6, W7).
+fn elect_by_logs(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    reports: &[LogReport],
+    out: &mut Outbox,
+) {
+    let Some(logs) = awaited_logs(actor, controller, reports) else { return };
+    let image = &controller.image;
+    let leader = match controller.dispute {
+        Some(dispute) => checks::winner((image, dispute), &logs, reports),
+        None => leader_by_logs(actor, image, &logs),
+    };
+    let Some(leader) = leader else { return };
+    if checks::has_lost_all(actor, image, reports, leader) {
+        return;
+    }
+    checks::settle(controller, reports, leader);
+    elect(actor, controller, leader, out);
+}
+
+fn leader_by_logs(actor: &NodeActor, image: &Image, logs: &[Holding]) -> Option<Node> {
+    let leader = actor.rules.leader_by_logs(logs, ControllerFacts::of(image))?;
+    let is_in_doubt = actor.rules.doubts_emptied_logs() && may_diverge_unseen(logs, leader);
+    (!is_in_doubt).then_some(leader)
+}
+
+/// Returns the logs to compare, if the controller must elect by logs and has every report that it
+/// waits for (rules Y3, Y4). A report counts if its sender is active and knows the current epoch.
+pub fn awaited_logs(
+    actor: &NodeActor,
+    controller: &ControllerView,
+    reports: &[LogReport],
+) -> Option<Vec<Holding>> {
+    let image = &controller.image;
+    let compares_logs = actor.elects_by_logs() || controller.dispute.is_some();
+    if !image.has_no_candidate() || !compares_logs {
+        return None;
+    }
+    let mut logs = Vec::new();
+    for replica in preferred_replicas(actor, image) {
+        let standing = Standing::of(replica, controller);
+        let report = reports
+            .iter()
+            .find(|report| report.replica == replica && report.leader_epoch == image.leader_epoch)
+            .filter(|_| image.is_active(replica));
+        match report {
+            Some(report) => logs.push(Holding::new(replica, standing, report.epochs.clone())),
+            None if actor.rules.awaits_log(standing, ControllerFacts::of(image)) => return None,
+            None => {}
+        }
+    }
+    Some(logs)
+}
+
+/// Applies rule Y2 to the change from `before` to the controller's image.
+pub fn update_last_known_elr(controller: &mut ControllerView, before: &Image) {
+    let known = std::mem::take(&mut controller.last_known_elr);
+    let mut known: Vec<Node> = recovery::last_known_elr(known, before, &controller.image).collect();
+    known.sort_unstable();
+    known.dedup();
+    controller.last_known_elr = known;
+}
+
+fn preferred_replicas(actor: &NodeActor, image: &Image) -> Vec<Node> {
+    actor.preference.sorted(image.assigned().replicas)
+}
+
+fn publish(controller: &ControllerView, out: &mut Outbox) {
+    out.send(id(0), Event::Metadata(Arc::new(controller.image.clone())));
+}
+
+fn state_of(controller: &mut ControllerView, broker: Node) -> &mut BrokerState {
+    &mut controller.image.brokers[usize::from(broker) - 1]
+}
+
+/// How the leader is chosen after a change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Election {
+    /// Keep the current leader if it is still eligible.
+    IfNeeded,
+    /// Elect this broker, which the caller knows to be eligible.
+    This(Node),
+}
+
+/// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, BR7, Z1
+/// to Z3). The partition epoch is bumped only if something changes.
+fn change(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    target: Vec<Node>,
+    unclean: &[Node],
+    elect: Election,
+) {
+    change_to(actor, controller, controller.image.assigned(), target, unclean, elect);
+}
+
+/// Like [`change`], but also sets the assignment (rules J3, J5, J6, J10).
+fn change_to(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    mut assignment: Assignment,
+    mut target: Vec<Node>,
+    unclean: &[Node],
+    elect: Election,
+) {
+    let before = controller.image.clone();
+    let at = ControllerFacts::of(&before);
+    if reassignment::completes_at_once(actor, &assignment, &target, at) {
+        target = minus(&target, &assignment.removing);
+        assignment = Assignment::of(assignment.target());
+    }
+    let dropped = minus(&before.assigned().replicas, &assignment.replicas);
+    controller.image.assignment = assignment.unless_all(actor.brokers);
+    let min_isr = before.min_isr.min(controller.image.replica_count());
+    let isr_change =
+        IsrChange { isr: &before.isr, elr: &before.elr, target: &target, unclean, min_isr };
+    let new_elr = match actor.policy.elr {
+        Elr::On => actor.rules.eligible_after(isr_change, at),
+        Elr::Off => None,
+    };
+    match new_elr {
+        Some(elr) => {
+            controller.image.isr = target;
+            controller.image.elr = minus(&elr, &dropped);
+        }
+        // Rule BR7: without an ELR, the last ISR member stays.
+        None if target.is_empty() && !actor.rules.may_be_empty() => {}
+        None => controller.image.isr = target,
+    }
+    let leader = match elect {
+        Election::This(broker) => Some(broker),
+        Election::IfNeeded if controller.dispute.is_some() => None,
+        Election::IfNeeded => choose_leader(actor, &controller.image),
+    };
+    if let Some(leader) = leader.filter(|leader| !controller.image.isr.contains(leader)) {
+        // Rules O4, O5: a leader elected from outside the ISR becomes its only member. After an
+        // unclean election no replica is known to be complete, so the ELR is cleared.
+        let clean = controller.image.elr.contains(&leader);
+        let is_unclean = !clean && elect == Election::IfNeeded;
+        controller.image.had_unclean_election |=
+            is_unclean && actor.rules.announces_unclean_election();
+        if is_unclean {
+            checks::note_unclean_election(&mut controller.image);
+        }
+        controller.image.isr = vec![leader];
+        controller.image.elr.retain(|member| clean && *member != leader && min_isr > 1);
+    }
+    checks::note_full_isr(&mut controller.image);
+    if leader != before.leader {
+        let last = before.leader.or(before.last_leader);
+        if actor.rules.bumps_leader_epoch(before.leader, last, leader, at) {
+            bump(&mut controller.image.leader_epoch);
+        }
+        let remembers = leader.is_none() && actor.policy.elr == Elr::On;
+        controller.image.last_leader = last.filter(|_| remembers);
+        controller.image.leader = leader;
+    } else if !dropped.is_empty() && actor.rules.removal_bumps_epoch() {
+        bump(&mut controller.image.leader_epoch);
+    }
+    if controller.image != before {
+        bump(&mut controller.image.partition_epoch);
+    }
+}
+
+/// Chooses the leader (rule O2), in this order of preference:
+///
+/// 1. The current leader, if it is still eligible.
+/// 2. The first eligible replica.
+/// 3. The last known leader, if the ISR and the ELR are both empty, and logs are not compared.
+/// 4. Any active replica, if unclean elections are allowed.
+fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
+    let replicas = preferred_replicas(actor, image);
+    let mut preferred = image.leader.iter().chain(&replicas).copied();
+    if let Some(leader) = preferred.find(|broker| may_lead(actor, image, *broker)) {
+        return Some(leader);
+    }
+    if let Some(last) = image.last_leader
+        && actor.policy.elr == Elr::On
+        && image.has_no_candidate()
+        && !actor.elects_by_logs()
+        && actor
+            .rules
+            .may_elect_last_leader(image.registered(last).state, ControllerFacts::of(image))
+    {
+        return Some(last);
+    }
+    if actor.policy.unclean == Unclean::Forbidden {
+        return None;
+    }
+    replicas.into_iter().find(|broker| image.is_active(*broker))
+}
+
+/// Whether the broker may be elected (rule O1).
+fn may_lead(actor: &NodeActor, image: &Image, broker: Node) -> bool {
+    let candidate = Candidate {
+        in_isr: image.isr.contains(&broker),
+        in_elr: image.elr.contains(&broker),
+        isr_is_empty: image.isr.is_empty(),
+        is_active: image.is_active(broker),
+    };
+    actor.rules.may_lead(candidate, ControllerFacts::of(image))
+}
+
+/// Removes a broker that is fenced or shutting down from the ISR and the leadership (rules BR3,
+/// BR5).
+fn deactivate(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    broker: Node,
+    state: Session,
+    out: &mut Outbox,
+) {
+    state_of(controller, broker).state = state;
+    let target = without(&controller.image.isr, broker);
+    change(actor, controller, target, &[], Election::IfNeeded);
+    publish(controller, out);
+}
+
+/// Registers a restarted broker, which gets a new broker epoch and starts fenced. After an unclean
+/// shutdown it also leaves the ELR (rules BR1, BR2).
+fn register(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    broker: Node,
+    marker: Option<u8>,
+    out: &mut Outbox,
+) {
+    let old = *state_of(controller, broker);
+    // Only a fault lets an unfenced broker register. The new incarnation then inherits its roles.
+    if old.state == Session::Fenced {
+        let clean = actor.rules.is_clean(marker, old.epoch, ControllerFacts::of(&controller.image));
+        let unclean: &[Node] = if clean { &[] } else { &[broker] };
+        let target = without(&controller.image.isr, broker);
+        change(actor, controller, target, unclean, Election::IfNeeded);
+    }
+    if let Some(dispute) = &mut controller.dispute {
+        dispute.has_restarted |= dispute.accused == broker;
+    }
+    bump(&mut controller.last_broker_epoch);
+    let epoch = controller.last_broker_epoch;
+    state_of(controller, broker).epoch = epoch;
+    out.send(id(broker), Event::Registered { epoch });
+    publish(controller, out);
+}
+
+/// Sets the min ISR. The correct rules also bump the partition epoch, and clear the ELR unless the
+/// ISR is empty (rules Z4, Z7, gap X3).
+fn change_min_isr(actor: &NodeActor, controller: &mut ControllerView, to: u8) {
+    controller.image.min_isr = to;
+    let had_either = !controller.image.elr.is_empty() || controller.image.last_leader.is_some();
+    let clears = had_either && actor.rules.clears_last_leader();
+    if clears {
+        controller.image.last_leader = None;
+    }
+    let at = ControllerFacts::of(&controller.image);
+    if at.isr > 0 || !actor.rules.keeps_elr_without_leader() {
+        controller.image.elr = actor.rules.elr_after_min_isr(controller.image.elr.clone(), at);
+    }
+    if actor.rules.min_isr_change_bumps_epoch() || clears {
+        bump(&mut controller.image.partition_epoch);
+    }
+}
+
+/// Increments an epoch, which is a `u8` here and must not wrap around.
+fn bump(epoch: &mut u8) {
+    *epoch = epoch.checked_add(1).expect("an epoch overflowed: the state space is infinite");
+}
+
+fn without(set: &[Node], broker: Node) -> Vec<Node> {
+    set.iter().copied().filter(|member| *member != broker).collect()
+}
+
+fn minus(set: &[Node], others: &[Node]) -> Vec<Node> {
+    set.iter().copied().filter(|member| !others.contains(member)).collect()
+}
+
+struct Proposal<'a> {
+    broker_epoch: u8,
+    leader_epoch: u8,
+    partition_epoch: u8,
+    isr: &'a [Member],
+}
+
+impl<'a> Proposal<'a> {
+    fn of(message: &'a Message) -> Self {
+        let Message::AlterPartition { broker_epoch, leader_epoch, partition_epoch, ref isr } =
+            *message
+        else {
+            unreachable!("the controller only receives AlterPartition")
+        };
+        Self { broker_epoch, leader_epoch, partition_epoch, isr }
+    }
+
+    /// Builds the AlterPartition response. It carries the partition state only on success.
+    fn response(&self, error: i16, image: &Image) -> Message {
+        let accepted = Some(image).filter(|_| error == 0);
+        Message::AlterPartitionAnswer {
+            of_leader_epoch: self.leader_epoch,
+            of_partition_epoch: self.partition_epoch,
+            error,
+            leader_epoch: accepted.map_or(0, |image| image.leader_epoch),
+            partition_epoch: accepted.map_or(0, |image| image.partition_epoch),
+            isr: accepted.map_or_else(Vec::new, |image| image.isr.clone()),
+        }
+    }
+}
+
+/// Validates a proposal (rules 18.n), applies it, and returns the response.
+fn alter_partition(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    src: Node,
+    proposal: &Proposal<'_>,
+) -> Message {
+    let at = ControllerFacts::of(&controller.image);
+    let checks = facts(actor, controller, src, proposal);
+    let error = actor.rules.validate_proposal(checks, proposal.isr.len(), at);
+    if error == 0 {
+        let target: Vec<Node> = proposal.isr.iter().map(|(member, _)| *member).collect();
+        change(actor, controller, target, &[], Election::IfNeeded);
+        if !controller.image.is_replica(src) {
+            return proposal.response(NEW_LEADER_ELECTED, &controller.image);
+        }
+    } else if actor.rules.rejection_bumps_epoch(error, at) {
+        bump(&mut controller.image.partition_epoch);
+    }
+    proposal.response(error, &controller.image)
+}
+
+/// Returns the response of a deposed controller, which validates against its stale image. If the
+/// request requires a metadata record, that controller fails to commit it and returns
+/// NOT_CONTROLLER.
+fn alter_partition_at_deposed(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    src: Node,
+    proposal: &Proposal<'_>,
+) -> Message {
+    let known = controller.old.take().expect("there is an old controller");
+    let mut old = ControllerView::new(known.clone(), controller.last_broker_epoch);
+    let response = alter_partition(actor, &mut old, src, proposal);
+    let Message::AlterPartitionAnswer { error, .. } = response else {
+        unreachable!("`alter_partition` returns a response")
+    };
+    if old.image == known {
+        controller.old = Some(known);
+    } else if !actor.rules.responds_before_commit(error, ControllerFacts::of(&known)) {
+        return proposal.response(NOT_CONTROLLER, &known);
+    }
+    response
+}
+
+fn facts(
+    actor: &NodeActor,
+    controller: &ControllerView,
+    src: Node,
+    proposal: &Proposal<'_>,
+) -> ProposalFacts {
+    let rules = &actor.rules;
+    let image = &controller.image;
+    let at = ControllerFacts::of(image);
+    let epoch_matches = |&(member, claimed): &Member| {
+        rules.member_epoch_is_current(claimed, image.registered(member).epoch, at)
+    };
+    let is_active =
+        |&(member, _): &Member| rules.member_is_active(image.registered(member).state, at);
+    ProposalFacts {
+        sender_lives: image.registered(src).epoch == proposal.broker_epoch,
+        epochs_are_known: proposal.leader_epoch <= image.leader_epoch
+            && proposal.partition_epoch <= image.partition_epoch,
+        epoch_is_current: proposal.leader_epoch >= image.leader_epoch,
+        sender_leads: image.leader == Some(src),
+        version_is_current: rules.version_is_current(
+            proposal.partition_epoch,
+            image.partition_epoch,
+            at,
+        ),
+        // This field also requires every proposed member to be a replica, because both checks fail
+        // with INVALID_REQUEST.
+        sender_is_member: proposal.isr.iter().any(|member| member.0 == src)
+            && proposal.isr.iter().all(|member| image.is_replica(member.0)),
+        members_are_active: proposal.isr.iter().all(is_active),
+        members_live: proposal.isr.iter().all(epoch_matches),
+    }
+}

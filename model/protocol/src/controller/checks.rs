@@ -1,0 +1,122 @@
+//! What the controller keeps so that replicas can check each other, and how it handles an objection
+//! (rules W1 to W7).
+
+use klog_terms::action::Node;
+use klog_terms::bounds::Elr;
+use klog_terms::checks::{Checks, Dispute, Grounds};
+use klog_terms::{ControllerView, Image};
+
+use super::bump;
+use crate::node::{LogReport, NodeActor};
+use crate::rules::dispute::{Case, Exhibit};
+use crate::rules::recovery::Holding;
+
+/// Returns what a broker may check with this image. A replica in the ISR or the ELR has already
+/// given up what an unclean election lost, so that election explains nothing to it (rule W1).
+pub fn checks_of(image: &Image, broker: Node) -> Option<Checks> {
+    let history = image.history?;
+    let mut checks = Checks::default();
+    checks.defends_from = Some(if image.is_candidate(broker) { 0 } else { history.unclean_epoch });
+    checks.deletable = history.deletable;
+    checks.had_records = history.had_records;
+    Some(checks)
+}
+
+/// Whether replicas object. That needs a controller that can compare their logs.
+pub(crate) fn are_heard(actor: &NodeActor) -> bool {
+    actor.rules.replicas_object() && actor.policy.elr == Elr::On && actor.rules.elects_by_logs()
+}
+
+/// Whether the controller sustains an objection that a broker has made in this leader epoch. The
+/// broker's metadata may be behind, so the controller's own may explain a log start (rule W5).
+pub fn sustains(image: &Image, broker: Node, epoch: Option<u8>, grounds: Grounds) -> bool {
+    let deletable = image.history.and_then(|history| history.deletable);
+    let is_explained =
+        matches!(grounds, Grounds::LogStart(start) if deletable.is_none_or(|below| start <= below));
+    image.leader.is_some()
+        && epoch == Some(image.leader_epoch)
+        && image.is_replica(broker)
+        && !is_explained
+}
+
+/// Deposes the leader, and leaves no replica eligible (rule W5).
+pub(super) fn open_dispute(controller: &mut ControllerView, grounds: Grounds) {
+    let image = &mut controller.image;
+    let accused = image.leader.take().expect("the objection is sustained");
+    let lacks = if let Grounds::Committed(record) = grounds { Some(record) } else { None };
+    controller.dispute = Some(Dispute::new(accused, image.leader_epoch, lacks));
+    image.last_leader = Some(accused);
+    image.isr.clear();
+    image.elr.clear();
+    bump(&mut image.leader_epoch);
+    bump(&mut image.partition_epoch);
+}
+
+/// Returns the winner of the dispute, if the logs determine one (rules W6, W7).
+pub(super) fn winner(
+    (image, dispute): (&Image, Dispute),
+    logs: &[Holding],
+    reports: &[LogReport],
+) -> Option<Node> {
+    let history = image.history?;
+    let case = Case {
+        accused: dispute.accused,
+        epoch: (!dispute.has_restarted).then_some(dispute.epoch.into()),
+        lacks: dispute.lacks.map(|record| (record.epoch.into(), record.offset.into())),
+        deletable: history.deletable.map(usize::from),
+        unclean_epoch: history.unclean_epoch.into(),
+        has_forked: history.has_forked,
+    };
+    let exhibit = |log: &Holding| {
+        let report = report_of(reports, log.replica());
+        Exhibit::new(log.clone(), report.log_start().into(), report.hw.into())
+    };
+    case.elects(&logs.iter().map(exhibit).collect::<Vec<_>>())
+}
+
+/// Whether this replica's log must not be elected, because it is empty although the partition has
+/// had records (rule W3).
+pub(super) fn has_lost_all(
+    actor: &NodeActor,
+    image: &Image,
+    reports: &[LogReport],
+    replica: Node,
+) -> bool {
+    let had_records = image.history.is_some_and(|history| history.had_records);
+    had_records && are_heard(actor) && report_of(reports, replica).epochs.is_empty()
+}
+
+/// Ends the dispute, if there is one. No replica has the records below the winner's log start.
+pub(super) fn settle(controller: &mut ControllerView, reports: &[LogReport], winner: Node) {
+    if controller.dispute.take().is_some() {
+        allow_deletion(&mut controller.image, report_of(reports, winner).log_start());
+    }
+}
+
+/// Allows the records below this offset to be deleted (rule W2).
+pub(super) fn allow_deletion(image: &mut Image, below: u8) {
+    if let Some(history) = &mut image.history {
+        history.deletable = history.deletable.max(Some(below));
+    }
+}
+
+/// Notes that the next leader epoch begins with an unclean election.
+pub(super) fn note_unclean_election(image: &mut Image) {
+    if let Some(history) = &mut image.history {
+        history.unclean_epoch = image.leader_epoch + 1;
+        history.has_forked = true;
+        history.had_records = false;
+    }
+}
+
+/// Notes that no log dates from before the last unclean election, once every replica is in sync.
+pub(super) fn note_full_isr(image: &mut Image) {
+    let is_full = image.isr.len() == usize::from(image.replica_count());
+    if let Some(history) = image.history.as_mut().filter(|_| is_full) {
+        history.has_forked = false;
+    }
+}
+
+fn report_of(reports: &[LogReport], replica: Node) -> &LogReport {
+    reports.iter().find(|report| report.replica == replica).expect("its log was compared")
+}

@@ -1,0 +1,127 @@
+//! How the controller starts, cancels and completes a reassignment (rules J1 to J4, J11, J12).
+
+use klog_terms::action::Node;
+use klog_terms::assignment::{Assignment, BrokerSet};
+use klog_terms::{BrokerView, ControllerView, Image};
+
+use super::{Election, change_to, minus};
+use crate::node::NodeActor;
+use crate::rules::ControllerFacts;
+
+/// Lists the targets that the controller accepts and that change something. The empty set stands
+/// for a cancellation.
+#[doc(hidden)]
+pub fn targets(actor: &NodeActor, image: &Image) -> impl Iterator<Item = BrokerSet> + use<> {
+    let assigned = image.assigned();
+    let is_cancelled = actor.rules.drops_after_flush() && is_cancellation(&assigned);
+    let has_original = !minus(&image.isr, &assigned.adding).is_empty();
+    let cancels = assigned.is_changing() && has_original && !is_cancelled;
+    let target = assigned.target();
+    let is_new = move |to: &BrokerSet| !to.nodes().eq(target.iter().copied());
+    BrokerSet::subsets(image.brokers.len() as Node)
+        .filter(is_new)
+        .chain(cancels.then_some(BrokerSet::EMPTY))
+}
+
+/// Starts a reassignment to `replicas`, replacing any that is in progress (rules J1, J2).
+pub(super) fn reassign(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    mut replicas: Vec<Node>,
+) {
+    let old = controller.image.assigned();
+    let original = minus(&old.replicas, &old.adding);
+    let kept = if actor.rules.keeps_adding_replicas() { &old.replicas } else { &original };
+    let mut removing = minus(kept, &replicas);
+    removing.sort_unstable();
+    replicas.extend(&removing);
+    let mut adding = minus(&replicas, &original);
+    adding.sort_unstable();
+    let assignment = Assignment { replicas, adding, removing };
+    let isr = controller.image.isr.clone();
+    change_to(actor, controller, assignment, isr, &[], Election::IfNeeded);
+}
+
+/// Cancels the reassignment in progress (rule J4).
+pub(super) fn cancel(actor: &NodeActor, controller: &mut ControllerView) {
+    let Assignment { replicas, adding, .. } = controller.image.assigned();
+    if actor.rules.drops_after_flush() {
+        reassign(actor, controller, minus(&replicas, &adding));
+    } else {
+        end_without(actor, controller, &adding);
+    }
+}
+
+/// Whether the reassignment only takes back the replicas that it has added.
+fn is_cancellation(assignment: &Assignment) -> bool {
+    assignment.adding == assignment.removing
+}
+
+/// Whether the reassignment that is in progress waits for no replica to join this ISR (rule J3).
+fn is_in_sync(
+    actor: &NodeActor,
+    assignment: &Assignment,
+    isr: &[Node],
+    at: ControllerFacts,
+) -> bool {
+    let Assignment { adding, removing, .. } = assignment;
+    if !assignment.is_changing() || minus(isr, removing).is_empty() {
+        return false;
+    }
+    let missing = minus(&assignment.target(), isr);
+    let has_added = !missing.iter().any(|n| adding.contains(n));
+    let shrinks = adding.len() < removing.len();
+    actor.rules.reassignment_completes(missing.is_empty(), has_added, shrinks, at)
+}
+
+/// Whether the change that leads to this ISR completes the reassignment, with no wait for a flush.
+pub(super) fn completes_at_once(
+    actor: &NodeActor,
+    assignment: &Assignment,
+    isr: &[Node],
+    at: ControllerFacts,
+) -> bool {
+    let awaits_flush = actor.rules.drops_after_flush() && !assignment.removing.is_empty();
+    !awaits_flush && is_in_sync(actor, assignment, isr, at)
+}
+
+/// Returns the ISR members that remain, if the reassignment waits only for them to flush
+/// (rule J11).
+pub fn relied_on(actor: &NodeActor, image: &Image) -> Vec<Node> {
+    let Some(assignment) = &image.assignment else { return Vec::new() };
+    if assignment.removing.is_empty() || !actor.rules.drops_after_flush() {
+        return Vec::new();
+    }
+    let at = ControllerFacts::of(image);
+    if !is_cancellation(assignment) && !is_in_sync(actor, assignment, &image.isr, at) {
+        return Vec::new();
+    }
+    minus(&image.isr, &assignment.removing)
+}
+
+/// Whether every replica that the reassignment relies on can report that it flushes (rule J12). A
+/// report counts only for the current partition epoch.
+#[doc(hidden)]
+pub fn has_flushed<'a>(
+    actor: &NodeActor,
+    image: &Image,
+    broker: impl Fn(Node) -> &'a BrokerView,
+) -> bool {
+    let reports = |n: &Node| {
+        let broker = broker(*n);
+        broker.flushes_appends && broker.partition_epoch == image.partition_epoch
+    };
+    let remaining = relied_on(actor, image);
+    !remaining.is_empty() && remaining.iter().all(reports)
+}
+
+/// Drops the replicas that are being removed (rule J12).
+pub(super) fn complete(actor: &NodeActor, controller: &mut ControllerView) {
+    end_without(actor, controller, &controller.image.assigned().removing);
+}
+
+fn end_without(actor: &NodeActor, controller: &mut ControllerView, dropped: &[Node]) {
+    let replicas = minus(&controller.image.assigned().replicas, dropped);
+    let isr = minus(&controller.image.isr, dropped);
+    change_to(actor, controller, Assignment::of(replicas), isr, &[], Election::IfNeeded);
+}

@@ -1,0 +1,726 @@
+//! The known bugs of the protocol, each as the replacement of a rule.
+//!
+//! Each fault is one entry of `faults!` below:
+//!
+//! ```text
+//! Variant "command-line-name" "public report, or derived (code)" "rule code"
+//!     "what goes wrong, in one sentence"
+//!     By("scenario", Violate(Property), length of the shortest counterexample);
+//!     rule "the broken decision, as `--rule` takes it" = |arguments| the same in Rust;
+//! ```
+//!
+//! A search runs the closure, and the proof reads the text; a test compares the two. The suite,
+//! `check list faults` and the trace catalogue follow from the entry. The same bug in the real code
+//! is a mutant, and goes into `impl/mutated/build/table.rs`.
+
+use std::sync::Arc;
+
+use klog_terms::EpochStart;
+use klog_terms::action::Node;
+use klog_terms::progress::Progress::{CanSettle, Served};
+use klog_terms::property::Property::{
+    AcknowledgedHonestly, CandidatesComplete, CommittedSurvives, ConsistentRead, EndOffsetKept,
+    EpochsOrdered, HwInLog, IsrSound, KnownCommittedKept, LeaderHwMonotone, LogsMatch,
+    NoDuplicates, NoGaps, OffsetCommitsKept, OneCopySuffices, RefusedWritesNothing,
+};
+use klog_terms::view::{FollowerState, Proposal, Session};
+
+use crate::goal::Goal::{self, Lose, Violate};
+use crate::rules::leader::{admits, epoch_end, fence, progress_at_start};
+use crate::rules::{
+    Admission, DivergenceAction, FetchCheck, Join, LastResponse, ProposalFacts, ProposalStatus,
+    Rules, Standing, controller, follower, isr, recovery,
+};
+use Detection::{By, Never, With};
+
+/// A fault's entry in the table.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct FaultInfo {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// Where the fault comes from. This is either a public bug report, with its ids in
+    /// `check list cases`, or a note on how the fault was derived.
+    pub report: &'static str,
+    /// The code in docs/protocol.md of the rule that the fault breaks.
+    pub rule: &'static str,
+    /// What goes wrong, in one sentence.
+    pub sentence: &'static str,
+    /// Replaces the correct decision with the broken one.
+    pub replace: fn(&mut Rules),
+    /// How the checker detects the fault. The suite verifies this.
+    pub caught: Detection,
+    /// Each rule that the fault replaces, with the expression that `--rule` would take. That is
+    /// empty if the rule can be written only in Rust.
+    pub lines: &'static [(&'static str, &'static str)],
+    /// Whether the fault can make the state space infinite, because epochs grow without bound.
+    pub is_unbounded: bool,
+}
+
+/// How the model checker detects a fault.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Detection {
+    /// The scenario, the goal that is hit, and the length of the shortest counterexample.
+    By(&'static str, Goal, usize),
+    /// Like `By`, but only in combination with this other fault.
+    With(Fault, &'static str, Goal, usize),
+    /// The fault is not detected. The fields are the scenarios whose exhaustive search finds no
+    /// violation, and the reason why there is none.
+    Never(&'static [&'static str], &'static str),
+}
+
+impl Detection {
+    /// The scenario that detects the fault, or the first one that does not.
+    pub fn scenario(self) -> &'static str {
+        match self {
+            By(scenario, ..) | With(_, scenario, ..) => scenario,
+            Never(scenarios, _) => scenarios[0],
+        }
+    }
+
+    /// The goal that is hit and the length of the shortest path to it, if the fault is detected.
+    pub fn hit(self) -> Option<(Goal, usize)> {
+        match self {
+            By(_, goal, steps) | With(_, _, goal, steps) => Some((goal, steps)),
+            Never(..) => None,
+        }
+    }
+
+    /// The other fault that the detection needs, if any.
+    pub fn partner(self) -> Option<Fault> {
+        if let With(partner, ..) = self { Some(partner) } else { None }
+    }
+}
+
+macro_rules! faults {
+    ($($fault:ident $name:literal $report:literal $rule:literal $sentence:literal
+        $caught:expr $(, $flag:ident)?; $($replaced:ident $line:literal = $decision:expr),+;)*) => {
+        /// One broken rule.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum Fault {
+            $(#[doc = $sentence] $fault,)*
+        }
+
+        impl Fault {
+            /// Every fault.
+            pub const ALL: &'static [Self] = &[$(Self::$fault),*];
+
+            /// The fault's entry in the table.
+            pub fn info(self) -> FaultInfo {
+                match self {
+                    $(Self::$fault => FaultInfo {
+                        name: $name,
+                        report: $report,
+                        rule: $rule,
+                        sentence: $sentence,
+                        replace: |rules| { $(rules.$replaced = Arc::new($decision);)+ },
+                        caught: $caught,
+                        lines: &[$((stringify!($replaced), $line)),+],
+                        is_unbounded: [$(stringify!($flag),)? ""][0] == "is_unbounded",
+                    },)*
+                }
+            }
+        }
+    };
+}
+
+faults! {
+    // Truncation and epochs.
+    TruncateToHw "truncate-to-hw" "KIP-101, KAFKA-1211 (B01, B02)" "F5, M4"
+        "a follower truncates to its own high watermark, which lags behind the leader's"
+        By("fast-failover", Violate(CandidatesComplete), 7);
+        truncation_on_following "min(leo, hw)" = |leo, hw, _| leo.min(hw),
+        diverging "false" = |_, _, _, _| Ok(None);
+    TruncateWithoutLeader "truncate-without-leader" "Apache Fluss 0.9.1" "M4"
+        "a broker that learns that there is no leader truncates to its own high watermark"
+        By("no-elr", Violate(CommittedSurvives), 10);
+        truncation_without_leader "min(leo, hw)" = |leo, hw, _| leo.min(hw);
+    EpochLookupExact "epoch-lookup-exact" "KIP-279, KAFKA-6361 (B03)" "epoch look-up"
+        "for an epoch that it never had, a leader reports the start of the next one as its end"
+        By("fast-failover", Violate(LogsMatch), 9);
+        epoch_end "if asked = latest then (asked, leo) else if asked < latest then (asked, \
+            next_start) else none" =
+            epoch_end_exact;
+    NoEpochEntryWithoutRecords "no-epoch-entry-without-records" "KAFKA-7415 (B18)" "L3"
+        "a leader epoch enters the epoch cache only with its first record"
+        By("fast-failover", Lose(CanSettle), 3);
+        begin_epoch "false" = |cache, _, _, _| cache;
+    LookupBelowFirstUndefined "lookup-below-first-undefined" "KAFKA-7415 (B18)" "epoch look-up"
+        "the leader has no end offset for an epoch older than its first cache entry"
+        By("power-loss", Lose(CanSettle), 2);
+        epoch_end "if floor = none then none else if asked = latest then (asked, leo) else \
+            if asked < latest then (if floor = none then asked else floor, next_start) else \
+            none" =
+            epoch_end_undefined_below;
+    KeepTrailingEntry "keep-trailing-entry" "KAFKA-10706 (B19)" "T6"
+        "a truncation at or past the log end keeps an epoch entry that has no records"
+        By("fast-failover", Lose(CanSettle), 5);
+        truncate_cache "epoch_start < to or to >= leo" = |cache, to, leo, _| {
+            if to < leo { follower::truncate_cache(cache, to, leo) } else { cache }
+        };
+    T5UsesLeaderEnd "t5-uses-leader-end" "derived (T5)" "T5"
+        "a follower that lacks the diverging epoch truncates to the leader's end offset of it"
+        By("fast-failover", Lose(CanSettle), 6);
+        truncation_on_diverging "min(leo, end_offset)" = |_, leo, leader, _| leader.offset.min(leo);
+    TruncationBeforeFetch "truncation-before-fetch" "Kafka before KIP-595" "F5, Q1"
+        "a follower checks for divergence only before its first fetch, not on every fetch"
+        With(Fault::UnfencedFetch, "fast-failover", Violate(CandidatesComplete), 10);
+        truncates_before_fetch "true" = || true,
+        diverging "false" = |_, _, _, _| Ok(None);
+    ForgetLastFetchedEpoch "forget-last-fetched-epoch" "KAFKA-15510" "Q5"
+        "after an empty response a follower fetches without its last fetched epoch"
+        Never(&["fast-failover", "fenced", "power-loss", "re-elected", "three-lag"],
+            "the empty response has already validated the epoch, and logs cannot diverge again \
+             within one leader epoch");
+        last_epoch "if after = empty then none else latest" =
+            |cache, after, _| last_epoch_forgotten(cache, after);
+    TruncationNotDurable "truncation-not-durable" "RocketMQ #10666 (B77)" "T6"
+        "truncated records that were not yet overwritten reappear after a crash"
+        By("three-records", Violate(EpochsOrdered), 11);
+        truncation_is_durable "false" = || false;
+    FlushResultWithoutEpoch "flush-result-without-epoch" "derived (D3, T6)" "D3"
+        "a flush counts for offsets that were truncated and rewritten after it began"
+        By("deep-flush", Violate(CandidatesComplete), 14);
+        flushed "upto" = |upto, _, _| upto;
+    StartOverOutOfRange "start-over-out-of-range" "KAFKA-2143 (B28)" "OOR"
+        "an out-of-range follower discards its whole log, wherever the leader's log starts"
+        With(Fault::NoEpochEntryWithoutRecords, "fast-failover", Violate(CandidatesComplete), 12);
+        full_truncation_offset "leader_start" = |_, start, _| Some(start);
+    StayOutOfRange "stay-out-of-range" "derived (OOR)" "OOR"
+        "a follower whose log ends before the leader's log start keeps retrying the same fetch"
+        By("deletion", Lose(CanSettle), 6);
+        full_truncation_offset "none" = |_, _, _| None;
+    StaleLogStart "stale-log-start" "Kafka 4.4, klog 0.2" "T11"
+        "after an unclean election, a replica joins the ISR with a log start from the lost history"
+        By("unclean-deletion", Violate(CandidatesComplete), 15);
+        announces_unclean_election "false" = || false;
+    DeletePastHw "delete-past-hw" "KAFKA-5634" "G5"
+        "a leader deletes records that are not committed"
+        By("deletion", Violate(HwInLog), 6);
+        may_delete "true" = |_, _, _| true;
+    HwBeforeTruncation "hw-before-truncation" "KAFKA-14704 (B11, B96)" "Q3"
+        "a follower applies the high watermark of a diverging response before it truncates"
+        By("fenced", Violate(ConsistentRead), 7);
+        on_diverging "max(hw, min(answered, leo))" = |own, leader_hw, leo, _| {
+            DivergenceAction::CutLater(follower::follower_hw(own, leader_hw, leo))
+        };
+
+    // Fencing.
+    UnfencedFetch "unfenced-fetch" "KIP-320, KAFKA-6880 (B04, B13)" "F1"
+        "a leader serves a fetch from another leader epoch, and counts it as progress"
+        By("re-elected", Violate(CandidatesComplete), 11);
+        fence "none" = |_, _| None;
+    UnfencedFetchReply "unfenced-fetch-reply" "KAFKA-18991 (B06, B07)" "Q2"
+        "a follower accepts a response from any leader epoch if the offset matches its log end"
+        By("fast-failover", Violate(EpochsOrdered), 10);
+        response_is_current "offset = leo" = |of, mine| of.offset == mine.offset,
+        diverging_is_current "offset = leo" = |of, mine| of.offset == mine.offset;
+    UnfencedTruncation "unfenced-truncation" "Kip320.tla, rule 2 (B07, B98)" "Q2"
+        "a follower truncates on a diverging response from another leader epoch"
+        By("stale-fetch", Violate(CandidatesComplete), 20);
+        diverging_is_current "offset = leo" = |of, mine| of.offset == mine.offset;
+    AppendHigherEpochFromReply "append-higher-epoch-from-reply" "KAFKA-18723 (B08)" "Q4b"
+        "a follower appends records from a newer leader epoch than that of its fetch"
+        With(Fault::AnswerReadAtSend, "zombie", Violate(EpochsOrdered), 13);
+        records_to_append "true" = |records, _, _| records.len();
+    AnswerReadAtSend "answer-read-at-send" "KAFKA-18723 (B08)" "Q4b"
+        "a fetch response carries what the log holds at send time, not what was read for it"
+        Never(&["zombie", "re-elected", "isr-race", "power-loss"],
+            "a log is rewritten only in a newer epoch, whose records the follower does not append \
+             (rule Q4b)");
+        sends_what_was_read "false" = || false;
+    SkipReconcileSameLeader "skip-reconcile-same-leader" "KAFKA-7164" "M2"
+        "a follower ignores a new leader epoch if the leader stays the same"
+        By("fast-failover", Lose(CanSettle), 5);
+        restarts_fetcher "false" = || false;
+
+    // Follower progress.
+    DivergingFetchCountsAsAck "diverging-fetch-counts-as-ack" "KAFKA-13141 (B14)" "F6"
+        "a fetch from a diverged log counts as an acknowledgement"
+        By("fast-failover", Violate(CandidatesComplete), 6);
+        counts_as_progress "checked in {good, diverging}" =
+            |check, _| matches!(check, FetchCheck::Good | FetchCheck::Diverging(_));
+    FailedReadUpdatesProgress "failed-read-updates-progress" "KAFKA-8400 (B15)" "F6"
+        "a failed fetch makes the leader forget the follower's log end"
+        Never(&["fast-failover", "fenced", "re-elected", "three-lag"],
+            "the next successful fetch restores it, and until then the high watermark waits");
+        after_failed_fetch "none" = |_, _| None;
+    RefusedFetchCountsAsAck "refused-fetch-counts-as-ack" "derived (F6)" "F6"
+        "a rejected fetch still updates the follower's progress"
+        By("fast-failover", Violate(CandidatesComplete), 8);
+        counts_as_progress "checked in {good, refused}" = |check, _| {
+            !matches!(check, FetchCheck::Diverging(_) | FetchCheck::OutOfRange)
+        };
+    OutOfRangeCountsAsAck "out-of-range-counts-as-ack" "RocketMQ #3015 (B52)" "F7"
+        "a fetch past the log end counts as an acknowledgement"
+        With(Fault::NoEpochEntryWithoutRecords, "fast-failover", Violate(CandidatesComplete), 6);
+        counts_as_progress "checked in {good, out-of-range}" =
+            |check, _| matches!(check, FetchCheck::Good | FetchCheck::OutOfRange);
+    NoBrokerEpochFenceOnProgress "no-broker-epoch-fence-on-progress" "KIP-903" "U1"
+        "a fetch with a stale broker epoch counts as progress of the restarted broker"
+        By("power-loss", Violate(CandidatesComplete), 13);
+        is_stale_broker_epoch "false" = |_, _, _| false;
+    KeepFollowerLeoOnReElection "keep-follower-leo-on-re-election" "X1, Kafka as shipped" "L3"
+        "a re-elected leader keeps its followers' progress from the earlier epoch"
+        By("re-elected", Violate(CandidatesComplete), 11);
+        progress_at_start "true" = |before, _, _, _| before;
+    KeepProgressOfNonIsr "keep-progress-of-non-isr" "Vanlightly/kafka-tlaplus" "L3"
+        "a re-elected leader keeps the progress of followers outside the ISR"
+        Never(&["re-elected", "zombie", "three-lag"],
+            "a follower is considered for the ISR only on its own fetch, which updates its \
+             progress");
+        progress_at_start "not in_isr" =
+            |before, in_isr, _, _| keeps_progress_of_non_isr(before, in_isr);
+
+    // Changes of the ISR.
+    IgnorePendingExpand "isr-instead-of-maximal-isr-expand" "KAFKA-8836 (B33)" "I1"
+        "the high watermark ignores a follower whose addition to the ISR is still pending"
+        By("isr-race", Violate(CandidatesComplete), 6);
+        maximal_isr "in_isr" = |isr, _, _| isr.to_vec();
+    CountPendingShrink "isr-instead-of-maximal-isr-shrink" "KIP-497, AsyncIsr.tla (B33, B102)" "S2"
+        "the high watermark ignores a follower whose removal from the ISR is still pending"
+        By("lag", Violate(CandidatesComplete), 2);
+        maximal_isr "if shrinks then proposed else in_isr or proposed" =
+            |isr, pending, _| proposed_isr(isr, pending);
+    EqualPartitionEpochCancels "equal-partition-epoch-cancels-pending" "X2, as shipped" "L1, L2"
+        "metadata that repeats a partition epoch cancels a newer proposal"
+        By("isr-race", Violate(CandidatesComplete), 7);
+        overwrites_isr "image >= mine" = |image, mine, _| image >= mine;
+    JoinAtHwOnly "join-isr-at-hw-only" "KAFKA-7128 (B32)" "E1"
+        "a follower joins the ISR at the high watermark, even below the leader's epoch start"
+        By("power-loss", Violate(CandidatesComplete), 12);
+        joins "leo >= hw and eligible" = |join, _| isr::joins(Join { epoch_start: 0, ..join });
+    JoinByLagTimeOnly "join-isr-by-lag-time-only" "a public broker in Rust" "E1"
+        "a follower joins the ISR as soon as it fetches, however far behind it is"
+        By("isr-race", Violate(CandidatesComplete), 6);
+        joins "leo >= 0 and eligible" =
+            |join, _| isr::joins(Join { hw: 0, epoch_start: 0, ..join });
+    JoinWhileFenced "join-isr-while-fenced" "KIP-841, KAFKA-13916 (B49)" "E1, 18.13"
+        "a fenced broker that keeps fetching joins the ISR"
+        By("fenced", Violate(IsrSound), 4);
+        joins "leo >= hw and leo >= epoch_start and broker_epoch = registered" =
+            |join, _| joins_while_fenced(join),
+        member_is_active "true" = |_, _| true;
+    EligibilityInTwoReads "eligibility-in-two-reads" "KAFKA-15221 (B48)" "E1"
+        "the ISR join check pairs a follower's log end before a restart with its new broker epoch"
+        By("power-loss", Violate(CandidatesComplete), 12);
+        leo_for_expansion "if is_same_life then offset else before" =
+            |before, now, same_epoch, _| if same_epoch { now } else { before };
+    JoinBeforeForgetting "join-isr-before-forgetting" "X7, Kafka as shipped" "E1"
+        "a follower joins the ISR with divergent records below the leader's log start"
+        By("deletion", Violate(CandidatesComplete), 12);
+        reached_log_start "true" = |_, _, _| true;
+    StaleBrokerEpochRejoins "stale-broker-epoch-rejoins" "KIP-903 (B47, B62)" "E1, 18.13"
+        "a restarted broker joins the ISR through a proposal with its old broker epoch"
+        By("reset", Violate(CandidatesComplete), 13);
+        member_epoch_is_current "true" = |_, _, _| true;
+    UncheckedPartitionEpoch "alter-partition-unchecked-partition-epoch" "KIP-497" "18.8"
+        "the controller accepts a proposal with a stale partition epoch"
+        By("min-isr", Violate(CandidatesComplete), 5), is_unbounded;
+        version_is_current "true" = |_, _, _| true;
+    RevertOnUnknownOutcome "revert-on-unknown-outcome" "KIP-497 (R3)" "R3"
+        "a leader rolls back a rejected proposal although an earlier attempt may have succeeded"
+        By("isr-race", Violate(CandidatesComplete), 10);
+        status_after_error "if error in {55, ineligible_replica} then void else if error in \
+            {3, 42, 74, 95, 100, 108} then void else again" =
+            |error, _| unknown_is_void(error);
+    RevertOnLostAnswer "revert-on-lost-answer" "KAFKA-8836 (B33)" "R4"
+        "a leader rolls back a proposal whose response was lost"
+        By("isr-race", Violate(CandidatesComplete), 7);
+        status_after_lost_response "void" = || ProposalStatus::Void;
+    ReplyMatchedByNothing "reply-matched-by-nothing" "KAFKA-12686 (B36)" "R0"
+        "a leader applies any AlterPartition response to its pending proposal"
+        With(Fault::SlotFreedByMetadata, "isr-race", Violate(CandidatesComplete), 7);
+        response_matches_proposal "true" = |_, _, _| true;
+    SlotFreedByMetadata "slot-freed-by-metadata" "KAFKA-12686 (B36)" "S3"
+        "once metadata clears a proposal, a leader sends the next without awaiting the response"
+        With(Fault::ReplyMatchedByNothing, "isr-race", Violate(CandidatesComplete), 7);
+        may_propose "not is_open" = |is_open, _, _, _| !is_open;
+    ProposalReplacedWhileOpen "proposal-replaced-while-open" "derived (S3)" "S3"
+        "a leader replaces a lost proposal with a different one instead of retrying it"
+        By("three-reset", Violate(CandidatesComplete), 10);
+        may_propose "not is_under_way" = |_, is_in_flight, _, _| !is_in_flight;
+    RefusalWithoutEpoch "refusal-without-epoch" "X6, Kafka as shipped" "R2"
+        "after a rejection for an ineligible member, a delayed earlier attempt can still succeed"
+        By("isr-race", Violate(CandidatesComplete), 12);
+        rejection_bumps_epoch "false" = |_, _| false;
+    NewerProposalIsInvalid "newer-proposal-is-invalid" "KAFKA-14154 (B38)" "18.4, 18.5"
+        "a deposed controller does not return NOT_CONTROLLER for epochs newer than its own"
+        By("old-controller", Lose(CanSettle), 6);
+        validate_proposal "if not sender_lives then 77 else if not epoch_is_current then 74 \
+            else if not sender_leads then 42 else if not version_is_current then 95 else if not \
+            sender_is_member then 42 else if members_are_active and members_live then none else \
+            107" =
+            |facts, _, _| validate_despite_newer_epochs(facts);
+    AcceptedBeforeCommitted "accepted-before-committed" "derived (K1)" "K1"
+        "a controller accepts a proposal before the quorum has committed the metadata record"
+        By("old-controller", Violate(CandidatesComplete), 5);
+        responds_before_commit "error = 0" = |error, _| error == 0;
+    RefusedBeforeCommitted "refused-before-committed" "derived (K1, X6)" "K1, R2"
+        "a controller rejects a member as ineligible before the quorum commits the epoch bump"
+        By("old-controller", Violate(CandidatesComplete), 11);
+        responds_before_commit "error != 0" = |error, _| error != 0;
+    ResendWithFreshBrokerEpochs "resend-with-fresh-broker-epochs" "derived (P1)" "P1, R4"
+        "a lost proposal is retried with the current broker epochs instead of the original ones"
+        By("reset", Violate(CandidatesComplete), 16);
+        retried_members "now" = |_, now, _| now;
+
+    // The high watermark.
+    HwUnderMinIsr "hw-under-min-isr" "KAFKA-15583 (B55)" "H1"
+        "the high watermark advances while the ISR is below the min ISR"
+        By("under-min-isr", Violate(CommittedSurvives), 7);
+        hw_may_move "true" = |_, _, _, _| true;
+    MinIsrOfMaximalIsr "min-isr-of-maximal-isr" "derived (H1)" "H1"
+        "a member whose addition is still pending counts towards the min ISR"
+        By("three-under-min", Violate(CandidatesComplete), 7);
+        hw_may_move "maximal >= min_isr" =
+            |_, maximal, min_isr, _| isr::hw_may_move(maximal, maximal, min_isr);
+    CheckpointPastLogEnd "checkpoint-past-log-end" "derived (D1)" "D1"
+        "a restarted broker uses a checkpointed high watermark that is past its log end"
+        By("checkpoint", Violate(HwInLog), 8);
+        hw_at_restart "checkpoint" = |checkpoint, _, _| checkpoint;
+    StaleCheckpoint "stale-checkpoint" "derived (D8)" "D8"
+        "a checkpoint stays past the log end, and a later restart applies it to other records"
+        Never(&["checkpoint"],
+            "a violation takes four failures, as in traces/diverge/stale-checkpoint.jsonl");
+        lowers_checkpoint "false" = || false;
+    HwGoesBack "hw-goes-back" "KAFKA-3978 (B64)" "H3"
+        "a leader lowers its high watermark to the log end of the slowest follower"
+        By("isr-race", Violate(LeaderHwMonotone), 6);
+        advanced_hw "candidate" = |_, candidate, _| candidate;
+    NewLeaderRaisesHwToLeo "new-leader-raises-hw-to-leo" "derived (L5)" "L5"
+        "a new leader treats its whole log as committed"
+        By("fast-failover", Violate(CandidatesComplete), 4);
+        hw_at_start "leo" = |_, leo, _| leo;
+    HwOverAllReplicas "hw-over-all-replicas" "derived (H2)" "H2"
+        "the high watermark waits for every replica, even outside the ISR"
+        By("isr-race", Lose(Served), 3);
+        counts_for_hw "true" = |_, _| true;
+    NoHwUpdateOnIsrConfirm "no-hw-update-on-isr-confirm" "KAFKA-13091 (B35)" "H5"
+        "the high watermark is not recomputed when a proposal is accepted"
+        By("lag", Lose(Served), 9);
+        recomputes_hw_on_accept "false" = || false;
+    NoHwAfterRevert "no-hw-after-revert" "X4, Kafka as shipped" "H5"
+        "the high watermark is not recomputed when a rejected proposal is rolled back"
+        With(Fault::RefusalWithoutEpoch, "reset", Lose(Served), 7);
+        recomputes_hw_on_reject "false" = || false;
+    NoHwOnEligibilityChange "no-hw-on-eligibility-change" "X5, Kafka as shipped" "H5"
+        "the high watermark is not recomputed when only a broker's state changes"
+        By("exact-clock", Lose(Served), 8);
+        recomputes_hw_on_brokers "false" = || false,
+        recomputes_hw_on_tick "false" = || false;
+    WaitForIneligibleFollower "wait-for-ineligible-follower" "KAFKA-15021 (B39)" "H2"
+        "the high watermark waits for a caught-up follower that is not eligible for the ISR"
+        By("exact-clock", Lose(Served), 4);
+        counts_for_hw "in_maximal or caught_up" =
+            |facts, _| facts.caught_up || isr::counts_for_hw(facts);
+    ClockRegressionCountsAsFresh "clock-regression-counts-as-fresh" "nebula #2723 (B108)" "C1"
+        "a follower's last fetch still counts as recent after the clock is set back"
+        Never(&["clock-jump"],
+            "a silent follower stays in the ISR longer and holds back the high watermark, but \
+             nothing is lost, and one that stays silent is fenced");
+        recent_after_setback "recent" = |was, _| was;
+
+    // Producers and consumers.
+    AcknowledgeOnAppend "acknowledge-on-append" "derived (A5)" "A5"
+        "acks=all is acknowledged as soon as the leader has appended the record"
+        By("fast-failover", Violate(AcknowledgedHonestly), 1);
+        waits "false" = |_, _| false;
+    AcknowledgeByFollowerHw "acknowledge-by-follower-hw" "KAFKA-20634 (B70)" "V1"
+        "a former leader completes its delayed produces by the high watermark it gets as follower"
+        By("fenced", Violate(AcknowledgedHonestly), 10);
+        fails_with_leader_epoch "false" = |_, _| false,
+        can_complete "offset < hw" = |waiting, _, hw, _| waiting.offset < hw;
+    WaitersSurviveLostLeadership "waiters-survive-lost-leadership" "derived (V1, V5)" "V1"
+        "delayed produces outlive a leadership, and complete when the broker leads again"
+        By("fenced", Violate(AcknowledgedHonestly), 10);
+        fails_with_leader_epoch "false" = |_, _| false,
+        can_complete "leads != none and offset < hw" =
+            |waiting, leads, hw, _| leads.is_some() && waiting.offset < hw;
+    MinIsrNotCheckedBeforeAppend "check-min-isr-not-before-append" "derived (A3)" "A3"
+        "an acks=all record is appended before it is rejected with NOT_ENOUGH_REPLICAS"
+        By("elr", Violate(RefusedWritesNothing), 3);
+        admits "if isr < min_isr then append-and-refuse else append" =
+            |isr, min_isr, _| admits_after_append(isr, min_isr);
+    ServeConsumerPastHw "serve-consumer-past-hw" "KAFKA-9196 (B67, B68)" "N1"
+        "consumers read up to the log end, past the high watermark"
+        By("fast-failover", Violate(ConsistentRead), 4);
+        readable "leo" = |_, leo, _| leo;
+    EndOffsetBelowEpochStart "end-offset-below-epoch-start" "KIP-207, KAFKA-2334 (B66)" "N2"
+        "a new leader reports its lagging high watermark to consumers as the end offset"
+        By("fast-failover", Violate(EndOffsetKept), 6);
+        reported_end_offset "hw" = |hw, _, _| Some(hw);
+    CoordinatorLoadsToHw "coordinator-loads-to-hw" "derived (N4)" "N4"
+        "a new group coordinator responds once it has loaded its log up to its high watermark"
+        By("fast-failover", Violate(OffsetCommitsKept), 6);
+        loaded_offset "hw" = |hw, _, _| Some(hw);
+    RetryAppendedAgain "retry-appended-again" "derived (A8)" "A8"
+        "a leader does not recognise a retry, and appends it again"
+        By("retry", Violate(NoDuplicates), 2);
+        is_retry "false" = |_, _, _| false,
+        in_sequence "sequence <= next" = |sequence, next, _| sequence <= next;
+    RetryAcknowledgedAtOnce "retry-acknowledged-at-once" "derived (A8)" "A8"
+        "a leader acknowledges a retry as soon as it finds the first copy in its own log"
+        By("retry", Violate(CommittedSurvives), 4);
+        retry_waits "false" = || false;
+    SequenceGapAccepted "sequence-gap-accepted" "derived (A9)" "A9"
+        "a leader appends a batch although it lacks the producer's previous batch"
+        By("retry", Violate(NoGaps), 1);
+        in_sequence "sequence >= next" = |sequence, next, _| sequence >= next;
+
+    // The controller.
+    ElectOutsideIsr "elect-outside-isr" "Iggy #3824 (B78)" "O1"
+        "any active replica may be elected, even outside the ISR and the ELR"
+        By("isr-race", Violate(CommittedSurvives), 6);
+        may_lead "is_active" = |candidate, _| candidate.is_active;
+    UncleanCountsAsClean "unclean-counts-as-clean" "KAFKA-18635 (B56, B61)" "BR2"
+        "a broker stays in the ELR after an unclean shutdown that lost the tail of its log"
+        By("last-replica", Violate(CommittedSurvives), 12);
+        is_clean "true" = |_, _, _| true;
+    ResumeEpochAfterRestart "resume-epoch-after-restart" "KIP-380 (B50, B79, B86)" "BR1"
+        "a broker that restarts before its session expires keeps its leadership and ISR membership"
+        By("power-loss", Violate(CommittedSurvives), 7);
+        may_register "true" = |_| true;
+    NoEpochBumpOnReElection "no-epoch-bump-on-unclean-restart" "AutoMQ #1187 (B51)" "K1"
+        "a restarted leader is re-elected without a new leader epoch"
+        By("both-lose-power", Violate(CandidatesComplete), 15);
+        bumps_leader_epoch "was != now and now != last" =
+            |was, last, now, _| was != now && now != last;
+    LastReplicaStanding "last-replica-standing-without-elr" "KIP-966 (B54)" "BR7, Z1, Z2"
+        "the last ISR member is never removed, and is elected even after losing records"
+        By("last-replica", Violate(CommittedSurvives), 12);
+        eligible_after "none" = |_, _| None;
+    IsrWrittenEmpty "isr-written-empty" "KAFKA-708 (B59)" "BR7"
+        "the last ISR member is removed although there is no ELR"
+        By("no-elr", Violate(IsrSound), 3);
+        may_be_empty "true" = || true;
+    ElectInactiveLastLeader "elect-inactive-last-leader" "Kafka before 4.1" "O2"
+        "the last known leader is elected although it is fenced or shutting down"
+        By("both-lose-power", Violate(IsrSound), 6), is_unbounded;
+        may_elect_last_leader "true" = |_, _| true,
+        elects_by_logs "false" = || false;
+    ElrKeptOnMinIsrChange "elr-kept-on-min-isr-change" "KAFKA-16540 (B58)" "Z4"
+        "the ELR is kept when the min ISR changes"
+        By("min-isr-of-two", Violate(CandidatesComplete), 4);
+        elr_after_min_isr "true" = |elr, _| elr;
+    ElrClearedWithoutLeader "elr-cleared-without-leader" "Kafka 4.4, klog 0.2" "Z7"
+        "a min ISR change clears the ELR of a partition that has no leader"
+        Never(&["min-isr"],
+            "it only delays the election, which then waits for the log of every replica");
+        keeps_elr_without_leader "false" = || false;
+    MinIsrChangeWithoutEpoch "min-isr-change-without-epoch" "X3, Kafka as shipped" "Z5"
+        "a min ISR change does not bump the partition epoch"
+        By("min-isr", Violate(CandidatesComplete), 5);
+        min_isr_change_bumps_epoch "false" = || false;
+
+    // Behaviour observed on Kafka 4.4's own classes (`conform kafka`).
+    NoHwOnMinIsrChange "no-hw-on-min-isr-change" "X8, Kafka as shipped" "H5"
+        "the high watermark is not recomputed after the min ISR is lowered"
+        By("min-isr-of-two", Lose(Served), 8);
+        applies_lower_min_isr "false" = || false;
+    HwBeforeMinIsrRises "hw-before-min-isr-rises" "X3, Kafka as shipped" "H1"
+        "when one metadata update shrinks the ISR and raises the min ISR, the shrink applies first"
+        By("min-isr", Violate(CandidatesComplete), 4);
+        applies_higher_min_isr "false" = || false;
+    MinIsrChangeForgetsLastLeader "min-isr-change-forgets-last-leader" "Kafka 4.4" "Z3, Z4"
+        "a min ISR change clears the last known leader with the ELR, and bumps the partition epoch"
+        Never(&["min-isr"],
+            "no property applies once ISR and ELR are empty; but a leaderless partition then gets \
+             no leader without an operator (docs/findings.md)");
+        clears_last_leader "true" = || true;
+    StaleFetchCountsWhileFenced "stale-fetch-counts-while-fenced" "Kafka 4.4" "U1"
+        "a fetch with a stale broker epoch counts as progress while the restarted broker is fenced"
+        By("fenced-power", Violate(CandidatesComplete), 16);
+        checks_broker_epoch "state != fenced" = |state, _| state != Session::Fenced;
+    ReElectionContinuesLeadership "re-election-continues-leadership" "Kafka 4.4" "L3, V1"
+        "a re-elected leader keeps its delayed produces, and assumes that its ISR has just fetched"
+        Never(&["fast-failover", "fenced"],
+            "it has not been a follower in between, so every record is still where it was \
+             appended");
+        resets_on_re_election "false" = || false,
+        can_complete "leads != none and offset < hw" =
+            |waiting, leads, hw, _| leads.is_some() && waiting.offset < hw;
+    MetadataAsDelta "metadata-as-delta" "Kafka 4.4" "M6"
+        "a leader applies the partition state only from metadata that changes the partition"
+        Never(&["isr-race"],
+            "other metadata says nothing new about the partition; combined with gap X2, it keeps a \
+             broker-only update from cancelling a proposal");
+        reads_whole_image "false" = || false;
+    AnswerHwBeforeProgress "answer-hw-before-progress" "Kafka 4.4" "F6"
+        "a fetch response carries the high watermark from before that fetch was counted"
+        Never(&["fast-failover", "one-crash"], "the next response carries the new value");
+        responds_with_new_hw "false" = || false;
+    FollowerHwFalls "follower-hw-falls" "Kafka 4.4" "Q4c"
+        "a follower adopts the leader's high watermark even if that is lower than its own"
+        Never(&["fast-failover", "one-crash", "lag"],
+            "it causes no truncation, and a new leader reports no end offset below its epoch \
+             start");
+        follower_hw "min(answered, leo)" = |_, leader_hw, leo, _| leader_hw.min(leo);
+    FencedFetcherStops "fenced-fetcher-stops" "Kafka 4.4" "Q6"
+        "a follower stops fetching after FENCED_LEADER_EPOCH"
+        Never(&["fast-failover", "fenced"], "the metadata of the newer epoch restarts the fetcher");
+        fetches_when_fenced "false" = || false;
+    UnknownPartitionBeforeMetadata "unknown-partition-before-metadata" "Kafka 4.4" "F1"
+        "a broker without metadata returns UNKNOWN_TOPIC_OR_PARTITION, not UNKNOWN_LEADER_EPOCH"
+        Never(&["one-crash"], "the follower retries after either error");
+        fence "if epoch = none then 3 else if asked = epoch then none else if asked < epoch \
+            then fenced_leader_epoch else unknown_leader_epoch" =
+            fence_without_partition;
+
+    // Reassignment.
+    ReplacementDropsAdded "replacement-drops-added-replicas" "KAFKA-14808 (B112)" "J2"
+        "a new reassignment drops the replicas that the running one added, even the leader"
+        By("reassign-twice", Violate(IsrSound), 6);
+        keeps_adding_replicas "false" = || false;
+    RemovalWithoutEpoch "removal-without-leader-epoch" "KAFKA-12803 (B113)" "J6"
+        "a replica that is removed and put back joins the ISR by a fetch from its former log"
+        By("put-back", Violate(CommittedSurvives), 15);
+        removal_bumps_epoch "false" = || false;
+    CompleteWithoutWholeTarget "complete-without-whole-target" "Kafka 4.4, read and not run" "J3"
+        "a reassignment that does not shrink the partition waits only for the added replicas"
+        Never(&["reassign"],
+            "the ISR that remains has every committed record, though it may be under min ISR");
+        reassignment_completes "has_target or has_added and not shrinks" =
+            |has_target, has_added, shrinks, _| has_target || has_added && !shrinks;
+    ReassignmentWithoutFlush "reassignment-without-flush"
+        "Kafka 4.4, read and not run; klog 0.2" "J12"
+        "a replica is dropped although those that remain may have lost records in a power loss"
+        By("reassign-power", Violate(CommittedSurvives), 15);
+        drops_after_flush "false" = || false;
+
+    // Recovery.
+    CrashCountsAsPowerLoss "crash-counts-as-power-loss" "Kafka 4.4" "Y1"
+        "a broker that has only crashed leaves the ELR, so the partition may wait for more replicas"
+        Never(&["last-replica"], "the election by logs prevents a loss");
+        crash_is_clean "false" = || false;
+    ElectLastKnownLeader "elect-last-known-leader" "Kafka 4.4" "Y3"
+        "with ISR and ELR empty the last known leader is elected, even if it has lost records"
+        By("both-lose-power", Violate(OneCopySuffices), 13);
+        elects_by_logs "false" = || false;
+    AwaitOnlyLastKnownElr "await-only-last-known-elr" "derived (Y4)" "Y4"
+        "the election by logs does not wait for a replica that had left the ISR earlier"
+        By("outage-of-two", Violate(OneCopySuffices), 13);
+        awaits_log "standing != outside" = |standing, _| standing != Standing::Outside;
+    ElectHighestEpoch "elect-highest-epoch" "derived (Y5)" "Y5"
+        "the log with the highest last epoch is elected, though a later leader committed another"
+        By("outage-diverged", Violate(OneCopySuffices), 17);
+        leader_by_logs "" = |logs, _| recovery::highest(logs, |log| (log.last_epoch(), log.end()));
+    ElectLongestLog "elect-longest-log" "derived (Y5)" "Y5"
+        "the first of the longest logs is elected, even if it diverges from the last leader's"
+        By("outage-of-two", Violate(OneCopySuffices), 15);
+        leader_by_logs "" = |logs, _| recovery::highest(logs, recovery::Holding::end);
+    ElectWithinLastKnownElr "elect-within-last-known-elr" "derived (Y6)" "Y6"
+        "a replica that had left the ISR earlier is not elected, even if its log is longer"
+        By("outage-of-two", Violate(OneCopySuffices), 16);
+        leader_by_logs "" = |logs, _| {
+            let known = logs.iter().filter(|log| log.standing() != Standing::Outside);
+            recovery::elects(&known.cloned().collect::<Vec<_>>())
+        };
+    ElectPastEmptiedLog "elect-past-emptied-log" "derived (Y9)" "Y9"
+        "the elected log may diverge from committed records that a longer log has deleted"
+        Never(&["deletion-power"],
+            "a violation takes three brokers and four failures, as in \
+             traces/diverge/elect-past-emptied-log.jsonl");
+        doubts_emptied_logs "false" = || false;
+
+    // Wrong disks.
+    ObeyAnyLeader "obey-any-leader" "Kafka 4.4, klog 0.2" "W1 to W3"
+        "a follower gives up committed records because its leader's disk is wrong"
+        By("wrong-disk", Violate(KnownCommittedKept), 15);
+        replicas_object "false" = || false;
+}
+
+impl Fault {
+    /// The fault with this name.
+    pub fn by_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|fault| fault.info().name == name)
+    }
+
+    /// Whether a trace can show the fault. Traces do not record what a broker serves to consumers.
+    #[doc(hidden)]
+    pub fn shows_in_traces(self) -> bool {
+        let of_consumers = ["readable", "reported_end_offset", "loaded_offset"];
+        self.info().lines.iter().any(|(rule, _)| !of_consumers.contains(rule))
+    }
+
+    /// Whether the fault breaks a rule about replicas that may have lost records.
+    pub fn is_of_recovery(self) -> bool {
+        self.info().rule.starts_with('Y')
+    }
+}
+
+// Faulty versions of rules that are too long to write inline in the table above.
+
+/// The epoch lookup before KIP-279. For an epoch older than the latest, it returns the requested
+/// epoch even if the cache lacks it, with the start of the next cached epoch as the end offset.
+fn epoch_end_exact(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
+    let latest = cache.last()?.epoch;
+    if requested >= latest {
+        return (requested == latest).then_some(EpochStart { epoch: requested, offset: leo });
+    }
+    let next = cache.iter().find(|e| e.epoch > requested)?;
+    Some(EpochStart { epoch: requested, offset: next.offset })
+}
+
+fn epoch_end_undefined_below(cache: &[EpochStart], leo: u8, requested: u8) -> Option<EpochStart> {
+    let first = cache.first()?;
+    if requested < first.epoch { None } else { epoch_end(cache, leo, requested) }
+}
+
+fn last_epoch_forgotten(cache: &[EpochStart], after: LastResponse) -> Option<u8> {
+    if after == LastResponse::Empty { None } else { follower::last_epoch(cache, after) }
+}
+
+fn keeps_progress_of_non_isr(before: FollowerState, is_member: bool) -> FollowerState {
+    if is_member { progress_at_start(before, is_member) } else { before }
+}
+
+fn joins_while_fenced(mut join: Join) -> bool {
+    join.known.state = Session::Active;
+    isr::joins(join)
+}
+
+fn admits_after_append(isr: usize, min_isr: u8) -> Admission {
+    match admits(isr, min_isr) {
+        Admission::Refuse(error) => Admission::AppendAndRefuse(error),
+        admission => admission,
+    }
+}
+
+/// Uses the proposed ISR in place of the committed one, if the proposal is a shrink.
+fn proposed_isr(isr: &[Node], pending: Option<&Proposal>) -> Vec<Node> {
+    let Some(proposal) = pending else { return isr.to_vec() };
+    let proposed: Vec<Node> = proposal.isr.iter().map(|member| member.0).collect();
+    if proposed.len() < isr.len() { proposed } else { isr::maximal_isr(isr, pending) }
+}
+
+fn unknown_is_void(error: i16) -> ProposalStatus {
+    match isr::status_after_error(error) {
+        ProposalStatus::Unknown => ProposalStatus::Void,
+        fate => fate,
+    }
+}
+
+fn validate_despite_newer_epochs(facts: ProposalFacts) -> i16 {
+    controller::validate_proposal(ProposalFacts { epochs_are_known: true, ..facts })
+}
+
+/// Returns UNKNOWN_TOPIC_OR_PARTITION until the broker has applied its first metadata.
+fn fence_without_partition(requested: u8, mine: Option<u8>) -> Option<i16> {
+    if mine.is_none() { Some(3) } else { fence(requested, mine) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_unique_and_found() {
+        for fault in Fault::ALL {
+            assert_eq!(Fault::by_name(fault.info().name), Some(*fault));
+        }
+        assert_eq!(Fault::by_name("none"), None);
+    }
+}

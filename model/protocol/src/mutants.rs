@@ -1,0 +1,145 @@
+//! Each rule with one argument, or its result, mutated by one of the [`operators`].
+
+pub mod operators;
+
+use crate::rules::Rules;
+
+/// A rule with one mutation.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Mutant {
+    /// The rule's [alias](crate::rules::RuleInfo::alias).
+    pub rule: &'static str,
+    /// The rule, the mutated value and the operator, as in `joins/join.hw/zero` or
+    /// `fence/result/none`. The mutant `readable/result/leo` returns the argument `leo`.
+    pub name: String,
+    pub(crate) mutation: usize,
+    install: fn(&mut Rules, usize, Mode),
+    equivalent: fn(usize) -> bool,
+}
+
+/// What is installed in place of a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// The mutated rule.
+    Mutant,
+    /// The correct rule, which panics with [`DIFFERS`] if the mutant's result would differ.
+    Probe,
+}
+
+/// The panic message with which `Mode::Probe` reports that a mutant and its rule disagree.
+pub const DIFFERS: &str = "the mutant's result differs here";
+
+impl Mutant {
+    /// Every mutant of every rule, in the order of the list.
+    #[inline]
+    pub fn all() -> Vec<Self> {
+        let rules = Rules::TABLE.iter().zip(Rules::mutations());
+        rules.flat_map(|(rule, mutations)| mutations.mutants(rule.alias)).collect()
+    }
+
+    /// Returns the correct rules with this mutation applied.
+    pub fn rules(&self) -> Rules {
+        self.with(Mode::Mutant)
+    }
+
+    #[doc(hidden)]
+    pub fn with(&self, mode: Mode) -> Rules {
+        let mut rules = Rules::correct();
+        (self.install)(&mut rules, self.mutation, mode);
+        rules
+    }
+
+    /// Whether the mutant returns the same as the correct rule on every small input.
+    pub fn is_equivalent(&self) -> bool {
+        (self.equivalent)(self.mutation)
+    }
+}
+
+/// The ways to mutate one rule. They are constant data, which is far cheaper to compile than code
+/// that lists them for each rule.
+pub(crate) struct Mutations {
+    pub arguments: &'static [Argument],
+    pub of_result: fn() -> Vec<String>,
+    pub install: fn(&mut Rules, usize, Mode),
+    pub equivalent: fn(usize) -> bool,
+}
+
+pub(crate) struct Argument {
+    pub name: &'static str,
+    pub can_be_result: fn() -> bool,
+    pub mutations: fn() -> Vec<String>,
+}
+
+impl Mutations {
+    /// Returns the rule's mutants, numbered in the order in which `mutants_of!` selects them.
+    fn mutants(&self, rule: &'static str) -> Vec<Mutant> {
+        let Self { arguments, of_result, install, equivalent } = *self;
+        // `None` stands for an ill-typed mutation, which has a number but no mutant.
+        let as_result = |argument: &Argument| {
+            (argument.can_be_result)().then(|| format!("result/{}", argument.name))
+        };
+        let mut names: Vec<_> = arguments.iter().map(as_result).collect();
+        let sites = arguments.iter().map(|argument| (argument.name, argument.mutations));
+        for (site, mutations) in sites.chain([("result", of_result)]) {
+            names.extend(mutations().iter().map(|mutation| Some(format!("{site}{mutation}"))));
+        }
+        let mutant = |(mutation, name): (usize, Option<String>)| {
+            let name = format!("{rule}/{}", name?);
+            Some(Mutant { rule, name, mutation, install, equivalent })
+        };
+        names.into_iter().enumerate().filter_map(mutant).collect()
+    }
+}
+
+/// Generates the [`Mutations`] of one entry in the list of rules.
+macro_rules! mutants_of {
+    ($rule:ident: fn($($arg:ident: $kind:ty),*; $($more:ty),*) -> $result:ty = $correct:path) => {{
+        use $crate::mutants::operators::{Mutate, Selector, for_small};
+        use $crate::mutants::{DIFFERS, Mode, Mutations};
+
+        #[inline]
+        fn mutated(mutation: usize, $($arg: $kind),*) -> $result {
+            let mut selector = Selector::new(mutation);
+            $(if let Some(result) = selector.instead(&$arg) {
+                return result;
+            })*
+            $(let $arg = selector.change($arg);)*
+            selector.change($correct($($arg),*))
+        }
+
+        #[inline]
+        fn install(rules: &mut Rules, mutation: usize, mode: Mode) {
+            rules.$rule = Arc::new(move |$($arg,)* $(_: $more),*| {
+                let result = mutated(mutation, $(Clone::clone(&$arg)),*);
+                assert!(mode == Mode::Mutant || result == $correct($($arg),*), "{DIFFERS}");
+                result
+            });
+        }
+
+        #[inline]
+        fn equivalent(mutation: usize) -> bool {
+            for_small!([$($arg: $kind,)*] {
+                let result = $correct($(Clone::clone(&$arg)),*);
+                if mutated(mutation, $(Clone::clone(&$arg)),*) != result {
+                    return false;
+                }
+            });
+            true
+        }
+
+        Mutations {
+            arguments: &[$($crate::mutants::Argument {
+                name: stringify!($arg),
+                can_be_result:
+                    $crate::mutants::operators::can_return::<$kind, $result>,
+                mutations: <$kind as Mutate>::names,
+            }),*],
+            of_result: <$result as Mutate>::names,
+            install,
+            equivalent,
+        }
+    }};
+}
+
+pub(crate) use mutants_of;

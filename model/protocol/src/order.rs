@@ -1,0 +1,77 @@
+//! The orders in which elections may prefer the brokers, and the renaming that goes with each.
+//!
+//! Elections prefer lower broker ids, and nothing else depends on an id's value. So a run whose
+//! elections use another order can be turned into a valid run: rename each broker to its position
+//! in that order. Broker 1 is always first.
+
+use std::array;
+
+use klog_terms::Action;
+use klog_terms::action::Node;
+
+pub const MAX_BROKERS: Node = 5;
+/// The largest number of nodes: the controller and the brokers.
+pub const NODES: usize = MAX_BROKERS as usize + 1;
+pub const ORDERS: usize = 24;
+
+/// Each node's position in each order. A cluster of n brokers uses the first (n - 1)! orders.
+const PLACES: [[Node; NODES]; ORDERS] = {
+    let (mut all, mut order) = ([[0, 1, 2, 3, 4, 5]; ORDERS], 0);
+    while order < ORDERS {
+        let (mut digits, mut broker) = (order, 3);
+        while broker < NODES {
+            all[order].swap(broker, broker - digits % (broker - 1));
+            digits /= broker - 1;
+            broker += 1;
+        }
+        order += 1;
+    }
+    all
+};
+
+/// An election order, as an index into [`PLACES`]. The default is by ascending broker id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Order(pub u8);
+
+impl Order {
+    #[inline]
+    pub fn place(self, node: Node) -> Node {
+        PLACES[usize::from(self.0)][usize::from(node)]
+    }
+
+    pub fn sorted(self, mut brokers: Vec<Node>) -> Vec<Node> {
+        if self != Self::default() {
+            brokers.sort_by_key(|n| self.place(*n));
+        }
+        brokers
+    }
+
+    /// Renames each broker in the action to its position in this order.
+    pub fn rename(self, action: Action) -> Action {
+        action.renamed(|node| self.place(node))
+    }
+}
+
+/// A set of orders in which elections may prefer the brokers, one bit each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Orders(pub u32);
+
+impl Orders {
+    pub fn all(brokers: Node) -> Self {
+        Self((1 << (1..brokers).product::<u8>()) - 1)
+    }
+
+    pub fn iter(self) -> impl Iterator<Item = Order> {
+        (0..ORDERS as u8).filter(move |n| self.0 >> n & 1 != 0).map(Order)
+    }
+
+    /// Returns the same orders after each broker is renamed to its position in `by`.
+    #[must_use]
+    pub fn renamed(self, by: Order) -> Self {
+        let was_in = |new: &Order| {
+            let old = array::from_fn(|node| new.place(by.place(node as Node)));
+            self.iter().any(|order| PLACES[usize::from(order.0)] == old)
+        };
+        Self(Self::all(MAX_BROKERS).iter().filter(was_in).map(|order| 1 << order.0).sum())
+    }
+}

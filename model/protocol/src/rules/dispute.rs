@@ -1,0 +1,104 @@
+//! The election that settles an objection. Any one log may be wrong, so none serves as a base.
+
+use std::cmp::Reverse;
+
+use klog_terms::action::Node;
+
+use super::recovery::Holding;
+
+/// Rules W1 to W3: a broker's disk may be wrong without the broker knowing it.
+pub fn replicas_object() -> bool {
+    true
+}
+
+/// A replica's log in a dispute.
+#[derive(Clone, Debug)]
+pub struct Exhibit {
+    holding: Holding,
+    start: usize,
+    hw: usize,
+}
+
+/// What the controller knows in a dispute, apart from the logs.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Case {
+    /// The leader that has lost its claim.
+    pub accused: Node,
+    /// The epoch in which it led, unless it has restarted since.
+    pub epoch: Option<i32>,
+    /// The epoch and the end offset of the committed record that it is said to lack.
+    pub lacks: Option<(i32, usize)>,
+    /// The offset below which records may be deleted, if it is known.
+    pub deletable: Option<usize>,
+    /// The latest leader epoch that began with an unclean election, or 0.
+    pub unclean_epoch: i32,
+    /// Whether the ISR has not been full since that election.
+    pub has_forked: bool,
+}
+
+impl Exhibit {
+    /// Describes a log with its log start and its high watermark.
+    pub fn new(holding: Holding, start: usize, hw: usize) -> Self {
+        Self { holding, start, hw }
+    }
+
+    /// The part of the log that its replica knows to be committed.
+    fn committed(&self) -> Holding {
+        self.holding.below(self.hw)
+    }
+
+    /// Whether the log has the record of this epoch that ends at this offset, or may have had it.
+    pub fn has(&self, (epoch, end): (i32, usize)) -> bool {
+        let mut epochs = vec![None; end - 1];
+        epochs.push(Some(epoch));
+        self.holding.continues(&self.holding.with_epochs(epochs))
+    }
+}
+
+impl Case {
+    /// Rule W6: the accused leader's own process knows exactly which records of its epoch it has
+    /// committed. The others count for nothing, in any log.
+    fn without_uncommitted(&self, log: &Exhibit, logs: &[Exhibit]) -> Exhibit {
+        let accused = logs.iter().find(|log| log.holding.replica() == self.accused);
+        let Some((epoch, accused)) = self.epoch.zip(accused) else { return log.clone() };
+        let mut holding = log.holding.clone();
+        while holding.last_epoch() == Some(epoch) && holding.end() > accused.hw {
+            holding = holding.below(holding.end() - 1);
+        }
+        Exhibit { holding, ..log.clone() }
+    }
+
+    /// Rule W7: whether electing `log` loses nothing of `other` that must be kept.
+    fn spares(&self, log: &Exhibit, other: &Exhibit) -> bool {
+        let mut unexplained = self.deletable.unwrap_or(usize::MAX)..log.start;
+        if unexplained.any(|offset| (other.start..other.holding.end()).contains(&offset)) {
+            return false;
+        }
+        let (own, theirs) = (log.holding.last_epoch(), other.holding.last_epoch());
+        // A log without records may end where the history before an unclean election did.
+        if self.has_forked && own.is_none() && theirs.is_some() {
+            return false;
+        }
+        let is_superseded = match theirs {
+            None => false,
+            Some(epoch) if epoch < self.unclean_epoch => theirs < own,
+            Some(_) => {
+                theirs < log.committed().last_epoch() && log.holding.continues(&other.committed())
+            }
+        };
+        is_superseded || log.holding.continues(&other.holding)
+    }
+
+    /// Rules W6 and W7: elects the longest log that has the record in question, and that spares
+    /// every other log. The accused leader loses a tie, and otherwise the first log wins it.
+    pub fn elects(&self, logs: &[Exhibit]) -> Option<Node> {
+        let logs: Vec<_> = logs.iter().map(|log| self.without_uncommitted(log, logs)).collect();
+        logs.iter()
+            .filter(|log| self.lacks.is_none_or(|record| log.has(record)))
+            .filter(|log| logs.iter().all(|other| self.spares(log, other)))
+            .map(|log| &log.holding)
+            .min_by_key(|log| (Reverse(log.end()), log.replica() == self.accused))
+            .map(Holding::replica)
+    }
+}

@@ -1,0 +1,88 @@
+//! What a broker or the controller knows wherever it applies a rule.
+//!
+//! To let rules see more, add a field here, and a row to `model/check/src/rule/facts.rs`. A fact
+//! must not read what symmetry reduction clears, such as a partition epoch or a follower's
+//! progress.
+
+use klog_terms::view::Role;
+use klog_terms::{BrokerView, Image};
+
+/// The state of the broker that decides.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct BrokerFacts {
+    /// The broker believes that it is the leader.
+    pub is_leader: bool,
+    /// The broker leads, or knows which broker does.
+    pub has_leader: bool,
+    /// The broker's log start offset.
+    pub log_start: u8,
+    /// The broker's own log end offset.
+    pub log_end: u8,
+    /// The broker's high watermark.
+    pub hw: u8,
+    /// The checkpointed high watermark.
+    pub checkpoint: u8,
+    /// The size of the committed ISR. Only a leader knows it.
+    pub isr: Option<usize>,
+    /// The min ISR, capped at the number of replicas. Only a leader knows it.
+    pub min_isr: Option<usize>,
+    /// The number of replicas. Only a leader knows it.
+    pub replicas: Option<usize>,
+}
+
+impl BrokerFacts {
+    /// Reads the facts from a broker's state.
+    #[inline]
+    pub fn of(broker: &BrokerView) -> Self {
+        let mut facts = Self {
+            log_start: broker.log_start,
+            log_end: broker.log.len() as u8,
+            hw: broker.hw,
+            checkpoint: broker.hw_checkpoint,
+            ..Self::default()
+        };
+        match &broker.role {
+            Role::None => {}
+            Role::Follower { leader, .. } => facts.has_leader = leader.is_some(),
+            Role::Leader { isr, followers, min_isr, .. } => {
+                let replicas = followers.len() + 1;
+                facts.is_leader = true;
+                facts.has_leader = true;
+                facts.isr = Some(isr.len());
+                facts.min_isr = Some(replicas.min((*min_isr).into()));
+                facts.replicas = Some(replicas);
+            }
+        }
+        facts
+    }
+}
+
+/// The state of the partition at the controller.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ControllerFacts {
+    /// The partition has a leader.
+    pub has_leader: bool,
+    /// The size of the ISR.
+    pub isr: usize,
+    /// The size of the ELR.
+    pub elr: usize,
+    /// The min ISR, capped at the number of replicas.
+    pub min_isr: u8,
+    /// The number of replicas.
+    pub replicas: u8,
+}
+
+impl ControllerFacts {
+    /// Reads the facts from the controller's metadata.
+    pub fn of(image: &Image) -> Self {
+        Self {
+            has_leader: image.leader.is_some(),
+            isr: image.isr.len(),
+            elr: image.elr.len(),
+            min_isr: image.min_isr.min(image.replica_count()),
+            replicas: image.replica_count(),
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! Compares the rules with naive reference versions, on every small input.
+
+use klog_terms::view::{BrokerState, Outcome};
+
+use super::controller::*;
+use super::follower::*;
+use super::isr::*;
+use super::leader::*;
+use super::*;
+
+/// A log as a list of epoch ranges, including epochs without records.
+struct NaiveLog {
+    /// (epoch, first offset, one past its last record) of every epoch that ever began here.
+    ranges: Vec<(u8, u8, u8)>,
+}
+
+impl NaiveLog {
+    /// Finds the end of an epoch by a linear scan of the ranges.
+    fn end_of(&self, requested: u8) -> Option<EpochStart> {
+        let newest = self.ranges.last()?.0;
+        if requested > newest {
+            return None;
+        }
+        let mut best = None;
+        for (i, &(epoch, start, end)) in self.ranges.iter().enumerate() {
+            if i == 0 && requested < epoch {
+                best = Some(EpochStart { epoch: requested, offset: start });
+            }
+            if epoch <= requested {
+                best = Some(EpochStart { epoch, offset: end });
+            }
+        }
+        best
+    }
+}
+
+/// Returns every small pair of an epoch cache and an LEO. A cache has up to three entries, with
+/// epochs below 5 and start offsets below 4. The LEO ranges from the last start offset to 4.
+fn caches() -> Vec<(Vec<EpochStart>, u8)> {
+    let entries: Vec<EpochStart> =
+        (0..5).flat_map(|epoch| (0..4).map(move |offset| EpochStart { epoch, offset })).collect();
+    let mut all: Vec<Vec<EpochStart>> = vec![vec![]];
+    for length in 0..3 {
+        let longer: Vec<Vec<EpochStart>> = all
+            .iter()
+            .filter(|c| c.len() == length)
+            .flat_map(|cache| {
+                let after = |e: &&EpochStart| {
+                    cache.last().is_none_or(|l| l.epoch < e.epoch && l.offset < e.offset)
+                };
+                entries.iter().filter(after).map(|e| [cache.clone(), vec![*e]].concat())
+            })
+            .collect();
+        all.extend(longer);
+    }
+    all.into_iter()
+        .flat_map(|cache| {
+            let from = cache.last().map_or(0, |e| e.offset);
+            (from..=4).map(move |leo| (cache.clone(), leo))
+        })
+        .collect()
+}
+
+fn naive(cache: &[EpochStart], leo: u8) -> NaiveLog {
+    let ends = cache.iter().skip(1).map(|e| e.offset).chain([leo]);
+    NaiveLog { ranges: cache.iter().zip(ends).map(|(e, end)| (e.epoch, e.offset, end)).collect() }
+}
+
+#[test]
+fn epoch_lookup_matches_a_linear_scan() {
+    let all = caches();
+    assert!(all.len() > 300, "only {} caches", all.len());
+    for (cache, leo) in all {
+        for requested in 0..6 {
+            let expected = naive(&cache, leo).end_of(requested);
+            assert_eq!(
+                epoch_end(&cache, leo, requested),
+                expected,
+                "{cache:?} leo {leo} e{requested}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_published_example_of_the_epoch_table() {
+    let cache: Vec<EpochStart> = vec![(2, 0).into(), (4, 6).into(), (7, 10).into()];
+    let look_up = |q| epoch_end(&cache, 12, q).map(|e| (e.epoch, e.offset));
+    let results: Vec<_> = (1..=8).map(look_up).collect();
+    let expected = [(1, 0), (2, 6), (2, 6), (4, 10), (4, 10), (4, 10), (7, 12)];
+    let expected: Vec<_> = expected.into_iter().map(Some).chain([None]).collect();
+    assert_eq!(results, expected);
+}
+
+#[test]
+fn truncation_removes_exactly_the_divergent_suffix() {
+    let logs = logs_of_two();
+    assert!(logs.len() > 300, "only {} pairs", logs.len());
+    for (leader, follower) in logs {
+        let mut mine = follower.clone();
+        let common = leader.iter().zip(&mine).take_while(|(a, b)| a == b).count();
+        for round in 0.. {
+            assert!(round <= follower.len(), "{leader:?} {follower:?}: no end of rounds");
+            // A leader has an entry for its own epoch, with or without a record (rule L3).
+            let current = EpochStart { epoch: 9, offset: leader.len() as u8 };
+            let lead = [cache_of(&leader), vec![current]].concat();
+            let own = cache_of(&mine);
+            let Some(last) = last_epoch(&own, LastResponse::None) else { break };
+            let log = LeaderLog { cache: &lead, leo: leader.len() as u8, epoch_end: &epoch_end };
+            let Ok(Some(end)) = diverging(log, mine.len() as u8, last) else { break };
+            let truncated = truncation_on_diverging(&own, mine.len() as u8, end);
+            assert!(
+                usize::from(truncated) >= common,
+                "{leader:?} {follower:?}: truncated to {truncated}"
+            );
+            mine.truncate(usize::from(truncated));
+        }
+        assert!(leader.starts_with(&mine), "{leader:?} {follower:?}: left {mine:?}");
+    }
+}
+
+fn cache_of(log: &[u8]) -> Vec<EpochStart> {
+    let mut cache: Vec<EpochStart> = Vec::new();
+    for (offset, &epoch) in log.iter().enumerate() {
+        if cache.last().is_none_or(|e| e.epoch != epoch) {
+            cache.push(EpochStart { epoch, offset: offset as u8 });
+        }
+    }
+    cache
+}
+
+/// Pairs of logs (as lists of epochs) that two brokers can hold: epochs increase, and a shared
+/// epoch starts at the same offset in both, since one leader wrote it.
+fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut logs: Vec<Vec<u8>> = vec![vec![]];
+    for length in 0..4 {
+        let longer = logs.iter().filter(|l| l.len() == length).flat_map(|log| {
+            let from = log.last().copied().unwrap_or(0);
+            (from..4).map(|e| [log.clone(), vec![e]].concat())
+        });
+        let longer: Vec<Vec<u8>> = longer.collect();
+        logs.extend(longer);
+    }
+    let start = |log: &[u8], e: u8| log.iter().position(|x| *x == e);
+    let one_writer = |a: &[u8], b: &[u8]| {
+        (0..4).all(|e| match (start(a, e), start(b, e)) {
+            // Two logs that contain the same epoch are equal up to its start, because both match
+            // the log of that epoch's leader.
+            (Some(i), Some(j)) => i == j && a[..i] == b[..j],
+            _ => true,
+        })
+    };
+    logs.iter()
+        .flat_map(|a| logs.iter().map(move |b| (a.clone(), b.clone())))
+        .filter(|(a, b)| one_writer(a, b))
+        .collect()
+}
+
+#[test]
+fn the_elr_holds_replicas_that_left_cleanly_below_the_min_isr() {
+    let sets: Vec<Vec<Node>> =
+        (0..8_u8).map(|m| (1..=3).filter(|b| m & 1 << (b - 1) != 0).collect()).collect();
+    for isr in &sets {
+        for elr in sets.iter().filter(|e| e.iter().all(|b| !isr.contains(b))) {
+            for target in &sets {
+                for unclean in &sets {
+                    for min_isr in 1..=3 {
+                        let change = IsrChange { isr, elr, target, unclean, min_isr };
+                        let new = eligible_after(change).expect("this protocol has an ELR");
+                        for b in 1..=3 {
+                            let was = isr.contains(&b) || elr.contains(&b);
+                            let under = target.len() < usize::from(min_isr);
+                            let stays = was && under && !target.contains(&b);
+                            assert_eq!(new.contains(&b), stays && !unclean.contains(&b));
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_follower_joins_only_if_complete_active_and_in_its_current_broker_epoch() {
+    let states = [Session::Active, Session::Fenced];
+    let optional = || [None, Some(0), Some(1), Some(2)];
+    for (leo, broker_epoch) in optional().into_iter().flat_map(|a| optional().map(|b| (a, b))) {
+        for state in states {
+            for (hw, epoch_start) in (0..3).flat_map(|a| (0..3).map(move |b| (a, b))) {
+                let follower = FollowerState { broker: 2, leo, broker_epoch, heard: None };
+                let known = BrokerState { epoch: 1, state };
+                let joined = joins(Join { follower, known, hw, epoch_start });
+                let complete = leo.is_some_and(|l| l >= hw && l >= epoch_start);
+                let right = complete && state == Session::Active && broker_epoch == Some(1);
+                assert_eq!(joined, right, "{follower:?} {state:?} hw {hw} start {epoch_start}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_small_rules_at_every_small_value() {
+    for (a, b) in (0..4_u8).flat_map(|a| (0..4_u8).map(move |b| (a, b))) {
+        let fenced = if a < b { Some(74) } else { (a > b).then_some(75) };
+        assert_eq!(fence(a, Some(b)), fenced);
+        assert_eq!(fence(a, None), Some(75));
+        let rejected = Admission::Refuse(19);
+        assert_eq!(admits(usize::from(a), b), if a < b { rejected } else { Admission::Append });
+        assert!((0..4).all(|maximal| hw_may_move(usize::from(a), maximal, b) == (a >= b)));
+        assert_eq!((advanced_hw(a, b), hw_at_start(a, b), readable(a, b)), (a.max(b), a, a));
+        assert_eq!((overwrites_isr(a, b), is_stale_broker_epoch(a, b)), (a > b, a < b));
+        let waiting = DelayedProduce { offset: a, value: 1, epoch: 2 };
+        assert_eq!(can_complete(waiting, Some(2), b), a < b);
+        assert!(!can_complete(waiting, Some(1), b) && !can_complete(waiting, None, b));
+        assert_eq!(is_clean(Some(a), b), a == b);
+        assert_eq!(completion_error(usize::from(a), b), if a >= b { 0 } else { 20 });
+        assert_eq!((truncation_on_following(a, b), hw_at_restart(a, b)), (a, a.min(b)));
+        assert_eq!(shows_caught_up(a, b, None), a >= b);
+        assert!((0..4).all(|then| shows_caught_up(a, b, Some(then)) == (a >= b || a >= then)));
+        let heard = |caught_up| Some(FetchRecency { caught_up, previous: None });
+        assert_eq!(caught_up(Some(a), b, None), a == b);
+        assert_eq!(caught_up(Some(a), b, heard(false)), a == b);
+        assert!(caught_up(Some(a), b, heard(true)) && caught_up(None, b, heard(true)));
+        assert!(!caught_up(None, b, None) && !recent_after_setback(true));
+        for leo in 0..4 {
+            let hw = follower_hw(a, b, leo);
+            assert!(hw >= a && (hw == a || hw <= leo && hw <= b));
+        }
+    }
+    let records: Vec<Record> = vec![(1, 1).into(), (3, 2).into(), (2, 3).into()];
+    assert_eq!([0, 1, 2, 3].map(|epoch| records_to_append(&records, epoch)), [0, 1, 1, 3]);
+    assert!(!is_clean(None, 1));
+    assert!(version_is_current(1, 1) && version_is_current(2, 1) && !version_is_current(0, 1));
+    assert!(
+        member_epoch_is_current(None, 1)
+            && member_epoch_is_current(Some(1), 1)
+            && !member_epoch_is_current(Some(0), 1)
+    );
+    let states = [Session::Active, Session::ShuttingDown, Session::Fenced];
+    assert_eq!(states.map(may_register), [false, false, true]);
+    assert_eq!(states.map(may_elect_last_leader), [true, false, false]);
+    assert_eq!(states.map(member_is_active), [true, false, false]);
+    let statuses = [3, 42, 55, 74, 77, 95, 100, 107, 108, 41].map(status_after_error);
+    let [void, unknown, again] =
+        [ProposalStatus::Void, ProposalStatus::Unknown, ProposalStatus::Again];
+    let expected = [unknown, unknown, void, unknown, again, unknown, unknown, void, unknown, again];
+    assert_eq!(statuses, expected);
+    let of = |epoch, offset| EpochStart { epoch, offset };
+    assert!(response_is_current(of(1, 2), of(1, 2)));
+    assert!(!response_is_current(of(0, 2), of(1, 2)) && !response_is_current(of(1, 1), of(1, 2)));
+    let proposal = |isr: &[Node]| Proposal {
+        isr: isr.iter().map(|n| (*n, None)).collect(),
+        outcome: Outcome::Open,
+    };
+    assert_eq!(maximal_isr(&[1, 3], Some(&proposal(&[1, 2, 3]))), [1, 2, 3]);
+    assert_eq!(maximal_isr(&[1, 3], Some(&proposal(&[1]))), [1, 3]);
+    assert_eq!(maximal_isr(&[1, 3], None), [1, 3]);
+}
+
+#[test]
+fn the_first_failing_check_of_a_proposal_gives_the_error() {
+    for bits in 0..=u8::MAX {
+        let fact = |n: u8| bits & 1 << n != 0;
+        let facts = ProposalFacts {
+            sender_lives: fact(0),
+            epochs_are_known: fact(1),
+            epoch_is_current: fact(2),
+            sender_leads: fact(3),
+            version_is_current: fact(4),
+            sender_is_member: fact(5),
+            members_are_active: fact(6),
+            members_live: fact(7),
+        };
+        let errors = [77, 41, 74, 42, 95, 42, 107, 107];
+        let first = (0..8).find(|n| !fact(*n)).map_or(0, |n| errors[usize::from(n)]);
+        assert_eq!(validate_proposal(facts), first, "{facts:?}");
+    }
+}
+
+#[test]
+fn an_active_member_leads_and_the_elr_only_where_the_isr_is_empty() {
+    for bits in 0..16_u8 {
+        let fact = |n: u8| bits & 1 << n != 0;
+        let [in_isr, in_elr, isr_is_empty, is_active] = [0, 1, 2, 3].map(fact);
+        let candidate = Candidate { in_isr, in_elr, isr_is_empty, is_active };
+        let member = in_isr || in_elr && isr_is_empty;
+        assert_eq!(may_lead(candidate), member && is_active, "{candidate:?}");
+    }
+}
+
+#[test]
+fn truncation_drops_every_cache_entry_at_or_past_its_offset() {
+    for (cache, leo) in caches() {
+        for to in 0..=leo {
+            let truncated = truncate_cache(cache.clone(), to, leo);
+            let kept: Vec<_> = cache.iter().copied().filter(|e| e.offset < to).collect();
+            assert_eq!(truncated, kept);
+        }
+    }
+}
+
+#[test]
+fn a_method_calls_the_function_in_its_field() {
+    let mut rules = Rules::correct();
+    assert!(!rules.reached_log_start(0, 1, BrokerFacts::default()));
+    rules.reached_log_start = Arc::new(|_, _, _| true);
+    assert!(rules.reached_log_start(0, 1, BrokerFacts::default()));
+    assert_eq!(rules.replaced(), ["reached_log_start"]);
+}
+
+#[test]
+fn no_name_or_alias_stands_for_two_rules() {
+    for rule in Rules::TABLE {
+        for name in [rule.name, rule.alias] {
+            assert_eq!(Rules::info(name).map(|found| found.name), Some(rule.name));
+        }
+    }
+}
+
+#[test]
+fn every_rule_has_a_one_line_doc_that_starts_with_its_code() {
+    for RuleInfo { name, doc, .. } in Rules::TABLE {
+        let (code, text) = doc.split_once(": ").unwrap_or_else(|| panic!("{name}: no code"));
+        assert!(code.len() < 30 && !code.starts_with(' '), "{name}: {doc}");
+        assert!(text.ends_with('.') && !text.contains(['\n', '[']), "{name}: {doc}");
+    }
+}

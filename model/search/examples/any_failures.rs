@@ -1,0 +1,135 @@
+//! Counts the known faults, and the mutants that survive `check mutants`, which a search for every
+//! combination of failures catches. No scenario is chosen for any of them.
+//!
+//! ```text
+//! cargo run --example any_failures -- [faults | mutants | NAME]...    # over two CPU hours for all
+//! ```
+
+use std::process::ExitCode;
+
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_search::report::{Job, Report, run};
+use klog_search::studies::mutants::{Mutant, survivors};
+use klog_search::studies::suite::ANY_FAILURES;
+use klog_search::system::scope::Scope;
+use klog_search::{Checks, Files, Limits};
+use rayon::prelude::*;
+
+/// The limit for one search, since a broken rule can make the states infinite. No search under the
+/// correct rules reaches it.
+const STATES: u64 = 4_000_000;
+
+enum Verdict {
+    /// A property is violated, or the model panics, with this many failures.
+    Caught(u8, String),
+    Passes,
+    /// Nothing was found, but a search reached its limit.
+    Bounded,
+}
+
+/// Searches as plain `check` does, fewest failures first. Progress is checked after one failure.
+fn verdict(protocol: &Protocol) -> Verdict {
+    let limits = Limits { states: Some(STATES), threads: 1, ..Limits::default() };
+    let mut verdict = Verdict::Passes;
+    for (brokers, records, failures) in ANY_FAILURES {
+        let checks = if failures == 1 { Checks::Progress } else { Checks::Safety };
+        let is_reduced = checks == Checks::Safety && protocol.asymmetric_rule().is_none();
+        for scope in Scope::usual(brokers, records, failures) {
+            let job = Job::new(scope.name(), protocol.clone(), scope);
+            let job = job.asked(checks).symmetry(is_reduced);
+            let report = run(&job, &limits, &Files::default()).expect("it has no files");
+            if let Some(finding) = finding(&report) {
+                return Verdict::Caught(failures, format!("{finding} in {}", report.scenario));
+            }
+            if !report.exhausted() {
+                verdict = Verdict::Bounded;
+            }
+        }
+    }
+    verdict
+}
+
+fn finding(report: &Report) -> Option<&'static str> {
+    let violated = report.violated().next().map(|row| row.id);
+    violated.or(report.panic.as_ref().map(|_| "a panic"))
+}
+
+/// A fault that shows only together with another one is tried with that one.
+fn faults() -> Vec<(String, Protocol)> {
+    let with = |fault: &Fault| {
+        let faults: Vec<_> = [*fault].into_iter().chain(fault.info().caught.partner()).collect();
+        (fault.info().name.to_owned(), Protocol::klog_with(&faults))
+    };
+    Fault::ALL.iter().map(with).collect()
+}
+
+fn surviving_mutants() -> Vec<(String, Protocol)> {
+    let with = |mutant: Mutant| {
+        let rules = mutant.rules();
+        (mutant.name, Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules)))
+    };
+    let survives = |mutant: &Mutant| survivors::reason(&mutant.name).is_some();
+    Mutant::all().into_iter().filter(survives).map(with).collect()
+}
+
+/// Prints a line for each change, and returns the sentence with the totals. The lines come in small
+/// groups, so that an interrupted run has shown what it found.
+fn count(what: &str, changes: &[(String, Protocol)]) -> String {
+    let verdicts = changes.chunks(4 * rayon::current_num_threads()).flat_map(|group| {
+        group.par_iter().map(|(_, protocol)| verdict(protocol)).collect::<Vec<_>>()
+    });
+    let (mut by_one, mut by_two, mut bounded) = (0, 0, 0);
+    for ((name, _), verdict) in changes.iter().zip(verdicts) {
+        match verdict {
+            Verdict::Caught(failures, how) => {
+                *(if failures == 1 { &mut by_one } else { &mut by_two }) += 1;
+                println!("{name}: {how}");
+            }
+            Verdict::Passes => println!("{name}: passes"),
+            Verdict::Bounded => {
+                bounded += 1;
+                println!("{name}: passes, but a search is bounded");
+            }
+        }
+    }
+    format!(
+        "{} of {} {what} are caught: {by_one} by any one failure, and {by_two} more by any two. \
+         {bounded} of the others are bounded.",
+        by_one + by_two,
+        changes.len(),
+    )
+}
+
+/// Whether an argument is the last word of a group's title.
+fn names_group(name: &str, title: &str) -> bool {
+    title.rsplit(' ').next() == Some(name)
+}
+
+fn main() -> ExitCode {
+    let names: Vec<String> = std::env::args().skip(1).collect();
+    let mut groups = [("known faults", faults()), ("surviving mutants", surviving_mutants())];
+    let known: Vec<_> = groups.iter().flat_map(|group| &group.1).map(|(name, _)| name).collect();
+    let is_group = |name: &str| groups.iter().any(|(what, _)| names_group(name, what));
+    if let Some(name) = names.iter().find(|name| !known.contains(name) && !is_group(name)) {
+        eprintln!("{name:?} is neither a fault nor a surviving mutant; see `check list faults`");
+        return ExitCode::from(2);
+    }
+    // A panic of the model is a verdict here.
+    std::panic::set_hook(Box::new(|_| {}));
+    let is_asked =
+        |what: &str| names.is_empty() || names.iter().any(|name| names_group(name, what));
+    if groups.iter().any(|(what, _)| is_asked(what))
+        && !matches!(verdict(&Protocol::klog()), Verdict::Passes)
+    {
+        eprintln!("klog's own rules do not pass, so no count would mean anything");
+        return ExitCode::FAILURE;
+    }
+    for (what, changes) in &mut groups {
+        changes.retain(|(name, _)| is_asked(what) || names.contains(name));
+    }
+    let asked = groups.iter().filter(|(_, changes)| !changes.is_empty());
+    let totals: Vec<String> = asked.map(|(what, changes)| count(what, changes)).collect();
+    println!("\n{}", totals.join("\n"));
+    ExitCode::SUCCESS
+}

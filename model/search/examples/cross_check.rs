@@ -1,0 +1,240 @@
+//! Ties the stateright model of `actor_model.rs` to the rest of the project.
+//!
+//! ```text
+//! cargo run --example cross_check -- trace > loss.jsonl    # its loss, for `conform replay`
+//! cargo run --example cross_check -- faults [FAULT...]     # its verdicts against our engine's
+//! ```
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::sync::{Arc, Mutex};
+
+use klog_protocol::Protocol;
+use klog_protocol::actor_model::{self, Host, Msg, model};
+use klog_protocol::fault::Fault;
+use klog_protocol::node::{Event, node};
+use klog_search::record::{Purpose, record, split_enabled};
+use klog_search::system::System;
+use klog_search::{Goal, Limits, search};
+use klog_terms::action::CONTROLLER;
+use klog_terms::bounds::{Bounds, Interleaving, Metadata};
+use klog_terms::message::Kind;
+use klog_terms::property::Property;
+use klog_terms::{Acks, Action, ClusterView, Connection, ProcessState, Role, Trace};
+use rayon::prelude::*;
+use stateright::actor::{ActorModel, ActorModelAction, ActorModelState};
+use stateright::{Checker, Expectation, Model};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Returns the actions that a step of the stateright model may stand for. Our system enables at
+/// most one of them, or none for a step that only forwards a message.
+fn candidates(step: ActorModelAction<Msg, Event, ()>) -> Vec<Action> {
+    let (from, to, event) = match step {
+        ActorModelAction::Crash(broker) => return vec![Action::Crash { broker: node(broker) }],
+        ActorModelAction::Timeout(me, event) => (node(me), node(me), event),
+        ActorModelAction::Deliver { dst, msg, .. } => (node(msg.broker), node(dst), msg.event),
+        _ => return Vec::new(),
+    };
+    let connection = Connection::Open;
+    vec![match event {
+        Event::Peer(message) => match Kind::of(&message) {
+            Kind::Fetch => Action::DeliverFetch { from, to, connection },
+            Kind::FetchAnswer => Action::DeliverFetchAnswer { from, to },
+            Kind::AlterPartition => Action::DeliverAlterPartition { from, connection },
+            Kind::AlterPartitionAnswer => Action::DeliverAlterPartitionAnswer { to },
+        },
+        Event::Metadata(_) => Action::ApplyMetadata { broker: to, records: 1 },
+        Event::Produce { acks, .. } => Action::Produce { broker: to, acks },
+        Event::Unfence { broker } => Action::Unfence { broker },
+        Event::Register { .. } => {
+            return vec![Action::Fence { broker: from }, Action::Restart { broker: from }];
+        }
+        Event::Fence { broker } => {
+            return vec![Action::Fence { broker }, Action::FenceRunning { broker }];
+        }
+        _ => return Vec::new(),
+    }]
+}
+
+/// Finds the loss without leader epochs in stateright, and records it as a trace.
+fn trace() -> Trace {
+    let property = Property::CommittedSurvives.id();
+    let protocol = Protocol::klog_with(&[Fault::TruncateToHw]);
+    let bounds = Bounds { interleaving: Interleaving::Full, ..actor_model::bounds() };
+    let loss =
+        model(&protocol, &bounds).checker().spawn_bfs().join().assert_any_discovery(property);
+    let script: Vec<_> = loss.into_actions().into_iter().flat_map(candidates).collect();
+    let system = System::new(protocol, bounds);
+    let (path, _) = split_enabled(&system, &script);
+    let trace =
+        record(&system, &path, &Purpose { scenario: "actor-model", property, verdict: "violated" });
+    klog_terms::check_header(&trace).expect("the trace loses the record too");
+    trace
+}
+
+/// The invariants that need no history but the committed records.
+const COMPARED: [Property; 6] = [
+    Property::CommittedSurvives,
+    Property::LogsMatch,
+    Property::HwInLog,
+    Property::EpochsOrdered,
+    Property::CandidatesComplete,
+    Property::IsrSound,
+];
+
+/// The rules that describe our network rather than an actor, or that need a batch of metadata.
+const NOT_EXPRESSIBLE: [&str; 4] =
+    ["sends_what_was_read", "reads_whole_image", "applies_lower_min_isr", "applies_higher_min_isr"];
+
+/// stateright reduces nothing, so these are small.
+fn scenarios() -> [(&'static str, Bounds); 5] {
+    let one = Bounds {
+        records: 1,
+        acks: vec![Acks::All],
+        metadata: Metadata::OneByOne,
+        ..Bounds::NOTHING
+    };
+    [
+        ("a crash", Bounds { crashes: 1, ..one.clone() }),
+        ("a fence and a lag check", Bounds { fences: 1, lag_checks: 1, ..one.clone() }),
+        ("a move and a lag check", Bounds { moves: 1, lag_checks: 1, ..one.clone() }),
+        ("two moves, two records", Bounds { moves: 2, records: 2, ..one.clone() }),
+        ("a crash, min ISR 2", Bounds { crashes: 1, min_isr: 2, ..one }),
+    ]
+}
+
+/// A fault can let epochs grow without end.
+const MAX_STEPS: usize = 500_000;
+
+type Violated = BTreeSet<&'static str>;
+
+fn view(bounds: &Bounds, state: &ActorModelState<Host>) -> ClusterView {
+    let processes = state.actor_states.iter().zip(&state.crashed);
+    let brokers = processes.filter_map(|(local, crashed)| {
+        let mut broker = local.node.broker()?.clone();
+        // In our system a broker is down until it has registered.
+        if *crashed || !local.is_registered {
+            broker.life = ProcessState::Crashed;
+            broker.role = Role::None;
+            broker.hw = 0;
+        }
+        Some(broker)
+    });
+    let controller = state.actor_states[usize::from(CONTROLLER)].node.controller();
+    let controller = controller.expect("the controller").clone();
+    let mut view = ClusterView::new(brokers.collect(), controller, bounds.policy());
+    let committed = state.actor_states.iter().map(|local| &local.committed);
+    let longest = committed.max_by_key(|records| records.len()).expect("some process");
+    view.ghost.committed = longest.iter().map(|record| Some(record.value)).collect();
+    view
+}
+
+/// Returns the violated invariants, or `None` if the search was not exhausted.
+fn in_stateright(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
+    fn holds<const N: usize>(
+        model: &ActorModel<Host, Bounds>,
+        state: &ActorModelState<Host>,
+    ) -> bool {
+        COMPARED[N].check(&view(&model.cfg, state)).is_none()
+    }
+    let conditions = [holds::<1>, holds::<2>, holds::<3>, holds::<4>, holds::<5>];
+    // The model has its own `committed-survives`.
+    let mut model = model(protocol, bounds);
+    model.cfg.elr = protocol.policy(bounds).elr;
+    for (property, condition) in COMPARED[1..].iter().zip(conditions) {
+        model = model.property(Expectation::Always, property.id(), condition);
+    }
+    let checker = model.checker().target_state_count(MAX_STEPS).spawn_bfs().join();
+    (checker.state_count() < MAX_STEPS).then(|| checker.discoveries().into_keys().collect())
+}
+
+fn in_our_engine(protocol: &Protocol, bounds: &Bounds) -> Option<Violated> {
+    let system = Arc::new(System::new(protocol.clone(), bounds.clone()));
+    let limits = Limits { states: Some(MAX_STEPS as u64), threads: 1, ..Limits::default() };
+    let found = search(&system, None, &limits);
+    let is_violated = |property: &Property| found.length(Goal::Violate(*property)).is_some();
+    let violated = COMPARED.into_iter().filter(is_violated).map(Property::id);
+    found.figures.bound.is_none().then(|| violated.collect())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Comparison {
+    BothKeep,
+    BothViolate,
+    NotExhausted,
+    NotExpressible,
+    Differ,
+}
+
+fn compare(fault: Fault, differences: &Mutex<BTreeSet<String>>) -> Comparison {
+    let info = fault.info();
+    if info.lines.iter().any(|(rule, _)| NOT_EXPRESSIBLE.contains(rule)) {
+        return Comparison::NotExpressible;
+    }
+    let faults: Vec<_> = [fault].into_iter().chain(info.caught.partner()).collect();
+    let protocol = Protocol::klog_with(&faults);
+    let in_scenario = |(scenario, bounds): (&str, Bounds)| {
+        let Some(ours) = in_our_engine(&protocol, &bounds) else { return Comparison::NotExhausted };
+        let Some(theirs) = in_stateright(&protocol, &bounds) else {
+            return Comparison::NotExhausted;
+        };
+        if ours != theirs {
+            let line =
+                format!("{}, {scenario}: ours violates {ours:?}, stateright {theirs:?}", info.name);
+            differences.lock().expect("no panic").insert(line);
+            return Comparison::Differ;
+        }
+        if ours.is_empty() { Comparison::BothKeep } else { Comparison::BothViolate }
+    };
+    scenarios().into_iter().map(in_scenario).max().expect("a scenario")
+}
+
+fn compare_all(faults: &[Fault]) -> ExitCode {
+    let differences = Mutex::default();
+    let results: Vec<_> = faults.par_iter().map(|fault| compare(*fault, &differences)).collect();
+    let with = |wanted| {
+        let pairs = faults.iter().zip(&results).filter(|(_, result)| **result == wanted);
+        pairs.map(|(fault, _)| fault.info().name).collect::<Vec<_>>()
+    };
+    let violate = with(Comparison::BothViolate).len();
+    let keep = with(Comparison::BothKeep).len();
+    println!("stateright and our engine agree on {} of {} faults.", violate + keep, faults.len());
+    println!("  {violate} violate the same invariants in the same scenarios");
+    println!(
+        "  {keep} violate none of the {} invariants in the {} scenarios",
+        COMPARED.len(),
+        scenarios().len()
+    );
+    for (comparison, label) in [
+        (Comparison::NotExpressible, "cannot be expressed"),
+        (Comparison::NotExhausted, "agree wherever both searches were exhausted"),
+        (Comparison::Differ, "DIFFER"),
+    ] {
+        let names = with(comparison);
+        if !names.is_empty() {
+            println!("  {} {label}: {}", names.len(), names.join(", "));
+        }
+    }
+    let differences = differences.into_inner().expect("no panic");
+    for difference in &differences {
+        println!("{difference}");
+    }
+    if differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn main() -> ExitCode {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let faults: Option<Vec<_>> = words.iter().skip(1).map(|name| Fault::by_name(name)).collect();
+    match (words.first().map(String::as_str), faults.as_deref()) {
+        (Some("trace"), Some([])) => print!("{}", trace().to_text()),
+        (Some("faults"), Some([])) => return compare_all(Fault::ALL),
+        (Some("faults"), Some(faults)) => return compare_all(faults),
+        _ => {
+            eprintln!("cross_check: say `trace`, or `faults` and any names of `check list faults`");
+            return ExitCode::from(2);
+        }
+    }
+    ExitCode::SUCCESS
+}

@@ -1,0 +1,103 @@
+//! The search as a timely dataflow, in one process or across several machines.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use klog_terms::Action;
+use levelwise::{MemoStats, Until, replay};
+use levelwise_timely::{Cluster, Outcome, Portable, SearchOptions};
+
+use super::{Limits, ModelPanic, SearchResult, Statistics, Target, safety_goals};
+use crate::system::{Partition, System};
+
+/// The connected processes of one distributed search; none by default.
+#[derive(Clone, Default)]
+pub struct Peers(Arc<Mutex<Option<Cluster>>>);
+
+impl Peers {
+    /// Uses a cluster that is already connected.
+    pub fn with(team: Cluster) -> Self {
+        Self(Arc::new(Mutex::new(Some(team))))
+    }
+
+    /// Returns the connected cluster on the first call. On later calls, or if there is none,
+    /// returns a cluster of local workers.
+    fn team(&self, workers: usize) -> Cluster {
+        let met = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        met.unwrap_or_else(|| Cluster::local(workers))
+    }
+}
+
+impl fmt::Debug for Peers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Peers")
+    }
+}
+
+/// Searches a space for these goals, and verifies each path by replaying it.
+pub fn of_space<S>(space: &Arc<S>, goals: u64, until: Until, limits: &Limits) -> Outcome
+where
+    S: Portable,
+{
+    let limits_of_search = limits.options(goals, until).limits;
+    let wanted = SearchOptions { goals, until, limits: limits_of_search };
+    let outcome = levelwise_timely::search(space, limits.met.team(limits.threads), &wanted);
+    outcome.verify(&**space).expect("the model is deterministic");
+    outcome
+}
+
+impl Statistics {
+    /// Collects the statistics of a dataflow search. The callback `path` turns a list of action
+    /// indices into one sentence per step.
+    pub fn across(outcome: &Outcome, path: impl Fn(&[u16]) -> Vec<String>) -> Self {
+        let panic = outcome.panic.as_ref().map(|panic| ModelPanic {
+            message: panic.message.clone(),
+            path: panic.ordinals.as_deref().map_or_else(Vec::new, path),
+        });
+        Self {
+            unique: outcome.unique,
+            generated: outcome.counts.generated,
+            depth: outcome.depth,
+            bound: outcome.bound(),
+            left: Some(outcome.verdict.left()),
+            panic,
+            actions: outcome.counts.kinds.clone(),
+            refused: outcome.counts.refused.clone(),
+            memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
+            bytes: Some(outcome.bytes),
+            spilled: 0,
+            resumed: 0,
+            disk: None,
+            trouble: outcome.trouble.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+pub(super) fn search(system: &System, target: Target, limits: &Limits) -> SearchResult {
+    let (goals, until) = target.mask(system);
+    let space = system.shared_space();
+    let outcome = of_space(&space, goals, until, limits);
+    let path = |ordinals: &[u16]| -> Vec<Action> {
+        let path = replay(&*space, ordinals);
+        path.expect("a step is a function of state and action").into_actions()
+    };
+    let describe = |ordinals: &[u16]| path(ordinals).iter().map(ToString::to_string).collect();
+    let (mut paths, mut unled) = (Vec::new(), Vec::new());
+    for (number, goal) in safety_goals(system) {
+        let Some(hit) = &outcome.goals[number].1 else { continue };
+        match &hit.ordinals {
+            Some(ordinals) => paths.push((goal, path(ordinals))),
+            None => unled.push((goal, hit.steps)),
+        }
+    }
+    let tally = outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM);
+    SearchResult {
+        paths,
+        unled,
+        rounds: Vec::new(),
+        open: Vec::new(),
+        outside_claim: tally.copied().unwrap_or(0),
+        exempt: super::exempt(&outcome.counts.tallies),
+        figures: Statistics::across(&outcome, describe),
+    }
+}

@@ -1,0 +1,281 @@
+//! The search on stateright's own checker. It cross-checks the engine, and shares the step
+//! function.
+//!
+//! It runs with one goal per search, one thread and no depth bound, the settings under which its
+//! results are reliable (docs/contributing/decisions.md).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Instant;
+
+use klog_terms::Action;
+use klog_terms::witness::Witness;
+use levelwise::Bound;
+use levelwise::system::System as _;
+use stateright::{Checker, Model, Path};
+
+use super::{Goal, Limits, SearchResult, Statistics, Target, number, safety_goals};
+use crate::system::System;
+use crate::system::state::{State, StateExt as _};
+
+/// A state as stateright stores it: the numbers of its interned components.
+pub type Row = Vec<u32>;
+
+/// Counters of a search. One thread writes them, so they are the same in every run.
+#[derive(Debug, Default)]
+struct Counters {
+    actions: ByKind,
+    /// The goals that some state or step has hit, with one bit for each number.
+    hits: AtomicU64,
+    outside_claim: AtomicU64,
+    /// Which of [`LIMITS`] ended the search, counted from 1; 0 if none.
+    stopped: AtomicU64,
+    generated: AtomicU64,
+}
+
+/// A counter for each kind of action.
+#[derive(Debug)]
+struct ByKind([AtomicU64; Action::KINDS.len()]);
+
+impl Default for ByKind {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| AtomicU64::new(0)))
+    }
+}
+
+/// The limits that this engine supports.
+const LIMITS: [Bound; 4] = [Bound::States, Bound::Time, Bound::Interruption, Bound::Goal];
+
+/// A system with a goal, as a stateright [`Model`].
+#[derive(Clone)]
+pub struct Search {
+    system: Arc<System>,
+    /// The goal that ends the search. Without one, the search explores every state.
+    goal: Option<Goal>,
+    limits: Limits,
+    counters: Arc<Counters>,
+}
+
+/// Explores every state, then searches for the shortest path to each goal that was hit. If `goal`
+/// is given, searches only for the path to that goal.
+pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> SearchResult {
+    let target = goal.map_or(Target::All(super::Checks::Safety), Target::One);
+    search_for(system, target, limits)
+}
+
+pub(super) fn search_for(system: &Arc<System>, target: Target, limits: &Limits) -> SearchResult {
+    let run = |goal| Search::new(Arc::clone(system), goal, limits.clone()).run();
+    let mut found = run(target.goal());
+    if let Target::One(_) = target {
+        return found;
+    }
+    let wanted = target.goals(system);
+    let hits = std::mem::take(&mut found.paths).into_iter().map(|(goal, _)| goal);
+    for goal in hits.filter(|goal| wanted.contains(goal)) {
+        let shortest = run(Some(goal));
+        // If a limit stops the search for one path, report the whole search as incomplete.
+        let bound = shortest.figures.bound.filter(|bound| *bound != Bound::Goal);
+        found.figures.bound = found.figures.bound.or(bound);
+        found.paths.extend(shortest.paths);
+    }
+    found
+}
+
+impl Search {
+    /// A search of `system` for `goal`.
+    pub fn new(system: Arc<System>, goal: Option<Goal>, limits: Limits) -> Self {
+        let system = goal.map(|goal| system.with_goal(goal)).unwrap_or(system);
+        Self { system, goal, limits, counters: Arc::default() }
+    }
+
+    /// Runs the search. If it has no single goal, each goal that it hits is returned with an empty
+    /// path.
+    fn run(&self) -> SearchResult {
+        let (counters, goal) = (Arc::clone(&self.counters), self.goal);
+        let system = Arc::clone(&self.system);
+        let checker = self.clone().checker().threads(1).spawn_bfs().join();
+        let path = checker.discoveries().into_values().next().map(Path::into_actions);
+        let stopped = counters.stopped.load(Relaxed);
+        let limit = (1..).zip(LIMITS).find(|(n, _)| *n == stopped).map(|(_, bound)| bound);
+        let bound = if path.is_some() { Some(Bound::Goal) } else { limit };
+        let hits = counters.hits.load(Relaxed);
+        // Checking progress needs the state graph, which stateright's checker does not keep.
+        let hit = safety_goals(&system).filter(|(number, _)| hits >> number & 1 != 0);
+        let paths = match (goal, path) {
+            (None, _) => hit.map(|(_, goal)| (goal, Vec::new())).collect(),
+            (Some(_), None) => Vec::new(),
+            (Some(goal), Some(path)) => vec![(goal, self.append_witness_step(&system, goal, path))],
+        };
+        let figures = Statistics {
+            unique: checker.unique_state_count() as u64,
+            generated: checker.state_count() as u64,
+            depth: checker.max_depth() as u64,
+            bound,
+            left: bound.is_none().then_some(0),
+            panic: None,
+            actions: counters.actions.0.iter().map(|count| count.load(Relaxed)).collect(),
+            refused: Vec::new(),
+            memo: None,
+            bytes: None,
+            spilled: 0,
+            resumed: 0,
+            disk: None,
+            trouble: None,
+        };
+        let outside_claim = counters.outside_claim.load(Relaxed);
+        SearchResult {
+            paths,
+            unled: Vec::new(),
+            rounds: Vec::new(),
+            open: Vec::new(),
+            outside_claim,
+            exempt: super::report::Counts::new(),
+            figures,
+        }
+    }
+
+    /// Extends the path to a witness by the step in which the witness occurs.
+    fn append_witness_step(
+        &self,
+        system: &System,
+        goal: Goal,
+        mut path: Vec<Action>,
+    ) -> Vec<Action> {
+        if let Goal::Witness(witness) = goal {
+            let mut row = system.initial();
+            for action in &path {
+                row = system.step(&row, *action).row;
+            }
+            path.extend(self.shows(&row, witness));
+        }
+        path
+    }
+
+    fn count_outside_claim(&self, row: &State<'_>) {
+        if row.ghost().outside_claim() {
+            self.counters.outside_claim.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn note_hits(&self, row: &State<'_>) {
+        let open = !self.counters.hits.load(Relaxed);
+        let hits = self.system.space().system().judge(&mut (), row, open);
+        self.counters.hits.fetch_or(hits, Relaxed);
+    }
+
+    /// Like every limit on states, the limit after a hit counts generated states here.
+    fn has_enough_after_a_hit(&self, generated: u64) -> bool {
+        if !generated.is_multiple_of(1024) {
+            return false;
+        }
+        let hits = self.counters.hits.load(Relaxed);
+        let hit = (0..64).filter(|goal| hits >> goal & 1 != 0);
+        let mut limits = hit.filter_map(|goal| self.system.space().system().limit_after(goal));
+        limits.any(|limit| generated >= limit)
+    }
+
+    /// An enabled action that shows the witness, if there is one.
+    fn shows(&self, row: &State<'_>, witness: Witness) -> Option<Action> {
+        let mut actions = Vec::new();
+        self.system.enabled(row, &mut actions);
+        let bit = 1 << number(&self.system, Goal::Witness(witness));
+        actions
+            .into_iter()
+            .find(|action| self.system.step_with_witnesses(row, *action).1 & bit != 0)
+    }
+
+    fn state(&self, row: &Row) -> State<'_> {
+        self.system.state(row)
+    }
+}
+
+impl Limits {
+    /// Returns the 1-based position in [`LIMITS`] of a limit that has been reached, or 0 if none
+    /// has.
+    fn reached(&self, generated: u64) -> u64 {
+        // Reading the clock costs more than generating a state.
+        let read_clock = generated.is_multiple_of(1024);
+        if self.interrupted.load(Relaxed) {
+            3
+        } else if self.states.is_some_and(|limit| generated > limit) {
+            1
+        } else if read_clock && self.deadline.is_some_and(|d| Instant::now() >= d) {
+            2
+        } else {
+            0
+        }
+    }
+}
+
+impl Model for Search {
+    type State = Row;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<Row> {
+        vec![self.system.initial().row()]
+    }
+
+    fn actions(&self, row: &Row, actions: &mut Vec<Action>) {
+        self.system.enabled(&self.state(row), actions);
+    }
+
+    fn next_state(&self, before: &Row, action: Action) -> Option<Row> {
+        self.counters.actions.0[action.kind_index()].fetch_add(1, Relaxed);
+        let (after, witnessed) = self.system.step_with_witnesses(&self.state(before), action);
+        if self.goal.is_none() {
+            self.counters.hits.fetch_or(witnessed, Relaxed);
+        }
+        // A stuttering step has no successor.
+        Some(after.row()).filter(|after| after != before)
+    }
+
+    fn format_action(&self, action: &Action) -> String {
+        action.to_string()
+    }
+
+    fn properties(&self) -> Vec<stateright::Property<Self>> {
+        vec![match self.goal {
+            None | Some(Goal::Lose(_)) => {
+                stateright::Property::sometimes("explored", |search, row| {
+                    let row = search.state(row);
+                    search.count_outside_claim(&row);
+                    search.note_hits(&row);
+                    false
+                })
+            }
+            Some(Goal::Violate(property)) => {
+                stateright::Property::always(property.id(), |search, row| {
+                    let row = search.state(row);
+                    search.count_outside_claim(&row);
+                    let Some(Goal::Violate(property)) = search.goal else {
+                        return true;
+                    };
+                    property.check(&search.system.view(&row)).is_none()
+                })
+            }
+            Some(Goal::Witness(witness)) => {
+                stateright::Property::sometimes(witness.id(), |search, row| {
+                    let row = search.state(row);
+                    search.count_outside_claim(&row);
+                    let Some(Goal::Witness(witness)) = search.goal else {
+                        return false;
+                    };
+                    search.shows(&row, witness).is_some()
+                })
+            }
+            Some(_) => unreachable!("a new variant needs an arm here"),
+        }]
+    }
+
+    /// Applies the state constraint, and ends the search once a limit is reached.
+    fn within_boundary(&self, row: &Row) -> bool {
+        let generated = self.counters.generated.fetch_add(1, Relaxed) + 1;
+        let mut stopped = self.counters.stopped.load(Relaxed);
+        if stopped == 0 {
+            let has_enough = self.has_enough_after_a_hit(generated);
+            stopped = if has_enough { 4 } else { self.limits.reached(generated) };
+            self.counters.stopped.store(stopped, Relaxed);
+        }
+        stopped == 0 && self.system.admits(row)
+    }
+}

@@ -1,0 +1,32 @@
+//! The paths of the releases up to 0.2: their closed types, and the former names of items.
+//!
+//! A closed type converts to the open type of the same name, which documents it and does the work.
+//! This module uses the rest of the crate, and never the other way around. Its functions are
+//! `#[inline]`, so that only a program that calls them waits for them to compile.
+
+#![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
+
+pub mod mutants;
+pub mod network;
+mod partition;
+pub mod report;
+pub mod search;
+pub mod state;
+mod studies;
+pub mod system;
+
+pub use klog_protocol::compat::{broker, controller, fault, node, protocol, recovery, rules};
+pub use report::text;
+pub use search::{record, scenario};
+pub use studies::{bench, cases, catalogue, scripts, suite, twin};
+
+pub use crate::bfs;
+pub use klog_protocol::proposed;
+
+pub mod client {
+    pub use super::node::Client;
+}
+
+pub mod row {
+    pub use super::state::{Budgets, State as Whole, StateExt as Row, StateView as RowView};
+}

@@ -1,0 +1,339 @@
+//! The closed goals, and the searches of a closed system.
+
+use std::sync::Arc;
+
+pub use klog_protocol::compat::goal::Goal;
+use klog_terms::compat::acks::AcksGoal;
+use klog_terms::compat::action::Node;
+use klog_terms::compat::bounds::Budget;
+use klog_terms::compat::view::{ProcessState, Session};
+use klog_terms::compat::{Action, Released, all_open, released};
+use levelwise::{Outcome, ResumeError};
+
+use super::report::Subject;
+use super::system::System;
+pub use super::{bfs, report, text};
+use crate as today;
+pub use crate::{
+    CheckpointConfig, Checks, Engine, Files, Identity, Limits, ModelPanic, Observer, Statistics,
+};
+pub use {
+    CheckpointConfig as Kept, Checks as Asked, ModelPanic as Panicked, Observer as Watch,
+    SearchResult as Found, Statistics as Figures,
+};
+
+pub mod across {
+    pub use crate::across::{Peers as Met, *};
+}
+
+/// Pairs open goals with the values of closed ones.
+#[inline]
+pub(super) fn open_pairs(pairs: &[(Goal, usize)]) -> Vec<(today::Goal, usize)> {
+    pairs.iter().map(|(goal, value)| (goal.to_open(), *value)).collect()
+}
+
+/// Keeps the pairs whose goal is closed.
+pub(super) fn closed_pairs<T: Clone>(pairs: &[(today::Goal, T)]) -> Vec<(Goal, T)> {
+    pairs.iter().filter_map(|(goal, value)| Some((Goal::closed(*goal)?, value.clone()))).collect()
+}
+
+impl Identity {
+    /// [`Self::of`] for a closed subject.
+    #[inline]
+    pub fn new(subject: &Subject, property: Option<&str>, symmetry: bool) -> Self {
+        Self::of(&subject.to_open(), property, symmetry)
+    }
+
+    #[deprecated(note = "renamed to `explain`")]
+    #[inline]
+    pub fn compared(&self, error: ResumeError) -> ResumeError {
+        self.explain(error)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct SearchResult {
+    pub paths: Vec<(Goal, Vec<Action>)>,
+    pub unled: Vec<(Goal, usize)>,
+    pub rounds: Vec<(Goal, usize)>,
+    pub open: Vec<Goal>,
+    pub outside_claim: u64,
+    pub figures: Statistics,
+}
+
+impl SearchResult {
+    #[inline]
+    pub fn path(&self, goal: Goal) -> Option<&Vec<Action>> {
+        self.paths.iter().find(|(found, _)| *found == goal).map(|(_, path)| path)
+    }
+
+    #[inline]
+    fn of(found: today::SearchResult) -> Self {
+        let mut figures = found.figures;
+        let elections = figures.actions.get(Action::RECOVER.to_open().kind_index()).copied();
+        figures.actions.truncate(Action::KINDS.len());
+        if let Some(elections) = elections {
+            figures.actions[Action::RECOVER.kind_index()] += elections;
+        }
+        let paths = closed_pairs(&found.paths).into_iter();
+        Self {
+            paths: paths.map(|(goal, path)| (goal, released(&path))).collect(),
+            unled: closed_pairs(&found.unled),
+            rounds: closed_pairs(&found.rounds),
+            open: found.open.into_iter().filter_map(Goal::closed).collect(),
+            outside_claim: found.outside_claim,
+            figures,
+        }
+    }
+}
+
+#[inline]
+pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> SearchResult {
+    SearchResult::of(today::search(&system.open, goal.to_open(), limits))
+}
+
+#[inline]
+pub fn search_with(
+    system: &Arc<System>,
+    goal: Option<Goal>,
+    checks: Checks,
+    limits: &Limits,
+    files: &Files,
+) -> Result<SearchResult, ResumeError> {
+    today::search_with(&system.open, goal.to_open(), checks, limits, files).map(SearchResult::of)
+}
+
+pub trait Confinement: Sync {
+    fn starts(&self) -> (&[Vec<Action>], u32);
+    fn reads_names(&self, word: u32, action: Action) -> bool;
+    fn after(
+        &self,
+        word: u32,
+        action: Action,
+        broker: &dyn Fn(Node) -> (ProcessState, Session),
+        each: &mut dyn FnMut(u32),
+    );
+    fn most(&self, word: u32, budget: Budget) -> u8;
+    fn failures_left(&self, word: u32) -> Option<u8>;
+}
+
+type OpenAction = <Action as Released>::Open;
+
+struct Opened<'a> {
+    by: &'a dyn Confinement,
+    starts: Vec<Vec<OpenAction>>,
+}
+
+impl today::Confinement for Opened<'_> {
+    #[inline]
+    fn starts(&self) -> (&[Vec<OpenAction>], u32) {
+        (&self.starts, self.by.starts().1)
+    }
+
+    #[inline]
+    fn reads_names(&self, word: u32, action: OpenAction) -> bool {
+        self.by.reads_names(word, released(&action))
+    }
+
+    #[inline]
+    fn after(
+        &self,
+        word: u32,
+        action: OpenAction,
+        broker: &dyn Fn(Node) -> (ProcessState, Session),
+        each: &mut dyn FnMut(u32),
+    ) {
+        self.by.after(word, released(&action), broker, each);
+    }
+
+    #[inline]
+    fn most(&self, word: u32, budget: Budget) -> u8 {
+        self.by.most(word, budget)
+    }
+
+    #[inline]
+    fn failures_left(&self, word: u32) -> Option<u8> {
+        self.by.failures_left(word)
+    }
+}
+
+#[inline]
+pub fn search_confined(
+    system: &System,
+    by: &dyn Confinement,
+    goal: AcksGoal,
+    limits: &Limits,
+) -> (Outcome, Option<Vec<Action>>) {
+    let by = Opened { by, starts: all_open(by.starts().0) };
+    let (outcome, path) = today::search_confined(&system.open, &by, goal.to_open(), limits);
+    (outcome, released(&path))
+}
+
+pub mod by_stateright {
+    use std::sync::Arc;
+
+    use klog_terms::compat::{Action, Released as _};
+    use stateright::{Model, Property};
+
+    use super::{Goal, Limits, SearchResult, System};
+    use crate::by_stateright as today;
+    pub use crate::by_stateright::Row;
+
+    #[derive(Clone)]
+    pub struct Search {
+        system: Arc<System>,
+        open: today::Search,
+    }
+
+    #[inline]
+    pub fn search(system: &Arc<System>, goal: Option<Goal>, limits: &Limits) -> SearchResult {
+        SearchResult::of(today::search(&system.open, goal.to_open(), limits))
+    }
+
+    impl Search {
+        #[inline]
+        pub fn new(system: Arc<System>, goal: Option<Goal>, limits: Limits) -> Self {
+            let open = today::Search::new(Arc::clone(&system.open), goal.to_open(), limits);
+            Self { system, open }
+        }
+
+        #[inline]
+        fn open_row(&self, row: &Row) -> Row {
+            self.system.open_state(&self.system.state(row)).row()
+        }
+    }
+
+    impl Model for Search {
+        type State = Row;
+        type Action = Action;
+
+        #[inline]
+        fn init_states(&self) -> Vec<Row> {
+            vec![self.system.initial().row()]
+        }
+
+        #[inline]
+        fn actions(&self, row: &Row, actions: &mut Vec<Action>) {
+            self.system.enabled(&self.system.state(row), actions);
+        }
+
+        #[inline]
+        fn next_state(&self, before: &Row, action: Action) -> Option<Row> {
+            let after = self.open.next_state(&self.open_row(before), action.to_open())?;
+            Some(self.system.closed_state(&self.system.open.state(&after)).row())
+        }
+
+        #[inline]
+        fn format_action(&self, action: &Action) -> String {
+            action.to_string()
+        }
+
+        #[inline]
+        fn properties(&self) -> Vec<Property<Self>> {
+            let Property { expectation, name, .. } = self.open.properties().remove(0);
+            let condition = |search: &Self, row: &Row| {
+                (search.open.properties()[0].condition)(&search.open, &search.open_row(row))
+            };
+            vec![Property { expectation, name, condition }]
+        }
+
+        #[inline]
+        fn within_boundary(&self, row: &Row) -> bool {
+            self.open.within_boundary(&self.open_row(row))
+        }
+    }
+}
+
+pub mod record {
+    use klog_terms::compat::trace::Start;
+    use klog_terms::compat::{Action, Divergence, Released as _, Step, Trace, all_open, released};
+
+    use crate::compat::protocol::Protocol;
+    use crate::compat::state::State;
+    use crate::compat::system::{Outcome, System};
+    use crate::record as today;
+    pub use crate::record::Purpose;
+
+    #[inline]
+    pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
+        let trace = today::record(&system.open, &all_open(path), purpose);
+        under(&system.protocol, released(&trace))
+    }
+
+    #[inline]
+    pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
+        released(&today::record_corrected(&system.open, &all_open(path), purpose))
+    }
+
+    /// Lists the faults as the closed protocol names them.
+    #[inline]
+    pub(in crate::compat) fn under(protocol: &Protocol, mut trace: Trace) -> Trace {
+        trace.header.faults = protocol.fault_names();
+        trace.header.fingerprint = trace.fingerprint();
+        trace
+    }
+
+    #[inline]
+    pub fn split_enabled(system: &System, script: &[Action]) -> (Vec<Action>, Vec<Action>) {
+        let (enabled, skipped) = today::split_enabled(&system.open, &all_open(script));
+        (released(&enabled), released(&skipped))
+    }
+
+    #[inline]
+    pub fn start_of(system: &System, state: &State<'_>) -> Start {
+        released(&today::start_of(&system.open, &system.open_state(state)))
+    }
+
+    #[inline]
+    pub fn step_of(
+        system: &System,
+        step: usize,
+        before: &State<'_>,
+        action: Action,
+        after: &Outcome<'_>,
+    ) -> Step {
+        let before = system.open_state(before);
+        let after = system.open_outcome(after);
+        released(&today::step_of(&system.open, step, &before, action.to_open(), &after))
+    }
+
+    #[inline]
+    pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
+        today::diverges_at(&system.open, &all_open(path))
+    }
+}
+
+pub mod scenario {
+    use klog_terms::compat::bounds::Bounds;
+    use klog_terms::compat::released;
+    use klog_terms::compat::witness::Witness;
+
+    use crate::scenario as today;
+    pub use crate::scenario::Suite;
+
+    klog_terms::closed! {
+        #[derive(Clone, Debug)]
+        pub struct Scenario for today::Scenario {
+            name: &'static str,
+            sentence: &'static str,
+            bounds: Bounds,
+            witnesses: Vec<Witness> as open,
+            suite: Suite,
+        }
+    }
+
+    #[inline]
+    pub fn scenarios() -> Vec<Scenario> {
+        released(&today::scenarios())
+    }
+
+    #[inline]
+    pub fn standard() -> Vec<Scenario> {
+        released(&today::standard())
+    }
+
+    #[inline]
+    pub fn by_name(name: &str) -> Option<Scenario> {
+        released(&today::by_name(name))
+    }
+}

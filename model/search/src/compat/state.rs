@@ -1,0 +1,184 @@
+//! The closed state. It keeps the last known ELR in the last byte of its budgets.
+
+use klog_terms::compat::action::Node;
+use klog_terms::compat::view::{Policy, ProcessState, Role};
+use klog_terms::compat::{
+    Action, BrokerView, ControllerView, Ghost, Released as _, World, released,
+};
+use levelwise::system::Start;
+
+use super::network;
+use super::node::{Client, NodeActor, NodeState};
+use super::system::Partition;
+use crate::system as today;
+pub use crate::system::budgets::Budgets;
+use crate::system::state::StateExt as _;
+use klog_protocol::broker::{isr, leo};
+use klog_protocol::node::NodeState as OpenNode;
+use klog_protocol::rules::BrokerFacts;
+
+pub type State<'a> = levelwise::system::State<'a, Partition>;
+
+/// The position of broker 1's bit in the last word.
+const LAST_KNOWN_ELR: u8 = 24;
+
+/// Returns the components of the closed state that stands for an open one.
+#[inline]
+pub(super) fn closed_parts(state: &today::state::State<'_>) -> Start<Partition> {
+    let mut words = state.budgets().words();
+    for replica in &state.controller().last_known_elr {
+        words[Budgets::WORDS - 1] |= 1 << (LAST_KNOWN_ELR + replica - 1);
+    }
+    Start {
+        locals: (0..state.actors()).map(|actor| released(state.local(actor))).collect(),
+        world: released(state.world()),
+        words: words.into(),
+        messages: state.in_flight().iter().map(|flight| released(flight.message())).collect(),
+    }
+}
+
+/// Returns the state of `system` that a closed state stands for.
+#[inline]
+pub(super) fn opened<'a>(system: &'a today::System, state: &State<'_>) -> today::state::State<'a> {
+    let mut locals: Vec<_> =
+        (0..state.actors()).map(|actor| state.local(actor).to_open()).collect();
+    let mut words = state.plain_words().to_vec();
+    let known = words[Budgets::WORDS - 1] >> LAST_KNOWN_ELR;
+    words[Budgets::WORDS - 1] ^= known << LAST_KNOWN_ELR;
+    words.truncate(levelwise::system::System::words(system.space().system()));
+    if let OpenNode::Controller(controller) = &mut locals[0] {
+        controller.last_known_elr = (1..=8).filter(|n| known >> (n - 1) & 1 == 1).collect();
+    }
+    let messages = state.in_flight().iter().map(|flight| flight.message().to_open()).collect();
+    system.space().assemble(Start { locals, world: state.world().to_open(), words, messages })
+}
+
+impl Budgets {
+    /// [`Self::charge`] for a closed action.
+    #[inline]
+    pub fn spend(&mut self, action: Action) {
+        self.charge(action.to_open());
+    }
+}
+
+pub trait StateExt<'a> {
+    fn broker(&self, n: Node) -> &'a BrokerView;
+    fn controller(&self) -> &'a ControllerView;
+    fn client(&self) -> &'a Client;
+    fn ghost(&self) -> &'a Ghost;
+    fn budgets(&self) -> Budgets;
+    fn is_reachable(&self, n: Node) -> bool;
+    fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool;
+    fn has_metadata(&self, n: Node) -> bool;
+    fn last_published(&self, n: Node) -> Option<u8>;
+}
+
+impl<'a> StateExt<'a> for State<'a> {
+    #[inline]
+    fn broker(&self, n: Node) -> &'a BrokerView {
+        let NodeState::Broker(broker) = self.local(n.into()) else { panic!("{n} is no broker") };
+        broker
+    }
+
+    #[inline]
+    fn controller(&self) -> &'a ControllerView {
+        let NodeState::Controller(controller) = self.local(0) else { unreachable!() };
+        controller
+    }
+
+    #[inline]
+    fn client(&self) -> &'a Client {
+        let NodeState::Client(client) = self.local(self.actors() - 1) else { unreachable!() };
+        client
+    }
+
+    #[inline]
+    fn ghost(&self) -> &'a Ghost {
+        self.world()
+    }
+
+    #[inline]
+    fn budgets(&self) -> Budgets {
+        Budgets::in_state(self.plain_words())
+    }
+
+    #[inline]
+    fn is_reachable(&self, n: Node) -> bool {
+        n == klog_terms::compat::action::CONTROLLER || self.broker(n).life == ProcessState::Up
+    }
+
+    #[inline]
+    fn can_shrink(&self, actor: &NodeActor, n: Node) -> bool {
+        isr::shrunk_isr(&actor.opened(), &self.broker(n).to_open()).is_some()
+    }
+
+    #[inline]
+    fn has_metadata(&self, n: Node) -> bool {
+        self.broker(n).role != Role::None
+    }
+
+    #[inline]
+    fn last_published(&self, n: Node) -> Option<u8> {
+        let newest = network::unread(self, n).next_back().map(network::image_of);
+        newest.map(|image| image.leader_epoch).or_else(|| self.broker(n).role.epoch())
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct StateView<'b, 'a> {
+    pub row: &'b State<'a>,
+    pub partition: &'b Partition,
+}
+
+impl World for StateView<'_, '_> {
+    #[inline]
+    fn brokers(&self) -> Node {
+        self.partition.open().bounds.brokers
+    }
+
+    #[inline]
+    fn broker(&self, broker: Node) -> &BrokerView {
+        self.row.broker(broker)
+    }
+
+    #[inline]
+    fn controller(&self) -> &ControllerView {
+        self.row.controller()
+    }
+
+    #[inline]
+    fn policy(&self) -> Policy {
+        self.partition.open().actor.policy
+    }
+
+    #[inline]
+    fn ghost(&self) -> &Ghost {
+        self.row.world()
+    }
+
+    #[inline]
+    fn always_recovers(&self) -> bool {
+        self.partition.open().always_recovers
+    }
+
+    #[inline]
+    fn readable(&self, broker: Node) -> u8 {
+        let view = &self.row.broker(broker).to_open();
+        self.partition.open().actor.rules.readable(view.hw, leo(view), view.leads().is_some())
+    }
+
+    #[inline]
+    fn told_end(&self, broker: Node) -> Option<u8> {
+        let view = &self.row.broker(broker).to_open();
+        let Role::Leader { epoch_start, .. } = view.role else { return None };
+        let rules = &self.partition.open().actor.rules;
+        rules.reported_end_offset(view.hw, epoch_start, BrokerFacts::of(view))
+    }
+
+    #[inline]
+    fn loaded(&self, broker: Node) -> Option<u8> {
+        let view = &self.row.broker(broker).to_open();
+        view.leads()?;
+        self.partition.open().actor.rules.loaded_offset(view.hw, leo(view), BrokerFacts::of(view))
+    }
+}

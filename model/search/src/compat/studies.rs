@@ -1,0 +1,338 @@
+//! The suite, the cases, the catalogue of traces and the TLA+ port, as far as the closed types can
+//! express them.
+
+pub mod bench {
+    pub use crate::studies::bench::{Measurement as Measured, *};
+}
+
+pub mod cases {
+    use crate::compat::fault::Fault;
+    use crate::studies::cases as today;
+    pub use crate::studies::cases::{LEGEND, markdown};
+    pub use {CATEGORIES as PARTS, Category as Part, Coverage as How};
+
+    klog_terms::closed! {
+        #[derive(Clone, Copy, Debug)]
+        pub struct Case for today::Case {
+            code: &'static str,
+            title: &'static str,
+            report: &'static str,
+            how: Coverage as open,
+        }
+    }
+
+    klog_terms::closed! {
+        #[derive(Clone, Copy, Debug)]
+        pub enum Coverage for today::Coverage {
+            Fault(fault: Fault as open),
+            Script(name: &'static str),
+            Test(name: &'static str),
+            NotHere { why: &'static str, nearest: &'static str },
+        }
+    }
+
+    #[derive(Clone, Copy, Debug)]
+    pub struct Category {
+        pub title: &'static str,
+        pub cases: &'static [Case],
+    }
+
+    const fn closed<const N: usize>(cases: &[today::Case]) -> [Case; N] {
+        let newer = Coverage::NotHere { why: "only a newer fault covers it", nearest: "" };
+        let mut closed = [Case { code: "", title: "", report: "", how: newer }; N];
+        let mut at = 0;
+        while at < N {
+            let today::Case { code, title, report, how } = cases[at];
+            let how = match how {
+                today::Coverage::Fault(fault) => match Fault::of(fault) {
+                    Some(fault) => Coverage::Fault(fault),
+                    None => newer,
+                },
+                today::Coverage::Script(name) => Coverage::Script(name),
+                today::Coverage::Test(name) => Coverage::Test(name),
+                today::Coverage::NotHere { why, nearest } => Coverage::NotHere { why, nearest },
+            };
+            closed[at] = Case { code, title, report, how };
+            at += 1;
+        }
+        closed
+    }
+
+    macro_rules! categories {
+        ($($at:literal)*) => {[$({
+            const OPEN: today::Category = today::CATEGORIES[$at];
+            Category { title: OPEN.title, cases: &closed::<{ OPEN.cases.len() }>(OPEN.cases) }
+        }),*]};
+    }
+
+    pub const CATEGORIES: [Category; 10] = categories!(0 1 2 3 4 5 6 7 8 9);
+
+    #[inline]
+    pub fn cases() -> impl Iterator<Item = &'static Case> {
+        CATEGORIES.iter().flat_map(|category| category.cases)
+    }
+
+    impl Case {
+        #[inline]
+        pub fn line(&self) -> String {
+            klog_terms::compat::Released::to_open(self).line()
+        }
+    }
+}
+
+pub mod catalogue {
+    use klog_terms::compat::bounds::Bounds;
+    use klog_terms::compat::{Action, Released as _, Trace, released};
+
+    use crate::compat::protocol::Protocol;
+    use crate::compat::record::under;
+    use crate::studies::catalogue as today;
+    pub use {Entry as Wanted, PathSource as PathOf, TraceFile as Recorded};
+
+    klog_terms::closed! {
+        #[derive(Clone, Debug)]
+        pub struct Entry for today::Entry {
+            name: String,
+            scenario: &'static str,
+            path: PathSource as open,
+            protocol: Protocol as open,
+            row: &'static str,
+        }
+    }
+
+    klog_terms::closed! {
+        #[derive(Clone, Debug)]
+        pub struct TraceFile for today::TraceFile {
+            file: String,
+            trace: Trace as open,
+        }
+    }
+
+    klog_terms::closed! {
+        #[derive(Clone, Debug)]
+        pub enum PathSource for today::PathSource {
+            Search,
+            Script(bounds: Bounds, steps: Vec<Action> as open),
+        }
+    }
+
+    #[inline]
+    pub fn catalogue() -> Vec<Entry> {
+        let mut entries = today::catalogue();
+        entries.retain(|entry| Protocol::can_express(&entry.protocol));
+        entries.retain(|entry| crate::scenario::wrong_disks_of(entry.scenario).is_none());
+        entries.retain(|entry| entry.scenario != crate::studies::scripts::OUTAGE);
+        // The released trace of this name loses a committed record on two brokers.
+        for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {
+            entry.scenario = "shutdown";
+            entry.row = "committed-survives";
+        }
+        // Under the former rules, two more scenarios show this error.
+        let shown = entries.iter().find(|entry| entry.name == "reassign-error-108").cloned();
+        let shown = shown.expect("the catalogue has it");
+        for scenario in ["put-back", "reassign-twice"] {
+            let name = format!("{scenario}-{}", shown.row);
+            entries.push(today::Entry { name, scenario, ..shown.clone() });
+        }
+        released(&entries)
+    }
+
+    impl Entry {
+        #[inline]
+        pub fn record(&self) -> Option<Vec<TraceFile>> {
+            let entry = self.to_open();
+            let mut files: Vec<TraceFile> = released(&entry.record()?);
+            for file in &mut files {
+                if file.trace.header.faults == entry.protocol.without_former_rules().fault_names() {
+                    file.trace = under(&self.protocol, file.trace.clone());
+                }
+            }
+            Some(files)
+        }
+    }
+}
+
+pub mod scripts {
+    use klog_terms::compat::bounds::Bounds;
+    use klog_terms::compat::{Action, released};
+
+    use crate::compat::protocol::Protocol;
+    use crate::studies::scripts as today;
+
+    pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);
+
+    #[inline]
+    pub fn scripts() -> Vec<Script> {
+        let closed = |(name, protocol, row, bounds, steps): today::Script| {
+            Protocol::can_express(&protocol)
+                .then(|| (name, released(&protocol), row, bounds, released(&steps)))
+        };
+        today::scripts().into_iter().filter_map(closed).collect()
+    }
+}
+
+pub mod suite {
+    use klog_terms::compat::bounds::Bounds;
+    use klog_terms::compat::{Released as _, released};
+
+    use crate::compat::fault::{Detection, Fault};
+    use crate::compat::protocol::Protocol;
+    use crate::compat::report::{Expectation, Job};
+    use crate::compat::search::{Checks, Goal, closed_pairs, open_pairs};
+    use crate::studies::suite as today;
+    pub use SuiteRun as Expected;
+    use klog_protocol::rules::Rules;
+
+    #[derive(Clone, Debug)]
+    pub struct SuiteRun {
+        pub scenario: &'static str,
+        pub protocol: Protocol,
+        pub violated: Vec<(Goal, usize)>,
+        pub only: Option<Goal>,
+        pub asked: Checks,
+        pub symmetry: bool,
+        pub levels: Option<u32>,
+    }
+
+    impl SuiteRun {
+        #[inline]
+        pub fn job(&self) -> Job {
+            let run = today::SuiteRun {
+                scenario: self.scenario,
+                protocol: self.protocol.to_open(),
+                violated: open_pairs(&self.violated),
+                only: self.only.to_open(),
+                asked: self.asked,
+                symmetry: self.symmetry,
+                levels: self.levels,
+            };
+            let mut job = run.job();
+            job.protocol = Protocol::klog().to_open();
+            Job { protocol: self.protocol.clone(), ..released(&job) }
+        }
+    }
+
+    /// Keeps the runs that the release had: those without a newer fault or one of recovery.
+    #[inline]
+    fn closed(runs: Vec<today::SuiteRun>) -> Vec<SuiteRun> {
+        let closed = |run: today::SuiteRun| {
+            let protocol = Protocol::with_faults_of(&run.protocol);
+            let protocol = protocol.filter(|protocol| protocol.own.is_empty())?;
+            Some(SuiteRun {
+                scenario: run.scenario,
+                violated: with_former_length(&protocol, closed_pairs(&run.violated)),
+                protocol,
+                only: released(&run.only),
+                asked: run.asked,
+                symmetry: run.symmetry,
+                levels: run.levels,
+            })
+        };
+        runs.into_iter().filter_map(closed).collect()
+    }
+
+    #[inline]
+    pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<Expectation> {
+        if !protocol.own.is_empty() {
+            return None;
+        }
+        let mut expected: Expectation =
+            released(&today::expectation(name, &protocol.to_open(), bounds)?);
+        expected.violated = with_former_length(protocol, expected.violated);
+        Some(expected)
+    }
+
+    /// A fault's shortest counterexample may be shorter under the former rules.
+    #[inline]
+    fn with_former_length(protocol: &Protocol, violated: Vec<(Goal, usize)>) -> Vec<(Goal, usize)> {
+        let [fault] = protocol.faults[..] else { return violated };
+        let Detection::By(_, goal, steps) = fault.info().caught else { return violated };
+        violated.into_iter().map(|hit| if hit.0 == goal { (goal, steps) } else { hit }).collect()
+    }
+
+    #[inline]
+    pub fn suite() -> Vec<SuiteRun> {
+        closed(today::suite())
+    }
+
+    #[inline]
+    pub fn deep() -> Vec<SuiteRun> {
+        closed(today::deep())
+    }
+
+    #[inline]
+    pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
+        let Some(rule) = Rules::info(rule) else { return Vec::new() };
+        today::faults_of_rule(rule.name).into_iter().filter_map(Fault::of).collect()
+    }
+
+    #[inline]
+    pub fn of_fault(fault: Fault) -> Vec<SuiteRun> {
+        closed(today::of_fault(fault.to_open()))
+    }
+}
+
+pub mod twin {
+    use crate::studies::twin as today;
+    pub use crate::studies::twin::{
+        ActionName as Published, Arguments as Who, LeaderAndIsr as Said, Permutation as Order, *,
+    };
+
+    pub mod async_isr {
+        pub use crate::studies::twin::async_isr::{VersionedIsr as Versioned, *};
+    }
+
+    pub mod run {
+        use klog_terms::compat::released;
+        use levelwise::ResumeError;
+
+        use crate::compat::report::Report;
+        use crate::studies::twin::run as today;
+        pub use crate::studies::twin::run::{Job, Spec, Spec as Published};
+        use crate::{Files, Limits};
+
+        #[inline]
+        pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
+            Ok(released(&today::run(job, limits, files)?))
+        }
+
+        #[inline]
+        pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
+            Ok(released(&today::run_twice(job, limits, files)?))
+        }
+    }
+
+    impl Log {
+        #[deprecated(note = "renamed to `CAPACITY`")]
+        pub const ROOM: u8 = Self::CAPACITY;
+
+        #[deprecated(note = "renamed to `MAX_RECORDS`")]
+        pub const MOST_RECORDS: u8 = Self::MAX_RECORDS;
+    }
+
+    impl Requests {
+        #[deprecated(note = "renamed to `CAPACITY`")]
+        pub const ROOM: u8 = Self::CAPACITY;
+    }
+
+    impl State {
+        #[deprecated(note = "renamed to `MAX_REPLICAS`")]
+        pub const MOST_REPLICAS: u8 = Self::MAX_REPLICAS;
+    }
+
+    impl today::async_isr::State {
+        #[deprecated(note = "renamed to `MAX_REPLICAS`")]
+        pub const MOST_REPLICAS: u8 = Self::MAX_REPLICAS;
+
+        #[deprecated(note = "renamed to `MAX_OFFSET`")]
+        pub const MOST_OFFSET: u8 = Self::MAX_OFFSET;
+
+        #[deprecated(note = "renamed to `MAX_VERSION`")]
+        pub const MOST_VERSION: u8 = Self::MAX_VERSION;
+    }
+
+    impl today::async_isr::AsyncIsr {
+        #[deprecated(note = "renamed to `BLOCKING_GUARD`")]
+        pub const REFUSES: today::async_isr::Guard = Self::BLOCKING_GUARD;
+    }
+}

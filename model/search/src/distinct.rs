@@ -1,0 +1,249 @@
+//! Finds each *distinct step* of a system: an action, the states of the nodes that take part, and
+//! the message that it delivers. A node sees nothing else, so all transitions of one distinct step
+//! are the same to it. There are far fewer of these than transitions.
+//!
+//! The search treats a distinct step as one more state, without successors. So the engine finds the
+//! first path to each, whatever the number of threads. Every row ends with its own path.
+
+use std::sync::Mutex;
+
+use klog_terms::Action;
+use levelwise::system::Actors;
+use levelwise::{Edits, Goal, Sink, Space, Until};
+
+use super::{Limits, Statistics};
+use crate::system::state::State;
+use crate::system::{Partition, System};
+
+/// A path that gives each action by its index in [`System::enabled`].
+pub type Indices = Box<[u16]>;
+
+/// The result of [`distinct_steps`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DistinctSteps {
+    /// The states and transitions of the system, and why the search ended.
+    pub figures: Statistics,
+    /// A shortest path that ends with each distinct step, in lexicographic order.
+    pub paths: Vec<Indices>,
+}
+
+/// Searches all states for their distinct steps.
+pub fn distinct_steps(system: &System, limits: &Limits) -> DistinctSteps {
+    system.space().size_caches_for(limits.memory.unwrap_or(u64::MAX));
+    let space = WithSteps { states: system.space(), paths: Mutex::default() };
+    let options = limits.options(0, Until::Exhausted);
+    let outcome = levelwise::search_with_progress(&space, &options, &mut limits.watch.each());
+    let path = |hit| outcome.path(&space, hit).expect("a step is a function").into_actions();
+    let describe = |hit| path(hit).iter().map(ToString::to_string).collect();
+    let mut figures = Statistics::of(&outcome, describe);
+    let mut paths = space.paths.into_inner().expect("not poisoned");
+    paths.sort_unstable();
+    figures.unique -= paths.len() as u64;
+    figures.actions.truncate(TO_STEP);
+    DistinctSteps { figures, paths }
+}
+
+/// The kind of the edges that lead to distinct steps.
+const TO_STEP: usize = Action::KINDS.len();
+
+/// Splits a row into the system's row and the path. A distinct step has only the path.
+fn split(row: &[u32]) -> (&[u32], &[u32]) {
+    let (length, rest) = row.split_last().expect("a row ends with the length of its path");
+    rest.split_at(rest.len() - *length as usize)
+}
+
+struct WithSteps<'a> {
+    states: &'a Actors<Partition>,
+    /// The paths of the distinct steps that were visited.
+    paths: Mutex<Vec<Indices>>,
+}
+
+struct Worker {
+    states: levelwise::system::Worker<Partition>,
+    row: Vec<u32>,
+}
+
+impl Space for WithSteps<'_> {
+    type Action = Action;
+    type Worker = Worker;
+
+    fn initial(&self, _: &mut Worker, sink: &mut impl Sink<Action>) {
+        let row = self.states.start().row();
+        sink.start(self.states.fingerprint(&row), &[&row[..], &[0]].concat());
+    }
+
+    fn visit(&self, worker: &mut Worker, whole: &[u32], sink: &mut impl Sink<Action>) {
+        let (row, path) = split(whole);
+        if row.is_empty() {
+            let path = path.iter().map(|index| *index as u16).collect();
+            return self.paths.lock().expect("not poisoned").push(path);
+        }
+        let (partition, state) = (self.states.system(), self.states.state(row));
+        let next = &mut worker.row;
+        let mut relay = Relay { sink, partition, state, whole, path, next, index: 0 };
+        self.states.visit(&mut worker.states, row, &mut relay);
+    }
+
+    fn announce(&self, worker: &mut Worker, whole: &[u32]) {
+        let (row, _) = split(whole);
+        if !row.is_empty() {
+            self.states.announce(&mut worker.states, row);
+        }
+    }
+
+    fn worker(&self) -> Worker {
+        Worker { states: self.states.worker(), row: Vec::new() }
+    }
+
+    fn seed(&self) -> u64 {
+        self.states.seed()
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        [self.states.kinds(), vec!["to-step".to_owned()]].concat()
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        Vec::new()
+    }
+}
+
+/// A sink that adds the path to each successor, and emits each action's distinct step too.
+struct Relay<'a, K> {
+    sink: &'a mut K,
+    partition: &'a Partition,
+    state: State<'a>,
+    /// The visited row, and the path that it ends with.
+    whole: &'a [u32],
+    path: &'a [u32],
+    next: &'a mut Vec<u32>,
+    /// The index of the action that is emitted next.
+    index: u32,
+}
+
+impl<K: Sink<Action>> Relay<'_, K> {
+    fn emit(&mut self, kind: usize, fingerprint: u64, row: &[u32], action: Action) {
+        row.clone_into(self.next);
+        self.next.extend_from_slice(self.path);
+        self.next.extend([self.index, self.path.len() as u32 + 1]);
+        self.sink.step(kind, fingerprint, self.next, || action);
+    }
+
+    fn end_action(&mut self, action: Action) {
+        let step = self.partition.distinct_step(&self.state, action);
+        self.emit(TO_STEP, step, &[], action);
+        self.index += 1;
+    }
+}
+
+impl<K: Sink<Action>> Sink<Action> for Relay<'_, K> {
+    fn step(
+        &mut self,
+        kind: usize,
+        fingerprint: u64,
+        row: &[u32],
+        action: impl FnOnce() -> Action,
+    ) {
+        let action = action();
+        self.emit(kind, fingerprint, row, action);
+        self.end_action(action);
+    }
+
+    fn edited(
+        &mut self,
+        kind: usize,
+        fingerprint: u64,
+        (_, edit): (&[u32], impl FnOnce(&mut Edits<'_>)),
+        action: impl FnOnce() -> Action,
+    ) {
+        let (action, last) = (action(), self.whole.len() - 1);
+        let with_path = |edits: &mut Edits<'_>| {
+            edits.set(last, self.path.len() as u32 + 1);
+            edits.insert(last, self.index);
+            edit(edits);
+        };
+        self.sink.edited(kind, fingerprint, (self.whole, with_path), || action);
+        self.end_action(action);
+    }
+
+    fn stays(&mut self, kind: usize, action: impl FnOnce() -> Action) {
+        let action = action();
+        self.sink.stays(kind, || action);
+        self.end_action(action);
+    }
+
+    fn leaves(&mut self, kind: usize, action: impl FnOnce() -> Action) {
+        let action = action();
+        self.sink.leaves(kind, || action);
+        self.end_action(action);
+    }
+
+    fn start(&mut self, _: u64, _: &[u32]) {
+        unreachable!("a visit emits no initial state");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::ops::ControlFlow::Continue;
+
+    use klog_protocol::Protocol;
+    use levelwise::fingerprint::of_value;
+
+    use super::*;
+    use crate::bfs::Bfs;
+    use crate::system::scope::Scope;
+
+    fn enabled(system: &System, state: &State<'_>) -> Vec<Action> {
+        let mut actions = Vec::new();
+        system.enabled(state, &mut actions);
+        actions
+    }
+
+    /// Hashes what a step does to each node, which does not rely on what it declares to read.
+    fn changes(system: &System, state: &State<'_>, action: Action) -> u64 {
+        let outcome = system.step(state, action);
+        let nodes = (0..state.actors()).map(|node| (state.local(node), outcome.row.local(node)));
+        let changed: Vec<_> = nodes.filter(|(old, new)| old != new).collect();
+        of_value(&(action, changed, outcome.sent, outcome.answers), 0)
+    }
+
+    #[test]
+    fn the_distinct_steps_do_all_that_the_transitions_do() {
+        let system = System::new(Protocol::klog(), Scope::usual(2, 1, 1).swap_remove(0));
+        let (mut all, mut transitions, mut bfs) = (BTreeSet::new(), 0, Bfs::default());
+        let start = system.initial().row();
+        bfs.explore::<_, ()>((start.clone(), start), |row, at| {
+            let state = system.state(&row);
+            for action in enabled(&system, &state) {
+                transitions += 1;
+                all.insert(changes(&system, &state, action));
+                let next = system.step(&state, action).row.row();
+                if let Some(number) = at.discover(action, next.clone()) {
+                    at.enqueue(number, next);
+                }
+            }
+            Continue(())
+        });
+        let on = |threads| distinct_steps(&system, &Limits { threads, ..Limits::default() });
+        let DistinctSteps { figures, paths } = on(1);
+        let last_changes = |path: &Indices| {
+            let (mut state, mut last) = (system.initial(), 0);
+            for index in path {
+                let action = enabled(&system, &state)[usize::from(*index)];
+                last = changes(&system, &state, action);
+                state = system.step(&state, action).row;
+            }
+            last
+        };
+        assert!(paths.iter().map(last_changes).collect::<BTreeSet<_>>() == all);
+        assert_eq!(
+            (figures.unique, figures.actions.iter().sum()),
+            (bfs.states() as u64, transitions)
+        );
+        assert!(paths.len() as u64 * 2 < transitions, "{} of {transitions}", paths.len());
+        assert!(on(3).paths == paths);
+    }
+}

@@ -1,0 +1,185 @@
+//! Records a path as a trace: every step with its observable output.
+//!
+//! For a faulty protocol it also predicts the step and field at which correct code must diverge.
+
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::diff::{Difference, diff};
+use klog_terms::trace::{DiscardedMessage, Divergence, Expect, Header, LATEST_VERSION, Start};
+use klog_terms::{Action, Step, Trace};
+
+use crate::system::network;
+use crate::system::state::{State, StateExt as _};
+use crate::system::{Outcome, System};
+
+/// What a trace is recorded for.
+#[derive(Clone, Debug)]
+pub struct Purpose<'a> {
+    /// The scenario's name.
+    pub scenario: &'a str,
+    /// The property or witness.
+    pub property: &'a str,
+    /// `violated`, `witnessed` or `holds`.
+    pub verdict: &'a str,
+}
+
+/// Records `path` as a trace. If the protocol has faults, the correct protocol is run on the same
+/// actions to predict where the code diverges.
+pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
+    let start = system.initial();
+    let mut steps = Vec::new();
+    let mut state = start.clone();
+    for action in path {
+        let outcome = system.step(&state, *action);
+        steps.push(step_of(system, steps.len() + 1, &state, *action, &outcome));
+        state = outcome.row;
+    }
+    let expect = match diverges_at(system, path) {
+        Some(divergence) => Expect::Diverge(divergence),
+        None => Expect::Conform,
+    };
+    assemble(system, purpose, expect, start_of(system, &start), steps)
+}
+
+/// Records the actions of `path` under the correct protocol. Actions that are not enabled there are
+/// skipped, and listed in the header.
+pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
+    let correct = System::new(system.protocol.corrected(), system.scope());
+    let (taken, skipped) = split_enabled(&correct, path);
+    let mut trace = record(&correct, &taken, purpose);
+    trace.header.skipped = skipped;
+    trace.header.fingerprint = trace.fingerprint();
+    trace
+}
+
+/// Runs a script, and splits its actions into those taken and those skipped as not enabled.
+pub fn split_enabled(system: &System, script: &[Action]) -> (Vec<Action>, Vec<Action>) {
+    let mut state = system.initial();
+    let (mut taken, mut skipped) = (Vec::new(), Vec::new());
+    for action in script {
+        let mut enabled = Vec::new();
+        system.enabled(&state, &mut enabled);
+        if enabled.contains(action) {
+            state = system.step(&state, *action).row;
+            taken.push(*action);
+        } else {
+            skipped.push(*action);
+        }
+    }
+    (taken, skipped)
+}
+
+fn assemble(
+    system: &System,
+    purpose: &Purpose<'_>,
+    expect: Expect,
+    start: Start,
+    steps: Vec<Step>,
+) -> Trace {
+    let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
+    let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
+    header.wrong_disks = system.scope().wrong_disks;
+    header.protocol.clone_from(&system.protocol.name);
+    header.faults = system.protocol.without_former_rules().fault_names();
+    if !system.protocol.has_former_rules() {
+        header.version = LATEST_VERSION;
+    }
+    header.property = purpose.property.into();
+    header.verdict = purpose.verdict.into();
+    header.expect = expect;
+    Trace::new(header, start, steps)
+}
+
+/// Builds the start of a trace: every node's state, and the messages in flight.
+pub fn start_of(system: &System, state: &State<'_>) -> Start {
+    let views = brokers(system).map(|n| (n, state.broker(n).clone()));
+    let in_flight = network::messages(state).map(|message| message.envelope.clone());
+    Start::new(views.collect(), state.controller().clone(), in_flight.collect())
+}
+
+fn brokers(system: &System) -> std::ops::RangeInclusive<Node> {
+    1..=system.bounds.brokers
+}
+
+/// Builds one step of a trace: the nodes that changed, and the step's output.
+pub fn step_of(
+    system: &System,
+    number: usize,
+    before: &State<'_>,
+    action: Action,
+    after: &Outcome<'_>,
+) -> Step {
+    let state = &after.row;
+    let changed = brokers(system).filter(|n| before.broker(*n) != state.broker(*n));
+    let discarded = after.discarded.iter().map(|message| DiscardedMessage {
+        connection: message.connection,
+        envelope: message.envelope.clone(),
+    });
+    let mut step = Step::new(number, action);
+    step.brokers = changed.map(|n| (n, state.broker(n).clone())).collect();
+    step.controller =
+        (before.controller() != state.controller()).then(|| state.controller().clone());
+    step.sent.clone_from(&after.sent);
+    step.discarded = discarded.collect();
+    step.idle = after.idle;
+    step.published_to.clone_from(&after.published_to);
+    step.answers.clone_from(&after.answers);
+    step.committed = state.ghost().committed_since(before.ghost());
+    step
+}
+
+/// Runs `path` under both the protocol of `system` and the correct one. Returns the first step at
+/// which their states or outputs differ, or `None` if they always agree.
+///
+/// The faulty run decides which stale messages both runs drop. So the correct protocol may receive
+/// a stale message, which it ignores.
+pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
+    let correct = System::new(system.protocol.corrected(), system.scope());
+    let (mut faulty_state, mut correct_state) = (system.initial(), correct.initial());
+    for (index, action) in path.iter().enumerate() {
+        let faulty = system.step(&faulty_state, *action);
+        let right = correct.step_discarding(&correct_state, *action, &faulty.discarded);
+        if let Some((node, d)) = first_difference(system, &faulty, &right) {
+            let Difference { field, left, right } = d;
+            return Some(Divergence { step: index + 1, node, field, faulty: left, correct: right });
+        }
+        (faulty_state, correct_state) = (faulty.row, right.row);
+    }
+    None
+}
+
+/// Compares in the same order as a replay: brokers, controller, sent messages, client responses.
+fn first_difference(
+    system: &System,
+    faulty: &Outcome<'_>,
+    right: &Outcome<'_>,
+) -> Option<(Node, Difference)> {
+    // Test for equality first, because `diff` converts both values to JSON, which is costly.
+    fn first<T: PartialEq + serde::Serialize>(left: &T, right: &T) -> Option<Difference> {
+        if left == right { None } else { diff(left, right).into_iter().next() }
+    }
+    let broker = brokers(system)
+        .find_map(|n| first(faulty.row.broker(n), right.row.broker(n)).map(|d| (n, d)));
+    let controller = || {
+        // The last known ELR follows from the images, so it differs first only if the faulty
+        // protocol keeps none. Its trace then does not say what the code must have there.
+        let mut expected = right.row.controller().clone();
+        expected.last_known_elr.clone_from(&faulty.row.controller().last_known_elr);
+        first(faulty.row.controller(), &expected).map(|difference| (CONTROLLER, difference))
+    };
+    let sent = || {
+        let named = |mut d: Difference| {
+            d.field = format!("sent{}", d.field);
+            let sender = faulty.sent.first().or(right.sent.first()).map_or(CONTROLLER, |e| e.from);
+            (sender, d)
+        };
+        first(&faulty.sent, &right.sent).map(named)
+    };
+    let answers = || {
+        let named = |mut d: Difference| {
+            d.field = format!("answers{}", d.field);
+            (CONTROLLER, d)
+        };
+        first(&faulty.answers, &right.answers).map(named)
+    };
+    broker.or_else(controller).or_else(sent).or_else(answers)
+}

@@ -1,0 +1,433 @@
+//! A reduced state space: followers are interchangeable, and a search for a loss skips the states
+//! that cannot lead to one. Verdicts and the lengths of shortest traces are preserved, as
+//! docs/contributing/reductions.md explains.
+//!
+//! A reduced state is a state of the system plus the election [`Orders`] that are consistent with
+//! the elections so far. An election has one successor for each broker that wins under one of these
+//! orders. Brokers are not renamed during the search. Instead, all states of a symmetry class have
+//! the same fingerprint, and the first one found represents the class.
+
+mod class;
+pub mod confined;
+mod lazy;
+mod safe;
+mod traits;
+
+use std::collections::BTreeMap;
+
+use klog_protocol::fault::Fault;
+use klog_protocol::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
+use klog_protocol::{FORMER_RULES, KAFKA_ALONE, KAFKA_RECOVERY, LADDER, Protocol};
+use klog_terms::Action;
+use klog_terms::acks::weak_acks;
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_terms::property::Property;
+use levelwise::system::{Actors, System as _};
+use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
+
+use super::{Goal::Violate, Target};
+use crate::system::state::{State, StateExt as _};
+use crate::system::{Partition, System};
+use class::Classes;
+use safe::Promise;
+use traits::Detail;
+
+/// The kinds of failure for which the reductions in [`safe`] and [`lazy`] are known to be sound.
+const FAILURES: [Budget; 7] = [
+    Budget::Moves,
+    Budget::Crashes,
+    Budget::PowerLosses,
+    Budget::Fences,
+    Budget::Shutdowns,
+    Budget::LagChecks,
+    Budget::MinIsrChanges,
+];
+
+/// The reductions that a search uses in addition to renaming brokers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reductions {
+    /// Set if the search looks for the loss of the scenario's only record. It can then skip the
+    /// states from which no loss is reachable; see [`safe`].
+    loss: Option<Promise>,
+    /// Whether followers postpone their steps; see [`lazy`].
+    is_lazy: bool,
+    /// Whether a commit needs every broker, and elections are clean; see [`safe::full_isr`].
+    needs_full_isr: bool,
+}
+
+impl Reductions {
+    /// Chooses the reductions for a search. Returns `None` if treating the followers as
+    /// interchangeable is not known to be sound, or would cost more than it saves.
+    pub fn of(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
+        let pays = |it: &Self| bounds.brokers >= if it.loss.is_some() { 3 } else { 4 };
+        Self::sound_for(protocol, bounds, target).filter(pays)
+    }
+
+    fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
+        // The reductions are known to be sound if the partition recovers as klog or as Kafka does.
+        let recovers_as_kafka = KAFKA_RECOVERY.iter().all(|fault| protocol.faults.contains(fault));
+        let is_since = |name: &str| {
+            let versions = LADDER.iter().skip_while(|version| version.0 != name);
+            let mut known: Vec<&Fault> = versions.flat_map(|version| version.2).collect();
+            known.extend(KAFKA_ALONE.iter().chain(FORMER_RULES));
+            known.extend(KAFKA_RECOVERY.iter().filter(|_| recovers_as_kafka));
+            protocol.own.is_empty() && protocol.faults.iter().all(|fault| known.contains(&fault))
+        };
+        let is_plain = bounds.records == 1
+            && bounds.clock == Clock::Slow
+            && Budget::ALL.iter().all(|it| FAILURES.contains(it) || bounds.budget(*it) == 0);
+        let is_enforced =
+            bounds.min_isr_changes == 0 && !protocol.faults.contains(&Fault::HwUnderMinIsr);
+        let min_isr = if is_enforced { bounds.min_isr.min(bounds.brokers) } else { 0 };
+        let loss = match target {
+            _ if !is_plain || !is_since("kafka-2.7") => None,
+            Target::One(Violate(Property::DataLoss)) if weak_acks(&bounds.acks).is_some() => {
+                Some(Promise::Append)
+            }
+            Target::One(Violate(Property::DataLoss | Property::ReadDataLoss)) => {
+                Some(Promise::Commit { min_isr })
+            }
+            _ => None,
+        };
+        let is_lazy = loss.is_some() && !protocol.faults.contains(&Fault::UnfencedFetchReply);
+        let applies = bounds.brokers <= MAX_BROKERS
+            && bounds.has_fixed_replicas()
+            && is_since(LADDER[0].0)
+            && !target.needs_graph();
+        let needs_full_isr = loss == Some(Promise::Commit { min_isr: bounds.brokers })
+            && (bounds.elr, bounds.unclean) == (Elr::On, Unclean::Forbidden)
+            && is_since("kafka-4.x");
+        applies.then_some(Self { loss, is_lazy, needs_full_isr })
+    }
+}
+
+/// The data that a reduced state adds to the system's state, stored in its last `u32`.
+#[derive(Clone, Copy, Debug)]
+struct Tag {
+    orders: Orders,
+    /// The follower that must take part in the next step; see [`lazy`].
+    turn: Option<Node>,
+}
+
+impl Tag {
+    fn split(row: &[u32]) -> (&[u32], Self) {
+        let (word, row) = row.split_last().expect("a row has a tag");
+        let turn = Some(*word as Node).filter(|n| *n != CONTROLLER);
+        (row, Self { orders: Orders(word >> 8), turn })
+    }
+
+    fn word(self) -> u32 {
+        self.orders.0 << 8 | u32::from(self.turn.unwrap_or(CONTROLLER))
+    }
+}
+
+pub(super) struct Reduced<'a> {
+    space: &'a Actors<Partition>,
+    by: Reductions,
+}
+
+pub(super) struct Worker {
+    steps: levelwise::system::Worker<Partition>,
+    classes: Classes,
+    /// Caches the results of [`Reduced::winners`] by controller state and action.
+    elections: BTreeMap<(u32, Action), [u32; NODES]>,
+    /// The actions of the visited state that remain to be executed.
+    actions: Vec<Action>,
+    edits: Vec<u32>,
+    row: Vec<u32>,
+}
+
+/// Whether the action can trigger an election with several candidates. That requires fencing or
+/// shutting down the leader, or comparing logs. Before any other election, no active broker is
+/// eligible, so the only candidate is the broker that has just become eligible.
+fn has_choice(leader: Option<Node>, action: Action) -> bool {
+    match action {
+        Action::Fence { broker }
+        | Action::FenceRunning { broker }
+        | Action::ShutDown { broker } => leader == Some(broker),
+        _ => action == Action::ElectByLogs,
+    }
+}
+
+impl<'a> Reduced<'a> {
+    pub fn new(system: &'a System, by: Reductions) -> Self {
+        Self { space: system.space(), by }
+    }
+
+    /// Returns the path to a goal that was found. The brokers are renamed so that the path is valid
+    /// in the unreduced system.
+    pub fn path(&self, outcome: &Outcome, hit: Hit) -> Vec<Action> {
+        let path = outcome.path(self, hit).expect("a step is a function of state and action");
+        let orders = Tag::split(path.last()).1.orders.iter();
+        let renamed = |order: Order| path.steps.iter().map(|step| order.rename(step.0)).collect();
+        orders.map(renamed).next().expect("some order explains the elections")
+    }
+
+    /// Runs the action's election under every order of preference among brokers. Entry `n` of the
+    /// result is the set of orders under which broker `n` wins. Entry 0 stands for no winner.
+    fn winners(&self, worker: &mut Worker, before: &State<'a>, action: Action) -> [u32; NODES] {
+        let mut elect = || {
+            let (mut winners, mut after) = ([0; NODES], before.clone());
+            for order in Orders::all(self.space.system().bounds.brokers).iter() {
+                let mut step = self.space.step(&mut worker.steps, before, &mut after);
+                self.space.system().take_in_order(&mut step, action, order);
+                let winner = after.controller().image.leader.unwrap_or(CONTROLLER);
+                winners[usize::from(winner)] |= 1 << order.0;
+            }
+            winners
+        };
+        // An election that compares logs also depends on the brokers' states, so it cannot be
+        // cached.
+        if action == Action::ElectByLogs {
+            return elect();
+        }
+        let key = (before.local_number(CONTROLLER.into()), action);
+        *worker.elections.entry(key).or_insert_with(elect)
+    }
+
+    /// Reports the goals that the state hits, and stores the actions to explore in `worker`.
+    fn judge_and_choose(
+        &self,
+        worker: &mut Worker,
+        state: &State<'a>,
+        tag: Tag,
+        sink: &mut impl Sink<Action>,
+    ) {
+        let partition = self.space.system();
+        bits(partition.judge(&mut (), state, sink.open())).for_each(|goal| sink.hit(goal));
+        worker.actions.clear();
+        if sink.expands() {
+            partition.choices(state, &mut |action| worker.actions.push(action));
+        }
+        if let Some(promise) = self.by.loss {
+            safe::drop_harmless_failures(&mut worker.actions, state, promise);
+        }
+        if self.by.is_lazy {
+            lazy::retain_needed(&mut worker.actions, state, tag.turn);
+        }
+    }
+
+    /// Takes an action once for each broker that it can elect. `orders` holds the orders in which
+    /// an election may prefer the brokers.
+    fn execute_each(
+        &self,
+        worker: &mut Worker,
+        (before, after): (&State<'a>, &mut State<'a>),
+        (action, orders): (Action, Orders),
+        sink: &mut impl Sink<Action>,
+    ) {
+        let elects = has_choice(before.controller().image.leader, action);
+        let winners = elects.then(|| self.winners(worker, before, action));
+        for electing in winners.as_ref().map_or(&[u32::MAX][..], |it| it) {
+            self.execute(worker, (before, after), (action, Orders(electing & orders.0)), sink);
+        }
+    }
+
+    /// Takes an action once, using the first election order in `orders`. Every order in that set
+    /// must give the same result.
+    fn execute(
+        &self,
+        worker: &mut Worker,
+        (before, after): (&State<'a>, &mut State<'a>),
+        (action, orders): (Action, Orders),
+        sink: &mut impl Sink<Action>,
+    ) {
+        let (partition, kind) = (self.space.system(), action.kind_index());
+        let Some(order) = orders.iter().next() else { return };
+        let mut step = self.space.step(&mut worker.steps, before, after);
+        partition.take_in_order(&mut step, action, order);
+        partition.refusals(&step, &mut |guard| sink.refused(guard));
+        if self.by.loss.is_some_and(|promise| safe::is_safe(step.state, promise)) {
+            return sink.leaves(kind, || action);
+        }
+        partition.finish(&mut step);
+        let after = &*step.state;
+        if after == before {
+            sink.stays(kind, || action);
+        } else if !partition.admits(&mut (), after) {
+            sink.leaves(kind, || action);
+        } else {
+            let turn = lazy::turn_after(action, after).filter(|_| self.by.is_lazy);
+            after.view(&mut worker.row);
+            worker.row.push(Tag { orders, turn }.word());
+            let class = worker.classes.of(self.space, &worker.row);
+            sink.step(kind, class, &worker.row, || action);
+        }
+        let open = sink.open() & partition.step_goals();
+        if open != 0 {
+            bits(partition.judge_step(&mut (), action, &step, open)).for_each(|n| sink.hit_step(n));
+        }
+    }
+}
+
+fn bits(mask: u64) -> impl Iterator<Item = usize> {
+    (0..64 - mask.leading_zeros() as usize).filter(move |n| mask >> n & 1 != 0)
+}
+
+impl Space for Reduced<'_> {
+    type Action = Action;
+    type Worker = Worker;
+
+    fn initial(&self, worker: &mut Worker, sink: &mut impl Sink<Action>) {
+        const { assert!(ORDERS <= 24, "a tag has three bytes for them") };
+        let orders = Orders::all(self.space.system().bounds.brokers);
+        let mut row = self.space.start().row();
+        row.push(Tag { orders, turn: None }.word());
+        sink.start(worker.classes.of(self.space, &row), &row);
+    }
+
+    fn visit(&self, worker: &mut Worker, row: &[u32], sink: &mut impl Sink<Action>) {
+        let (row, tag) = Tag::split(row);
+        let before = self.space.state(row);
+        let leader = before.controller().image.leader;
+        if self.by.loss.is_some() {
+            self.judge_and_choose(worker, &before, tag, sink);
+        } else {
+            worker.actions.clear();
+            let Worker { steps, classes, actions: elections, edits, row: next, .. } = worker;
+            let (space, is_held) = (self.space, false);
+            let mut relay =
+                Relay { sink, space, classes, tag, leader, elections, is_held, edits, next };
+            self.space.visit(steps, row, &mut relay);
+        }
+        let mut after = before.clone();
+        for at in 0..worker.actions.len() {
+            let action = worker.actions[at];
+            self.execute_each(worker, (&before, &mut after), (action, tag.orders), sink);
+        }
+    }
+
+    fn announce(&self, worker: &mut Worker, row: &[u32]) {
+        if self.by.loss.is_none() {
+            self.space.announce(&mut worker.steps, Tag::split(row).0);
+        }
+    }
+
+    fn worker(&self) -> Worker {
+        let detail = if self.by.loss.is_some() { Detail::Loss } else { Detail::All };
+        let (elections, actions, edits, row) = Default::default();
+        let classes = Classes::new(self.space, detail);
+        Worker { steps: self.space.worker(), classes, elections, actions, edits, row }
+    }
+
+    fn seed(&self) -> u64 {
+        self.space.seed()
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        self.space.kinds()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        self.space.guards()
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        self.space.goals()
+    }
+
+    fn limit_after(&self, goal: usize) -> Option<u64> {
+        self.space.limit_after(goal)
+    }
+
+    fn bytes(&self) -> u64 {
+        self.space.bytes()
+    }
+
+    fn memo(&self, worker: &Worker) -> MemoStats {
+        self.space.memo(&worker.steps)
+    }
+}
+
+/// A sink that forwards each successor with the fingerprint of its symmetry class. Elections are
+/// collected in `elections` instead, to be executed later once for each possible winner.
+struct Relay<'a, K> {
+    sink: &'a mut K,
+    space: &'a Actors<Partition>,
+    classes: &'a mut Classes,
+    tag: Tag,
+    leader: Option<Node>,
+    elections: &'a mut Vec<Action>,
+    /// Whether the last action was put into `elections` instead of being forwarded.
+    is_held: bool,
+    edits: &'a mut Vec<u32>,
+    next: &'a mut Vec<u32>,
+}
+
+impl<K: Sink<Action>> Relay<'_, K> {
+    fn passed(&mut self, action: Action) -> Option<Action> {
+        self.is_held = has_choice(self.leader, action);
+        self.elections.extend(self.is_held.then_some(action));
+        (!self.is_held).then_some(action)
+    }
+
+    fn emit_next(&mut self, kind: usize, action: Action) {
+        if let Some(action) = self.passed(action) {
+            self.next.push(self.tag.word());
+            self.sink.step(kind, self.classes.of(self.space, self.next), self.next, || action);
+        }
+    }
+}
+
+impl<K: Sink<Action>> Sink<Action> for Relay<'_, K> {
+    fn step(&mut self, kind: usize, _: u64, row: &[u32], action: impl FnOnce() -> Action) {
+        row.clone_into(self.next);
+        self.emit_next(kind, action());
+    }
+
+    fn edited(
+        &mut self,
+        kind: usize,
+        _: u64,
+        (before, edit): (&[u32], impl FnOnce(&mut Edits<'_>)),
+        action: impl FnOnce() -> Action,
+    ) {
+        self.edits.clear();
+        self.next.clear();
+        edit(&mut Edits::new(self.edits));
+        apply_edits(self.edits, before, self.next);
+        self.emit_next(kind, action());
+    }
+
+    fn stays(&mut self, kind: usize, action: impl FnOnce() -> Action) {
+        if let Some(action) = self.passed(action()) {
+            self.sink.stays(kind, || action);
+        }
+    }
+
+    fn leaves(&mut self, kind: usize, action: impl FnOnce() -> Action) {
+        if let Some(action) = self.passed(action()) {
+            self.sink.leaves(kind, || action);
+        }
+    }
+
+    fn hit_step(&mut self, goal: usize) {
+        if !self.is_held {
+            self.sink.hit_step(goal);
+        }
+    }
+
+    fn open(&self) -> u64 {
+        self.sink.open()
+    }
+
+    fn expands(&self) -> bool {
+        self.sink.expands()
+    }
+
+    fn hit(&mut self, goal: usize) {
+        self.sink.hit(goal);
+    }
+
+    fn refused(&mut self, guard: usize) {
+        self.sink.refused(guard);
+    }
+
+    fn start(&mut self, _: u64, _: &[u32]) {
+        unreachable!("a visit emits no initial state");
+    }
+}
+
+#[cfg(test)]
+mod tests;

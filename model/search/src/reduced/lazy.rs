@@ -1,0 +1,101 @@
+//! Partial-order reduction in a search for a loss: followers postpone steps until they are needed.
+//!
+//! Reading a response or metadata changes only the follower and the fetch that it sends. In a path
+//! to a loss, such a step can therefore be postponed until the next step that concerns the same
+//! follower, or omitted if there is none. Neither change makes the path longer.
+
+use klog_terms::action::{Connection, Node};
+use klog_terms::view::Role;
+use klog_terms::{Action, Message};
+
+use super::safe::may_depose;
+use crate::system::network;
+use crate::system::state::{State, StateExt as _, newer_than};
+
+/// If `action` makes a follower read a response or metadata, returns that follower, which must take
+/// part in the next step. Followers without a leader are exempt, because an election that compares
+/// logs waits for several of them.
+pub fn turn_after(action: Action, after: &State<'_>) -> Option<Node> {
+    let (Action::DeliverFetchAnswer { to: n, .. } | Action::ApplyMetadata { broker: n, .. }) =
+        action
+    else {
+        return None;
+    };
+    matches!(after.broker(n).role, Role::Follower { leader: Some(_), .. }).then_some(n)
+}
+
+/// Removes the actions that a shortest path to a lost record can postpone or omit. `turn` is the
+/// follower that must take part in this step, if [`turn_after`] returned one for the previous step.
+pub fn retain_needed(actions: &mut Vec<Action>, state: &State<'_>, turn: Option<Node>) {
+    let image = &state.controller().image;
+    let last = image.leader.filter(|n| state.is_reachable(*n) && !may_depose(state.budgets()));
+    actions.retain(|&action| {
+        turn.is_none_or(|n| concerns(action, n))
+            && !is_outdated(state, turn, action)
+            && !last.is_some_and(|leader| is_aftermath(state, leader, action))
+    });
+}
+
+fn concerns(action: Action, follower: Node) -> bool {
+    match action {
+        Action::DeliverFetch { from: n, connection: Connection::Open, .. }
+        | Action::DeliverFetch { to: n, connection: Connection::Broken, .. }
+        | Action::DeliverFetchAnswer { to: n, .. }
+        | Action::ApplyMetadata { broker: n, .. }
+        | Action::DeliverAlterPartitionAnswer { to: n }
+        | Action::Crash { broker: n }
+        | Action::PowerLoss { broker: n, .. }
+        | Action::Stop { broker: n }
+        | Action::Unfence { broker: n } => n == follower,
+        _ => false,
+    }
+}
+
+fn epoch_of_fetch(state: &State<'_>, action: Action) -> Option<u8> {
+    match *network::delivered(state, action)?.envelope.message {
+        Message::Fetch { epoch, .. } => Some(epoch),
+        _ => None,
+    }
+}
+
+/// Whether the action delivers a fetch from an old epoch that the search can skip.
+///
+/// There are two cases:
+///
+/// - The receiver has left that epoch, so it will always reject the fetch. Leaving the fetch in its
+///   queue blocks no later fetch, because it is discarded once the sender leaves the epoch too.
+/// - The sender is `turn` and has left that epoch. The fetch could then have been delivered before
+///   the sender's last step.
+fn is_outdated(state: &State<'_>, turn: Option<Node>, action: Action) -> bool {
+    let Action::DeliverFetch { from, to, .. } = action else { return false };
+    epoch_of_fetch(state, action).is_some_and(|epoch| {
+        let has_left = |n| newer_than(state.broker(n), epoch).is_some();
+        has_left(to) || turn == Some(from) && has_left(from)
+    })
+}
+
+/// Whether the search can skip this action once the final leader is elected. A loss then needs only
+/// two events: a deposed leader appends or commits the record, and the final leader starts to lead.
+/// Other steps in the final leader's epoch contribute to neither event.
+fn is_aftermath(state: &State<'_>, leader: Node, action: Action) -> bool {
+    let last = Some(state.controller().image.leader_epoch);
+    match action {
+        Action::DeliverFetch { .. } => epoch_of_fetch(state, action) == last,
+        Action::ApplyMetadata { broker, .. } if broker == leader => {
+            state.broker(broker).leads() == last
+        }
+        Action::ApplyMetadata { broker, records } => {
+            let newest = network::unread(state, broker).nth(usize::from(records) - 1);
+            newest.map(|it| network::image_of(it).leader_epoch) == last
+        }
+        Action::DeliverFetchAnswer { to: n, .. } | Action::LagCheck { broker: n } => {
+            state.broker(n).role.epoch() == last
+        }
+        Action::Restart { .. }
+        | Action::Fence { .. }
+        | Action::Unfence { .. }
+        | Action::Stop { .. }
+        | Action::ChangeMinIsr { .. } => true,
+        _ => false,
+    }
+}

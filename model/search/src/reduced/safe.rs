@@ -1,0 +1,288 @@
+//! Recognizes *safe* states: those from which a scenario's single record cannot be lost.
+//!
+//! The argument does not assume that an ISR is correct. It relies on these facts:
+//!
+//! - A broker loses the record only in a power loss, or by truncating to match a leader without it.
+//! - A leader commits the record only after each member of its ISR has fetched beyond it. It counts
+//!   only the fetches of its own epoch, and progress carried over from its previous epoch.
+//! - The controller accepts no proposal from a leader whose epoch has ended.
+//! - Where rule H1 applies, a leader commits nothing while its ISR is below the min ISR.
+//!
+//! The record is *promised* once it is appended or committed; [`Promise`] says which. The *last
+//! leader* is the one that remains when the budgets allow no further leader change.
+
+pub mod full_isr;
+
+use klog_protocol::order::NODES;
+use klog_terms::action::Node;
+use klog_terms::bounds::Budget;
+use klog_terms::view::Role;
+use klog_terms::{Action, Image, Message};
+use smallvec::SmallVec;
+
+use crate::system::budgets::Budgets;
+use crate::system::network::{self, QueueItem};
+use crate::system::state::{State, StateExt as _};
+
+/// The event after which every leader must have the record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promise {
+    Append,
+    /// The record is committed, which needs an ISR of at least `min_isr` members (rule H1).
+    /// `min_isr` is 0 if the protocol lacks that rule, or if the search can change the min ISR.
+    Commit {
+        min_isr: u8,
+    },
+}
+
+impl Promise {
+    fn can_be_made_with(self, isr: &[Node]) -> bool {
+        !matches!(self, Self::Commit { min_isr } if isr.len() < min_isr.into())
+    }
+
+    fn is_made(self, state: &State<'_>) -> bool {
+        match self {
+            Self::Append => state.client().produced > 0,
+            Self::Commit { .. } => !state.ghost().committed.is_empty(),
+        }
+    }
+}
+
+/// A bit mask of brokers.
+type Set = u8;
+
+/// The value that stands for no ISR at all. It has every bit set, so it does not affect an
+/// intersection. No real ISR equals it, because bit 0 stands for the controller.
+const NO_ISR: Set = Set::MAX;
+
+fn set(brokers: impl IntoIterator<Item = Node>) -> Set {
+    brokers.into_iter().fold(0, |set, n| set | 1 << n)
+}
+
+pub const DEPOSING: [Budget; 5] =
+    [Budget::Moves, Budget::Crashes, Budget::PowerLosses, Budget::Fences, Budget::Shutdowns];
+
+/// Whether the remaining budgets allow an action that replaces a running leader.
+pub fn may_depose(budgets: Budgets) -> bool {
+    DEPOSING.iter().any(|it| budgets.has(*it))
+}
+
+/// How many more actions the budgets allow that can replace a running leader.
+pub fn depositions_left(budgets: Budgets) -> u32 {
+    DEPOSING.iter().map(|it| u32::from(budgets.left(*it))).sum()
+}
+
+/// Whether the record can no longer be lost, in this state or any later one. The record is lost if
+/// a leader lacks it after the event that `promise` names. A result of false proves nothing.
+pub fn is_safe(state: &State<'_>, promise: Promise) -> bool {
+    let budgets = state.budgets();
+    if !promise.is_made(state) && is_gone(state) {
+        return true;
+    }
+    if budgets.has(Budget::PowerLosses) {
+        return false;
+    }
+    let keepers = keepers(state);
+    if keepers == set(brokers(state)) {
+        return true;
+    }
+    if may_depose(budgets) {
+        return false;
+    }
+    Ending::of(state, keepers, promise).is_safe(state, promise)
+}
+
+/// Removes the failures after which the record cannot be lost, so that they need not be executed.
+///
+/// This applies when the budgets allow only one more action that could depose the leader. If
+/// another broker's failure spends that budget, the leader stays forever. The record is then safe
+/// under two conditions. No deposed leader may remain. And if the event that `promise` names has
+/// happened, the leader must have the record.
+pub fn drop_harmless_failures(actions: &mut Vec<Action>, state: &State<'_>, promise: Promise) {
+    let leader = state.controller().image.leader.filter(|n| state.is_reachable(*n));
+    let Some(leader) = leader else { return };
+    let is_last = depositions_left(state.budgets()) == 1;
+    let spares_leader = |action: &Action| match *action {
+        Action::Crash { broker }
+        | Action::PowerLoss { broker, .. }
+        | Action::FenceRunning { broker }
+        | Action::ShutDown { broker } => broker != leader,
+        _ => false,
+    };
+    if is_last && actions.iter().any(spares_leader) {
+        let end = Ending::of(state, keepers(state), promise);
+        if end.deposed.is_empty() && (!promise.is_made(state) || end.keeps_the_record()) {
+            actions.retain(|action| !spares_leader(action));
+        }
+    }
+}
+
+fn brokers(state: &State<'_>) -> impl Iterator<Item = Node> + use<> {
+    1..state.actors() as Node - 1
+}
+
+/// Whether the record was appended, and no copy is left in a log or in flight.
+fn is_gone(state: &State<'_>) -> bool {
+    state.client().produced > 0
+        && brokers(state).all(|n| state.broker(n).log.is_empty())
+        && network::messages(state).all(|it| match &*it.envelope.message {
+            Message::FetchAnswer { records, .. } => records.is_empty(),
+            _ => true,
+        })
+}
+
+/// Returns the brokers that have the record. A broker is left out if a response in flight will make
+/// it truncate the record.
+fn keepers(state: &State<'_>) -> Set {
+    let told = network::messages(state).filter(|it| match *it.envelope.message {
+        Message::FetchAnswer { of_offset, diverging, .. } => of_offset > 0 && diverging.is_some(),
+        _ => false,
+    });
+    let holders = brokers(state).filter(|n| !state.broker(*n).log.is_empty());
+    set(holders) & !set(told.map(|it| it.envelope.to))
+}
+
+/// A leader epoch that the controller has ended, but in which a broker leads or may yet lead.
+struct Term {
+    leader: Node,
+    epoch: u8,
+    /// The leader's ISR may still change. These brokers are in every ISR that would let it commit
+    /// the record. [`NO_ISR`] means that there is no such ISR.
+    members: Set,
+}
+
+/// The brokers that can still act as leader, once no running leader can be deposed.
+struct Ending {
+    /// The epochs of the deposed leaders, newest first.
+    deposed: SmallVec<[Term; 4]>,
+    /// The brokers that may win the final election. Only one of them will ever be the current
+    /// leader.
+    last: Set,
+    keepers: Set,
+    /// For each broker, the oldest epoch in which it can still send a fetch.
+    epochs: [u8; NODES],
+}
+
+impl Ending {
+    fn of(state: &State<'_>, keepers: Set, promise: Promise) -> Self {
+        let image = &state.controller().image;
+        let (mut deposed, mut epochs) = (SmallVec::<[Term; 4]>::new(), [image.leader_epoch; NODES]);
+        let mut note = |leader: Node, epoch: u8, isr: &[Node]| {
+            let may_commit = promise.can_be_made_with(isr);
+            let members = if may_commit { set(isr.iter().copied()) } else { NO_ISR };
+            match deposed.iter_mut().find(|it| it.epoch == epoch) {
+                Some(term) => term.members &= members,
+                None if epoch < image.leader_epoch => deposed.push(Term { leader, epoch, members }),
+                None => {}
+            }
+        };
+        for n in brokers(state) {
+            let role = &state.broker(n).role;
+            epochs[usize::from(n)] = role.epoch().unwrap_or(image.leader_epoch);
+            if let Role::Leader { epoch, isr, .. } = role {
+                note(n, *epoch, isr);
+            }
+        }
+        for flight in state.in_flight() {
+            match flight.message() {
+                QueueItem::Record(n, record) => {
+                    epochs[usize::from(*n)] = epochs[usize::from(*n)].min(record.leader_epoch);
+                    if record.leader == Some(*n) {
+                        note(*n, record.leader_epoch, &record.isr);
+                    }
+                }
+                QueueItem::Message(it) => {
+                    if let Message::AlterPartitionAnswer { error: 0, leader_epoch, isr, .. } =
+                        &*it.envelope.message
+                        && state.broker(it.envelope.to).leads() == Some(*leader_epoch)
+                    {
+                        note(it.envelope.to, *leader_epoch, isr);
+                    }
+                }
+                QueueItem::Applied(..) => {}
+            }
+        }
+        deposed.sort_unstable_by_key(|term| !term.epoch);
+        Self { deposed, last: last_leaders(state, image), keepers, epochs }
+    }
+
+    fn is_safe(&self, state: &State<'_>, promise: Promise) -> bool {
+        match promise {
+            _ if promise.is_made(state) => self.keeps_the_record(),
+            Promise::Append => self.deposed.is_empty(),
+            Promise::Commit { .. } => self.deposed.iter().all(|it| self.is_harmless(state, it)),
+        }
+    }
+
+    /// Returns the brokers that can send no more fetches in this epoch.
+    fn past(&self, epoch: u8) -> Set {
+        set((1..NODES as Node).filter(|n| self.epochs[usize::from(*n)] > epoch))
+    }
+
+    /// Returns the brokers that have the record, and have left all epochs before this one.
+    fn keepers_in(&self, epoch: u8) -> Set {
+        self.keepers & epoch.checked_sub(1).map_or(Set::MAX, |before| self.past(before))
+    }
+
+    /// Whether the winner of the final election has the record and can never truncate it. Before it
+    /// learns of its election, it may still follow a deposed leader, which may in turn follow an
+    /// older one. All of those leaders must have the record too.
+    fn keeps_the_record(&self) -> bool {
+        let needed = self.deposed.iter().fold(self.last, |needed, term| {
+            needed | Set::from(needed & !self.past(term.epoch) != 0) << term.leader
+        });
+        needed & !self.keepers == 0
+    }
+
+    /// Whether this deposed leader is unable to cause a loss. Either it cannot commit the record,
+    /// or a commit implies that every later leader keeps the record.
+    fn is_harmless(&self, state: &State<'_>, term: &Term) -> bool {
+        if term.members == NO_ISR {
+            return true;
+        }
+        // A broker that can also lead in an earlier epoch may carry its followers' LEOs from that
+        // epoch into this one. Assume that those LEOs let the broker commit.
+        if self.deposed.iter().any(|it| it.leader == term.leader && it.epoch < term.epoch) {
+            return false;
+        }
+        let own = state.broker(term.leader);
+        let mut acknowledged = 0;
+        if let Role::Leader { followers, .. } = &own.role {
+            if own.log.is_empty() && state.client().produced > 0 {
+                return true;
+            }
+            acknowledged = set(followers.iter().filter(|it| it.leo > Some(0)).map(|it| it.broker));
+        }
+        for it in network::messages(state).map(|it| &it.envelope) {
+            if let Message::Fetch { epoch, offset: 1, .. } = *it.message {
+                acknowledged |= Set::from(epoch == term.epoch) << it.from;
+            }
+        }
+        let is_stuck = term.members & self.past(term.epoch) & !acknowledged != 0;
+        let later = self.deposed.iter().filter(|it| it.epoch > term.epoch).map(|it| it.leader);
+        let later = set(later) | self.last;
+        let unreliable = acknowledged & !self.keepers_in(term.epoch);
+        is_stuck || later & (!term.members | unreliable) == 0
+    }
+}
+
+/// Returns the brokers that may end up as leader, given that no running leader can be deposed any
+/// more. A running leader stays the leader. A dead leader's successor comes from the current ISR or
+/// a proposed one, provided that some member is certain to be eligible. Otherwise any broker may
+/// lead.
+fn last_leaders(state: &State<'_>, image: &Image) -> Set {
+    if let Some(leader) = image.leader.filter(|n| state.is_reachable(*n)) {
+        return 1 << leader;
+    }
+    let isr = set(image.isr.iter().copied());
+    let running = set(brokers(state).filter(|n| state.is_reachable(*n)));
+    let active = set(brokers(state).filter(|n| image.is_active(*n)));
+    let (mut sure, mut possible) = (isr & running & active, isr & running);
+    for it in network::messages(state) {
+        if let Message::AlterPartition { isr, .. } = &*it.envelope.message {
+            let members = set(isr.iter().map(|member| member.0)) & !set(image.leader);
+            (sure, possible) = (sure & members, possible | members);
+        }
+    }
+    if sure == 0 { set(brokers(state)) } else { possible }
+}

@@ -1,0 +1,585 @@
+//! One run and its report: every property and witness of a scenario under a protocol.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use klog_protocol::Protocol;
+use klog_terms::Action;
+use klog_terms::acks::weak_acks;
+use klog_terms::bounds::Bounds;
+use klog_terms::property::{Kind, Property};
+use klog_terms::witness::Witness;
+use levelwise::{Bound, ResumeError};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::memory::peak_rss_bytes;
+use crate::system::scope::Scope;
+use crate::system::{Partition, System};
+use crate::{
+    Checks, Engine, Files, Goal, Identity, Limits, ModelPanic, Reductions, SearchResult,
+    Statistics, Target, search_for,
+};
+
+/// What to run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Job {
+    /// The scenario's name, for the report.
+    pub scenario: String,
+    pub protocol: Protocol,
+    pub bounds: Bounds,
+    /// See [`Scope::failures`].
+    pub failures: Option<u8>,
+    /// See [`Scope::wrong_disks`].
+    pub wrong_disks: Option<u8>,
+    /// Search only for the goal with this id, and stop at it; `None` checks all goals everywhere.
+    pub only: Option<&'static str>,
+    /// Whether to check progress too; ignored if `only` is set.
+    pub asked: Checks,
+    /// Whether to apply symmetry reduction.
+    pub symmetry: bool,
+    /// The expected results, if there are any.
+    pub expected: Option<Expectation>,
+    /// For some invariants, the number of states at which the search ends once that invariant is
+    /// violated. Such a search is bounded by `violation`.
+    pub limits_after: Vec<(Goal, u64)>,
+}
+
+impl Job {
+    /// A search for every safety property and witness, without reductions or expectations.
+    pub fn new(scenario: impl Into<String>, protocol: Protocol, scope: impl Into<Scope>) -> Self {
+        let Scope { bounds, failures, wrong_disks } = scope.into();
+        Self {
+            scenario: scenario.into(),
+            protocol,
+            bounds,
+            failures,
+            wrong_disks,
+            only: None,
+            asked: Checks::Safety,
+            symmetry: false,
+            expected: None,
+            limits_after: Vec::new(),
+        }
+    }
+
+    /// Sets the only goal.
+    #[must_use]
+    pub fn only(self, only: Option<&'static str>) -> Self {
+        Self { only, ..self }
+    }
+
+    /// Sets whether progress is checked.
+    #[must_use]
+    pub fn asked(self, asked: Checks) -> Self {
+        Self { asked, ..self }
+    }
+
+    /// Sets whether symmetry reduction applies.
+    #[must_use]
+    pub fn symmetry(self, symmetry: bool) -> Self {
+        Self { symmetry, ..self }
+    }
+
+    /// Sets the expected results.
+    #[must_use]
+    pub fn expected(self, expected: Option<Expectation>) -> Self {
+        Self { expected, ..self }
+    }
+
+    /// What the search covers.
+    pub fn scope(&self) -> Scope {
+        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
+    }
+
+    fn subject(&self) -> Subject {
+        Subject {
+            scenario: self.scenario.clone(),
+            protocol: self.protocol.name.clone(),
+            faults: self.protocol.fault_names(),
+            added: self.protocol.added(),
+            bounds: RunBounds::Scenario(self.bounds.clone()),
+            failures: self.failures,
+            wrong_disks: self.wrong_disks,
+        }
+    }
+
+    fn target(&self) -> Target {
+        self.only.and_then(Goal::of).map_or(Target::All(self.asked), Target::One)
+    }
+
+    /// Whether [`Self::symmetry`] would treat the followers as interchangeable, in a search by
+    /// [`Engine::Levelwise`] without a checkpoint. If so, the reduction is sound even with a
+    /// [`Protocol::asymmetric_rule`].
+    pub fn can_rename_brokers(&self) -> bool {
+        self.reductions(self.target()).is_some()
+    }
+
+    /// The reductions are not known to be sound if the replicas check each other.
+    fn reductions(&self, target: Target) -> Option<Reductions> {
+        Reductions::of(&self.protocol, &self.bounds, target).filter(|_| self.wrong_disks.is_none())
+    }
+
+    /// Identifies the search, so that checkpoints and peers of a different one are rejected.
+    pub fn identity(&self) -> Identity {
+        Identity::of(&self.subject(), self.only, self.symmetry)
+    }
+}
+
+/// What a run must show. By default, every property holds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Expectation {
+    /// The properties that must be violated, each with the length of its shortest counterexample.
+    pub violated: Vec<(Goal, usize)>,
+    /// The run's only goal, if it has one. Nothing is then expected of other properties.
+    pub only: Option<Goal>,
+    /// Witnesses that must be found.
+    pub witnesses: Vec<Witness>,
+}
+
+impl Expectation {
+    /// What a row must show, and in how many steps; `None` if nothing is expected of it.
+    fn of(&self, goal: Goal) -> Option<(Outcome, Option<usize>)> {
+        let is_listed = self.violated.iter().any(|(violated, _)| *violated == goal);
+        match goal {
+            Goal::Violate(property) if property.kind() == Kind::Witness => None,
+            // A violation elsewhere may entail this one.
+            Goal::Violate(property)
+                if !property.is_invariant() && !is_listed && !self.violated.is_empty() =>
+            {
+                None
+            }
+            Goal::Violate(_) | Goal::Lose(_) if self.only.is_some_and(|only| only != goal) => None,
+            Goal::Violate(_) | Goal::Lose(_) => {
+                let steps = self.violated.iter().find(|v| v.0 == goal).map(|v| v.1);
+                Some((if steps.is_some() { Outcome::Violated } else { Outcome::Holds }, steps))
+            }
+            Goal::Witness(witness) => {
+                self.witnesses.contains(&witness).then_some((Outcome::Witnessed, None))
+            }
+            _ => unreachable!("a new variant needs an arm here"),
+        }
+    }
+}
+
+/// The result for one property or witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    /// A property without a counterexample in an exhausted state space.
+    Holds,
+    /// A property with a counterexample.
+    Violated,
+    /// A witness with a path.
+    Witnessed,
+    /// No path was found. If the search was exhaustive, a witness with this result is unreachable.
+    /// A bounded search proves nothing. Nor does a progress check in which steps leave the bounds.
+    NotFound,
+}
+
+impl Outcome {
+    /// The result for one goal. `settled` means that the space was exhausted and nothing depends on
+    /// states beyond the bounds.
+    pub fn of(kind: Kind, hit: bool, settled: bool) -> Self {
+        match (kind, hit) {
+            (Kind::Always | Kind::Progress, true) => Self::Violated,
+            (Kind::Witness, true) => Self::Witnessed,
+            (Kind::Always | Kind::Progress, false) if settled => Self::Holds,
+            (_, false) => Self::NotFound,
+        }
+    }
+}
+
+/// One row of a report.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Row {
+    /// Property or witness id.
+    pub id: &'static str,
+    /// `always`, `witness` or `progress`.
+    pub kind: &'static str,
+    /// What the search found.
+    pub result: Outcome,
+    /// The expected result, if there is one.
+    pub expected: Option<Outcome>,
+    /// Length of the shortest path that was expected, in transitions.
+    pub expected_steps: Option<usize>,
+    /// Length of the shortest path, in transitions.
+    pub steps: Option<usize>,
+    /// If the path ends in a cycle, the first step of that cycle.
+    pub round_from: Option<usize>,
+    /// The file the path was recorded to.
+    pub trace: Option<String>,
+    /// The path itself, where it can be recorded.
+    #[serde(skip)]
+    pub path: Option<Vec<Action>>,
+    /// The path, one sentence per step.
+    #[serde(skip)]
+    pub told: Option<Vec<String>>,
+}
+
+impl Row {
+    /// Whether the row is a property that was neither proven nor violated.
+    pub fn is_open(&self) -> bool {
+        self.kind != Kind::Witness.name() && self.result == Outcome::NotFound
+    }
+
+    /// Whether this row is as expected. An unknown path length matches any expected length.
+    pub fn as_expected(&self) -> bool {
+        let length =
+            self.steps.is_none() || self.expected_steps.is_none_or(|s| Some(s) == self.steps);
+        self.expected.is_none_or(|e| e == self.result) && length
+    }
+}
+
+/// Counts by action kind or guard name.
+pub type Counts = std::collections::BTreeMap<&'static str, u64>;
+
+/// The bounds of a run.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(rename = "Within")]
+pub enum RunBounds {
+    /// The bounds of a scenario.
+    Scenario(Bounds),
+    /// The constants of a ported TLA+ module, by name.
+    Twin(std::collections::BTreeMap<&'static str, u8>),
+}
+
+/// What a run checks.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Subject {
+    pub scenario: String,
+    pub protocol: String,
+    /// The names of the faults, then those of custom rules as `own:NAME`.
+    pub faults: Vec<String>,
+    /// Those of `faults` that the protocol's name does not stand for.
+    pub added: Vec<String>,
+    pub bounds: RunBounds,
+    pub failures: Option<u8>,
+    pub wrong_disks: Option<u8>,
+}
+
+/// The report of one run. Repeating the run gives the same report, except for `seconds`,
+/// `peak_rss_bytes`, `memo_hit_rate`, `spilled_bytes` and `resumed_levels`.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Report {
+    /// The scenario's name.
+    pub scenario: String,
+    /// The protocol's name.
+    pub protocol: String,
+    /// The names of the faults, then those of custom rules as `own:NAME`.
+    pub faults: Vec<String>,
+    /// Those of `faults` that the protocol's name does not stand for.
+    #[serde(skip)]
+    pub added: Vec<String>,
+    /// The results apply only within these bounds.
+    pub bounds: RunBounds,
+    /// A limit on all failures together (`--failures`). The first send of a batch is no failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failures: Option<u8>,
+    /// The budget of disks that go wrong unnoticed (`--wrong-disks`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wrong_disks: Option<u8>,
+    /// Whether symmetry reduction was applied (`--symmetry`).
+    pub symmetry: bool,
+    /// `exhausted` or `bounded`.
+    pub verdict: &'static str,
+    /// What ended a bounded search.
+    pub bounded_by: Option<&'static str>,
+    /// Generated states, the initial one included.
+    pub generated: u64,
+    /// Distinct states.
+    pub unique: u64,
+    /// The number of breadth-first levels. The initial state is level 1.
+    pub depth: u64,
+    /// Wall time.
+    pub seconds: f64,
+    /// Peak resident set size of the process so far; 0 if the system does not report it.
+    pub peak_rss_bytes: u64,
+    /// Every property and witness.
+    pub properties: Vec<Row>,
+    /// Transitions by kind of action.
+    pub actions: Counts,
+    /// The failures that happened in the search, named as in `actions`. `check` fills this in.
+    pub tried: Vec<&'static str>,
+    /// What makes an exhausted search vacuous: `acknowledged` if no write succeeded, and each
+    /// requested failure that never happened, or `failure` if none did. `check` fills this in.
+    pub unreached: Vec<&'static str>,
+    /// How often each guard rejected a request or step; empty if the engine does not count this.
+    pub refused: Counts,
+    /// States discovered but not expanded because a limit was reached; 0 unless the search is
+    /// bounded. Stateright's checker does not count them.
+    pub boundary_cut: Option<u64>,
+    /// States reached through more failures than the protocol claims to survive: an unclean
+    /// election, or min ISR brokers losing the same committed record. The properties still apply
+    /// there, but not to the records that were lost.
+    pub outside_claim: u64,
+    /// States after a property has left out some record, by reason; empty if the engine does not
+    /// count them.
+    pub exempt: Counts,
+    /// Upper bound on the probability of a fingerprint collision: n² / 2⁶⁵.
+    pub collision_probability: f64,
+    /// The hit rate of the cache of actor reactions; none if the engine has no such cache. It
+    /// varies between runs, because each thread has its own cache.
+    pub memo_hit_rate: Option<f64>,
+    /// The comparison with a second search under another fingerprint seed, if there was one.
+    pub audit: Option<Audit>,
+    /// A panic of the model, which ended the search.
+    pub panic: Option<ModelPanic>,
+    /// Bytes spilled to disk (measured).
+    pub spilled_bytes: u64,
+    /// Levels restored from a checkpoint; 0 if the search was not resumed.
+    pub resumed_levels: u64,
+    /// An I/O error. Either it ended the search (see `bounded_by`), or the checkpoint is out of
+    /// date.
+    pub disk: Option<String>,
+    /// Why the workers of a distributed search did not finish.
+    #[serde(skip)]
+    pub trouble: Option<String>,
+    /// The depth limit that the suite sets for this run, if any.
+    #[serde(skip)]
+    pub levels: Option<u32>,
+}
+
+impl Report {
+    /// The report of a search that began at `started`; `kinds` and `guards` name its counters.
+    pub fn new(
+        subject: Subject,
+        figures: Statistics,
+        (kinds, guards): (&[&'static str], &[&'static str]),
+        properties: Vec<Row>,
+        started: Instant,
+    ) -> Self {
+        let Subject { scenario, protocol, faults, added, bounds, failures, wrong_disks } = subject;
+        let counts = |names: &[&'static str], counts: &[u64]| -> Counts {
+            names.iter().copied().zip(counts.iter().copied()).collect()
+        };
+        Self {
+            scenario,
+            protocol,
+            faults,
+            added,
+            bounds,
+            failures,
+            wrong_disks,
+            symmetry: false,
+            verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },
+            bounded_by: figures.bound.map(Bound::name),
+            generated: figures.generated,
+            unique: figures.unique,
+            depth: figures.depth,
+            seconds: started.elapsed().as_secs_f64(),
+            peak_rss_bytes: peak_rss_bytes(),
+            properties,
+            actions: counts(kinds, &figures.actions),
+            tried: Vec::new(),
+            unreached: Vec::new(),
+            refused: counts(guards, &figures.refused),
+            boundary_cut: figures.left,
+            outside_claim: 0,
+            exempt: Counts::new(),
+            collision_probability: levelwise::fingerprint::collision_bound(figures.unique),
+            memo_hit_rate: figures.memo.map(levelwise::MemoStats::hit_rate),
+            audit: None,
+            panic: figures.panic,
+            spilled_bytes: figures.spilled,
+            resumed_levels: figures.resumed,
+            disk: figures.disk,
+            trouble: figures.trouble,
+            levels: None,
+        }
+    }
+
+    /// What the search covered; `None` for a TLA+ module.
+    pub fn scope(&self) -> Option<Scope> {
+        let RunBounds::Scenario(bounds) = &self.bounds else { return None };
+        Some(Scope::new(bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks))
+    }
+
+    /// Whether every row that has an expected result shows that result.
+    pub fn as_expected(&self) -> bool {
+        self.properties.iter().all(Row::as_expected)
+    }
+
+    fn lengths(&self) -> Vec<(&'static str, Option<usize>)> {
+        self.properties.iter().map(|row| (row.id, row.steps)).collect()
+    }
+
+    /// Whether every state within the bounds was explored.
+    pub fn exhausted(&self) -> bool {
+        self.bounded_by.is_none()
+    }
+
+    /// Whether the space was exhausted, or the search's single goal was found.
+    pub fn complete(&self) -> bool {
+        self.exhausted() || self.bounded_by == Some(Bound::Goal.name())
+    }
+
+    /// Whether the run is complete, or reached its planned depth ([`Self::levels`]).
+    pub fn as_far_as_asked(&self) -> bool {
+        let at_level = self.bounded_by == Some(Bound::Depth.name());
+        self.complete() || at_level && self.levels.map(u64::from) == Some(self.depth)
+    }
+
+    /// The violated rows, in the order of the properties.
+    pub fn violated(&self) -> impl Iterator<Item = &Row> {
+        self.properties.iter().filter(|r| r.result == Outcome::Violated)
+    }
+
+    /// Returns the row that reports a lost record, including a loss caused by more failures than
+    /// replication tolerates.
+    pub fn loss(&self) -> Option<&Row> {
+        let is_loss =
+            |row: &&Row| row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
+        self.properties.iter().find(is_loss)
+    }
+
+    /// Adds the comparison with a second search under another fingerprint seed.
+    #[must_use]
+    pub fn audited_by(self, second: &Self) -> Self {
+        // Searches bounded by time or memory may stop at different points.
+        let comparable = self.complete() && second.complete();
+        let same = (self.unique, self.generated, self.depth, self.lengths())
+            == (second.unique, second.generated, second.depth, second.lengths());
+        let audit = match (comparable, same) {
+            (false, _) => Audit::Cut,
+            (true, true) => Audit::Same,
+            (true, false) => Audit::Differs,
+        };
+        Self {
+            audit: Some(audit),
+            seconds: self.seconds + second.seconds,
+            spilled_bytes: self.spilled_bytes + second.spilled_bytes,
+            disk: self.disk.or_else(|| second.disk.clone()),
+            ..self
+        }
+    }
+}
+
+/// The comparison of two searches with different fingerprint seeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Audit {
+    /// Both searches found the same state counts, depth and path lengths.
+    Same,
+    /// The searches differ. The cause is a fingerprint collision, an action that wrongly declares
+    /// what it reads and writes, or a nondeterministic model.
+    Differs,
+    /// One search was bounded, so the two cannot be compared.
+    Cut,
+}
+
+/// Runs a job, and reports the shortest path to each goal that is hit.
+///
+/// Fails if the search cannot start, which happens only with spill or checkpoint files.
+pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
+    run_once(job, limits, files, false)
+}
+
+/// Runs a job twice, and compares the results. The second search uses another fingerprint seed and
+/// does not memoize steps.
+pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
+    let first = run(job, limits, files)?;
+    Ok(first.audited_by(&run_once(job, limits, files, true)?))
+}
+
+fn run_once(
+    job: &Job,
+    limits: &Limits,
+    files: &Files,
+    is_audit: bool,
+) -> Result<Report, ResumeError> {
+    let started = Instant::now();
+    let is_erased = job.protocol.asymmetric_rule().is_none() || !job.can_rename_brokers();
+    let make = if job.symmetry && is_erased { System::up_to_symmetry } else { System::with_seed };
+    let system = make(job.protocol.clone(), job.scope(), is_audit.into());
+    let target = job.target();
+    let keeps_produces = job.symmetry && !target.reads_completed_produces();
+    let system = if keeps_produces { system.keeping_produces() } else { system };
+    // Asked for alone, `one-copy-suffices` includes the stale truncation.
+    let is_alone = matches!(target, Target::One(Goal::Violate(Property::OneCopySuffices)));
+    let system = if is_alone { system } else { system.naming_stale_truncation() };
+    let system = system.with_limits_after(&job.limits_after);
+    let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
+    let mut goals = target.goals(&system);
+    let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
+    let search = |target, files: &Files| {
+        let reductions = job.reductions(target).filter(|_| reduces);
+        search_for(&system, (target, reductions), limits, files)
+    };
+    let mut found = search(target, files)?;
+    // A lost record must be reported even if the one requested property holds. Look for the loss in
+    // a second search, because a combined search would continue after finding a violation.
+    let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
+    if may_hide_a_loss(target) && may_lose && found.figures.bound.is_none() {
+        let files = Files { kept: None, ..files.clone() };
+        let second = search(Target::One(DATA_LOSS), &files)?;
+        if second.length(DATA_LOSS).is_some() {
+            goals.push(DATA_LOSS);
+        }
+        found.figures.bound = second.figures.bound.filter(|bound| *bound != Bound::Goal);
+        found.paths.extend(second.paths);
+        found.unled.extend(second.unled);
+    }
+    let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
+    let names = (Action::KINDS, &Partition::guard_names()[..]);
+    let ended_at_violation = target.goal().is_none() && found.figures.bound == Some(Bound::Goal);
+    let mut report = Report::new(job.subject(), found.figures, names, properties, started);
+    if ended_at_violation {
+        report.bounded_by = Some("violation");
+    }
+    let SearchResult { outside_claim, exempt, .. } = found;
+    Ok(Report { outside_claim, exempt, symmetry: job.symmetry, ..report })
+}
+
+const DATA_LOSS: Goal = Goal::Violate(Property::DataLoss);
+
+/// Whether the target is a single property that can hold although a record is lost.
+fn may_hide_a_loss(target: Target) -> bool {
+    let Target::One(Goal::Violate(property)) = target else { return false };
+    property.kind() == Kind::Always && property != Property::OneCopySuffices
+}
+
+fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
+    let (id, kind) = goal.row();
+    let steps = found.length(goal);
+    let is_settled = found.figures.bound.is_none() && !found.open.contains(&goal);
+    let expected = job.expected.as_ref().and_then(|expectation| expectation.of(goal));
+    let cycle = found.rounds.iter().find(|(lost, _)| *lost == goal);
+    let mut path = found.path(goal).cloned();
+    if let (DATA_LOSS, Some(path)) = (goal, &mut path) {
+        weaken_acks(path, &job.bounds);
+    }
+    Row {
+        id,
+        kind: kind.name(),
+        result: Outcome::of(kind, steps.is_some(), is_settled),
+        expected: expected.map(|(outcome, _)| outcome),
+        expected_steps: expected.and_then(|(_, steps)| steps),
+        steps,
+        round_from: cycle.map(|(_, stem)| stem + 1),
+        trace: None,
+        told: path.as_ref().map(|path| path.iter().map(ToString::to_string).collect()),
+        path,
+    }
+}
+
+/// Shows a loss with the weaker `acks` setting, if the bounds have one. The path stays valid,
+/// because states do not record a produce's acks, and a shortest path completes no delayed produce.
+fn weaken_acks(path: &mut [Action], bounds: &Bounds) {
+    let Some(weak) = weak_acks(&bounds.acks) else { return };
+    for action in path {
+        if let Action::Produce { acks, .. } = action {
+            *acks = weak;
+        }
+    }
+}

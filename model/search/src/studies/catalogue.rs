@@ -1,0 +1,232 @@
+//! The catalogue of the traces in `traces/`, each with its path, protocol and scenario.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
+use std::sync::Arc;
+
+use klog_protocol::Protocol;
+use klog_protocol::fault::{Detection, Fault};
+use klog_terms::bounds::Bounds;
+use klog_terms::progress::Progress;
+use klog_terms::property::{Kind, Property};
+use klog_terms::witness::Witness;
+use klog_terms::{Action, Trace};
+
+use crate::bfs::Bfs;
+use crate::record::{Purpose, diverges_at, record, record_corrected};
+use crate::scenario::{self, Scenario, Suite};
+use crate::studies::scripts;
+use crate::system::System;
+use crate::system::scope::Scope;
+use crate::{Goal, Limits, search};
+
+/// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
+/// the same actions under the correct rules.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Entry {
+    /// The trace's file name without its extension. For the corresponding trace under the correct
+    /// rules, `-corrected` is appended to the name.
+    pub name: String,
+    pub scenario: &'static str,
+    pub path: PathSource,
+    pub protocol: Protocol,
+    /// The property to violate, or the witness to show.
+    pub row: &'static str,
+}
+
+/// A recorded trace with its file name.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct TraceFile {
+    /// The file's path, relative to the folder of traces.
+    pub file: String,
+    pub trace: Trace,
+}
+
+/// Where a path comes from.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum PathSource {
+    /// The shortest path that a search of the scenario finds.
+    Search,
+    /// The steps of a public bug report, with their own bounds.
+    Script(Bounds, Vec<Action>),
+}
+
+/// Lists the counterexamples to search for, as (name, scenario, protocol, goal). There is one for
+/// each detected fault, a few for public reports, and the one that plain `check` prints.
+fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
+    let of_fault = |fault: &Fault| {
+        if !fault.shows_in_traces() {
+            return None;
+        }
+        let info = fault.info();
+        let (faults, scenario, goal) = match info.caught {
+            Detection::By(scenario, goal, _) => (vec![*fault], scenario, goal),
+            Detection::With(other, scenario, goal, _) => (vec![*fault, other], scenario, goal),
+            Detection::Never(..) => return None,
+            _ => unreachable!("a new variant needs an arm here"),
+        };
+        Some((info.name, scenario, Protocol::klog_with(&faults), goal))
+    };
+    let version = |name| Protocol::by_name(name).expect("a version in the ladder");
+    let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
+    let former = Protocol::klog().with_former_rules();
+    let mut searched: Vec<_> = Fault::ALL.iter().filter_map(of_fault).collect();
+    searched.extend([
+        (
+            "kip101-scenario-1",
+            "one-crash",
+            version("kafka-0.10"),
+            Goal::Violate(Property::CommittedSurvives),
+        ),
+        (
+            "kip101-scenario-2",
+            "both-lose-power",
+            version("kafka-0.10"),
+            Goal::Violate(Property::LogsMatch),
+        ),
+        (
+            "without-epochs",
+            "two-crashes",
+            Protocol::klog_with(&[Fault::TruncateToHw]),
+            Goal::Violate(Property::AcknowledgedSurvives),
+        ),
+        (
+            "retry-never-committed",
+            "retry-deletion",
+            Protocol::klog_with(&[Fault::JoinBeforeForgetting]),
+            Goal::Violate(Property::AcknowledgedHonestly),
+        ),
+        // Under rule J12 no proposal completes a reassignment that removes a replica.
+        ("reassign-error-108", "reassign", former, Goal::Witness(Witness::Error108)),
+        ("kip279-a-b-a", "fast-failover", exact, Goal::Violate(Property::LogsMatch)),
+    ]);
+    searched
+}
+
+/// The maximum number of traces per witness. They come from the first standard scenarios in which
+/// the witness occurs.
+const TRACES_PER_WITNESS: usize = 3;
+
+/// Lists every path that is recorded in the repository.
+#[inline]
+pub fn catalogue() -> Vec<Entry> {
+    let mut entries = Vec::new();
+    for (name, scenario, protocol, goal) in searched() {
+        let (name, row) = (name.to_owned(), goal.row().0);
+        entries.push(Entry { name, scenario, path: PathSource::Search, protocol, row });
+    }
+    for (name, protocol, row, bounds, script) in [scripts::scripts(), scripts::corners()].concat() {
+        let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
+        entries.push(Entry { name, scenario: "script", path, protocol, row });
+    }
+    for (name, protocol, row, bounds, script) in scripts::wrong_disks() {
+        let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
+        entries.push(Entry { name, scenario: "wrong-disk", path, protocol, row });
+    }
+    let (name, protocol, row, bounds, script) = scripts::min_isr_lowered_without_leader();
+    let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
+    entries.push(Entry { name, scenario: scripts::OUTAGE, path, protocol, row });
+    let mut recorded: BTreeMap<Witness, usize> = BTreeMap::new();
+    let is_small = |scenario: &Scenario| scenario.suite == Suite::Ci;
+    let (small, large): (Vec<_>, Vec<_>) = scenario::scenarios().into_iter().partition(is_small);
+    for scenario in small.into_iter().chain(large) {
+        // Large scenarios contribute only witnesses that no other scenario shows.
+        let limit = if is_small(&scenario) { TRACES_PER_WITNESS } else { 1 };
+        for witness in scenario.witnesses {
+            let times = recorded.entry(witness).or_default();
+            if *times >= limit {
+                continue;
+            }
+            *times += 1;
+            entries.push(Entry {
+                name: format!("{}-{}", scenario.name, witness.id()),
+                scenario: scenario.name,
+                path: PathSource::Search,
+                protocol: Protocol::klog(),
+                row: witness.id(),
+            });
+        }
+    }
+    entries
+}
+
+/// Appends steps to a progress counterexample until it diverges from the correct protocol. The
+/// added steps are a shortest sequence of the actions that should make progress.
+fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Action>) {
+    if diverges_at(system, path).is_some() {
+        return;
+    }
+    let start = path.iter().fold(system.initial(), |row, action| system.step(&row, *action).row);
+    let longer = Bfs::default().explore((start.row(), start.row()), |row, at| {
+        let (row, mut actions) = (system.state(&row), Vec::new());
+        system.enabled(&row, &mut actions);
+        for action in actions.into_iter().filter(|a| progress.action_kinds().contains(&a.kind())) {
+            let longer = [path.as_slice(), &at.path_with(action)].concat();
+            // Check before deduplicating: the divergence may be that the state does not change.
+            if diverges_at(system, &longer).is_some() {
+                return Break(longer);
+            }
+            let next = system.step(&row, action).row.row();
+            if let Some(number) = at.discover(action, next.clone()) {
+                at.enqueue(number, next);
+            }
+        }
+        Continue(())
+    });
+    if let Some(longer) = longer {
+        *path = longer;
+    }
+}
+
+fn shortest_path(system: &Arc<System>, row: &str) -> Option<Vec<Action>> {
+    let goal = Goal::of(row)?;
+    let mut path = search(system, Some(goal), &Limits::default()).path(goal)?.clone();
+    if let Goal::Lose(progress) = goal {
+        extend_to_divergence(system, progress, &mut path);
+    }
+    Some(path)
+}
+
+impl Entry {
+    /// Finds the path and records its traces. Returns `None` if there is no such path.
+    #[inline]
+    pub fn record(&self) -> Option<Vec<TraceFile>> {
+        let (scope, path) = match &self.path {
+            PathSource::Script(bounds, script) => {
+                let wrong_disks = scenario::wrong_disks_of(self.scenario);
+                (Scope::from(bounds.clone()).with_wrong_disks(wrong_disks), script.clone())
+            }
+            PathSource::Search => {
+                let scope = scenario::by_name(self.scenario)?.scope();
+                let system = Arc::new(System::new(self.protocol.clone(), scope.clone()));
+                (scope, shortest_path(&system, self.row)?)
+            }
+        };
+        let system = System::new(self.protocol.clone(), scope);
+        let purpose = |verdict| Purpose { scenario: self.scenario, property: self.row, verdict };
+        let in_folder = |folder, suffix, trace| TraceFile {
+            file: format!("{folder}/{}{suffix}.jsonl", self.name),
+            trace,
+        };
+        // The real code must match a correct protocol's trace, and diverge from a faulty one's.
+        let folder = if self.protocol.is_correct() { "conform" } else { "diverge" };
+        Some(match Goal::of(self.row)?.row().1 {
+            Kind::Witness => {
+                vec![in_folder(folder, "", record(&system, &path, &purpose("witnessed")))]
+            }
+            Kind::Always | Kind::Progress => vec![
+                in_folder(folder, "", record(&system, &path, &purpose("violated"))),
+                in_folder(
+                    "conform",
+                    "-corrected",
+                    record_corrected(&system, &path, &purpose("holds")),
+                ),
+            ],
+        })
+    }
+}

@@ -1,0 +1,399 @@
+//! Well-known public bug reports, transcribed step by step into the model's actions.
+//!
+//! A search finds shorter paths to the same violations. The corner cases of recovery are scripted
+//! here too.
+
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_terms::bounds::{Bounds, Interleaving};
+use klog_terms::property::Property;
+use klog_terms::witness::Witness;
+use klog_terms::{Acks, Action, Connection};
+
+/// A script's name, its protocol, the property that it violates, its bounds and its steps.
+pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);
+
+/// Every script.
+pub fn scripts() -> Vec<Script> {
+    let bounds = || Bounds {
+        records: 3,
+        acks: vec![Acks::Leader, Acks::All],
+        moves: 2,
+        crashes: 2,
+        power_losses: 2,
+        checkpoints: 1,
+        interleaving: Interleaving::Full,
+        ..Bounds::NOTHING
+    };
+    vec![
+        (
+            "kip101-scenario-1-as-told",
+            Protocol::by_name("kafka-0.10").expect("a version in the ladder"),
+            Property::CommittedSurvives.id(),
+            bounds(),
+            kip101_scenario_1(),
+        ),
+        (
+            "kip101-scenario-2-as-told",
+            Protocol::by_name("kafka-0.10").expect("a version in the ladder"),
+            Property::LogsMatch.id(),
+            Bounds { min_isr: 2, ..bounds() },
+            kip101_scenario_2(),
+        ),
+        (
+            "kip279-as-told",
+            Protocol::klog_with(&[Fault::EpochLookupExact]),
+            Property::LogsMatch.id(),
+            bounds(),
+            kip279(),
+        ),
+    ]
+}
+
+/// Scripts in which `klog` loses records in a way that no recovery rule can prevent, and violations
+/// of its former rules. The last two take too many failures for a quick search.
+pub(crate) fn corners() -> Vec<Script> {
+    let one_loss = Bounds { records: 2, acks: vec![Acks::All], power_losses: 1, ..Bounds::NOTHING };
+    let three = || Bounds { brokers: 3, fences: 2, ..one_loss.clone() };
+    let moving = Bounds { min_isr: 2, reassignments: 1, ..one_loss.clone() };
+    let twice = Bounds { min_isr: 2, power_losses: 2, ..one_loss.clone() };
+    let former = Protocol::klog().with_former_rules();
+    let (cut, loss) = (Witness::RecordsLost.id(), Property::DataLoss.id());
+    vec![
+        ("undecidable-older-committed", Protocol::klog(), cut, three(), undecidable(1)),
+        ("undecidable-newer-committed", Protocol::klog(), cut, three(), undecidable(2)),
+        ("reassigned-to-lost-copy", former, loss, moving, reassigned_to_lost_copy()),
+        (
+            "stale-checkpoint",
+            Protocol::klog_with(&[Fault::StaleCheckpoint]),
+            Property::OneCopySuffices.id(),
+            Bounds { checkpoints: 1, crashes: 1, ..twice },
+            stale_checkpoint(),
+        ),
+        (
+            "elect-past-emptied-log",
+            Protocol::klog_with(&[Fault::ElectPastEmptiedLog]),
+            Property::CandidatesComplete.id(),
+            Bounds { deletions: 1, ..three() },
+            elect_past_emptied_log(),
+        ),
+    ]
+}
+
+/// The scenario that [`min_isr_lowered_without_leader`] is recorded under.
+pub(crate) const OUTAGE: &str = "script-outage";
+
+/// Rule Z7: both brokers are fenced, and the min ISR is lowered. The first to return is elected.
+pub(crate) fn min_isr_lowered_without_leader() -> Script {
+    let bounds = Bounds { min_isr: 2, fences: 2, min_isr_changes: 1, ..Bounds::NOTHING };
+    let steps = vec![
+        Action::FenceRunning { broker: 2 },
+        Action::FenceRunning { broker: 1 },
+        Action::ChangeMinIsr { to: 1 },
+        Action::Unfence { broker: 2 },
+    ];
+    ("min-isr-lowered-without-leader", Protocol::klog(), Witness::ElrElection.id(), bounds, steps)
+}
+
+/// Scripts in which a disk goes wrong, and `klog` keeps the committed record.
+pub(crate) fn wrong_disks() -> Vec<Script> {
+    let bounds = Bounds {
+        records: 2,
+        acks: vec![Acks::All],
+        crashes: 1,
+        moves: 1,
+        interleaving: Interleaving::Full,
+        ..Bounds::NOTHING
+    };
+    let script = |name, bounds: &Bounds, steps| {
+        (name, Protocol::klog(), Witness::ReadToTheEnd.id(), bounds.clone(), steps)
+    };
+    let deleting = Bounds { deletions: 1, ..bounds.clone() };
+    let alone = Bounds { brokers: 1, ..bounds.clone() };
+    let acks = vec![Acks::Leader, Acks::All];
+    let fencing = Bounds { acks, fences: 1, ..bounds.clone() };
+    vec![
+        script("wrong-disk-lost-suffix", &Bounds { min_isr: 2, ..fencing.clone() }, lost_suffix()),
+        script("wrong-disk-two-histories", &fencing, two_histories()),
+        script("wrong-disk-raised-start", &bounds, raised_start()),
+        script("wrong-disk-only-copy", &alone, empty_only_copy()),
+        script("wrong-disk-allowed-deletion", &deleting, allowed_deletion()),
+    ]
+}
+
+/// Broker 1 commits a record, and broker 2 learns of that.
+fn committed_everywhere() -> Vec<Action> {
+    vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), fetch(2, 1), response(1, 2)]
+}
+
+/// Broker 1 commits a record and crashes. It returns with a log from `start` to `end`.
+fn returns_with(start: u8, end: u8) -> Vec<Action> {
+    let mut steps = committed_everywhere();
+    steps.extend([
+        Action::Crash { broker: 1 },
+        Action::AlterDisk { broker: 1, start, end },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+    ]);
+    steps
+}
+
+/// Broker 2 objects to its leader's response, and the controller compares the logs.
+fn broker_2_objects() -> [Action; 6] {
+    let object = Action::Object { broker: 2 };
+    [fetch(2, 1), response(1, 2), object, apply(1, 1), apply(2, 1), Action::ElectByLogs]
+}
+
+fn broker_1_follows() -> [Action; 4] {
+    [apply(1, 1), apply(2, 1), fetch(1, 2), response(2, 1)]
+}
+
+/// Rule W6: with min ISR 2, the wrong leader of [`two_histories`] has not committed its record. So
+/// broker 2 is elected without an operator.
+fn lost_suffix() -> Vec<Action> {
+    [&two_histories()[..], &broker_1_follows()].concat()
+}
+
+/// Rules W1 and W7: broker 1 stays eligible, is elected without the committed record, and appends
+/// another. With min ISR 1 that is committed too, so the partition waits for an operator.
+fn two_histories() -> Vec<Action> {
+    let mut steps = committed_everywhere();
+    steps.extend([
+        Action::FenceRunning { broker: 2 },
+        Action::Crash { broker: 1 },
+        Action::AlterDisk { broker: 1, start: 0, end: 0 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+        Action::Unfence { broker: 2 },
+        apply(1, 2),
+        apply(2, 5),
+        produce(1, Acks::Leader),
+    ]);
+    steps.extend(broker_2_objects());
+    steps
+}
+
+/// Rules W2 and W7: broker 1 rejoins the ISR with a log start that is too high, and then leads.
+fn raised_start() -> Vec<Action> {
+    let mut steps = returns_with(1, 1);
+    steps.extend([
+        apply(2, 3),
+        fetch(1, 2),
+        Action::DeliverAlterPartition { from: 2, connection: Connection::Open },
+        Action::Move { to: 1 },
+        apply(1, 3),
+        apply(2, 2),
+    ]);
+    steps.extend(broker_2_objects());
+    steps.extend(broker_1_follows());
+    steps
+}
+
+/// Rule W3: the only replica has lost its log, so the partition waits for an operator.
+fn empty_only_copy() -> Vec<Action> {
+    vec![
+        produce(1, Acks::All),
+        Action::ReportRecords { broker: 1 },
+        Action::Crash { broker: 1 },
+        Action::AlterDisk { broker: 1, start: 0, end: 0 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+        apply(1, 1),
+        Action::Object { broker: 1 },
+        apply(1, 1),
+        Action::ElectByLogs,
+    ]
+}
+
+/// Rule W2: broker 2 waits until it has learned that the deletion is allowed.
+fn allowed_deletion() -> Vec<Action> {
+    let mut steps = committed_everywhere();
+    steps.extend([Action::Verdict { broker: 1 }, Action::DeleteRecords { broker: 1, to: 1 }]);
+    steps.extend([fetch(2, 1), response(1, 2), apply(2, 1), fetch(2, 1), response(1, 2)]);
+    steps
+}
+
+/// Rule Y7: brokers 1 and 2 each write a record and leave the ISR. Broker 3 fetches the record of
+/// broker `copied`, commits it alone, and loses it. The controller cannot tell which record that
+/// was.
+fn undecidable(copied: u8) -> Vec<Action> {
+    let mut steps = Vec::new();
+    for broker in [1, 2] {
+        steps.push(produce(broker, Acks::All));
+        if broker == copied {
+            steps.extend([fetch(3, broker), response(broker, 3)]);
+        }
+        steps.extend([Action::FenceRunning { broker }, apply(1, 1), apply(2, 1), apply(3, 1)]);
+    }
+    steps.extend(last_leader_loses_its_log());
+    steps
+}
+
+/// Broker 3 leads alone and loses power. The controller then compares all three logs.
+fn last_leader_loses_its_log() -> Vec<Action> {
+    let mut steps = vec![
+        Action::PowerLoss { broker: 3, keep: 0 },
+        Action::Fence { broker: 3 },
+        Action::Restart { broker: 3 },
+    ];
+    steps.extend((1..=3).flat_map(|broker| [apply(broker, 1), Action::Unfence { broker }]));
+    steps.push(Action::ElectByLogs);
+    steps
+}
+
+/// Rule Y9: broker 1 has a record that was never committed. Broker 2 commits another at that offset
+/// and deletes it. Broker 1 is elected and commits its own, and broker 2 joins the ISR without it.
+fn elect_past_emptied_log() -> Vec<Action> {
+    let leaves = |broker| [Action::FenceRunning { broker }, apply(1, 1), apply(2, 1), apply(3, 1)];
+    let mut steps = vec![produce(1, Acks::All)];
+    steps.extend(leaves(1));
+    steps.extend([produce(2, Acks::All), fetch(3, 2), response(2, 3), fetch(3, 2)]);
+    steps.extend([Action::Verdict { broker: 2 }, Action::DeleteRecords { broker: 2, to: 1 }]);
+    steps.extend(leaves(2));
+    steps.extend(last_leader_loses_its_log());
+    steps.extend([apply(1, 1), apply(2, 1), fetch(2, 1), response(1, 2), fetch(2, 1)]);
+    steps.push(Action::DeliverAlterPartition { from: 1, connection: Connection::Open });
+    steps
+}
+
+/// Rule D8: both brokers lose a record that broker 1's checkpoint covers. Broker 1 appends another
+/// at that offset, and crashes. After its restart the checkpoint makes that record look committed.
+fn stale_checkpoint() -> Vec<Action> {
+    let mut steps = vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), fetch(2, 1)];
+    steps.push(Action::Checkpoint { broker: 1 });
+    steps.extend([1, 2].map(|broker| Action::PowerLoss { broker, keep: 0 }));
+    for broker in [2, 1] {
+        steps.extend([Action::Fence { broker }, Action::Restart { broker }]);
+    }
+    steps.extend([apply(1, 1), apply(2, 2)]);
+    steps.extend([1, 2].map(|broker| Action::Unfence { broker }));
+    steps.extend([
+        Action::ElectByLogs,
+        apply(1, 1),
+        apply(2, 1),
+        fetch(2, 1),
+        Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
+        Action::DeliverAlterPartitionAnswer { to: 1 },
+        produce(1, Acks::All),
+        Action::Crash { broker: 1 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(2, 1),
+    ]);
+    steps
+}
+
+/// Every replica in a reassignment's target has lost power, and the controller does not know yet.
+fn reassigned_to_lost_copy() -> Vec<Action> {
+    vec![
+        produce(1, Acks::All),
+        fetch(2, 1),
+        response(1, 2),
+        fetch(2, 1),
+        Action::PowerLoss { broker: 1, keep: 0 },
+        Action::Reassign { to: [1].into_iter().collect() },
+        apply(2, 1),
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        Action::Unfence { broker: 1 },
+        Action::ElectByLogs,
+        apply(1, 1),
+    ]
+}
+
+fn produce(broker: u8, acks: Acks) -> Action {
+    Action::Produce { broker, acks }
+}
+
+fn fetch(from: u8, to: u8) -> Action {
+    Action::DeliverFetch { from, to, connection: Connection::Open }
+}
+
+fn response(from: u8, to: u8) -> Action {
+    Action::DeliverFetchAnswer { from, to }
+}
+
+fn apply(broker: u8, records: u8) -> Action {
+    Action::ApplyMetadata { broker, records }
+}
+
+/// Bug B01: broker 1 leads. The follower holds the second record, m2, and does not know that it is
+/// committed. It restarts and truncates m2, and then the leader crashes.
+fn kip101_scenario_1() -> Vec<Action> {
+    vec![
+        produce(1, Acks::All),
+        fetch(2, 1),
+        response(1, 2),
+        fetch(2, 1),
+        response(1, 2),
+        Action::Verdict { broker: 1 },
+        produce(1, Acks::All),
+        fetch(2, 1),
+        response(1, 2),
+        // This fetch acknowledges m2, which commits it.
+        fetch(2, 1),
+        Action::Verdict { broker: 1 },
+        // The follower crashes before the response arrives, and restarts.
+        Action::Crash { broker: 2 },
+        Action::Restart { broker: 2 },
+        apply(2, 1),
+        Action::Crash { broker: 1 },
+        Action::Fence { broker: 1 },
+        apply(2, 1),
+    ]
+}
+
+/// Bug B02: both brokers lose power, and broker 2 loses the unflushed record m2. It restarts first,
+/// leads, and appends m3 at the offset of m2. Broker 1 restarts with its high watermark at its log
+/// end, so it truncates nothing.
+fn kip101_scenario_2() -> Vec<Action> {
+    vec![
+        produce(1, Acks::Leader),
+        fetch(2, 1),
+        response(1, 2),
+        produce(1, Acks::Leader),
+        fetch(2, 1),
+        response(1, 2),
+        fetch(2, 1),
+        Action::Checkpoint { broker: 1 },
+        Action::PowerLoss { broker: 1, keep: 2 },
+        Action::PowerLoss { broker: 2, keep: 1 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 2 },
+        apply(2, 1),
+        produce(2, Acks::Leader),
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        fetch(1, 2),
+        response(2, 1),
+    ]
+}
+
+/// Bug B03: the leadership moves from broker 1 to broker 2 and back. Broker 2's epoch, which broker
+/// 1 never saw, ends exactly where broker 1's next epoch starts.
+fn kip279() -> Vec<Action> {
+    vec![
+        produce(1, Acks::Leader),
+        Action::Move { to: 2 },
+        apply(2, 1),
+        produce(2, Acks::Leader),
+        Action::Crash { broker: 2 },
+        Action::Fence { broker: 2 },
+        // Broker 1 skips broker 2's epoch: it applies both changes at once.
+        apply(1, 2),
+        produce(1, Acks::Leader),
+        Action::Restart { broker: 2 },
+        apply(2, 1),
+        fetch(2, 1),
+        response(1, 2),
+        fetch(2, 1),
+        response(1, 2),
+    ]
+}

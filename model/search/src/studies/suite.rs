@@ -1,0 +1,209 @@
+//! The standard and deep suites: their runs, and the expected result of each.
+
+use klog_protocol::Protocol;
+use klog_protocol::fault::{Detection, Fault};
+use klog_terms::action::Node;
+use klog_terms::bounds::Bounds;
+use klog_terms::property::Property;
+use klog_terms::witness::Witness;
+
+use crate::report::{Expectation, Job};
+use crate::scenario::{self, Scenario, Suite, by_name};
+use crate::system::scope::Scope;
+use crate::{Checks, Goal};
+
+/// One run of a suite, with its expected violations. Every other property that the run checks must
+/// hold in the whole state space, or up to the depth limit if `levels` is set.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct SuiteRun {
+    pub scenario: &'static str,
+    pub protocol: Protocol,
+    /// The expected violations, each with the number of steps in its shortest counterexample.
+    pub violated: Vec<(Goal, usize)>,
+    /// If set, the run searches only for this goal, and stops at the first violation.
+    pub only: Option<Goal>,
+    /// Whether to check progress too.
+    pub asked: Checks,
+    /// Whether to apply symmetry reduction.
+    pub symmetry: bool,
+    /// The depth limit; the initial state is level 1.
+    pub levels: Option<u32>,
+}
+
+impl SuiteRun {
+    /// The job to run, with its expectation.
+    pub fn job(&self) -> Job {
+        let scenario = by_name(self.scenario).expect("the suite names scenarios that exist");
+        let klog = self.protocol.is_correct();
+        Job {
+            scenario: self.scenario.into(),
+            protocol: self.protocol.clone(),
+            wrong_disks: scenario.scope().wrong_disks,
+            bounds: scenario.bounds,
+            failures: None,
+            limits_after: Vec::new(),
+            only: self.only.map(|goal| goal.row().0),
+            asked: self.asked,
+            symmetry: self.symmetry,
+            expected: Some(Expectation {
+                violated: self.violated.clone(),
+                only: self.only,
+                witnesses: if klog { scenario.witnesses } else { Vec::new() },
+            }),
+        }
+    }
+}
+
+/// Returns the result that the suite expects of this run. If the suite lacks the run and the rules
+/// are correct, every property is expected to hold. Returns `None` for custom rules or bounds.
+pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<Expectation> {
+    if !protocol.own.is_empty() {
+        return None;
+    }
+    let scenario = by_name(name).filter(|scenario| scenario.bounds == *bounds)?;
+    let faults = |protocol: &Protocol| protocol.without_former_rules().faults;
+    let same = |row: &SuiteRun| row.scenario == name && faults(&row.protocol) == faults(protocol);
+    let row = suite().iter().find(|row| same(row)).and_then(|row| row.job().expected);
+    let klog = protocol.is_correct();
+    let witnesses = scenario.witnesses.clone();
+    let holds = || Expectation { violated: Vec::new(), only: None, witnesses };
+    row.or_else(|| klog.then(holds))
+}
+
+/// Lists the standard suite: each Kafka version, `klog` in every standard scenario, then each
+/// fault. The expected lengths are exact, since breadth-first search finds shortest paths.
+pub fn suite() -> Vec<SuiteRun> {
+    let mut rows = ladder();
+    let klog = scenario::standard().into_iter();
+    rows.extend(klog.map(|scenario| of_klog(&scenario, Checks::Progress)));
+    rows.extend(Fault::ALL.iter().flat_map(|fault| of_fault(*fault)));
+    rows
+}
+
+/// The clusters in which the standard suite and a sweep search every combination of failures, as
+/// (brokers, records, failures), fewest failures first.
+pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
+
+/// The clusters in which the deep suite searches every combination of failures.
+pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
+
+/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, a wrong disk,
+/// and the one violation that `klog` is known to have.
+pub fn standard() -> Vec<Job> {
+    // Erased values change no step, and can only take states from the target of a progress
+    // property. So a property that holds with them holds without them.
+    let named = suite().into_iter().map(|run| run.job().symmetry(run.protocol.is_correct()));
+    let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
+    let wrong_disk = of_klog(&by_name("wrong-disk").expect("it exists"), Checks::Safety);
+    let others = [wrong_disk.job().symmetry(true), stale_truncation()];
+    named.chain(clusters.flat_map(any_failures)).chain(others).collect()
+}
+
+/// Lists the searches for every combination of failures in a cluster, under `klog`.
+pub fn any_failures((brokers, records, failures): (Node, u8, u8)) -> Vec<Job> {
+    let job = |scope: Scope| {
+        let expected =
+            Expectation { witnesses: vec![Witness::Acknowledged], ..Expectation::default() };
+        Job::new(scope.name(), Protocol::klog(), scope).symmetry(true).expected(Some(expected))
+    };
+    Scope::usual(brokers, records, failures).into_iter().map(job).collect()
+}
+
+fn stale_truncation() -> Job {
+    let scenario = by_name(scenario::STALE_TRUNCATION).expect("it exists");
+    let goal = Goal::Violate(Property::NoStaleTruncation);
+    let expected =
+        Expectation { violated: vec![(goal, 14)], only: Some(goal), witnesses: Vec::new() };
+    let job = Job::new(scenario.name, Protocol::klog(), scenario.bounds);
+    job.only(Some(goal.row().0)).symmetry(true).expected(Some(expected))
+}
+
+/// Whether a cluster of the same size has more failures.
+fn is_covered((brokers, records, failures): (Node, u8, u8)) -> bool {
+    ANY_FAILURES.iter().any(|other| (other.0, other.1) == (brokers, records) && other.2 > failures)
+}
+
+/// The large scenarios under the correct rules. They check safety only, because the state graph
+/// that progress needs does not fit in memory.
+pub fn deep() -> Vec<SuiteRun> {
+    let row = |scenario: Scenario| match scenario.suite {
+        Suite::Deep => Some(of_klog(&scenario, Checks::Safety)),
+        Suite::DeepTo(level) => {
+            let levels = Some(level);
+            Some(SuiteRun { symmetry: true, levels, ..of_klog(&scenario, Checks::Safety) })
+        }
+        Suite::Ci | Suite::None => None,
+    };
+    scenario::scenarios().into_iter().filter_map(row).collect()
+}
+
+fn of_klog(scenario: &Scenario, asked: Checks) -> SuiteRun {
+    SuiteRun {
+        scenario: scenario.name,
+        protocol: Protocol::klog(),
+        violated: Vec::new(),
+        only: None,
+        asked,
+        symmetry: false,
+        levels: None,
+    }
+}
+
+/// Returns a run for each version before `klog`, in a scenario in which that version fails.
+fn ladder() -> Vec<SuiteRun> {
+    use Property::{CandidatesComplete, CommittedSurvives, IsrSound, LogsMatch};
+    let version = |name, scenario, property, steps| SuiteRun {
+        scenario,
+        protocol: Protocol::by_name(name).expect("a version in the ladder"),
+        violated: vec![(Goal::Violate(property), steps)],
+        only: Some(Goal::Violate(property)),
+        asked: Checks::Safety,
+        symmetry: false,
+        levels: None,
+    };
+    vec![
+        version("kafka-0.10", "one-crash", CommittedSurvives, 9),
+        version("kafka-0.10", "both-lose-power", LogsMatch, 9),
+        version("kafka-0.11", "fast-failover", LogsMatch, 16),
+        version("kafka-2.0", "zombie", CandidatesComplete, 14),
+        version("kafka-2.1", "isr-race", CandidatesComplete, 6),
+        version("kafka-2.7", "fenced", IsrSound, 4),
+        version("kafka-3.7", "last-replica", CommittedSurvives, 12),
+        version("kafka-4.x", "min-isr", CandidatesComplete, 4),
+    ]
+}
+
+/// Returns the faults that replace this rule and no other.
+pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
+    let replaces = |fault: &Fault| matches!(fault.info().lines, [(only, _)] if *only == rule);
+    Fault::ALL.iter().copied().filter(replaces).collect()
+}
+
+/// The runs that verify a fault's [`Detection`].
+pub fn of_fault(fault: Fault) -> Vec<SuiteRun> {
+    let row = |scenario, faults: &[Fault], violated: Option<(Goal, usize)>| SuiteRun {
+        scenario,
+        protocol: Protocol::klog_with(faults),
+        violated: violated.into_iter().collect(),
+        only: violated.map(|v| v.0),
+        asked: Checks::Safety,
+        symmetry: false,
+        levels: None,
+    };
+    match fault.info().caught {
+        Detection::By(scenario, goal, steps) => vec![row(scenario, &[fault], Some((goal, steps)))],
+        Detection::With(other, scenario, goal, steps) => {
+            vec![row(scenario, &[fault, other], Some((goal, steps)))]
+        }
+        Detection::Never(scenarios, _) => {
+            let row = |scenario: &&'static str| SuiteRun {
+                asked: Checks::Progress,
+                ..row(scenario, &[fault], None)
+            };
+            scenarios.iter().map(row).collect()
+        }
+        _ => unreachable!("a new variant needs an arm here"),
+    }
+}

@@ -1,0 +1,248 @@
+//! Searches a ported TLA+ module, and builds the same report as for any other run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use klog_terms::property::Kind;
+use levelwise::{Hit, Outcome, PackedSpace, ReducedSpace, ResumeError, Symmetric, Until, replay};
+
+use super::async_isr::AsyncIsr;
+use super::{Action, OutOfRange, Twin, async_isr};
+use crate::report::{self, Report, Row, RunBounds, Subject};
+use crate::{Engine, Files, Identity, Limits, Statistics, across};
+
+/// A TLA+ module with its constants, optionally with one guard removed.
+#[derive(Clone, Copy, Debug)]
+pub enum Spec {
+    /// One of [`super::MODULES`].
+    Ladder(Twin),
+    /// The AsyncIsr module, which has its own variables and actions.
+    AsyncIsr(AsyncIsr),
+}
+
+/// What to run.
+#[derive(Clone, Debug)]
+pub struct Job {
+    /// The specification to search.
+    pub module: Spec,
+    /// Check only this property and stop at its first violation. With `None`, check every property
+    /// that the module is expected to satisfy, in all states.
+    pub only: Option<&'static str>,
+    /// Whether to apply symmetry reduction over replica ids.
+    pub symmetry: bool,
+}
+
+impl Spec {
+    /// The name of AsyncIsr on the command line.
+    pub const ASYNC_ISR: &'static str = "async-isr";
+
+    /// Checks that the constants fit the state representation.
+    pub fn check(&self) -> Result<(), OutOfRange> {
+        match self {
+            Self::Ladder(twin) => twin.constants.check(),
+            Self::AsyncIsr(twin) => twin.check(),
+        }
+    }
+
+    /// The module's name on the command line.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Ladder(twin) => twin.module.name,
+            Self::AsyncIsr(_) => Self::ASYNC_ISR,
+        }
+    }
+
+    /// The invariants expected to hold when no guard is removed.
+    fn holds(&self) -> Vec<&'static str> {
+        match self {
+            Self::Ladder(twin) => twin.module.holds.iter().map(|p| p.name()).collect(),
+            Self::AsyncIsr(_) => AsyncIsr::HOLDS.iter().map(|p| p.name()).collect(),
+        }
+    }
+
+    fn without(&self) -> Option<&'static str> {
+        match self {
+            Self::Ladder(twin) => twin.without.map(super::Guard::name),
+            Self::AsyncIsr(twin) => twin.without.map(async_isr::Guard::name),
+        }
+    }
+
+    fn constants(&self) -> BTreeMap<&'static str, u8> {
+        match self {
+            Self::Ladder(twin) => BTreeMap::from([
+                ("replicas", twin.constants.replicas),
+                ("log_size", twin.constants.log_size),
+                ("max_records", twin.constants.max_records),
+                ("max_leader_epoch", twin.constants.max_leader_epoch),
+            ]),
+            Self::AsyncIsr(twin) => BTreeMap::from([
+                ("replicas", twin.replicas),
+                ("max_offset", twin.max_offset),
+                ("max_version", twin.max_version),
+            ]),
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        let faults = Vec::from_iter(self.without().map(|guard| format!("without-{guard}")));
+        Subject {
+            failures: None,
+            wrong_disks: None,
+            scenario: "twin".to_owned(),
+            protocol: self.name().to_owned(),
+            added: faults.clone(),
+            faults,
+            bounds: RunBounds::Twin(self.constants()),
+        }
+    }
+}
+
+impl Job {
+    /// Identifies the search, so that checkpoints and peers of a different one are rejected.
+    pub fn identity(&self) -> Identity {
+        Identity::of(&self.module.subject(), self.only, self.symmetry)
+    }
+}
+
+/// Runs a module. Fails if the search cannot start.
+#[inline]
+pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
+    run_with_seed(job, limits, files, 0)
+}
+
+/// Runs a module twice with different fingerprint seeds, and reports whether the results agree.
+#[inline]
+pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
+    let first = run(job, limits, files)?;
+    Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
+}
+
+#[inline]
+fn run_with_seed(
+    job: &Job,
+    limits: &Limits,
+    files: &Files,
+    seed: u64,
+) -> Result<Report, ResumeError> {
+    let settings = (limits, files, seed);
+    match job.module {
+        Spec::Ladder(twin) => {
+            let guards: Vec<_> = twin.module.guards.iter().map(|guard| guard.name()).collect();
+            run_model(job, twin, (Action::KINDS, &guards), settings)
+        }
+        Spec::AsyncIsr(twin) => {
+            let guards = [AsyncIsr::BLOCKING_GUARD.name()];
+            run_model(job, twin, (async_isr::Action::KINDS, &guards), settings)
+        }
+    }
+}
+
+fn run_model<M>(
+    job: &Job,
+    model: M,
+    names: (&[&'static str], &[&'static str]),
+    (limits, files, seed): (&Limits, &Files, u64),
+) -> Result<Report, ResumeError>
+where
+    M: Symmetric + Send + Sync + Clone + 'static,
+    M::Renaming: 'static,
+    M::Action: Clone + std::fmt::Display,
+{
+    let started = Instant::now();
+    let checked = job.only.map_or_else(|| job.module.holds(), |only| vec![only]);
+    let properties = model.properties();
+    let goal_bit = |(n, property): (usize, &stateright::Property<M>)| {
+        if checked.contains(&property.name) { 1 << n } else { 0 }
+    };
+    let goals: u64 = properties.iter().enumerate().map(goal_bit).sum();
+    let until = if job.only.is_some() { Until::AllHit } else { Until::Exhausted };
+    let options = limits.options(goals, until);
+    let labels = |path: Vec<M::Action>| path.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let builder = ReportBuilder { job, checked, names, started };
+    if limits.engine == Engine::Timely && job.symmetry {
+        let space = Arc::new(ReducedSpace::new(model, seed));
+        let outcome = across::of_space(&space, goals, until, limits);
+        let path = |ordinals: &[u16]| space.path_along(ordinals);
+        let describe = |ordinals: &[u16]| labels(path(ordinals).expect(DETERMINISTIC));
+        Ok(builder.across(&outcome, describe))
+    } else if limits.engine == Engine::Timely {
+        let space = Arc::new(PackedSpace::new(model).with_seed(seed));
+        let outcome = across::of_space(&space, goals, until, limits);
+        let path = |ordinals: &[u16]| replay(&*space, ordinals).expect(DETERMINISTIC);
+        Ok(builder.across(&outcome, |ordinals| labels(path(ordinals).into_actions())))
+    } else if job.symmetry {
+        let space = ReducedSpace::new(model, seed);
+        let outcome = files.search(&space, options, &limits.watch)?;
+        let describe = |hit| labels(space.path(&outcome, hit).expect(DETERMINISTIC));
+        Ok(builder.report(&outcome, describe))
+    } else {
+        let space = PackedSpace::new(model).with_seed(seed);
+        let outcome = files.search(&space, options, &limits.watch)?;
+        let path = |hit| outcome.path(&space, hit).expect(DETERMINISTIC);
+        Ok(builder.report(&outcome, |hit| labels(path(hit).into_actions())))
+    }
+}
+
+const DETERMINISTIC: &str = "the model is deterministic";
+
+/// What a report needs apart from the search outcome.
+struct ReportBuilder<'a> {
+    job: &'a Job,
+    checked: Vec<&'static str>,
+    /// The kinds of action and the guards.
+    names: (&'a [&'static str], &'a [&'static str]),
+    started: Instant,
+}
+
+impl ReportBuilder<'_> {
+    /// Builds the report of a search by `levelwise`.
+    fn report(&self, outcome: &Outcome, describe: impl Fn(Hit) -> Vec<String>) -> Report {
+        let hit = |id: &str| outcome.hit(id).map(|hit| (hit.steps(), Some(describe(hit))));
+        self.assemble(Statistics::of(outcome, &describe), hit)
+    }
+
+    /// Builds the report of a distributed search by `levelwise-timely`.
+    fn across(
+        &self,
+        outcome: &levelwise_timely::Outcome,
+        describe: impl Fn(&[u16]) -> Vec<String>,
+    ) -> Report {
+        let hit = |id: &str| {
+            let hit = outcome.hit(id)?;
+            Some((hit.steps, hit.ordinals.as_deref().map(&describe)))
+        };
+        self.assemble(Statistics::across(outcome, &describe), hit)
+    }
+
+    /// Builds the report. For a violated property, `hit` returns the length of the counterexample,
+    /// and its steps if they are known.
+    fn assemble(
+        &self,
+        figures: Statistics,
+        hit: impl Fn(&str) -> Option<(usize, Option<Vec<String>>)>,
+    ) -> Report {
+        let expects = self.job.module.without().is_none();
+        let holds = self.job.module.holds();
+        let row = |&id: &&'static str| {
+            let hit = hit(id);
+            let expected = expects && holds.contains(&id);
+            Row {
+                id,
+                kind: Kind::Always.name(),
+                result: report::Outcome::of(Kind::Always, hit.is_some(), figures.bound.is_none()),
+                expected: expected.then_some(report::Outcome::Holds),
+                expected_steps: None,
+                steps: hit.as_ref().map(|hit| hit.0),
+                round_from: None,
+                trace: None,
+                path: None,
+                told: hit.and_then(|hit| hit.1),
+            }
+        };
+        let rows = self.checked.iter().map(row).collect();
+        let subject = self.job.module.subject();
+        let report = Report::new(subject, figures, self.names, rows, self.started);
+        Report { symmetry: self.job.symmetry, ..report }
+    }
+}

@@ -1,0 +1,436 @@
+//! A protocol within bounds, as a transition system that can be stepped.
+//!
+//! [`Partition`] defines states and steps for the search engine. [`System`] takes the same steps
+//! one at a time, dropping stale messages and merging steps as a search does. [`Walk`] does
+//! neither. A step passes through these files in order:
+//!
+//! | file | job |
+//! |---|---|
+//! | `enabled.rs` | lists the actions that are enabled, and that the [`budgets`] allow |
+//! | `step.rs` | turns an action into an event for an actor |
+//! | `transport.rs` | delivers it, and puts the actor's output into the [`network`] |
+//! | `reduce.rs`, `symmetry.rs` | drop what cannot matter |
+
+pub mod budgets;
+mod enabled;
+mod footprint;
+pub mod network;
+mod partition;
+mod reduce;
+pub mod scope;
+pub mod state;
+mod step;
+pub(crate) mod symmetry;
+mod transport;
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use klog_protocol::goal::Goal;
+use klog_protocol::{KAFKA_RECOVERY, Protocol};
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::bounds::Bounds;
+use klog_terms::property::{Checked, Property};
+use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
+use levelwise::Space as _;
+use levelwise::system::{Actors, System as _, Worker};
+use smallvec::SmallVec;
+
+use crate::system::budgets::Budgets;
+use crate::system::network::InFlight;
+use crate::system::scope::Scope;
+use crate::system::state::{State, StateExt as _, StateView};
+
+pub use partition::{LocalEvent, Partition, StepOutput};
+pub use symmetry::Renaming;
+
+type PartitionStep<'b, 'a> = levelwise::system::Step<'b, 'a, Partition>;
+
+/// A protocol together with the bounds within which it is checked.
+#[expect(missing_docs, reason = "the names say it")]
+pub struct System {
+    pub protocol: Protocol,
+    pub bounds: Bounds,
+    space: Arc<Actors<Partition>>,
+    /// Memoizes the actors' reactions.
+    worker: Mutex<Worker<Partition>>,
+    former: OnceLock<Box<Self>>,
+}
+
+/// The next state and the observable output of one step.
+#[non_exhaustive]
+pub struct Outcome<'a> {
+    /// The state after the step.
+    pub row: State<'a>,
+    /// Messages newly sent, in order.
+    pub sent: Vec<Envelope>,
+    /// Produce responses to clients.
+    pub answers: Vec<ClientResponse>,
+    /// Stale messages that were dropped, since no node would act on them.
+    pub discarded: Vec<InFlight>,
+    /// The follower whose fetch response was delivered within this step, because the response
+    /// caused nothing but the next fetch.
+    pub idle: Option<Node>,
+    /// The brokers for which the published metadata record was queued.
+    pub published_to: Vec<Node>,
+}
+
+impl System {
+    /// Creates a system with fingerprint seed 0 and no symmetry reduction.
+    pub fn new(protocol: Protocol, scope: impl Into<Scope>) -> Self {
+        Self::with_seed(protocol, scope, 0)
+    }
+
+    /// Like [`Self::new`], with this fingerprint seed.
+    pub fn with_seed(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
+        let partition = Partition::within(&protocol, &scope.into());
+        Self::of(protocol, partition, seed)
+    }
+
+    /// Creates a system with symmetry reduction, which is sound unless
+    /// [`Protocol::asymmetric_rule`] names a rule.
+    pub fn up_to_symmetry(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
+        let partition = Partition::within(&protocol, &scope.into()).up_to_symmetry();
+        Self::of(protocol, partition, seed)
+    }
+
+    /// The bounds, with the limit on all failures together.
+    pub fn scope(&self) -> Scope {
+        self.space.system().scope()
+    }
+
+    /// Turns off the memoization of steps. Searches become slower, but do not rely on each action's
+    /// declaration of what it reads and writes.
+    #[must_use]
+    pub fn without_step_memo(self) -> Self {
+        let mut partition = self.space.system().clone();
+        partition.memoizes_steps = false;
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// See [`Partition::keeping_produces`].
+    #[must_use]
+    pub(crate) fn keeping_produces(self) -> Self {
+        let partition = self.space.system().clone().keeping_produces();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// See [`Partition::naming_stale_truncation`].
+    #[must_use]
+    pub(crate) fn naming_stale_truncation(self) -> Self {
+        let partition = self.space.system().clone().naming_stale_truncation();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// See [`Partition::limits_after`].
+    #[must_use]
+    pub(crate) fn with_limits_after(self, limits: &[(Goal, u64)]) -> Self {
+        if limits.is_empty() {
+            return self;
+        }
+        let mut partition = self.space.system().clone();
+        partition.limits_after = limits.to_vec();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// Returns a system in which a search can look for this goal. That is this one, unless the goal
+    /// is checked only on request. A path is valid in both.
+    pub fn with_goal(self: &Arc<Self>, goal: Goal) -> Arc<Self> {
+        if self.space.system().number(goal).is_some() {
+            return Arc::clone(self);
+        }
+        let partition = self.space.system().clone().with_goal(goal);
+        Arc::new(Self::of(self.protocol.clone(), partition, self.space.seed()))
+    }
+
+    fn of(protocol: Protocol, partition: Partition, seed: u64) -> Self {
+        let bounds = partition.bounds.clone();
+        let space = Arc::new(Actors::new(partition, seed));
+        let worker = Mutex::new(space.worker());
+        Self { protocol, bounds, space, worker, former: OnceLock::new() }
+    }
+
+    /// Returns a handle for another thread. Handles share their interned values, so an encoded
+    /// state is valid in all of them.
+    #[must_use]
+    pub fn for_thread(&self) -> Self {
+        Self {
+            protocol: self.protocol.clone(),
+            bounds: self.bounds.clone(),
+            space: self.shared_space(),
+            worker: Mutex::new(self.space.worker()),
+            former: OnceLock::new(),
+        }
+    }
+
+    /// Returns the same system with the recovery rules of metadata version 1, which are Kafka's.
+    pub fn with_former_recovery(&self) -> &Self {
+        let protocol = || self.protocol.clone().with_faults(KAFKA_RECOVERY).with_former_rules();
+        self.former.get_or_init(|| Box::new(Self::new(protocol(), self.scope())))
+    }
+
+    /// The state space, for the search engine.
+    pub fn space(&self) -> &Actors<Partition> {
+        &self.space
+    }
+
+    /// The state space, for threads that outlive this system.
+    pub fn shared_space(&self) -> Arc<Actors<Partition>> {
+        Arc::clone(&self.space)
+    }
+
+    /// Returns the view of a state on which properties are evaluated.
+    pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
+        self.space.system().view(state)
+    }
+
+    /// Whether a search for all properties includes this one.
+    pub fn checks(&self, property: Property) -> bool {
+        if let Some(applies) = self.space.system().applies(property) {
+            return applies;
+        }
+        if property == Property::OneCopySuffices && !self.protocol.promises_one_copy() {
+            return false;
+        }
+        if property == Property::NoStaleTruncation {
+            return self.space.system().names_stale_truncation;
+        }
+        match property.checked() {
+            Checked::Everywhere => true,
+            Checked::If(applies) => applies(&self.bounds),
+            _ => false,
+        }
+    }
+
+    /// The one initial state.
+    pub fn initial(&self) -> State<'_> {
+        self.space.start()
+    }
+
+    /// Unpacks a row, the engine's encoding of a state.
+    pub fn state(&self, row: &[u32]) -> State<'_> {
+        self.space.state(row)
+    }
+
+    /// Appends every enabled action, in a fixed order.
+    pub fn enabled(&self, state: &State<'_>, actions: &mut Vec<Action>) {
+        self.space.system().choices(state, &mut |action| actions.push(action));
+    }
+
+    /// The state constraint: whether an encoded state is within the leader epoch bound, if any.
+    pub fn admits(&self, row: &[u32]) -> bool {
+        self.bounds.leader_epochs == 0 || self.space.system().admits(&mut (), &self.state(row))
+    }
+
+    /// Takes an enabled action, then drops stale messages.
+    pub fn step(&self, before: &State<'_>, action: Action) -> Outcome<'_> {
+        self.step_by(before, |partition, step| partition.take_step(step, action))
+    }
+
+    /// Takes an enabled action, then drops exactly the given messages.
+    pub(crate) fn step_discarding(
+        &self,
+        before: &State<'_>,
+        action: Action,
+        discarded: &[InFlight],
+    ) -> Outcome<'_> {
+        self.step_by(before, |partition, step| {
+            partition.step_keeping_stale(step, action);
+            step.retain(|flight| {
+                flight.message().message().is_none_or(|message| !discarded.contains(message))
+            });
+        })
+    }
+
+    /// The state after a step, and the witnesses that the step shows, with one bit for
+    /// each [number](Partition::number).
+    pub(crate) fn step_with_witnesses(
+        &self,
+        before: &State<'_>,
+        action: Action,
+    ) -> (State<'_>, u64) {
+        let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.space.state(&before.row());
+        let mut after = before.clone();
+        let mut step = self.space.step(&mut worker, &before, &mut after);
+        let partition = self.space.system();
+        partition.take(&mut step, action);
+        let witnessed = partition.judge_step(&mut (), action, &step, u64::MAX);
+        (self.space.state(&step.state.row()), witnessed)
+    }
+
+    fn step_by(
+        &self,
+        before: &State<'_>,
+        by: impl FnOnce(&Partition, &mut PartitionStep<'_, '_>),
+    ) -> Outcome<'_> {
+        // Poisoning is harmless: a rule that panics leaves no partial memo entry.
+        let mut worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.space.state(&before.row());
+        let mut after = before.clone();
+        let mut step = self.space.step(&mut worker, &before, &mut after);
+        by(self.space.system(), &mut step);
+        let output = std::mem::take(&mut step.told);
+        let message = |number: &u32| step.message(*number).message().expect("a message").clone();
+        Outcome {
+            sent: output.sent.iter().map(|number| message(number).envelope).collect(),
+            answers: output.answers,
+            discarded: output.discarded.iter().map(message).collect(),
+            idle: output.idle,
+            published_to: output.published_to.to_vec(),
+            row: self.space.state(&step.state.row()),
+        }
+    }
+}
+
+/// One behaviour of a system, with the caller choosing each step.
+///
+/// Unlike a search, a walk does not merge steps or drop stale messages, so it can follow a real
+/// execution. There is one exception: a fetch to a dead leader is dropped once the follower is in a
+/// newer epoch.
+pub struct Walk<'a> {
+    space: &'a Actors<Partition>,
+    worker: Worker<Partition>,
+    here: State<'a>,
+    /// The result of the last `try_step`.
+    next: State<'a>,
+    budgets: Budgets,
+}
+
+/// What a step of a [`Walk`] sent.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct WalkOutput<'a> {
+    /// Messages newly sent, in order, including those that will never be delivered.
+    pub sent: SmallVec<[&'a Envelope; 4]>,
+    /// Produce responses to clients.
+    pub answers: Vec<ClientResponse>,
+}
+
+impl<'a> Walk<'a> {
+    /// Starts in the initial state.
+    pub fn new(system: &'a System) -> Self {
+        let space = system.space();
+        let here = space.start();
+        let budgets = Budgets::of(&system.bounds).with_wrong_disks(system.scope().wrong_disks);
+        Self { space, worker: space.worker(), next: here.clone(), here, budgets }
+    }
+
+    /// The current state, encoded for [`Self::go_to`].
+    pub fn row(&self) -> Vec<u32> {
+        self.here.row()
+    }
+
+    /// Jumps to a state that any walk of this system has visited.
+    pub fn go_to(&mut self, row: &[u32]) {
+        self.here = self.space.state(row);
+        self.next = self.here.clone();
+    }
+
+    /// Whether the action is enabled. A walk never spends budgets, which only bound searches.
+    pub fn is_enabled(&self, action: Action) -> bool {
+        let mut found = false;
+        match action {
+            Action::DeliverFetch { .. }
+            | Action::DeliverFetchAnswer { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::DeliverAlterPartitionAnswer { .. } => {
+                found = enabled::deliveries(&self.here).any(|one| one == action);
+            }
+            _ => self.space.system().enabled(&self.here, &mut |one| found |= one == action),
+        }
+        found
+    }
+
+    /// Every enabled action, in a fixed order.
+    pub fn enabled(&self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        self.space.system().enabled(&self.here, &mut |action| actions.push(action));
+        actions
+    }
+
+    /// Computes the next state for an enabled action, without moving there; see [`Self::go`].
+    pub fn try_step(&mut self, action: Action) -> WalkOutput<'a> {
+        self.next.clone_from(&self.here);
+        let mut step = self.space.step(&mut self.worker, &self.here, &mut self.next);
+        self.space.system().act(&mut step, action);
+        if matches!(
+            action,
+            Action::ApplyMetadata { .. }
+                | Action::Crash { .. }
+                | Action::PowerLoss { .. }
+                | Action::Stop { .. }
+        ) {
+            network::take_all(&mut step, |state, flight| {
+                flight
+                    .message()
+                    .message()
+                    .is_some_and(|message| reduce::is_abandoned(state, message))
+            });
+        }
+        self.budgets.store(&mut step);
+        let output = std::mem::take(&mut step.told);
+        let envelope = |number: &u32| {
+            let message = self.here.message_of(*number).message();
+            &message.expect("what is sent is a message").envelope
+        };
+        WalkOutput { sent: output.sent.iter().map(envelope).collect(), answers: output.answers }
+    }
+
+    /// The current state.
+    pub fn here(&self) -> &State<'a> {
+        &self.here
+    }
+
+    /// The last tried step, in the form that [`System::step`] returns.
+    pub fn outcome(&self, output: &WalkOutput<'a>) -> Outcome<'a> {
+        Outcome {
+            row: self.next.clone(),
+            sent: output.sent.iter().copied().cloned().collect(),
+            answers: output.answers.clone(),
+            discarded: Vec::new(),
+            idle: None,
+            published_to: Vec::new(),
+        }
+    }
+
+    /// Moves to the state that the last [`Self::try_step`] computed.
+    pub fn go(&mut self) {
+        std::mem::swap(&mut self.here, &mut self.next);
+    }
+
+    /// A broker's state after the last tried step.
+    pub fn next_broker(&self, n: Node) -> &'a BrokerView {
+        self.next.broker(n)
+    }
+
+    /// The controller's state after the last tried step.
+    pub fn next_controller(&self) -> &'a ControllerView {
+        self.next.controller()
+    }
+
+    /// The interned number of a node's state after the last tried step: equal states of one node
+    /// have equal numbers.
+    pub fn next_number(&self, node: Node) -> u32 {
+        self.next.local_number(node.into())
+    }
+
+    /// Whether the last tried step changes this node.
+    pub fn changes(&self, node: Node) -> bool {
+        self.next.local_number(node.into()) != self.here.local_number(node.into())
+    }
+
+    /// The messages in flight, ordered by connection, then oldest first.
+    pub fn in_flight(&self) -> impl Iterator<Item = &'a InFlight> {
+        network::messages(&self.here)
+    }
+
+    /// How many metadata records this broker has not applied.
+    pub fn unread(&self, broker: Node) -> usize {
+        network::unread(&self.here, broker).count()
+    }
+
+    /// Whether a node's process is running.
+    pub fn is_up(&self, node: Node) -> bool {
+        node == CONTROLLER || self.here.is_reachable(node)
+    }
+}

@@ -1,0 +1,154 @@
+//! The failures that may still happen in a state.
+
+use klog_terms::Action;
+use klog_terms::bounds::{Bounds, Budget};
+use levelwise::system::Step;
+
+use super::Partition;
+use super::scope::Scope;
+
+/// How many disruptions of each kind may still happen.
+///
+/// It has one byte for each [`Budget`], then three that are 0 unless the [`Scope`] has a total, and
+/// one for its wrong disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Budgets([u8; Budgets::BYTES]);
+
+/// The byte with the number of failures that remain of the total.
+const TOTAL: usize = Budget::ALL.len();
+/// The byte with the lowest value that the idempotent producer has not sent yet.
+const UNSENT: usize = TOTAL + 1;
+/// The byte with a bit for each of the [reserved](Scope::reserved) kinds that has not occurred.
+const RESERVED: usize = TOTAL + 2;
+/// The byte with the number of disks that may still go wrong.
+const WRONG_DISKS: usize = TOTAL + 3;
+
+fn reserved_bit(kind: Budget) -> u8 {
+    u8::from(kind == Budget::Sends) | u8::from(kind == Budget::Deletions) << 1
+}
+
+impl Budgets {
+    /// The number of words that the budgets occupy in a state.
+    pub const WORDS: usize = (WRONG_DISKS + 1).div_ceil(4);
+    const BYTES: usize = Self::WORDS * 4;
+
+    /// The initial budgets.
+    pub fn of(bounds: &Bounds) -> Self {
+        let mut left = [0; Self::BYTES];
+        left[..Budget::ALL.len()].copy_from_slice(&bounds.budgets());
+        Self(left)
+    }
+
+    /// The initial budgets of a search.
+    pub fn within(scope: &Scope) -> Self {
+        let whole = Self::of(&scope.bounds).with_wrong_disks(scope.wrong_disks);
+        let Some(total) = scope.failures else { return whole };
+        let mut budgets = whole.capped(|kind| scope.most(kind));
+        budgets.0[TOTAL] = total;
+        budgets.0[UNSENT] = (scope.bounds.sends > 0).into();
+        budgets.0[RESERVED] = scope.reserved().into_iter().map(reserved_bit).sum();
+        budgets.within_total()
+    }
+
+    pub(crate) fn with_wrong_disks(mut self, wrong_disks: Option<u8>) -> Self {
+        self.0[WRONG_DISKS] = wrong_disks.unwrap_or(0);
+        self
+    }
+
+    /// Whether another disk may go wrong.
+    pub(crate) fn has_wrong_disk(self) -> bool {
+        self.0[WRONG_DISKS] > 0
+    }
+
+    /// Lowers each budget to what the total leaves for it.
+    fn within_total(self) -> Self {
+        let for_others = |kind| (self.0[RESERVED] & !reserved_bit(kind)).count_ones() as u8;
+        self.capped(|kind| self.0[TOTAL].saturating_sub(for_others(kind)))
+    }
+
+    /// Whether the idempotent producer may send this value.
+    #[inline]
+    pub(crate) fn allows_send(self, value: u8) -> bool {
+        self.has(Budget::Sends) || self.is_first_send(value)
+    }
+
+    fn is_first_send(self, value: u8) -> bool {
+        (1..=value).contains(&self.0[UNSENT])
+    }
+
+    /// Whether this budget is not used up.
+    #[inline]
+    pub fn has(&self, budget: Budget) -> bool {
+        self.0[budget as usize] > 0
+    }
+
+    /// How many failures remain of the total, or 0 if there is none.
+    pub fn total(self) -> u8 {
+        self.0[TOTAL]
+    }
+
+    /// How much remains of this budget.
+    pub fn left(self, budget: Budget) -> u8 {
+        self.0[budget as usize]
+    }
+
+    /// Charges a disruption to its budget; other actions are free.
+    pub fn charge(&mut self, action: Action) {
+        if matches!(action, Action::AlterDisk { .. }) {
+            self.0[WRONG_DISKS] -= 1;
+        }
+        let Some(kind) = Budget::spent_by(action) else { return };
+        if let Action::Send { value, .. } = action
+            && self.is_first_send(value)
+        {
+            self.0[UNSENT] = value + 1;
+            return;
+        }
+        self.0[kind as usize] -= 1;
+        if self.0[TOTAL] > 0 {
+            self.0[TOTAL] -= 1;
+            self.0[RESERVED] &= !reserved_bit(kind);
+            *self = self.within_total();
+        }
+    }
+
+    /// Caps each budget at the value that `most` returns for it.
+    pub(crate) fn capped(mut self, most: impl Fn(Budget) -> u8) -> Self {
+        for budget in Budget::ALL {
+            self.0[budget as usize] = self.0[budget as usize].min(most(budget));
+        }
+        self
+    }
+
+    /// Packs the budgets into the words of a state.
+    pub fn words(self) -> [u32; Self::WORDS] {
+        let mut words = [0; Self::WORDS];
+        for (word, bytes) in words.iter_mut().zip(self.0.chunks_exact(4)) {
+            *word = u32::from_le_bytes(bytes.try_into().expect("a chunk of four"));
+        }
+        words
+    }
+
+    /// Unpacks the budgets from the words of a state.
+    #[inline]
+    pub fn of_words(words: impl Fn(usize) -> u32) -> Self {
+        let mut left = [0; Self::BYTES];
+        for (n, bytes) in left.chunks_exact_mut(4).enumerate() {
+            bytes.copy_from_slice(&words(n).to_le_bytes());
+        }
+        Self(left)
+    }
+
+    /// Writes the budgets into the state after a step.
+    pub(crate) fn store(self, step: &mut Step<'_, '_, Partition>) {
+        for (n, word) in self.words().into_iter().enumerate().take(step.state.plain_words().len()) {
+            step.set_word(n, word);
+        }
+    }
+
+    /// Reads the budgets from the words of a state. Missing words count as zero.
+    #[inline]
+    pub(crate) fn in_state(words: &[u32]) -> Self {
+        Self::of_words(|n| words.get(n).copied().unwrap_or(0))
+    }
+}

@@ -1,0 +1,314 @@
+//! The guards: which actions are enabled in a state.
+//!
+//! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
+
+use klog_terms::action::{Connection, Node};
+use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
+use klog_terms::message::Kind;
+use klog_terms::view::{ProcessState, Session};
+use klog_terms::{Action, BrokerView, Envelope, Image};
+
+use super::Partition;
+use super::budgets::Budgets;
+use super::network::{self, InFlight};
+use super::state::{State, StateExt as _};
+use klog_protocol::broker::checks::alterations;
+use klog_protocol::broker::{isr, leader, leo, log_report};
+use klog_protocol::controller::checks::sustains;
+use klog_protocol::controller::reassignment;
+use klog_protocol::node::LogReport;
+use klog_protocol::rules::BrokerFacts;
+use klog_protocol::{controller, producers};
+
+impl Partition {
+    /// Every enabled action, in a fixed order.
+    pub(super) fn enabled(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+        let budgets = state.budgets();
+        deliveries(state).for_each(&mut *each);
+        if state.controller().old.is_some() {
+            // A proposal may reach the deposed controller. That controller can only respond, so
+            // skip the proposals on broken connections, whose responses would be lost.
+            for message in network::heads(state) {
+                if message.kind() == Kind::AlterPartition && message.connection == Connection::Open
+                {
+                    each(Action::AskOldController { from: message.envelope.from });
+                }
+            }
+        }
+        for n in 1..=self.bounds.brokers {
+            let broker = state.broker(n);
+            if broker.life == ProcessState::Up {
+                self.enabled_up(state, budgets, n, broker, each);
+            } else {
+                let registered = state.controller().image.registered(n).state;
+                if self.actor.rules.may_register(registered) {
+                    each(Action::Restart { broker: n });
+                }
+                self.enabled_locally(budgets, n, broker, each);
+            }
+        }
+        self.enabled_controller(state, each);
+        if self.wrong_disks.is_some() {
+            (1..=self.bounds.brokers).for_each(|n| self.enabled_checks(state, n, each));
+        }
+    }
+
+    /// A wrong disk, and what a broker tells the controller so that replicas can check each other.
+    ///
+    /// An objection is sent and sustained in one step. One that is still on its way when the broker
+    /// withdraws it or dies is like one that arrived just before.
+    fn enabled_checks(&self, state: &State<'_>, n: Node, each: &mut impl FnMut(Action)) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        // The model has no producer snapshot for the records that a wrong disk deletes.
+        let may_go_wrong = state.budgets().has_wrong_disk() && self.bounds.sends == 0;
+        if may_go_wrong && broker.life == ProcessState::Crashed {
+            for (start, end) in alterations(broker) {
+                each(Action::AlterDisk { broker: n, start, end });
+            }
+        }
+        if broker.objection.is_some_and(|grounds| sustains(image, n, broker.role.epoch(), grounds))
+        {
+            each(Action::Object { broker: n });
+        }
+        let is_news = broker.hw > 0 && image.history.is_some_and(|history| !history.had_records);
+        if is_news && broker.leads() == Some(image.leader_epoch) {
+            each(Action::ReportRecords { broker: n });
+        }
+    }
+
+    fn enabled_up(
+        &self,
+        state: &State<'_>,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        each: &mut impl FnMut(Action),
+    ) {
+        let unread = network::unread(state, n).count() as u8;
+        let unread = match self.bounds.metadata {
+            Metadata::Coalesced => unread,
+            Metadata::OneByOne => unread.min(1),
+        };
+        (1..=unread).for_each(|records| each(Action::ApplyMetadata { broker: n, records }));
+        let has_more = state.client().produced < self.bounds.plain_records();
+        if broker.leads().is_some() && has_more {
+            self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
+        }
+        let image = &state.controller().image;
+        self.enabled_locally(budgets, n, broker, &mut |action| match action {
+            Action::DeleteRecords { to, .. } if !may_delete(broker, image, to) => {}
+            _ => each(action),
+        });
+        if budgets.has(Budget::Resets) {
+            let others = (0..n).filter(|other| state.is_reachable(*other));
+            let busy = others.filter(|other| network::is_busy(state, *other, n));
+            busy.for_each(|other| each(Action::Reset { one: other, other: n }));
+        }
+    }
+
+    /// The actions that depend on nothing but this broker and the budgets.
+    pub(super) fn enabled_locally(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        each: &mut impl FnMut(Action),
+    ) {
+        if broker.life != ProcessState::Up {
+            // The machine can still lose power after the process has exited. Flushed records
+            // survive.
+            if let Some(flushed) = flushed_after(broker) {
+                self.enabled_power_losses(budgets, n, broker, flushed, each);
+            }
+            return;
+        }
+        if broker.leads().is_some() {
+            self.enabled_leader(budgets, n, broker, each);
+        }
+        let is_ready = leader::readiness(&self.actor, broker);
+        let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
+        if ready > 0 {
+            each(Action::Verdict { broker: n });
+        }
+        if budgets.has(Budget::Timeouts) && ready < broker.waiting.len() {
+            each(Action::TimeOut { broker: n });
+        }
+        if broker.diverged.is_some() {
+            each(Action::Truncate { broker: n });
+        }
+        if budgets.has(Budget::Checkpoints) && broker.hw != broker.hw_checkpoint {
+            each(Action::Checkpoint { broker: n });
+        }
+        if budgets.has(Budget::Flushes) && broker.flushing.is_none() && !broker.log.is_empty() {
+            each(Action::Flush { broker: n });
+        }
+        if budgets.has(Budget::Crashes) {
+            each(Action::Crash { broker: n });
+        }
+        self.enabled_power_losses(budgets, n, broker, 0, each);
+    }
+
+    fn enabled_leader(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        each: &mut impl FnMut(Action),
+    ) {
+        if self.bounds.clock == Clock::Exact {
+            each(Action::Tick { broker: n });
+        } else if budgets.has(Budget::LagChecks) && isr::shrunk_isr(&self.actor, broker).is_some() {
+            each(Action::LagCheck { broker: n });
+        }
+        if self.bounds.sends > 0 {
+            let values = 1..=producers::last_to_send(broker, self.bounds.records);
+            let values = values.filter(|value| budgets.allows_send(*value));
+            values.for_each(|value| each(Action::Send { broker: n, value }));
+        }
+        let may_delete = self.bounds.sends == 0 || self.bounds.has_two_producers();
+        if budgets.has(Budget::Deletions) && may_delete {
+            // A record is not deleted while its produce is delayed.
+            let end = broker.waiting.first().map_or(leo(broker), |produce| produce.offset);
+            for to in broker.log_start + 1..=end {
+                if self.actor.rules.may_delete(to, broker.hw, BrokerFacts::of(broker)) {
+                    each(Action::DeleteRecords { broker: n, to });
+                }
+            }
+        }
+        if isr::lost_its_proposal(broker) {
+            each(Action::Resend { broker: n });
+        }
+    }
+
+    fn enabled_controller(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+        let image = &state.controller().image;
+        let budgets = state.budgets();
+        for n in 1..=self.bounds.brokers {
+            let broker = state.broker(n);
+            let registered = image.registered(n);
+            let up = broker.life == ProcessState::Up;
+            let in_session = registered.state != Session::Fenced;
+            let active = registered.state == Session::Active;
+            if in_session && !up {
+                each(Action::Fence { broker: n });
+            }
+            if in_session && up && budgets.has(Budget::Fences) {
+                each(Action::FenceRunning { broker: n });
+            }
+            if !in_session && up && state.has_metadata(n) && registered.epoch == broker.broker_epoch
+            {
+                each(Action::Unfence { broker: n });
+            }
+            if active && up && budgets.has(Budget::Shutdowns) {
+                each(Action::ShutDown { broker: n });
+            }
+            let leads = image.leader == Some(n) || broker.leads().is_some();
+            if registered.state == Session::ShuttingDown && up && !leads {
+                each(Action::Stop { broker: n });
+            }
+            let movable =
+                active && image.isr.contains(&n) && image.leader.is_some_and(|leader| leader != n);
+            if budgets.has(Budget::Moves) && movable {
+                each(Action::Move { to: n });
+            }
+        }
+        if image.has_no_candidate()
+            && controller::awaited_logs(&self.actor, state.controller(), &self.log_reports(state))
+                .is_some()
+        {
+            each(Action::ElectByLogs);
+        }
+        if budgets.has(Budget::MinIsrChanges) {
+            let others = (1..=self.bounds.brokers).filter(|to| *to != image.min_isr);
+            others.for_each(|to| each(Action::ChangeMinIsr { to }));
+        }
+        if budgets.has(Budget::Reassignments) {
+            reassignment::targets(&self.actor, image).for_each(|to| each(Action::Reassign { to }));
+        }
+        // The reports and the completion are one step. A change of the partition voids a report,
+        // and a failure that the controller has not noticed commutes with the completion.
+        if reassignment::has_flushed(&self.actor, image, |n| state.broker(n)) {
+            each(Action::CompleteReassignment);
+        }
+        match state.controller().old {
+            Some(_) => each(Action::StepDown),
+            None if budgets.has(Budget::ControllerFailovers) => each(Action::ControllerFailover),
+            None => {}
+        }
+        if self.bounds.clock == Clock::Exact {
+            if budgets.has(Budget::ClockJumps) {
+                each(Action::ClockJump);
+            }
+            if budgets.has(Budget::ClockSetbacks) {
+                each(Action::ClockSetback);
+            }
+        }
+    }
+
+    /// The reports that the brokers would send now.
+    ///
+    /// The reports and the election are a single step. This loses no behaviour, for three reasons.
+    /// A replica's log does not change once it knows that there is no leader. A report counts only
+    /// while its sender's session lasts. A failure that the controller has not noticed commutes
+    /// with the election.
+    pub(super) fn log_reports(&self, state: &State<'_>) -> Vec<LogReport> {
+        (1..=self.bounds.brokers).filter_map(|n| log_report(n, state.broker(n))).collect()
+    }
+
+    /// Enables one power loss for each log prefix that may survive. At least `least` records
+    /// survive, and so do the flushed ones.
+    #[inline]
+    fn enabled_power_losses(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        broker: &BrokerView,
+        least: u8,
+        each: &mut impl FnMut(Action),
+    ) {
+        if !budgets.has(Budget::PowerLosses) {
+            return;
+        }
+        let least = least.max(broker.flushed);
+        let all = leo(broker);
+        for keep in least..=all {
+            if self.bounds.flush == Flush::Any || keep == least || keep == all {
+                each(Action::PowerLoss { broker: n, keep });
+            }
+        }
+    }
+}
+
+/// Rule W2: whether a leader knows that it may delete the records below `to`, or the controller
+/// would allow it.
+fn may_delete(leader: &BrokerView, image: &Image, to: u8) -> bool {
+    let is_allowed = leader.checks.is_none_or(|checks| Some(to) <= checks.deletable);
+    is_allowed || leader.leads() == Some(image.leader_epoch)
+}
+
+/// Returns how many records of a dead broker are durable, or `None` if a power loss cannot destroy
+/// any. The result is `None` after a clean shutdown (rule D3), unless the broker wrongly skipped
+/// its final flush.
+fn flushed_after(broker: &BrokerView) -> Option<u8> {
+    match broker.life {
+        ProcessState::Crashed => Some(0),
+        ProcessState::Stopped => broker.flushing.map(|flush| flush.uncut),
+        ProcessState::Up | ProcessState::PowerLost => None,
+    }
+}
+
+/// The enabled message deliveries.
+pub(super) fn deliveries(state: &State<'_>) -> impl Iterator<Item = Action> {
+    network::heads(state).filter(|message| state.is_reachable(message.envelope.to)).map(delivery)
+}
+
+fn delivery(message: &InFlight) -> Action {
+    let Envelope { from, to, .. } = message.envelope;
+    let connection = message.connection;
+    match message.kind() {
+        Kind::Fetch => Action::DeliverFetch { from, to, connection },
+        Kind::FetchAnswer => Action::DeliverFetchAnswer { from, to },
+        Kind::AlterPartition => Action::DeliverAlterPartition { from, connection },
+        Kind::AlterPartitionAnswer => Action::DeliverAlterPartitionAnswer { to },
+    }
+}

@@ -1,0 +1,361 @@
+//! What each action reads and writes, so that the engine can memoize whole steps.
+//!
+//! The tests below and `check --audit` verify these *footprints* against a search that memoizes no
+//! step.
+
+use std::hash::{Hash, Hasher};
+
+use klog_protocol::broker::leaderless_epoch;
+use klog_protocol::node::NodeState;
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::bounds::Budget;
+use klog_terms::view::Role;
+use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
+use levelwise::fingerprint::{mix, of_value};
+use levelwise::system::{Footprint, Summary};
+
+use super::Partition;
+use crate::system::budgets::Budgets;
+use crate::system::network::{self, Flight};
+use crate::system::state::State;
+
+/// The largest number of brokers that footprints support. A set of queues is a `u64` with one bit
+/// per sender and receiver, which allows only 8 node ids; see [`network::ends`].
+pub(super) const MAX_BROKERS: Node = network::APPLIED - 1;
+const RECORDS: u64 = 0x8040_2010_0804_0201;
+
+pub(super) fn link(from: Node, to: Node) -> u64 {
+    1 << (from * 8 + to)
+}
+
+/// The mask of every queue from or to a node, including its metadata queues.
+fn touching(node: Node) -> u64 {
+    0xff << (node * 8) | 0x0101_0101_0101_0101 << node
+}
+
+impl Partition {
+    /// Returns `None` for an action that is never memoized. That is always sound, only slower.
+    #[inline]
+    pub(super) fn footprint_of(&self, action: Action) -> Option<Footprint> {
+        let node = |n: Node| 1 << n;
+        let controller = node(CONTROLLER);
+        let publishing = touching(CONTROLLER);
+        let mut consumes = None;
+        let mut peers = 0;
+        let (actors, queues) = match action {
+            // If the response only makes the follower fetch again, it may be delivered within this
+            // step, so the step also reads the follower's state.
+            Action::DeliverFetch { from, to, .. } => {
+                peers = node(from);
+                (node(to), link(from, to) | link(to, from))
+            }
+            Action::DeliverFetchAnswer { from, to } => {
+                let reads_again = !self.actor.rules.sends_what_was_read();
+                (node(to) | u64::from(reads_again) << from, link(from, to))
+            }
+            Action::DeliverAlterPartitionAnswer { to } => (node(to), link(CONTROLLER, to)),
+            Action::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
+            Action::Verdict { broker }
+            | Action::Send { broker, .. }
+            | Action::TimeOut { broker }
+            | Action::Checkpoint { broker }
+            | Action::Flush { broker }
+            | Action::DeleteRecords { broker, .. }
+            | Action::LagCheck { broker }
+            | Action::Tick { broker }
+            | Action::Resend { broker }
+            | Action::Truncate { broker } => (node(broker), 0),
+            Action::ApplyMetadata { broker, records } => {
+                consumes = Some((network::records_of(broker), records.into()));
+                (node(broker), link(broker, network::APPLIED))
+            }
+            // These actions break connections. They also read the controller's partition epoch,
+            // which decides whether a proposal on a broken connection is stale.
+            Action::Crash { broker }
+            | Action::PowerLoss { broker, .. }
+            | Action::Stop { broker } => (node(broker) | controller, touching(broker)),
+            Action::Reset { one, other } => {
+                (node(one) | node(other), link(one, other) | link(other, one))
+            }
+            Action::Restart { broker } => {
+                (node(broker) | controller, touching(broker) | publishing)
+            }
+            Action::DeliverAlterPartition { .. }
+            | Action::AskOldController { .. }
+            | Action::Fence { .. }
+            | Action::FenceRunning { .. }
+            | Action::Unfence { .. }
+            | Action::ShutDown { .. }
+            | Action::Move { .. }
+            | Action::ChangeMinIsr { .. }
+            | Action::Reassign { .. }
+            | Action::ControllerFailover
+            | Action::StepDown => (controller, publishing),
+            Action::ClockJump | Action::ClockSetback => {
+                ((1..=self.bounds.brokers).map(node).sum(), 0)
+            }
+            _ => return None,
+        };
+        // A step of the controller also reads the brokers and the tails of their metadata queues.
+        // These decide whether a new metadata record is queued for a broker.
+        let others = actors & controller != 0;
+        let tails = if queues & publishing == publishing { RECORDS } else { 0 };
+        let words = Budget::spent_by(action).is_some();
+        let choice = pack(action);
+        Some(Footprint { choice, actors, peers, others, queues, tails, consumes, words })
+    }
+
+    /// Hashes an action with the states of the nodes that it reads, and with what it delivers. The
+    /// hash is valid only within one search.
+    #[inline]
+    pub(crate) fn distinct_step(&self, state: &State<'_>, action: Action) -> u64 {
+        let footprint = self.footprint_of(action);
+        let read = footprint.map_or(u64::MAX, |footprint| footprint.actors | footprint.peers);
+        let nodes = (0..state.actors()).filter(|node| read >> node & 1 != 0);
+        let delivered = network::delivered_item(state, action).map(Flight::number);
+        let numbers = nodes.map(|node| state.local_number(node)).chain(delivered);
+        numbers.fold(mix(pack(action)), |hash, number| mix(hash ^ u64::from(number)))
+    }
+
+    pub(super) fn summary_of(&self, node: &NodeState) -> Summary {
+        match node {
+            NodeState::Controller(ControllerView { image, old, last_known_elr, .. }) => {
+                let targets = (self.bounds.moves > 0).then_some(&image.isr);
+                let read = (&image.brokers, image.leader, targets, image.min_isr, old.is_some());
+                let requests =
+                    (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));
+                let exposed = of_value(image, 0);
+                let waits = image.has_no_candidate().then_some((exposed, last_known_elr));
+                let completes = image.is_reassigning().then_some(exposed);
+                let enabling = of_value(&(read, requests, waits, completes), 0);
+                let wide = of_value(&image.assignment, 0);
+                Summary { enabling, wide, exposed, ..Summary::default() }
+            }
+            NodeState::Client(client) => {
+                let enabling = (client.produced < self.bounds.plain_records()).into();
+                Summary { enabling, ..Summary::default() }
+            }
+            NodeState::Broker(broker) => self.summary_of_broker(broker),
+            _ => unreachable!("a new variant needs an arm here"),
+        }
+    }
+
+    fn summary_of_broker(&self, broker: &BrokerView) -> Summary {
+        let is_up = broker.life == ProcessState::Up;
+        let epoch = broker.role.epoch();
+        let mut own = Vec::new();
+        let budgets = Budgets::of(&self.bounds);
+        self.enabled_locally(budgets, 1, broker, &mut |action| own.push(pack(action)));
+        let enabling = (own, is_up, broker.leads().is_some(), epoch.is_some(), broker.broker_epoch);
+        let min_isr = broker.known_min_isr(self.bounds.brokers);
+        let flushes_in = broker.flushes_appends.then_some(broker.partition_epoch);
+        Summary {
+            enabling: of_value(&(enabling, leaderless_epoch(broker), flushes_in), 0),
+            narrow: u64::from(is_up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),
+            wide: of_value(&(&broker.log, &broker.waiting), 0),
+            exposed: of_value(&(without_isr(broker.clone()), min_isr), 0),
+        }
+    }
+}
+
+/// Hashes a node's state for the cache of property results. Omits the fields that matter only to
+/// progress properties, and to witnesses that are evaluated on steps.
+pub(super) fn judged(mut node: NodeState) -> u64 {
+    match &mut node {
+        NodeState::Controller(controller) => {
+            controller.image.partition_epoch = 0;
+            controller.last_known_elr.clear();
+        }
+        NodeState::Broker(broker) => {
+            (broker.partition_epoch, broker.proposed_at, broker.waiting) = Default::default();
+            if let Role::Leader { pending, followers, known, .. } = &mut broker.role {
+                known.clear();
+                for follower in followers {
+                    follower.broker_epoch = None;
+                }
+                for (_, broker_epoch) in pending.iter_mut().flat_map(|proposal| &mut proposal.isr) {
+                    *broker_epoch = None;
+                }
+            }
+        }
+        NodeState::Client(_) => {}
+        _ => unreachable!("a new variant needs an arm here"),
+    }
+    of_value(&node, 0)
+}
+
+/// Clears a broker's view of the ISR, which affects neither the ghost state nor the handling of a
+/// fetch response.
+fn without_isr(mut broker: BrokerView) -> BrokerView {
+    (broker.partition_epoch, broker.proposed_at) = (0, None);
+    if let Role::Leader { isr, pending, followers, known, .. } = &mut broker.role {
+        (*isr, *pending, *followers, *known) = Default::default();
+    }
+    broker
+}
+
+/// Hashes the action and the produce responses, if the ghost state can depend on them.
+pub(super) fn cause(action: Action, responses: &[ClientResponse]) -> u64 {
+    match action {
+        Action::ApplyMetadata { .. }
+        | Action::DeliverFetch { .. }
+        | Action::DeliverFetchAnswer { .. } => 0,
+        _ => of_value(responses, pack(action)),
+    }
+}
+
+#[inline]
+fn pack(action: Action) -> u64 {
+    let mut packed = Packed(0);
+    action.hash(&mut packed);
+    packed.0
+}
+
+/// Packs an action into a number: a byte for its variant, counted from 1, and one for each field.
+struct Packed(u64);
+
+impl Hasher for Packed {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.iter().fold(self.0, |packed, byte| packed << 8 | u64::from(*byte));
+    }
+
+    #[inline]
+    fn write_isize(&mut self, variant: isize) {
+        self.write(&[variant as u8 + 1]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use hashbrown::HashTable;
+    use klog_protocol::Protocol;
+    use klog_terms::bounds::{Bounds, Interleaving};
+    use levelwise::system::System as _;
+    use levelwise::{Sink, Space};
+
+    use super::*;
+    use crate::scenario;
+    use crate::studies::suite;
+    use crate::system::System;
+
+    /// Everything that a visit to one state emits. The test does not compare `rows`, the encoded
+    /// successors, because the encoding depends on the order of interning.
+    #[derive(Default)]
+    struct Emitted {
+        open: u64,
+        guards: [u32; 16],
+        events: Vec<(&'static str, u64)>,
+        rows: Vec<(u64, Vec<u32>)>,
+    }
+
+    impl Sink<Action> for Emitted {
+        fn open(&self) -> u64 {
+            self.open
+        }
+        fn hit(&mut self, goal: usize) {
+            self.events.push(("state goal", goal as u64));
+        }
+        fn start(&mut self, _: u64, _: &[u32]) {}
+        fn step(&mut self, _: usize, fingerprint: u64, row: &[u32], _: impl FnOnce() -> Action) {
+            self.events.push(("successor", fingerprint));
+            self.rows.push((fingerprint, row.to_vec()));
+        }
+        fn stays(&mut self, kind: usize, _: impl FnOnce() -> Action) {
+            self.events.push(("stays", kind as u64));
+        }
+        fn leaves(&mut self, kind: usize, _: impl FnOnce() -> Action) {
+            self.events.push(("leaves", kind as u64));
+        }
+        fn hit_step(&mut self, goal: usize) {
+            self.events.push(("step goal", goal as u64));
+        }
+        fn refused(&mut self, guard: usize) {
+            self.guards[guard] += 1;
+        }
+    }
+
+    /// Visits states with and without memoized steps, and compares all that is emitted.
+    fn compare(protocol: &Protocol, bounds: &Bounds, max_states: usize) {
+        compare_in(|| System::new(protocol.clone(), bounds.clone()), max_states);
+        let max_states = max_states.min(50_000);
+        if protocol.asymmetric_rule().is_none() {
+            compare_in(|| System::up_to_symmetry(protocol.clone(), bounds.clone(), 0), max_states);
+        }
+    }
+
+    fn compare_in(system: impl Fn() -> System, max_states: usize) {
+        let (fast, slow) = (system(), system().without_step_memo());
+        let System { protocol, bounds, .. } = &fast;
+        let (one, other) = (fast.space(), slow.space());
+        assert!(one.system().has_footprints() && !other.system().has_footprints());
+        let mut workers = (one.worker(), other.worker());
+        let start = (fast.initial().row(), slow.initial().row());
+        // `Bfs` keeps its states in a tree, which is slow for millions of them.
+        let (mut seen, first) = (HashTable::new(), one.fingerprint(&start.0));
+        seen.insert_unique(first, first, |known| *known);
+        let mut queue = VecDeque::from([start]);
+        for number in 0..=max_states {
+            let Some(rows) = queue.pop_front() else { break };
+            // A step bypasses the cache if it hits a goal that is still sought. To test the cache
+            // on such steps too, every third visit turns off the goals that are checked on steps.
+            let open = if number % 3 == 2 { !one.system().step_goals() } else { u64::MAX };
+            let [mut memoized, mut plain] =
+                [open; 2].map(|open| Emitted { open, ..Emitted::default() });
+            one.visit(&mut workers.0, &rows.0, &mut memoized);
+            other.visit(&mut workers.1, &rows.1, &mut plain);
+            assert_eq!(memoized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
+            assert_eq!(memoized.guards, plain.guards);
+            // Without the progress properties, the cache key for a state's goals omits some fields
+            // of each node. Test that key too.
+            let open = open & one.system().summarized_goals();
+            let mut summarized = Emitted { open, ..Emitted::default() };
+            one.visit(&mut workers.0, &rows.0, &mut summarized);
+            plain.events.retain(|(event, goal)| *event != "state goal" || open >> goal & 1 != 0);
+            assert_eq!(summarized.events, plain.events, "{:?} {bounds:?}", protocol.faults);
+            for ((fingerprint, row), (_, twin)) in memoized.rows.into_iter().zip(plain.rows) {
+                assert_eq!(one.fingerprint(&row), fingerprint, "the edits give that state");
+                if seen.find(fingerprint, |known| *known == fingerprint).is_none() {
+                    seen.insert_unique(fingerprint, fingerprint, |known| *known);
+                    queue.push_back((row, twin));
+                }
+            }
+        }
+    }
+
+    fn compare_the_suite(max_states: usize) {
+        let (runs, next) = (suite::suite(), AtomicUsize::new(0));
+        let work = || {
+            while let Some(run) = runs.get(next.fetch_add(1, Relaxed)) {
+                let job = run.job();
+                let unbounded = job.protocol.faults.iter().any(|fault| fault.info().is_unbounded);
+                compare(&job.protocol, &job.bounds, if unbounded { 10_000 } else { max_states });
+            }
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(work);
+            work();
+        });
+        let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
+        let bounds = Bounds { interleaving: Interleaving::Full, leader_epochs: 3, ..bounds };
+        compare(&Protocol::kafka(), &bounds, max_states);
+    }
+
+    #[test]
+    fn memoized_steps_match_executed_ones_near_the_start_of_every_run() {
+        compare_the_suite(2_000);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn memoized_steps_match_executed_ones_in_millions_of_states() {
+        compare_the_suite(2_500_000);
+    }
+}

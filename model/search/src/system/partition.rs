@@ -1,0 +1,614 @@
+//! One partition as the search engine sees it: actors, initial state, goals and guards.
+
+use std::borrow::Cow;
+
+use klog_protocol::Protocol;
+use klog_protocol::goal::Goal;
+use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
+use klog_protocol::order::Order;
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Elr};
+use klog_terms::ghost::Exemption;
+use klog_terms::property::{Checked, Kind, Property};
+use klog_terms::view::Policy;
+use klog_terms::witness::Transition;
+use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message};
+use levelwise::system::{
+    CanonicalForm, Component, Effect, Footprint, LocalUpdate, RowView, Start, Step, StepOutcome,
+    Stimulus, Summary, System,
+};
+use smallvec::SmallVec;
+use stateright::actor::{Actor, Command, Out};
+
+use super::footprint;
+use super::scope::Scope;
+use super::symmetry::{self, Renaming};
+use crate::system::budgets::Budgets;
+use crate::system::network::{self, InFlight, Networked, QueueItem, Queued as _};
+use crate::system::state::{State, StateExt as _, StateView};
+
+/// A partition's brokers, controller and clients under the rules of a protocol.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct Partition {
+    pub(crate) bounds: Bounds,
+    /// See [`Scope::failures`].
+    pub(super) failures: Option<u8>,
+    /// See [`Scope::wrong_disks`].
+    pub(super) wrong_disks: Option<u8>,
+    pub(crate) actor: NodeActor,
+    /// See [`Protocol::policy`].
+    pub(super) policy: Policy,
+    /// See [`World::always_recovers`](klog_terms::World::always_recovers).
+    pub(crate) always_recovers: bool,
+    /// See [`World::elects_only_intact_logs`](klog_terms::World::elects_only_intact_logs).
+    pub(super) elects_only_intact_logs: bool,
+    /// Whether no rule is changed.
+    pub(super) is_correct: bool,
+    /// See [`World::drops_after_flush`](klog_terms::World::drops_after_flush).
+    pub(super) drops_after_flush: bool,
+    /// See [`World::names_stale_truncation`](klog_terms::World::names_stale_truncation).
+    pub(super) names_stale_truncation: bool,
+    /// Whether each step canonicalizes its result.
+    pub(crate) up_to_symmetry: bool,
+    pub(super) memoizes_steps: bool,
+    /// See [`Self::keeping_produces`].
+    keeps_produces: bool,
+    /// The goals that a search can look for. The engine numbers them after the tallies.
+    goals: Vec<Goal>,
+    /// For some goals, the number of states at which a search ends once that goal is hit.
+    pub(super) limits_after: Vec<(Goal, u64)>,
+    /// The goals that are checked on steps rather than states, one bit each.
+    step_goals: u64,
+    /// The progress properties, one bit each.
+    progress_goals: u64,
+}
+
+/// An input that reaches a node at once, without passing through the network.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum LocalEvent {
+    /// An event for the node's actor, or from it.
+    #[non_exhaustive]
+    Protocol {
+        /// The sender of an incoming event, or the receiver of an outgoing one.
+        peer: Node,
+        /// The event.
+        event: Event,
+        /// The order in which an election prefers the brokers.
+        order: Order,
+    },
+    /// Symmetry reduction canonicalizes the node's state.
+    Rename(Renaming),
+}
+
+impl LocalEvent {
+    pub(crate) fn new(peer: Node, event: Event) -> Self {
+        Self::Protocol { peer, event, order: Order::default() }
+    }
+}
+
+/// The observable output of a step, with messages as interned numbers.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct StepOutput {
+    /// Messages newly sent, in order.
+    pub sent: SmallVec<[u32; 4]>,
+    /// Produce responses to clients.
+    pub answers: Vec<ClientResponse>,
+    /// Stale messages that were dropped, since no node would act on them.
+    pub discarded: SmallVec<[u32; 4]>,
+    /// The follower whose fetch response was delivered within this step, because the response
+    /// caused nothing but the next fetch.
+    pub idle: Option<Node>,
+    /// The brokers for which the published metadata record was queued.
+    pub published_to: SmallVec<[Node; 4]>,
+    /// The delivered request came over a broken connection.
+    pub(super) response_lost: bool,
+    /// The order in which an election in this step prefers the brokers.
+    pub(super) order: Order,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Request {
+    Fetch,
+    Proposal,
+    Produce,
+}
+
+/// The guards, as (request, Kafka's error code, name). Each error that can reject a request is a
+/// guard, and a search counts how often it fires.
+const GUARDS: [(Request, i16, &str); 16] = [
+    (Request::Fetch, 1, "fetch-1"),
+    (Request::Fetch, 6, "fetch-6"),
+    (Request::Fetch, 74, "fetch-74"),
+    (Request::Fetch, 75, "fetch-75"),
+    (Request::Proposal, 41, "proposal-41"),
+    (Request::Proposal, 42, "proposal-42"),
+    (Request::Proposal, 74, "proposal-74"),
+    (Request::Proposal, 77, "proposal-77"),
+    (Request::Proposal, 95, "proposal-95"),
+    (Request::Proposal, 107, "proposal-107"),
+    (Request::Produce, 6, "produce-6"),
+    (Request::Produce, 7, "produce-7"),
+    (Request::Produce, 19, "produce-19"),
+    (Request::Produce, 20, "produce-20"),
+    (Request::Proposal, 108, "proposal-108"),
+    (Request::Produce, 45, "produce-45"),
+];
+
+impl Partition {
+    /// Creates a protocol's actors for these bounds.
+    pub fn new(protocol: &Protocol, bounds: &Bounds) -> Self {
+        Self::within(protocol, &bounds.clone().into())
+    }
+
+    /// Like [`Self::new`], with the scope's total and its wrong disks.
+    pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
+        let &Scope { ref bounds, failures, wrong_disks } = scope;
+        let &Bounds { brokers, min_isr, .. } = bounds;
+        let keeps_history = wrong_disks.is_some();
+        let mut actor = NodeActor::new(protocol.rules(), bounds);
+        actor.keeps_history = keeps_history;
+        // With a history, logs that are all empty wait for an operator (rule W3).
+        let elects_by_logs = actor.elects_by_logs() && !keeps_history;
+        // An election that compares logs can fail (rule Y7) only if at least two replicas are
+        // outside the last known ELR. If records can be deleted, one such replica is enough.
+        let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
+        let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
+        let may_be_undecided = outside > u8::from(bounds.deletions == 0);
+        let partition = Self {
+            bounds: bounds.clone(),
+            failures,
+            wrong_disks,
+            drops_after_flush: actor.rules.drops_after_flush(),
+            names_stale_truncation: false,
+            actor,
+            policy: protocol.policy(bounds),
+            always_recovers: elects_by_logs && !may_be_undecided && protocol.is_correct(),
+            elects_only_intact_logs: false,
+            is_correct: protocol.is_correct(),
+            up_to_symmetry: false,
+            // The footprints do not cover the history.
+            memoizes_steps: brokers <= footprint::MAX_BROKERS && !keeps_history,
+            keeps_produces: false,
+            goals: Vec::new(),
+            limits_after: Vec::new(),
+            step_goals: 0,
+            progress_goals: 0,
+        };
+        let is_usual = |goal: &Goal| match goal {
+            Goal::Violate(property) => {
+                let is_on_request = matches!(property.checked(), Checked::OnRequest);
+                partition.applies(*property).unwrap_or(!is_on_request)
+            }
+            Goal::Witness(_) | Goal::Lose(_) => true,
+            _ => unreachable!("a new variant needs an arm here"),
+        };
+        let goals: Vec<Goal> = Goal::all().filter(is_usual).collect();
+        goals.into_iter().fold(partition, Self::with_goal)
+    }
+
+    /// Whether the property applies, if the budget of wrong disks decides that.
+    pub(super) fn applies(&self, property: Property) -> Option<bool> {
+        property.applies_with(self.wrong_disks?)
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
+    }
+
+    /// Adds a goal that a search can look for.
+    #[must_use]
+    pub(super) fn with_goal(mut self, goal: Goal) -> Self {
+        self.goals.push(goal);
+        let number = Self::TALLIES + self.goals.len() - 1;
+        assert!(number < 64, "the engine has one bit of a u64 for each goal");
+        let bit = 1 << number;
+        match goal {
+            Goal::Witness(witness) if !witness.is_of_state() => self.step_goals |= bit,
+            Goal::Lose(_) => self.progress_goals |= bit,
+            Goal::Violate(_) | Goal::Witness(_) => {}
+            _ => unreachable!("a new variant needs an arm here"),
+        }
+        self
+    }
+
+    /// The engine's number of a goal, if a search can look for it.
+    pub fn number(&self, goal: Goal) -> Option<usize> {
+        self.numbered_goals().find(|(_, known)| *known == goal).map(|(number, _)| number)
+    }
+
+    pub(crate) fn numbered_goals(&self) -> impl Iterator<Item = (usize, Goal)> {
+        (Self::TALLIES..).zip(self.goals.iter().copied())
+    }
+
+    /// Returns the bits of `open` whose goals are hit.
+    #[inline]
+    fn hits(&self, open: u64, is_hit: impl Fn(Goal) -> bool) -> u64 {
+        let mut open = open >> Self::TALLIES & ((1 << self.goals.len()) - 1);
+        let mut hits = 0;
+        while open != 0 {
+            let index = open.trailing_zeros();
+            hits |= u64::from(is_hit(self.goals[index as usize])) << index;
+            open &= open - 1;
+        }
+        hits << Self::TALLIES
+    }
+
+    #[must_use]
+    pub(super) fn up_to_symmetry(self) -> Self {
+        // This stronger claim also saves states, because no power loss needs to be remembered.
+        let elects_only_intact_logs = self.is_correct && self.bounds.elr == Elr::On;
+        Self { up_to_symmetry: true, elects_only_intact_logs, ..self }
+    }
+
+    /// Lets a leader complete its delayed produces without forgetting them, if that is sound.
+    ///
+    /// The step then changes no state, unless its response violates a property. It stays enabled,
+    /// so every moment at which the leader could respond is still checked. Under the correct rules
+    /// only a deletion waits for a produce to complete. A progress property does too, and so does
+    /// the history of acknowledgements, so the search must need neither.
+    #[must_use]
+    pub(super) fn keeping_produces(self) -> Self {
+        Self { keeps_produces: self.is_correct && self.bounds.deletions == 0, ..self }
+    }
+
+    /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's
+    /// rules are in force and no disk is wrong. Under those, any other leader that lacks a
+    /// surviving record violates `one-copy-suffices` before it can respond to a fetch.
+    #[must_use]
+    pub(super) fn naming_stale_truncation(self) -> Self {
+        let is_klog = self.is_correct && self.drops_after_flush && self.actor.elects_by_logs();
+        Self { names_stale_truncation: is_klog && self.wrong_disks.unwrap_or(0) == 0, ..self }
+    }
+
+    /// Returns the view of a state on which properties are evaluated.
+    pub fn view<'b, 'a>(&'b self, state: &'b State<'a>) -> StateView<'b, 'a> {
+        StateView { row: state, partition: self }
+    }
+
+    /// The number of the tally of states that are [outside the guarantee](Ghost::outside_claim).
+    pub const OUTSIDE_CLAIM: usize = 0;
+    /// How many of the engine's goals only count states: that one, and the [`Self::exemptions`].
+    pub const TALLIES: usize = 1 + Exemption::ALL.len();
+
+    /// The number of the tally of each reason for which a property leaves out a record.
+    pub fn exemptions() -> impl Iterator<Item = (usize, Exemption)> {
+        (Self::OUTSIDE_CLAIM + 1..).zip(Exemption::ALL.iter().copied())
+    }
+
+    /// Returns the bits of the tallies that count a state with this history.
+    #[inline]
+    pub(crate) fn tallies(ghost: &Ghost) -> u64 {
+        let exempt = Self::exemptions().filter(|(_, reason)| ghost.has_exempted(*reason));
+        let exempt: u64 = exempt.map(|(number, _)| 1 << number).sum();
+        exempt | u64::from(ghost.outside_claim()) << Self::OUTSIDE_CLAIM
+    }
+
+    /// Converts an actor's output into effects: a message, one metadata record per broker, or an
+    /// immediate event. Client traffic and broker registrations are immediate; see docs/limits.md.
+    fn push_effects(
+        &self,
+        from: Node,
+        sends: Outbox,
+        effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
+    ) {
+        for command in sends {
+            let Command::Send(to, event) = command else { continue };
+            match event {
+                Event::Peer(message) => {
+                    let message = InFlight::open(from, node(to), message);
+                    effects.push(Effect::Send(QueueItem::Message(message)));
+                }
+                Event::Metadata(image) => {
+                    let brokers = 1..=self.bounds.brokers;
+                    let records = brokers.map(|n| QueueItem::Record(n, image.clone()));
+                    effects.extend(records.map(Effect::Send));
+                }
+                event => effects.push(Effect::Event(LocalEvent::new(node(to), event))),
+            }
+        }
+    }
+
+    /// Takes an action, with elections preferring the brokers in `order`. The caller must then call
+    /// [`Self::finish`].
+    pub(crate) fn take_in_order(
+        &self,
+        step: &mut Step<'_, '_, Self>,
+        action: Action,
+        order: Order,
+    ) {
+        step.told.order = order;
+        self.take_step(step, action);
+    }
+
+    /// Ends a step with the symmetry reduction, if there is one.
+    pub(crate) fn finish(&self, step: &mut Step<'_, '_, Self>) {
+        if self.up_to_symmetry {
+            self.clear_dead_values(step);
+            if !step.is_memoized() {
+                self.canonicalize(step);
+            }
+        }
+    }
+
+    /// The names of the guards, in their order.
+    pub fn guard_names() -> Vec<&'static str> {
+        GUARDS.iter().map(|guard| guard.2).collect()
+    }
+
+    /// Reports each guard that fired in a step.
+    pub(crate) fn fired_guards<S: Networked<Told = StepOutput>>(
+        step: &Step<'_, '_, S>,
+        each: &mut impl FnMut(usize),
+    ) {
+        let mut count = |request, code| {
+            let guard = GUARDS.iter().position(|guard| (guard.0, guard.1) == (request, code));
+            each(guard.expect("an error that the rules know"));
+        };
+        for number in &step.told.sent {
+            let message = step.message(*number).message().expect("what is sent is a message");
+            match *message.envelope.message {
+                // Rule F1: a broker without metadata returns UNKNOWN_TOPIC_OR_PARTITION (3). Count
+                // that error as UNKNOWN_LEADER_EPOCH (75).
+                Message::FetchAnswer { error: 3, .. }
+                | Message::EpochEndAnswer { error: 3, .. } => {
+                    count(Request::Fetch, 75);
+                }
+                // OffsetForLeaderEpoch shares the guards of a fetch (rules F1, F2).
+                Message::FetchAnswer { error, .. } | Message::EpochEndAnswer { error, .. }
+                    if error != 0 =>
+                {
+                    count(Request::Fetch, error);
+                }
+                Message::AlterPartitionAnswer { error, .. } if error != 0 => {
+                    count(Request::Proposal, error);
+                }
+                _ => {}
+            }
+        }
+        for ClientResponse { error, .. } in &step.told.answers {
+            if *error != 0 {
+                count(Request::Produce, *error);
+            }
+        }
+    }
+}
+
+impl System for Partition {
+    type Local = NodeState;
+    type Event = LocalEvent;
+    type Message = QueueItem;
+    type World = Ghost;
+    type Choice = Action;
+    type Action = Action;
+    type Told = StepOutput;
+    type Scratch = ();
+
+    #[inline]
+    fn actors(&self) -> usize {
+        usize::from(self.bounds.brokers) + 2
+    }
+
+    #[inline]
+    fn words(&self) -> usize {
+        if self.wrong_disks.is_some() {
+            return Budgets::WORDS;
+        }
+        // The last word holds only the wrong disks. The one before it holds only the budget of
+        // sends, and the total.
+        Budgets::WORDS - 1 - usize::from(self.bounds.sends == 0 && self.failures.is_none())
+    }
+
+    fn start(&self) -> Start<Self> {
+        let mut locals = Vec::new();
+        let mut effects = Vec::new();
+        for me in 0..self.actors() as Node {
+            let mut out = Out::new();
+            locals.push(self.actor.on_start(id(me), &None, &mut out));
+            self.push_effects(me, out, &mut effects);
+        }
+        let messages = effects.into_iter().filter_map(|effect| match effect {
+            Effect::Send(item @ QueueItem::Message(_)) => Some(item),
+            _ => None,
+        });
+        let words = Budgets::within(&self.scope()).words()[..self.words()].to_vec();
+        let checks_acknowledged =
+            self.goals.contains(&Goal::Violate(Property::AcknowledgedSurvives));
+        let world =
+            if checks_acknowledged { Ghost::with_acknowledgements() } else { Ghost::default() };
+        self.canonical_start(Start { locals, world, words, messages: messages.collect() })
+    }
+
+    fn queue(&self, item: &QueueItem) -> Option<u64> {
+        Some(item.queue())
+    }
+
+    fn react(
+        &self,
+        actor: usize,
+        local: &NodeState,
+        stimulus: Stimulus<'_, Self>,
+        effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
+    ) -> LocalUpdate<NodeState> {
+        let me = actor as Node;
+        let mut actor = Cow::Borrowed(&self.actor);
+        let (src, event) = match stimulus {
+            Stimulus::Message(QueueItem::Message(InFlight { envelope, .. })) => {
+                (envelope.from, Event::Peer(envelope.message.clone()))
+            }
+            Stimulus::Message(QueueItem::Record(_, image)) => (0, Event::Metadata(image.clone())),
+            Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
+            Stimulus::Event(LocalEvent::Protocol { peer, event, order }) => {
+                if *order != actor.preference {
+                    actor.to_mut().preference = *order;
+                }
+                (*peer, event.clone())
+            }
+            Stimulus::Event(LocalEvent::Rename(by)) => {
+                return LocalUpdate { local: Some(by.node(me, local)), flag: false };
+            }
+        };
+        let is_kept = self.keeps_produces && event == Event::Verdict;
+        let mut state = Cow::Borrowed(local);
+        let mut out = Out::new();
+        actor.on_msg(id(me), &mut state, id(src), event, &mut out);
+        self.push_effects(me, out, effects);
+        let local = match state {
+            Cow::Owned(state) if !is_kept => Some(state),
+            _ => None,
+        };
+        LocalUpdate { local, flag: false }
+    }
+
+    fn choices(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+        self.enabled(state, each);
+    }
+
+    fn take(&self, step: &mut Step<'_, '_, Self>, action: Action) -> StepOutcome {
+        self.take_step(step, action);
+        self.finish(step);
+        // A stuttering step has no successor.
+        if *step.state == *step.before { StepOutcome::Stays } else { StepOutcome::Leads }
+    }
+
+    fn has_footprints(&self) -> bool {
+        self.memoizes_steps
+    }
+
+    #[inline]
+    fn footprint(&self, action: Action) -> Option<Footprint> {
+        self.footprint_of(action)
+    }
+
+    #[inline]
+    fn queue_group(&self, queue: u64) -> u64 {
+        let (from, to) = network::ends(queue);
+        footprint::link(from, to)
+    }
+
+    #[inline]
+    fn discards(&self, state: &State<'_>, item: &QueueItem) -> bool {
+        item.message().is_some_and(|message| self.is_stale(state, message))
+    }
+
+    fn summary(&self, node: &NodeState) -> Summary {
+        self.summary_of(node)
+    }
+
+    #[inline]
+    fn summarized_goals(&self) -> u64 {
+        !self.progress_goals
+    }
+
+    fn goal_summary(&self, node: &NodeState) -> u64 {
+        footprint::judged(node.clone())
+    }
+
+    #[inline]
+    fn may_discard(&self, queue: u64) -> bool {
+        queue < network::records_of(0)
+    }
+
+    #[inline]
+    fn canonicalizes(&self) -> bool {
+        self.up_to_symmetry
+    }
+
+    fn flags(&self, component: Component<'_, Self>) -> u64 {
+        if self.up_to_symmetry { self.flags_of(&component) } else { 0 }
+    }
+
+    #[inline]
+    fn may_drop(&self, flags: u64, words: &[u32]) -> bool {
+        symmetry::may_ignore_fetches(flags, words)
+    }
+
+    fn dropped(&self, state: &RowView<'_, Self>) -> u64 {
+        symmetry::ignored_fetches(state)
+    }
+
+    #[inline]
+    fn canonical_form(&self, flags: u64, words: &[u32]) -> CanonicalForm {
+        self.history(flags, Budgets::in_state(words))
+    }
+
+    fn canonicalize(&self, step: &mut Step<'_, '_, Self>) {
+        self.drop_history(step);
+    }
+
+    #[inline]
+    fn plain_action(&self, action: Action) -> Option<Action> {
+        Some(action)
+    }
+
+    fn action(&self, _: &State<'_>, action: Action) -> Action {
+        action
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        Action::KINDS.iter().map(ToString::to_string).collect()
+    }
+
+    #[inline]
+    fn kind(&self, action: Action) -> usize {
+        action.kind_index()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        Self::guard_names().into_iter().map(String::from).collect()
+    }
+
+    fn refusals(&self, step: &Step<'_, '_, Self>, each: &mut impl FnMut(usize)) {
+        Self::fired_guards(step, each);
+    }
+
+    /// The goal of a progress property counts the states that satisfy its target condition.
+    fn goals(&self) -> Vec<levelwise::Goal> {
+        let goals = self.goals.iter().map(|goal| match goal.row() {
+            (id, Kind::Always) => levelwise::Goal::always(id),
+            (id, Kind::Witness) => levelwise::Goal::sometimes(id),
+            (id, Kind::Progress) => levelwise::Goal::tally(id),
+        });
+        let tallies =
+            ["outside-claim"].into_iter().chain(Exemption::ALL.iter().map(|reason| reason.id()));
+        tallies.map(levelwise::Goal::tally).chain(goals).collect()
+    }
+
+    fn limit_after(&self, number: usize) -> Option<u64> {
+        let hit = self.goals.get(number.checked_sub(Self::TALLIES)?)?;
+        self.limits_after.iter().find(|(goal, _)| goal == hit).map(|(_, states)| *states)
+    }
+
+    fn step_goals(&self) -> u64 {
+        self.step_goals
+    }
+
+    fn scratch(&self) {}
+
+    fn admits(&self, (): &mut (), state: &State<'_>) -> bool {
+        let limit = self.bounds.leader_epochs;
+        limit == 0 || state.controller().image.leader_epoch < limit
+    }
+
+    #[inline]
+    fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
+        let view = self.view(state);
+        let hits = self.hits(open, |goal| match goal {
+            Goal::Violate(property) => property.check(&view).is_some(),
+            Goal::Witness(witness) => witness.holds_in(&view),
+            Goal::Lose(progress) => progress.is_done(&view),
+            _ => unreachable!("a new variant needs an arm here"),
+        });
+        hits | Self::tallies(state.world()) & open
+    }
+
+    fn judge_step(&self, (): &mut (), action: Action, step: &Step<'_, '_, Self>, open: u64) -> u64 {
+        let envelope = |number: &u32| &step.message(*number).message().expect("sent").envelope;
+        let sent: SmallVec<[&Envelope; 4]> = step.told.sent.iter().map(envelope).collect();
+        let views = [&self.view(step.before), &self.view(step.state)];
+        let seen = Transition::new(views, &action, &sent, &step.told.answers);
+        self.hits(open, |goal| matches!(goal, Goal::Witness(witness) if witness.occurs_in(&seen)))
+    }
+}

@@ -1,0 +1,132 @@
+//! Three reductions that lose no behaviour: dropping stale messages, delivering no-op responses at
+//! once, and skipping irrelevant metadata. The last two are off under [`Interleaving::Full`].
+//!
+//! The reductions follow the rules in force, so a message that a faulty rule would act on is kept.
+
+use klog_protocol::controller::checks::checks_of;
+use klog_protocol::controller::reassignment::relied_on;
+use klog_protocol::rules::Rules;
+use klog_terms::action::{Connection, Node};
+use klog_terms::bounds::Interleaving;
+use klog_terms::message::Kind;
+use klog_terms::{Action, Envelope, EpochStart, Image, Message, ProcessState};
+
+use crate::system::network::{self, InFlight};
+use crate::system::state::{State, StateExt, newer_than};
+use crate::system::{Partition, PartitionStep};
+
+impl Partition {
+    /// Takes an enabled action, then drops stale messages.
+    pub(super) fn take_step(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
+        self.step_keeping_stale(step, action);
+        // A newer leader epoch can make any of the broker's messages stale.
+        if let Action::ApplyMetadata { broker, .. } = action
+            && step.state.broker(broker).role.epoch() != step.before.broker(broker).role.epoch()
+            && step.defer_discards()
+        {
+            return;
+        }
+        let stale = network::take_all(step, |state, flight| {
+            flight.message().message().is_some_and(|message| self.is_stale(state, message))
+        });
+        step.told.discarded.extend(stale);
+    }
+
+    /// Takes an enabled action and updates the history variables, but keeps stale messages.
+    pub(super) fn step_keeping_stale(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
+        self.act(step, action);
+        if self.bounds.interleaving == Interleaving::Merged
+            && let Action::DeliverFetch { from: follower, to: leader, .. } = action
+        {
+            self.deliver_idle_response(step, leader, follower);
+        }
+        self.update_ghost(step, action);
+    }
+
+    /// Delivers the leader's response within the same step, if it only makes the follower fetch
+    /// again. This loses no behaviour: the follower waits only for this response, and the new fetch
+    /// can still be delayed arbitrarily.
+    fn deliver_idle_response(
+        &self,
+        step: &mut PartitionStep<'_, '_>,
+        leader: Node,
+        follower: Node,
+    ) {
+        let flights = step.state.in_flight().iter().enumerate();
+        let mut responses = flights.filter(|(_, flight)| {
+            flight.message().message().is_some_and(|in_flight| {
+                let Envelope { from, to, .. } = in_flight.envelope;
+                (from, to) == (leader, follower) && in_flight.kind() == Kind::FetchAnswer
+            })
+        });
+        let (Some((at, &response)), None) = (responses.next(), responses.next()) else { return };
+        let reaction = step.peek_reaction(follower.into(), response);
+        if !reaction.changes() && !reaction.effects().is_empty() {
+            step.remove(at);
+            step.told.idle = Some(follower);
+            self.send_all(step, follower, reaction);
+        }
+    }
+
+    /// Whether a metadata record must be queued for a broker. A record is queued if it is the
+    /// broker's first, starts a leader epoch, adds or removes the broker, or names the broker as
+    /// leader. So is one that changes the broker's checks, and one before or after which a
+    /// reassignment relies on the broker. A follower does not act on other records.
+    pub(crate) fn concerns(&self, step: &PartitionStep<'_, '_>, n: Node, image: &Image) -> bool {
+        let before = &step.before.controller().image;
+        self.bounds.interleaving == Interleaving::Full
+            || image.leader == Some(n)
+            || step.state.last_published(n) != Some(image.leader_epoch)
+            || before.is_replica(n) != image.is_replica(n)
+            || checks_of(before, n) != checks_of(image, n)
+            || [before, image].iter().any(|image| relied_on(&self.actor, image).contains(&n))
+    }
+
+    /// Whether the message is stale: neither it nor its response can have an effect in any later
+    /// state. The answer depends on the rules in force, since a fault may remove an epoch check.
+    pub(crate) fn is_stale(&self, state: &State<'_>, in_flight: &InFlight) -> bool {
+        let rules = &self.actor.rules;
+        let Envelope { from, to, ref message } = in_flight.envelope;
+        match **message {
+            Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
+                let newer = |n: Node| newer_than(state.broker(n), epoch);
+                let fenced = |mine| rules.fence(epoch, Some(mine)).is_some();
+                let response_ignored =
+                    in_flight.connection == Connection::Broken || newer(from).is_some();
+                is_abandoned(state, in_flight) || response_ignored && newer(to).is_some_and(fenced)
+            }
+            Message::FetchAnswer { of_epoch, of_offset, diverging, .. } => {
+                let of = EpochStart { epoch: of_epoch, offset: of_offset };
+                let is_current = match diverging {
+                    Some(_) => Rules::diverging_is_current,
+                    None => Rules::response_is_current,
+                };
+                newer_than(state.broker(to), of_epoch).is_some_and(|mine| {
+                    !is_current(rules, of, EpochStart { epoch: mine, offset: of_offset })
+                })
+            }
+            Message::EpochEndAnswer { of_epoch, .. } => newer_than(state.broker(to), of_epoch)
+                .is_some_and(|mine| rules.fence(of_epoch, Some(mine)).is_some()),
+            // A proposal on an open connection is never stale, because the leader needs the
+            // response before it can propose again (rule S3).
+            Message::AlterPartition { partition_epoch, .. } => {
+                let void = partition_epoch < state.controller().image.partition_epoch;
+                in_flight.connection == Connection::Broken && void
+            }
+            Message::AlterPartitionAnswer { .. } => false,
+        }
+    }
+}
+
+/// Whether this is a fetch to a dead leader that the follower, now in a newer epoch, will not
+/// retry.
+pub(crate) fn is_abandoned(state: &State<'_>, in_flight: &InFlight) -> bool {
+    let Envelope { from, to, ref message } = in_flight.envelope;
+    match **message {
+        Message::Fetch { epoch, .. } | Message::EpochEnd { epoch, .. } => {
+            state.broker(to).life != ProcessState::Up
+                && newer_than(state.broker(from), epoch).is_some()
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,163 @@
+//! What one search covers, and the searches that together cover any N failures.
+//!
+//! A *failure* is any step that spends a [`Budget`], except the first send of a batch. All kinds
+//! draw on one count, so runs with different kinds share their states. Only the settings that
+//! change the actors need searches of their own: the clock, and the kind of producer. The runs with
+//! a deletion are apart too, because all others allow one more reduction.
+
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Budget, Clock};
+use klog_terms::{Acks, Action, Trace};
+
+/// The bounds of one search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Scope {
+    /// The cluster, and a budget for each kind of failure.
+    pub bounds: Bounds,
+    /// A limit on all failures together, if there is one.
+    pub failures: Option<u8>,
+    /// The budget of disks that go wrong unnoticed, which does not count towards `failures`. With a
+    /// budget, even of 0, the nodes keep the state by which replicas check each other.
+    pub wrong_disks: Option<u8>,
+}
+
+impl From<&Trace> for Scope {
+    fn from(trace: &Trace) -> Self {
+        Self::from(trace.header.bounds.clone()).with_wrong_disks(trace.header.wrong_disks)
+    }
+}
+
+impl From<Bounds> for Scope {
+    fn from(bounds: Bounds) -> Self {
+        Self::new(bounds, None)
+    }
+}
+
+impl Scope {
+    /// Both modes of the clock.
+    pub const CLOCKS: [Clock; 2] = [Clock::Slow, Clock::Exact];
+
+    /// Limits the failures in `bounds` to a total.
+    pub fn new(bounds: Bounds, failures: Option<u8>) -> Self {
+        Self { bounds, failures, wrong_disks: None }
+    }
+
+    /// Sets the budget of wrong disks.
+    #[must_use]
+    pub fn with_wrong_disks(self, wrong_disks: Option<u8>) -> Self {
+        Self { wrong_disks, ..self }
+    }
+
+    /// Returns the bounds of a cluster in which each kind of failure may happen this often.
+    pub fn each_kind(cluster: &Bounds, failures: u8) -> Bounds {
+        cluster.with_budgets(|kind| failures + first_sends(cluster, kind))
+    }
+
+    /// Returns the searches for any combination of up to `failures` failures, under each of these
+    /// clocks. The budgets of `most` limit the single kinds.
+    pub fn any(failures: u8, most: &Bounds, clocks: &[Clock]) -> Vec<Self> {
+        let all = Self::each_kind(most, failures);
+        let most = most.with_budgets(|kind| most.budget(kind).min(all.budget(kind)));
+        let mut producers = vec![Bounds { sends: 0, deletions: 0, ..most.clone() }];
+        if most.deletions > 0 {
+            producers.push(Bounds { sends: 0, ..most.clone() });
+        }
+        // Kafka allows an idempotent producer only with acks=all.
+        if most.sends > most.records && most.records > 0 && most.acks.contains(&Acks::All) {
+            let retries = Bounds { acks: vec![Acks::All], ..most };
+            producers.push(Bounds { deletions: 0, ..retries.clone() });
+            if failures > 1 && retries.has_two_producers() {
+                producers.push(retries);
+            }
+        }
+        let mut scopes = Vec::new();
+        for &clock in clocks {
+            for bounds in &producers {
+                let bounds = Bounds { clock, ..bounds.clone() };
+                let is_spent = |kind| bounds.never_spent().all(|never| never != kind);
+                let usable = |kind| if is_spent(kind) { bounds.budget(kind) } else { 0 };
+                scopes.push(Self::new(bounds.with_budgets(usable), Some(failures)));
+            }
+        }
+        scopes
+    }
+
+    /// Returns the searches for any `failures` failures with producers that use acks=all, under
+    /// min ISR 1 and 2.
+    pub fn usual(brokers: Node, records: u8, failures: u8) -> Vec<Self> {
+        let under = |min_isr| {
+            let cluster =
+                Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };
+            Self::any(failures, &Self::each_kind(&cluster, failures), &Self::CLOCKS)
+        };
+        [1, 2].into_iter().flat_map(under).collect()
+    }
+
+    /// Whether the searches of [`Self::usual`] together have every run within these bounds.
+    pub fn usual_covers((brokers, records, failures): (Node, u8, u8), bounds: &Bounds) -> bool {
+        let Bounds { min_isr, clock, flush, leader_epochs, .. } = *bounds;
+        let acks = vec![Acks::All];
+        let usual =
+            Bounds { brokers, min_isr, acks, clock, flush, leader_epochs, ..Bounds::NOTHING };
+        let cluster = Bounds { records: 0, ..bounds.with_budgets(|_| 0) };
+        let total: u8 = Budget::ALL.into_iter().map(|kind| bounds.budget(kind)).sum();
+        cluster == usual && min_isr <= 2 && bounds.records <= records && total <= failures
+    }
+
+    /// A name that tells the searches of [`Self::usual`] apart.
+    pub fn name(&self) -> String {
+        let Bounds { brokers, min_isr, records, clock, .. } = self.bounds;
+        let total = self.failures.unwrap_or(0);
+        let clock = if clock == Clock::Exact { "-exact" } else { "" };
+        let name = |kind| if kind == Budget::Sends { "-retry" } else { "-deletion" };
+        let with: String = self.reserved().into_iter().map(name).collect();
+        format!("any-{total}-brokers-{brokers}-isr-{min_isr}-records-{records}{clock}{with}")
+    }
+
+    /// How many failures of this kind a run may have, if it has no others.
+    pub fn most(&self, kind: Budget) -> u8 {
+        let budget = self.bounds.budget(kind);
+        let Some(total) = self.failures else { return budget };
+        budget.saturating_sub(first_sends(&self.bounds, kind)).min(total)
+    }
+
+    /// The kinds for which one failure of the total is set aside. Another search of [`Self::any`]
+    /// covers the runs that lack them.
+    pub fn reserved(&self) -> Vec<Budget> {
+        let kinds = [Budget::Sends, Budget::Deletions].into_iter();
+        kinds.filter(|kind| self.failures.is_some() && self.bounds.budget(*kind) > 0).collect()
+    }
+
+    /// Returns bounds that allow this path without a total: those of the failures that it has.
+    pub fn bounds_for(&self, path: &[Action]) -> Bounds {
+        if self.failures.is_none() {
+            return self.bounds.clone();
+        }
+        self.bounds.with_budgets(|kind| {
+            let spent = path.iter().filter(|action| Budget::spent_by(**action) == Some(kind));
+            // A budget of zero would select other producers.
+            let selects_producers = self.bounds.sends > 0 && self.reserved().contains(&kind);
+            (spent.count() as u8).max(selects_producers.into())
+        })
+    }
+}
+
+/// The part of a budget that is no failure.
+fn first_sends(bounds: &Bounds, kind: Budget) -> u8 {
+    if kind == Budget::Sends { bounds.records } else { 0 }
+}
+
+/// Returns the pairs of kinds that each occur in one of these searches, but never in the same run.
+pub fn never_together(scopes: &[Scope]) -> Vec<[Budget; 2]> {
+    let allows = |kinds: &[Budget]| {
+        scopes.iter().any(|scope| kinds.iter().all(|kind| scope.most(*kind) > 0))
+    };
+    let mut pairs = Vec::new();
+    for (at, one) in Budget::ALL.into_iter().enumerate() {
+        pairs.extend(Budget::ALL[at + 1..].iter().map(|other| [one, *other]));
+    }
+    let has_pairs = scopes.iter().any(|scope| scope.failures > Some(1));
+    pairs.retain(|pair| has_pairs && allows(&pair[..1]) && allows(&pair[1..]) && !allows(pair));
+    pairs
+}

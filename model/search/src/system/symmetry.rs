@@ -1,0 +1,409 @@
+//! Symmetry reduction: one canonical state per class of equivalent ones.
+//!
+//! - Partition epochs are only compared with each other, so they are rebased to the oldest in use.
+//! - A leader forgets the progress of a follower outside the maximal ISR. The follower's next fetch
+//!   overwrites that progress before any rule reads it (rules E1, U3).
+//! - A follower's partition epoch is cleared. It is not read in a newer leader epoch (rule L1),
+//!   and within one only while a reassignment relies on the follower (rule J12).
+//! - Once no more power losses are possible, their history is dropped, unless they have destroyed
+//!   more copies than replication tolerates.
+//! - Once no more connections can break, the fetches on a broken connection are dropped if the
+//!   leader knows that all their broker epochs are stale.
+//!
+//! The correct rules allow two more, because a changed rule may read any number:
+//!
+//! - A broker epoch is only compared with those of the same broker, so it becomes its age.
+//! - Once no broker can crash any more, a running broker's checkpoint is cleared.
+//!
+//! In addition, the search may rename brokers (`search/reduced.rs`).
+
+mod renaming;
+
+use std::iter;
+
+use klog_protocol::node::NodeState;
+use klog_terms::action::{Connection, Node};
+use klog_terms::bounds::Budget;
+use klog_terms::view::{Role, Session};
+use klog_terms::{BrokerView, ControllerView, Ghost, Message, ProcessState};
+use levelwise::system::{CanonicalForm, Component, RowView, Start, Step};
+
+use crate::system::budgets::Budgets;
+use crate::system::network::{self, Flight, QueueItem};
+use crate::system::state::{State, StateExt as _};
+use crate::system::{LocalEvent, Partition};
+use renaming::REGISTERED;
+pub use renaming::Renaming;
+
+/// In the result of `flags`, bit n means that the oldest partition epoch in a node or a queued item
+/// is n. Only the epochs below this limit have a bit.
+const EPOCHS: u8 = 7;
+/// The flag of a ghost state whose history of power losses can be dropped.
+const LOSSES: u64 = 1 << EPOCHS;
+/// From this bit on, three bits of the controller's flags name a broker that has just registered.
+const JUST_REGISTERED: u32 = 32;
+/// The flag of a running broker with a checkpoint.
+const CHECKPOINT: u64 = 1 << 35;
+/// The flag of a controller that knows of a controlled shutdown.
+const SHUTTING_DOWN: u64 = 1 << 36;
+/// The flag of a fetch on a broken connection whose sender has restarted twice since. [`pair`]
+/// covers only a leader that knows the latest restart.
+const OLD_FETCH: u64 = 1 << 37;
+/// All flags that [`pair`] returns.
+const PAIRS: u64 = 0xffff_ff00;
+
+/// Returns the flag that marks a fetch from `follower` to `leader` on a broken connection. The same
+/// flag shifted left by 32 means that `leader` knows that `follower` has restarted.
+fn pair(leader: Node, follower: Node) -> u64 {
+    LOSSES << (1 + (leader * 5 + follower) % 24)
+}
+
+fn rename_node(step: &mut Step<'_, '_, Partition>, actor: usize, by: Renaming) {
+    step.react_to_own_event(actor, by.key(), |_| LocalEvent::Rename(by));
+}
+
+impl Partition {
+    /// Gives every broker the same broker epoch at the start, if broker epochs become ages.
+    pub(super) fn canonical_start(&self, mut start: Start<Self>) -> Start<Self> {
+        if !self.up_to_symmetry || !self.is_correct {
+            return start;
+        }
+        for (me, local) in (0..).zip(&mut start.locals) {
+            renaming::broker_epochs_of_node(me, local, &|_, _| REGISTERED);
+            if let NodeState::Controller(controller) = local {
+                controller.last_broker_epoch = REGISTERED;
+            }
+        }
+        for item in &mut start.messages {
+            *item = renaming::with_broker_epochs(item, &|_, _| REGISTERED);
+        }
+        start
+    }
+
+    pub(super) fn flags_of(&self, component: &Component<'_, Self>) -> u64 {
+        let epoch = |epoch: Option<u8>| epoch.filter(|n| *n < EPOCHS).map_or(0, |n| 1 << n);
+        match *component {
+            Component::World(ghost) => u64::from(has_harmless_losses(ghost)) * LOSSES,
+            Component::Message(item) => {
+                let broken = broken_fetch(item).filter(|(.., epoch)| *epoch != REGISTERED);
+                let is_old =
+                    self.is_correct && broken.is_some_and(|(.., life)| life < REGISTERED - 1);
+                let flags = broken.map_or(0, |(to, from, _)| pair(to, from));
+                flags | (u64::from(is_old) * OLD_FETCH) | epoch(partition_epoch_of(item))
+            }
+            Component::Local(me, node) => {
+                epoch(oldest_held(node)) | self.flags_of_node(me as Node, node)
+            }
+        }
+    }
+
+    fn flags_of_node(&self, me: Node, node: &NodeState) -> u64 {
+        match node {
+            NodeState::Controller(controller) => {
+                let registered = u64::from(just_registered(controller)) << JUST_REGISTERED;
+                registered | (u64::from(is_shutting_down(controller)) * SHUTTING_DOWN)
+            }
+            NodeState::Broker(broker) => {
+                let restarted =
+                    (1..=self.bounds.brokers).filter(|n| self.knows_restart(broker, *n));
+                let pairs = restarted.fold(0, |pairs, n| pairs | pair(me, n) << 32);
+                pairs | (u64::from(has_checkpoint(broker)) * CHECKPOINT)
+            }
+            NodeState::Client(_) => 0,
+            _ => unreachable!("a new variant needs an arm here"),
+        }
+    }
+
+    /// Whether this broker leads, and may know a later broker epoch of `n` than a fetch has.
+    fn knows_restart(&self, broker: &BrokerView, n: Node) -> bool {
+        let Role::Leader { known, .. } = &broker.role else { return false };
+        let epoch = known[usize::from(n) - 1].epoch;
+        if self.is_correct { epoch == REGISTERED } else { epoch > n }
+    }
+
+    /// Canonicalizes each broker that the step changed, without reading the rest of the state.
+    pub(crate) fn clear_dead_values(&self, step: &mut Step<'_, '_, Self>) {
+        for actor in 1..=usize::from(self.bounds.brokers) {
+            if step.state.local_number(actor) != step.before.local_number(actor) {
+                rename_node(step, actor, Renaming::default());
+            }
+        }
+    }
+
+    /// Predicts what [`Self::drop_history`] would do to a state without [`ignored_fetches`].
+    /// `flags` is the bitwise OR of the flags of all the state's components.
+    #[inline]
+    pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
+        let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
+        let by = Renaming {
+            oldest: flags.trailing_zeros() as u8,
+            registered: (flags >> JUST_REGISTERED) as Node & 7,
+            forgets_checkpoints: flags & CHECKPOINT != 0 && self.are_checkpoints_dead(budgets),
+        };
+        if drops_losses || by.oldest >= EPOCHS {
+            return CanonicalForm::Unknown;
+        }
+        match by.key() {
+            0 => CanonicalForm::Same,
+            key => CanonicalForm::Renamed(key as u8),
+        }
+    }
+
+    /// Drops stale fetches and the history of power losses, once they can no longer matter. Then
+    /// renumbers the epochs. This reads the whole state.
+    pub(crate) fn drop_history(&self, step: &mut Step<'_, '_, Self>) {
+        let by = self.renaming(step.state);
+        if by != Renaming::default() {
+            (0..=self.bounds.brokers.into()).for_each(|actor| rename_node(step, actor, by));
+            let key = network::RENAMED + u64::from(by.key());
+            network::replace_all(step, key, |_| true, |item| by.item(item));
+        }
+        network::take_all(step, Self::is_ignored);
+        if let Some(ghost) = without_losses(step.state) {
+            step.set_world(ghost);
+        }
+    }
+
+    fn renaming(&self, state: &State<'_>) -> Renaming {
+        let mut brokers = (1..=self.bounds.brokers).map(|n| state.broker(n));
+        Renaming {
+            oldest: oldest_partition_epoch(state),
+            registered: just_registered(state.controller()),
+            forgets_checkpoints: self.are_checkpoints_dead(state.budgets())
+                && brokers.any(has_checkpoint),
+        }
+    }
+
+    /// Whether no running broker reads its checkpoint again. A clean shutdown overwrites it.
+    fn are_checkpoints_dead(&self, budgets: Budgets) -> bool {
+        let readers = [Budget::Crashes, Budget::PowerLosses, Budget::Checkpoints];
+        self.is_correct && !readers.into_iter().any(|budget| budgets.has(budget))
+    }
+
+    /// Whether this is one of the [`ignored_fetches`].
+    fn is_ignored(state: &State<'_>, flight: Flight<'_>) -> bool {
+        let mut queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
+        !may_break(state.budgets())
+            && !is_shutting_down(state.controller())
+            && queue.all(|other| is_rejected(other.message(), |n| state.local(n)))
+    }
+}
+
+/// Whether a state with these flags and words can have [`ignored_fetches`].
+#[inline]
+pub(super) fn may_ignore_fetches(flags: u64, words: &[u32]) -> bool {
+    let has_stale_fetch = flags & flags >> 32 & PAIRS != 0 || flags & OLD_FETCH != 0;
+    has_stale_fetch && flags & SHUTTING_DOWN == 0 && !may_break(Budgets::in_state(words))
+}
+
+/// Returns a bit mask of the fetches on broken connections that cannot have an effect, provided
+/// that no further connection can break. Every fetch in their queue will be rejected.
+pub(super) fn ignored_fetches(state: &RowView<'_, Partition>) -> u64 {
+    let is_stale =
+        |number: &u32| is_rejected(state.message_ref(*number).message(), |n| state.local(n));
+    let (mut ignored, mut first) = (0, 0);
+    for queue in state.in_flight().chunk_by(|one, next| state.key(*one) == state.key(*next)) {
+        if network::is_broken(state.key(queue[0])) && queue.iter().all(is_stale) {
+            ignored |= ((1 << queue.len()) - 1) << first;
+        }
+        first += queue.len();
+    }
+    ignored
+}
+
+/// Whether this is a fetch on a broken connection that the leader will reject for its stale broker
+/// epoch (rule U1).
+fn is_rejected<'a>(item: &QueueItem, node: impl Fn(usize) -> &'a NodeState) -> bool {
+    let Some((to, from, epoch)) = broken_fetch(item) else { return false };
+    let role = node(to.into()).broker().map(|broker| &broker.role);
+    matches!(role, Some(Role::Leader { known, .. }) if epoch < known[usize::from(from) - 1].epoch)
+}
+
+/// Whether the budgets let a connection break. So does a shutdown that has already begun.
+fn may_break(budgets: Budgets) -> bool {
+    let breaks = [Budget::Crashes, Budget::PowerLosses, Budget::Resets, Budget::Shutdowns];
+    breaks.into_iter().any(|budget| budgets.has(budget))
+}
+
+fn is_shutting_down(controller: &ControllerView) -> bool {
+    controller.image.brokers.iter().any(|broker| broker.state == Session::ShuttingDown)
+}
+
+/// The broker whose new broker epoch has not been renumbered yet, or 0.
+fn just_registered(controller: &ControllerView) -> Node {
+    let mut brokers = (1..).zip(&controller.image.brokers);
+    brokers.find(|(_, broker)| broker.epoch > REGISTERED).map_or(0, |(n, _)| n)
+}
+
+fn has_checkpoint(broker: &BrokerView) -> bool {
+    broker.life == ProcessState::Up && broker.hw_checkpoint > 0
+}
+
+/// The oldest partition epoch held by a broker, a controller or a message.
+fn oldest_partition_epoch(state: &State<'_>) -> u8 {
+    let held = (0..state.actors()).filter_map(|n| oldest_held(state.local(n)));
+    let sent = state.in_flight().iter().filter_map(|flight| partition_epoch_of(flight.message()));
+    held.chain(sent).min().expect("the controller has one")
+}
+
+fn oldest_held(node: &NodeState) -> Option<u8> {
+    match node {
+        NodeState::Controller(ControllerView { image, old, .. }) => {
+            iter::once(image).chain(old).map(|image| image.partition_epoch).min()
+        }
+        NodeState::Broker(broker) => {
+            let known = renaming::reads_partition_epoch(broker).then_some(broker.partition_epoch);
+            known.into_iter().chain(broker.proposed_at.map(|at| at.1)).min()
+        }
+        NodeState::Client(_) => None,
+        _ => unreachable!("a new variant needs an arm here"),
+    }
+}
+
+/// The receiver, sender and broker epoch of a fetch on a broken connection.
+fn broken_fetch(item: &QueueItem) -> Option<(Node, Node, u8)> {
+    let in_flight =
+        item.message().filter(|in_flight| in_flight.connection == Connection::Broken)?;
+    match *in_flight.envelope.message {
+        Message::Fetch { broker_epoch, .. } => {
+            Some((in_flight.envelope.to, in_flight.envelope.from, broker_epoch))
+        }
+        _ => None,
+    }
+}
+
+fn has_harmless_losses(ghost: &Ghost) -> bool {
+    !ghost.lost.is_empty() && !ghost.lost_too_much()
+}
+
+/// Returns the ghost state without its power-loss history, if no further power loss is possible and
+/// replication tolerates the losses so far.
+fn without_losses(state: &State<'_>) -> Option<Ghost> {
+    if state.budgets().has(Budget::PowerLosses) || !has_harmless_losses(state.ghost()) {
+        return None;
+    }
+    let mut ghost = state.ghost().clone();
+    ghost.lost.clear();
+    Some(ghost)
+}
+
+/// The oldest partition epoch in a queued item, if it has any.
+fn partition_epoch_of(item: &QueueItem) -> Option<u8> {
+    match item {
+        QueueItem::Record(_, image) => Some(image.partition_epoch),
+        QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
+        QueueItem::Message(in_flight) => match *in_flight.envelope.message {
+            Message::AlterPartition { partition_epoch, .. } => Some(partition_epoch),
+            Message::AlterPartitionAnswer { of_partition_epoch, .. } => Some(of_partition_epoch),
+            Message::Fetch { .. }
+            | Message::FetchAnswer { .. }
+            | Message::EpochEnd { .. }
+            | Message::EpochEndAnswer { .. } => None,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::hash::{DefaultHasher, Hash, Hasher};
+
+    use klog_protocol::Protocol;
+    use klog_protocol::fault::Fault;
+    use klog_terms::Action;
+    use klog_terms::bounds::Bounds;
+
+    use super::*;
+    use crate::scenario;
+    use crate::system::System;
+
+    /// Identifies a state's symmetry class: the hash of all its components, canonicalized. `lives`
+    /// has the broker epochs that each broker has had.
+    fn class(partition: &Partition, state: &State<'_>, lives: &[Vec<u8>]) -> u64 {
+        let age = |n: Node, epoch: u8| {
+            let later = lives[usize::from(n)].iter().filter(|life| **life > epoch);
+            if partition.up_to_symmetry { epoch } else { REGISTERED - later.count() as u8 }
+        };
+        let by = partition.renaming(state);
+        let mut locals: Vec<_> =
+            (0..state.actors()).map(|n| by.node(n as Node, state.local(n))).collect();
+        for (me, local) in (0..).zip(&mut locals) {
+            renaming::broker_epochs_of_node(me, local, &age);
+            if let NodeState::Controller(controller) = local {
+                controller.last_broker_epoch = 0;
+            }
+        }
+        let relevant =
+            state.in_flight().iter().filter(|flight| !Partition::is_ignored(state, **flight));
+        let message =
+            |flight: &Flight<'_>| renaming::with_broker_epochs(&by.item(flight.message()), &age);
+        let messages: Vec<_> = relevant.map(message).collect();
+        let ghost = without_losses(state).unwrap_or_else(|| state.ghost().clone());
+        let mut hasher = DefaultHasher::new();
+        (locals, messages, ghost, state.budgets().words()).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Returns the number of reachable states, and the set of their symmetry classes.
+    fn classes(bounds: &Bounds, up_to_symmetry: bool) -> (usize, BTreeSet<u64>) {
+        let mut partition = Partition::new(&Protocol::klog(), bounds).up_to_symmetry();
+        partition.up_to_symmetry = up_to_symmetry;
+        let system = System::of(Protocol::klog(), partition, 0);
+        let first = system.initial().row();
+        let first = (first, (0..=bounds.brokers).map(|n| vec![n]).collect::<Vec<_>>());
+        let (mut seen, mut next) = (BTreeSet::from([first.clone()]), vec![first]);
+        let (mut classes, mut actions) = (BTreeSet::new(), Vec::new());
+        while let Some((row, lives)) = next.pop() {
+            let state = system.state(&row);
+            classes.insert(class(system.space().system(), &state, &lives));
+            actions.clear();
+            system.enabled(&state, &mut actions);
+            for action in &actions {
+                let after = system.step_with_witnesses(&state, *action).0;
+                let mut lives = lives.clone();
+                if let (Action::Restart { broker }, false) = (*action, up_to_symmetry) {
+                    lives[usize::from(broker)].push(after.broker(broker).broker_epoch);
+                }
+                if seen.insert((after.row(), lives.clone())) {
+                    next.push((after.row(), lives));
+                }
+            }
+        }
+        (seen.len(), classes)
+    }
+
+    #[test]
+    fn only_replaceable_rules_keep_the_symmetry() {
+        let obstacle = |fault| Protocol::klog_with(&[fault]).asymmetric_rule();
+        assert_eq!(obstacle(Fault::TruncateToHw), None);
+        assert_eq!(obstacle(Fault::KeepFollowerLeoOnReElection), Some("progress_at_start"));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn symmetry_reduction_visits_every_class_once() {
+        for name in [
+            "min-isr",
+            "isr-race",
+            "one-crash",
+            "last-replica",
+            "both-lose-power",
+            "exact-clock",
+            "deletion",
+            "old-controller",
+            "three-lag",
+            "retry-power",
+            "reassign",
+            "reassign-twice",
+            "shutdown",
+            "checkpoint",
+        ] {
+            let bounds = scenario::by_name(name).expect("a scenario").bounds;
+            let (states, all) = classes(&bounds, false);
+            let (found, same) = classes(&bounds, true);
+            assert!(same == all, "{name}: {} classes, {} found", all.len(), same.len());
+            assert_eq!(found, all.len(), "{name}: one canonical state per class");
+            assert!(found < states, "{name}: {found} of {states}");
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The part of symmetry reduction that rewrites each node and each message by itself.
+
+use std::iter;
+use std::sync::Arc;
+
+use klog_protocol::node::NodeState;
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::view::{BrokerState, Role};
+use klog_terms::{BrokerView, ControllerView, Image, Message, ProcessState};
+
+use crate::system::network::QueueItem;
+
+/// The broker epoch of every registered incarnation, if broker epochs are renumbered. The
+/// incarnation before it has one less, and so on.
+pub(super) const REGISTERED: u8 = 100;
+
+/// How to rewrite the components of a state. The default clears dead values only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Renaming {
+    /// The partition epoch that becomes 0.
+    pub(crate) oldest: u8,
+    /// The broker that has just registered, or 0. Each of its broker epochs becomes one less.
+    pub(super) registered: Node,
+    /// Whether no running broker can read its checkpoint again.
+    pub(super) forgets_checkpoints: bool,
+}
+
+impl Renaming {
+    /// Renumbers only the partition epochs.
+    pub(crate) fn from_epoch(oldest: u8) -> Self {
+        Self { oldest, ..Self::default() }
+    }
+
+    /// Identifies the renaming in caches.
+    pub(super) fn key(self) -> u32 {
+        u32::from(self.oldest) << 4
+            | u32::from(self.registered) << 1
+            | u32::from(self.forgets_checkpoints)
+    }
+
+    /// Returns a node's canonical state.
+    pub(crate) fn node(self, me: Node, local: &NodeState) -> NodeState {
+        let mut local = local.clone();
+        broker_epochs_of_node(me, &mut local, &|n, epoch| epoch - u8::from(n == self.registered));
+        match &mut local {
+            NodeState::Controller(ControllerView { image, old, last_broker_epoch, .. }) => {
+                let images = iter::once(image).chain(old);
+                images.for_each(|image| image.partition_epoch -= self.oldest);
+                *last_broker_epoch -= u8::from(self.registered != CONTROLLER);
+            }
+            NodeState::Broker(broker) => self.broker(broker),
+            NodeState::Client(_) => {}
+            _ => unreachable!("a new variant needs an arm here"),
+        }
+        local
+    }
+
+    fn broker(self, broker: &mut BrokerView) {
+        if self.forgets_checkpoints && broker.life == ProcessState::Up {
+            broker.hw_checkpoint = 0;
+        }
+        if let Some((_, version)) = &mut broker.proposed_at {
+            *version -= self.oldest;
+        }
+        broker.partition_epoch =
+            if reads_partition_epoch(broker) { broker.partition_epoch - self.oldest } else { 0 };
+        let Role::Leader { isr, pending, followers, .. } = &mut broker.role else { return };
+        let proposed =
+            |n| pending.iter().flat_map(|proposal| &proposal.isr).any(|member| member.0 == n);
+        for follower in followers.iter_mut().filter(|follower| follower.heard.is_none()) {
+            if !isr.contains(&follower.broker) && !proposed(follower.broker) {
+                (follower.leo, follower.broker_epoch) = (None, None);
+            }
+        }
+    }
+
+    /// Returns the canonical form of a message or metadata record.
+    pub(super) fn item(self, item: &QueueItem) -> QueueItem {
+        let mut item = with_broker_epochs(item, &|n, epoch| epoch - u8::from(n == self.registered));
+        match &mut item {
+            QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
+            QueueItem::Record(_, image) => Arc::make_mut(image).partition_epoch -= self.oldest,
+            QueueItem::Message(in_flight) => match Arc::make_mut(&mut in_flight.envelope.message) {
+                Message::AlterPartition { partition_epoch, .. } => *partition_epoch -= self.oldest,
+                Message::AlterPartitionAnswer {
+                    of_partition_epoch,
+                    error,
+                    partition_epoch,
+                    ..
+                } => {
+                    *of_partition_epoch -= self.oldest;
+                    // A rejection carries no partition epoch.
+                    *partition_epoch -= if *error == 0 { self.oldest } else { 0 };
+                }
+                _ => {}
+            },
+        }
+        item
+    }
+}
+
+pub(super) fn reads_partition_epoch(broker: &BrokerView) -> bool {
+    broker.leads().is_some() || broker.flushes_appends
+}
+
+/// Gives the new number of a broker epoch, from the broker and the old number.
+type Renumber<'a> = &'a dyn Fn(Node, u8) -> u8;
+
+/// Renumbers every broker epoch in a node's state.
+pub(super) fn broker_epochs_of_node(me: Node, local: &mut NodeState, renumber: Renumber<'_>) {
+    match local {
+        NodeState::Controller(ControllerView { image, old, .. }) => {
+            let images = iter::once(image).chain(old);
+            images.for_each(|image: &mut Image| registrations(&mut image.brokers, renumber));
+        }
+        NodeState::Broker(broker) => {
+            broker.broker_epoch = renumber(me, broker.broker_epoch);
+            let Role::Leader { pending, followers, known, .. } = &mut broker.role else { return };
+            registrations(known, renumber);
+            for (n, epoch) in pending.iter_mut().flat_map(|proposal| &mut proposal.isr) {
+                *epoch = epoch.map(|epoch| renumber(*n, epoch));
+            }
+            for follower in followers {
+                let n = follower.broker;
+                follower.broker_epoch = follower.broker_epoch.map(|epoch| renumber(n, epoch));
+            }
+        }
+        NodeState::Client(_) => {}
+        _ => unreachable!("a new variant needs an arm here"),
+    }
+}
+
+/// Returns a message or metadata record with every broker epoch renumbered.
+pub(super) fn with_broker_epochs(item: &QueueItem, renumber: Renumber<'_>) -> QueueItem {
+    let mut item = item.clone();
+    match &mut item {
+        QueueItem::Applied(..) => {}
+        QueueItem::Record(_, image) => registrations(&mut Arc::make_mut(image).brokers, renumber),
+        QueueItem::Message(in_flight) => {
+            let from = in_flight.envelope.from;
+            match Arc::make_mut(&mut in_flight.envelope.message) {
+                Message::Fetch { broker_epoch, .. } => {
+                    *broker_epoch = renumber(from, *broker_epoch);
+                }
+                Message::AlterPartition { broker_epoch, isr, .. } => {
+                    *broker_epoch = renumber(from, *broker_epoch);
+                    for (n, epoch) in isr {
+                        *epoch = epoch.map(|epoch| renumber(*n, epoch));
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    item
+}
+
+fn registrations(brokers: &mut [BrokerState], renumber: Renumber<'_>) {
+    for (n, registered) in (1..).zip(brokers) {
+        registered.epoch = renumber(n, registered.epoch);
+    }
+}

@@ -1,0 +1,111 @@
+//! How a message or an event reaches an actor, and where the actor's output goes.
+
+use klog_protocol::node::Event;
+use klog_terms::action::{CONTROLLER, Connection, Node};
+use klog_terms::message::Kind;
+use levelwise::system::{Effect, Reaction};
+
+use super::network::{self, QueueItem};
+use super::state::StateExt as _;
+use super::{LocalEvent, Partition, PartitionStep};
+
+impl Partition {
+    /// Delivers the oldest message of a connection.
+    pub(super) fn deliver(
+        &self,
+        step: &mut PartitionStep<'_, '_>,
+        from: Node,
+        to: Node,
+        on: Connection,
+        kind: Kind,
+    ) {
+        let message = network::take(step, from, to, on, kind);
+        let message = message.expect("an enabled action delivers a message");
+        let message = if self.actor.rules.sends_what_was_read() {
+            message
+        } else {
+            let before = step.before;
+            network::read_again(step, message, |broker| before.broker(broker))
+        };
+        step.told.response_lost = on == Connection::Broken;
+        let reaction = step.react_to_message(to.into(), message);
+        self.send_all(step, to, reaction);
+    }
+
+    /// Delivers an AlterPartition request to the deposed controller. One actor models both
+    /// controllers, since a failover copies the state.
+    pub(super) fn ask_old_controller(&self, step: &mut PartitionStep<'_, '_>, from: Node) {
+        let kind = Kind::AlterPartition;
+        let proposal = network::take(step, from, CONTROLLER, Connection::Open, kind);
+        let proposal = proposal.and_then(|flight| flight.message().message());
+        let proposal = proposal.expect("an enabled action delivers a message");
+        self.react(step, CONTROLLER, from, Event::AskOld(proposal.envelope.message.clone()));
+    }
+
+    /// Delivers an event to one actor, and carries out the effects.
+    pub(super) fn react(
+        &self,
+        step: &mut PartitionStep<'_, '_>,
+        me: Node,
+        src: Node,
+        event: Event,
+    ) {
+        let reaction = step.react_to_event(me.into(), &LocalEvent::new(src, event));
+        self.send_all(step, me, reaction);
+    }
+
+    pub(super) fn react_brokers(&self, step: &mut PartitionStep<'_, '_>, event: &Event) {
+        (1..=self.bounds.brokers).for_each(|n| self.react(step, n, n, event.clone()));
+    }
+
+    pub(super) fn react_controller(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
+        self.react(step, CONTROLLER, CONTROLLER, event);
+    }
+
+    /// Delivers an event to the controller, whose election then follows the step's order.
+    pub(super) fn react_electing(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
+        let event = LocalEvent::Protocol { peer: CONTROLLER, event, order: step.told.order };
+        let reaction = step.react_to_event(CONTROLLER.into(), &event);
+        self.send_all(step, CONTROLLER, reaction);
+    }
+
+    /// Carries out a reaction's effects: queues its messages, and delivers its events immediately.
+    pub(crate) fn send_all(&self, step: &mut PartitionStep<'_, '_>, me: Node, reaction: Reaction) {
+        for n in reaction.effects() {
+            match step.effect(n) {
+                Effect::Send(number) => self.send(step, number),
+                Effect::Event(LocalEvent::Rename(_)) => unreachable!("no actor sends it"),
+                Effect::Event(LocalEvent::Protocol { peer, event, .. }) => {
+                    if let Event::Answer(response) = event {
+                        step.told.answers.push(response);
+                    }
+                    self.react(step, peer, me, event);
+                }
+            }
+        }
+    }
+
+    fn send(&self, step: &mut PartitionStep<'_, '_>, number: u32) {
+        match step.message(number) {
+            QueueItem::Message(message) => {
+                step.told.sent.push(number);
+                let kind = message.kind();
+                if step.told.response_lost && !kind.is_request() {
+                    return;
+                }
+                // A follower keeps trying to reach a leader that is down.
+                if kind == Kind::Fetch || step.state.is_reachable(message.envelope.to) {
+                    step.send(number);
+                }
+            }
+            QueueItem::Applied(..) => unreachable!("it is never sent"),
+            // The controller publishes a record to every running broker.
+            QueueItem::Record(n, image) => {
+                if step.state.is_reachable(*n) && self.concerns(step, *n, image) {
+                    step.send(number);
+                    step.told.published_to.push(*n);
+                }
+            }
+        }
+    }
+}

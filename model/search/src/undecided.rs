@@ -1,0 +1,171 @@
+//! A reduction for `one-copy-suffices` only. A state is *decided* if the property cannot fail in
+//! any later state, and the search does not expand it.
+//!
+//! If crashes and power losses are the only failures, a leader is replaced only after it dies. So
+//! after the last failure, a running broker that the controller has elected stays the only leader
+//! forever. Once no response of an earlier leader is in flight, this leader's log only grows, and
+//! every record is committed from that log. If the log has the surviving records at that point, it
+//! always will. The test below checks this on every transition within small bounds.
+
+use klog_protocol::rules::{RuleInfo, Rules};
+use klog_terms::bounds::Budget;
+use klog_terms::{Action, Message};
+use levelwise::system::System as _;
+use levelwise::{Goal, MemoStats, Sink, Space};
+
+use crate::system::budgets::Budgets;
+use crate::system::network;
+use crate::system::state::{State, StateExt as _};
+use crate::system::{Partition, System};
+
+const FAILURES: [Budget; 2] = [Budget::Crashes, Budget::PowerLosses];
+
+/// A system's state space, in which a state has no successor once `one-copy-suffices` can no longer
+/// fail.
+pub(super) struct Undecided<'a>(&'a levelwise::system::Actors<Partition>);
+
+impl<'a> Undecided<'a> {
+    /// Returns the reduced state space, if the reduction applies. It requires symmetry reduction,
+    /// and no failures other than crashes and power losses. No rule may be replaced, except for the
+    /// rules of leader recovery.
+    pub fn of(system: &'a System) -> Option<Self> {
+        let mut others = Budget::ALL.into_iter().filter(|it| !FAILURES.contains(it));
+        let is_of_recovery = |rule| Rules::info(rule).is_some_and(RuleInfo::is_of_recovery);
+        let applies = system.space().system().up_to_symmetry
+            && system.scope().wrong_disks.is_none()
+            && others.all(|it| system.bounds.budget(it) == 0)
+            && system
+                .protocol
+                .without_former_rules()
+                .replaced_rules()
+                .into_iter()
+                .all(is_of_recovery);
+        applies.then_some(Self(system.space()))
+    }
+
+    /// Returns the state if it is decided. Most states are not, and show it without being decoded.
+    fn decided(&self, row: &[u32]) -> Option<State<'a>> {
+        let system = self.0.system();
+        if may_fail(Budgets::in_state(&row[system.actors() + 1..][..system.words()])) {
+            return None;
+        }
+        Some(self.0.state(row)).filter(is_decided)
+    }
+}
+
+fn may_fail(budgets: Budgets) -> bool {
+    FAILURES.iter().any(|kind| budgets.has(*kind))
+}
+
+fn is_decided(state: &State<'_>) -> bool {
+    let image = &state.controller().image;
+    let Some(leader) = image.leader.filter(|n| state.is_reachable(*n)) else { return false };
+    let has = |record| state.ghost().has_copy(state.broker(leader), record);
+    let is_earlier = |message: &Message| match *message {
+        Message::FetchAnswer { of_epoch, error: 0, .. } => of_epoch < image.leader_epoch,
+        _ => false,
+    };
+    !may_fail(state.budgets())
+        && state.ghost().surviving().all(has)
+        && !network::messages(state).any(|it| is_earlier(&it.envelope.message))
+}
+
+impl Space for Undecided<'_> {
+    type Action = Action;
+    type Worker = levelwise::system::Worker<Partition>;
+
+    fn visit(&self, worker: &mut Self::Worker, row: &[u32], sink: &mut impl Sink<Action>) {
+        let Some(state) = self.decided(row) else { return self.0.visit(worker, row, sink) };
+        let tallies = Partition::tallies(state.ghost());
+        (0..Partition::TALLIES).filter(|n| tallies >> n & 1 == 1).for_each(|n| sink.hit(n));
+    }
+
+    fn announce(&self, worker: &mut Self::Worker, row: &[u32]) {
+        self.0.announce(worker, row);
+    }
+
+    fn worker(&self) -> Self::Worker {
+        self.0.worker()
+    }
+
+    fn seed(&self) -> u64 {
+        self.0.seed()
+    }
+
+    fn kinds(&self) -> Vec<String> {
+        self.0.kinds()
+    }
+
+    fn guards(&self) -> Vec<String> {
+        self.0.guards()
+    }
+
+    fn goals(&self) -> Vec<Goal> {
+        self.0.goals()
+    }
+
+    fn initial(&self, worker: &mut Self::Worker, sink: &mut impl Sink<Action>) {
+        self.0.initial(worker, sink);
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.bytes()
+    }
+
+    fn is_repeatable(&self) -> bool {
+        self.0.is_repeatable()
+    }
+
+    fn memo(&self, worker: &Self::Worker) -> MemoStats {
+        self.0.memo(worker)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::ControlFlow::Continue;
+
+    use klog_protocol::Protocol;
+    use klog_terms::acks::given_up;
+    use klog_terms::bounds::Bounds;
+
+    use super::*;
+    use crate::bfs::Bfs;
+    use crate::scenario::by_name;
+
+    /// Kafka's recovery rules are included because they violate `one-copy-suffices`. Without a
+    /// reachable violation, the test could not notice that `is_decided` hides one.
+    #[test]
+    #[ignore = "slow"]
+    fn a_decided_state_has_the_property_and_only_decided_successors() {
+        let two = by_name("outage-of-two").expect("a scenario").bounds;
+        let three = Bounds { brokers: 3, min_isr: 2, records: 1, ..two.clone() };
+        for (protocol, bounds) in [
+            (Protocol::former_klog(), two.clone()),
+            (Protocol::klog(), two),
+            (Protocol::klog(), three),
+        ] {
+            let (system, mut decided) = (System::up_to_symmetry(protocol, bounds, 0), 0);
+            let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);
+            Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, at| {
+                let (state, mut actions) = (system.state(&row), Vec::new());
+                let was_decided = is_decided(&state);
+                assert!(
+                    !was_decided || given_up(&system.view(&state)).is_none(),
+                    "{:?}",
+                    at.path()
+                );
+                decided += u32::from(was_decided);
+                system.enabled(&state, &mut actions);
+                for action in actions {
+                    let next = system.step_with_witnesses(&state, action).0;
+                    assert!(!was_decided || is_decided(&next), "{:?}", at.path_with(action));
+                    let (key, row) = keyed(next.row());
+                    at.discover(action, key).into_iter().for_each(|it| at.enqueue(it, row.clone()));
+                }
+                Continue(())
+            });
+            assert!(decided > 10_000, "{decided}");
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! One broker of the cluster: passes inputs to the real node, and caches the node's view (its state
+//! in the trace format).
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
+
+use klog::node::{Direction, Node, Outgoing, Peer};
+use klog::replica::io::{MetadataImage, Notice};
+use klog::storage::disk::MemDisk;
+use klog::types::Offset;
+use klog_terms::action::{CONTROLLER, Node as Id};
+use klog_terms::message::Kind;
+use klog_terms::{BrokerView, Connection, Envelope};
+
+use super::clients::ConsumerView;
+use super::network::{Outbound, RequestContext, WireMessage, decode_output, peer};
+use super::sharing::Shared;
+use super::{AdapterError, CLIENT, Cluster, StepOutput, Storage, observe};
+
+#[derive(Clone, Hash)]
+pub(super) struct Broker<D> {
+    /// `None` only during a transition between up and down.
+    pub process: Option<Process<D>>,
+    /// Metadata images not applied yet, oldest first.
+    pub unread: VecDeque<(Arc<MetadataImage>, Notice)>,
+    /// The last image that this incarnation applied.
+    pub applied: Option<Arc<MetadataImage>>,
+    /// The LEO at which this incarnation's last flush began. The flush completes at once, but the
+    /// node learns of the completion only during its shutdown.
+    pub flush: Option<u8>,
+    /// How much of the log the real code has made durable for a reassignment. A trace ignores the
+    /// other flushes, so that a power loss can destroy more.
+    pub flushed: u8,
+}
+
+/// A broker's process: the running node, or the durable state if the broker is down.
+#[derive(Clone, Hash)]
+pub(super) enum Process<D> {
+    Up(Box<Node<D>>),
+    /// The disk, and the state that the broker would recover from it.
+    Down(D, Box<BrokerView>),
+}
+
+/// An input to a broker. The result depends only on the input, the broker's state and the time.
+#[derive(Clone, Copy, Hash)]
+pub(super) enum BrokerInput<'a> {
+    /// An encoded Produce request.
+    Produce(&'a [u8]),
+    Message(&'a WireMessage, Connection),
+    Disconnected(Peer),
+    /// Apply this many metadata records as one update.
+    Metadata(u8),
+    CompleteProduces,
+    CheckLag,
+    ResendProposal,
+    /// Every delayed produce times out.
+    ExpireProduces,
+    /// Advance the log start to this offset.
+    DeleteRecords(u8),
+}
+
+/// Whether an input changed a broker's view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ViewChange {
+    Same,
+    Changed,
+}
+
+impl<D: Storage> Cluster<D> {
+    /// Executes an input on a running broker and routes its output.
+    pub(super) fn dispatch(
+        &mut self,
+        id: Id,
+        input: BrokerInput<'_>,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        let sent = self.execute(id, input)?;
+        self.route(id, sent, output)
+    }
+
+    /// Executes an input on a running broker, using the transition cache if there is one.
+    pub(super) fn execute(
+        &mut self,
+        id: Id,
+        input: BrokerInput<'_>,
+    ) -> Result<Vec<Outbound>, AdapterError> {
+        self.running(id)?;
+        self.touched |= 1 << id;
+        let (now_ms, mut out) = (self.time.now_ms(), std::mem::take(&mut self.out));
+        let broker = &mut self.brokers[usize::from(id) - 1];
+        let sent = match &self.memo {
+            Some(memo) => {
+                memo.run(broker, &(input, now_ms), |it| it.handle(id, input, now_ms, &mut out))
+            }
+            None => broker.handle(id, input, now_ms, &mut out),
+        };
+        self.out = out;
+        sent
+    }
+
+    /// Executes an input on a copy of a running broker.
+    pub(super) fn dry_run(
+        &self,
+        id: Id,
+        input: BrokerInput<'_>,
+    ) -> Result<(Vec<Outbound>, ViewChange), AdapterError> {
+        let (now_ms, exact_ms) = (self.time.now_ms(), self.time.exact_ms());
+        let broker = &self.brokers[usize::from(id) - 1];
+        let (sent, is_same) = if let Some(memo) = &self.memo {
+            let mut copy = broker.clone();
+            let take = |it: &mut Broker<D>| it.handle(id, input, now_ms, &mut Vec::new());
+            let sent = memo.run(&mut copy, &(input, now_ms), take)?;
+            (sent, copy.view(exact_ms, Caching::On)? == broker.view(exact_ms, Caching::On)?)
+        } else {
+            let mut copy = Shared::new(broker.in_memory()?);
+            let before = copy.view(exact_ms, Caching::Off)?.into_owned();
+            let sent = copy.handle(id, input, now_ms, &mut Vec::new())?;
+            (sent, *copy.view(exact_ms, Caching::Off)? == before)
+        };
+        Ok((sent, if is_same { ViewChange::Same } else { ViewChange::Changed }))
+    }
+
+    /// Returns a mutable broker and marks it as changed. This bypasses the transition cache.
+    pub(super) fn broker(&mut self, id: Id) -> &mut Broker<D> {
+        self.touched |= 1 << id;
+        &mut self.brokers[usize::from(id) - 1]
+    }
+
+    /// Like [`Self::broker`], for the node of a running broker.
+    pub(super) fn node(&mut self, id: Id) -> Result<&mut Node<D>, AdapterError> {
+        match &mut self.broker(id).process {
+            Some(Process::Up(node)) => Ok(node),
+            _ => Err(down_error(id)),
+        }
+    }
+
+    /// The node of a running broker.
+    pub(super) fn running(&self, id: Id) -> Result<&Node<D>, AdapterError> {
+        match &self.brokers[usize::from(id) - 1].process {
+            Some(Process::Up(node)) => Ok(node),
+            _ => Err(down_error(id)),
+        }
+    }
+
+    pub(super) fn is_up(&self, id: Id) -> bool {
+        self.running(id).is_ok()
+    }
+
+    /// Whether the node's process is up. The controller always is.
+    pub fn is_running(&self, id: Id) -> bool {
+        id == CONTROLLER || self.is_up(id)
+    }
+
+    /// How many metadata records this broker has not applied yet.
+    pub fn unread(&self, id: Id) -> usize {
+        self.brokers[usize::from(id) - 1].unread.len()
+    }
+
+    /// Whether the broker has applied metadata since it started.
+    pub fn has_metadata(&self, id: Id) -> bool {
+        self.brokers[usize::from(id) - 1].applied.is_some()
+    }
+}
+
+fn down_error(id: Id) -> AdapterError {
+    AdapterError::not_enabled(format!("b{id} is down"))
+}
+
+impl<D: Storage> Broker<D> {
+    /// Calls the real node, which must be up, and decodes its output.
+    fn handle(
+        &mut self,
+        id: Id,
+        input: BrokerInput<'_>,
+        now_ms: i64,
+        out: &mut Vec<Outgoing>,
+    ) -> Result<Vec<Outbound>, AdapterError> {
+        let Some(Process::Up(node)) = &mut self.process else { return Err(down_error(id)) };
+        let mut context = None;
+        match input {
+            BrokerInput::Produce(frame) => {
+                node.receive(CLIENT, Direction::Request, frame, now_ms, out)?;
+            }
+            BrokerInput::Message(request, connection) => {
+                context = Some(RequestContext { request, connection });
+                let Envelope { from, message, .. } = &request.envelope;
+                let is_request = Kind::of(message).is_request();
+                let direction = if is_request { Direction::Request } else { Direction::Response };
+                node.receive(peer(*from), direction, &request.frame, now_ms, out)?;
+            }
+            BrokerInput::Disconnected(peer) => node.disconnected(peer, now_ms, out),
+            BrokerInput::Metadata(records) => {
+                let image = self.unread.drain(..usize::from(records)).next_back();
+                let (image, notice) = image
+                    .ok_or_else(|| AdapterError::not_enabled("no metadata record to apply"))?;
+                self.applied = Some(Arc::clone(&image));
+                node.metadata_with(MetadataImage::clone(&image), notice, now_ms, out);
+            }
+            BrokerInput::CompleteProduces => node.complete_produces(now_ms, out),
+            BrokerInput::CheckLag => node.check_lag(now_ms, out),
+            BrokerInput::ResendProposal => node.resend_proposal(now_ms, out),
+            // This time is past every deadline, even after the clock was set back.
+            BrokerInput::ExpireProduces => node.expire_produces(i64::MAX, out),
+            BrokerInput::DeleteRecords(to) => node.delete_records(Offset(to.into()), out),
+        }
+        let log = node.log();
+        self.flushed = if node.replica().is_relied_on() {
+            observe::offset(log.flushed().max(log.start()))?
+        } else {
+            self.flushed.min(observe::offset(log.leo())?)
+        };
+        decode_output(id, out, context)
+    }
+
+    fn in_memory(&self) -> Result<Broker<MemDisk>, AdapterError> {
+        let Self { process, unread, applied, flush, flushed } = self;
+        let process = match process {
+            Some(Process::Up(node)) => {
+                Some(Process::Up(Box::new(node.with_disk(node.log().disk().in_memory()?))))
+            }
+            Some(Process::Down(disk, view)) => Some(Process::Down(disk.in_memory()?, view.clone())),
+            None => None,
+        };
+        let (unread, applied) = (unread.clone(), applied.clone());
+        Ok(Broker { process, unread, applied, flush: *flush, flushed: *flushed })
+    }
+}
+
+/// Values derived from a broker's current state.
+#[derive(Default)]
+pub(super) struct BrokerCache {
+    /// The fingerprint of the broker's complete state without correlation ids.
+    pub whole: OnceLock<u64>,
+    /// The fingerprint including correlation ids. It is the key in `Memo` and in `Pool`.
+    pub state: OnceLock<u64>,
+    /// The fingerprint for `FingerprintScope::Core`, and the time for which it is valid.
+    pub core: OnceLock<(Option<i64>, u64)>,
+    /// The view, and the time for which it is valid. It is cached only if the cluster has a `Memo`,
+    /// which reuses it.
+    view: OnceLock<(Option<i64>, BrokerView)>,
+    consumers: OnceLock<ConsumerView>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Caching {
+    On,
+    Off,
+}
+
+impl<D: Storage> Shared<Broker<D>, BrokerCache> {
+    /// Returns the broker's complete state. `now_ms` decides which timestamps are within
+    /// `replica.lag.time.max.ms`. It is `None` with `Clock::Slow`, which ignores timestamps.
+    pub fn view(
+        &self,
+        now_ms: Option<i64>,
+        caching: Caching,
+    ) -> Result<Cow<'_, BrokerView>, AdapterError> {
+        let node = match &self.process {
+            Some(Process::Up(node)) => node,
+            Some(Process::Down(_, view)) => return Ok(Cow::Borrowed(view)),
+            None => {
+                return Err(AdapterError::Internal(
+                    "a broker was lost in a failed step".to_owned(),
+                ));
+            }
+        };
+        let cached = &self.cache().view;
+        if let Some((_, view)) = cached.get().filter(|(cached_at, _)| *cached_at == now_ms) {
+            return Ok(Cow::Borrowed(view));
+        }
+        let mut view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
+        view.flushing = observe::flushing(node, self.flush)?;
+        view.flushed = self.flushed;
+        if caching == Caching::Off || cached.get().is_some() {
+            return Ok(Cow::Owned(view));
+        }
+        Ok(Cow::Borrowed(&cached.get_or_init(|| (now_ms, view)).1))
+    }
+
+    pub fn consumers(&self) -> Result<Option<ConsumerView>, AdapterError> {
+        let Some(Process::Up(node)) = &self.process else { return Ok(None) };
+        let cached = &self.cache().consumers;
+        if cached.get().is_none() && node.replica().leader().is_some() {
+            let view = ConsumerView::of(node.replica())?;
+            cached.get_or_init(|| view);
+        }
+        Ok(cached.get().copied())
+    }
+}

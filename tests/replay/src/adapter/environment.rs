@@ -1,0 +1,630 @@
+//! The actions of the environment, and their budgets: crashes, restarts, connection resets,
+//! fencing, admin operations, controller failover and the clock.
+
+use std::sync::Arc;
+
+use klog::controller::{
+    CheckInput, ControllerInput, FlushReport, LogReport, MoveOutcome, RecoveryInput,
+};
+use klog::node::{ControllerOutput, Node, take_clean_shutdown};
+use klog::replica::Config;
+use klog::replica::io::BrokerState;
+use klog::storage::log::{Log, LogConfig, checkpoint};
+use klog::types::{BrokerEpoch, BrokerId, Offset};
+use klog_terms::action::{CONTROLLER, Node as Id};
+use klog_terms::assignment::BrokerSet;
+use klog_terms::bounds::{self, Bounds, Clock};
+use klog_terms::message::Kind;
+use klog_terms::{Acks, Action, BrokerView, Connection, ProcessState};
+
+use super::broker::{Broker, BrokerInput, Process};
+use super::network::{Channel, peer};
+use super::{
+    AdapterError, Cluster, PARTITION, StepOutput, Storage, TOPIC, config, observe, open_node,
+};
+
+/// Whether a broker's process runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Alive {
+    Yes,
+    No,
+}
+
+impl<D: Storage> Cluster<D> {
+    /// The process crashes or, with `keep`, the machine loses power and that many records survive.
+    /// A broker that has already crashed can still lose power.
+    pub(super) fn crash(&mut self, id: Id, keep: Option<u8>) -> Result<(), AdapterError> {
+        if keep.is_some_and(|keep| keep < self.broker(id).flushed) {
+            return Err(AdapterError::not_enabled(format!("b{id} has flushed more records")));
+        }
+        let kept = keep.map(|keep| Offset(keep.into()));
+        let (mut disk, epoch, kept) = match self.broker(id).process.take() {
+            Some(Process::Up(node)) => {
+                let epoch = node.replica().config().broker_epoch;
+                let bytes = bytes_kept(&node, id, kept)?;
+                (node.into_disk(), epoch, bytes)
+            }
+            Some(Process::Down(disk, view))
+                if view.life == ProcessState::Crashed && kept.is_some() =>
+            {
+                let epoch = BrokerEpoch(view.broker_epoch.into());
+                let bytes = disk.with_copy(|copy| {
+                    let (node, _) = Node::open(copy, config(id, Config::new(epoch)))?;
+                    bytes_kept(&node, id, kept)
+                })?;
+                (disk, epoch, bytes)
+            }
+            _ => return Err(AdapterError::not_enabled(format!("b{id} is down"))),
+        };
+        if let Some(kept) = kept {
+            disk.lose_power(&kept)?;
+        }
+        self.mark_down(
+            id,
+            disk,
+            epoch,
+            if keep.is_some() { ProcessState::PowerLost } else { ProcessState::Crashed },
+        )
+    }
+
+    /// Leaves a crashed broker only the records from `start` to `end`, in files that look sound.
+    pub(super) fn alter_disk(&mut self, id: Id, start: u8, end: u8) -> Result<(), AdapterError> {
+        let spent = || AdapterError::not_enabled("the wrong disks of the header are spent");
+        let left = self.wrong_disks.and_then(|left| left.checked_sub(1)).ok_or_else(spent)?;
+        let (disk, view) = match self.broker(id).process.take() {
+            Some(Process::Down(disk, view)) if view.life == ProcessState::Crashed => (disk, view),
+            _ => return Err(AdapterError::not_enabled(format!("b{id} has not crashed"))),
+        };
+        if start > end || usize::from(end) > view.log.len() {
+            return Err(AdapterError::not_enabled(format!("b{id} has no such records")));
+        }
+        let mut log = Log::open(disk.reopened()?, LogConfig::default())?.0;
+        if end < view.log_start {
+            log.truncate_fully(Offset(end.into()))?;
+        } else {
+            log.truncate_to(Offset(end.into()))?;
+        }
+        if start > view.log_start {
+            log.advance_start(Offset(start.into()))?;
+        }
+        let hw = Offset(view.hw_checkpoint.min(end).into());
+        let offsets = checkpoint::Offsets::from([((TOPIC.to_owned(), PARTITION), hw)]);
+        checkpoint::write_offsets(log.disk_mut(), checkpoint::HW_FILE, &offsets)?;
+        self.wrong_disks = Some(left);
+        self.broker(id).flushed = view.flushed.min(end);
+        self.mark_down(id, log.into_disk(), BrokerEpoch(view.broker_epoch.into()), view.life)
+    }
+
+    /// Sends the controller what a replica has to tell it: an objection, or its first records.
+    pub(super) fn check(&mut self, id: Id) -> Result<(), AdapterError> {
+        let input = CheckInput::of(self.running(id)?.replica());
+        if !input.is_some_and(|input| self.accepts(input)) {
+            return Err(AdapterError::not_enabled(format!(
+                "the controller has no news from b{id}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Passes an input to the controller, and publishes the image even if only the notices change.
+    fn accepts(&mut self, input: CheckInput) -> bool {
+        let before = self.controller.controller().clone();
+        self.controller.check(input, &mut self.controller_out);
+        let after = self.controller.controller();
+        if *after != before && self.controller_out.is_empty() {
+            self.controller_out.push(ControllerOutput::Metadata(after.image()));
+        }
+        *after != before
+    }
+
+    /// Starts a background flush. The flush completes at once, but the node learns of the
+    /// completion only during its shutdown.
+    pub(super) fn flush(&mut self, id: Id) -> Result<(), AdapterError> {
+        let node = self.node(id)?;
+        let upto = observe::offset(node.replica().leo())?;
+        let file = node.begin_flush()?;
+        node.disk_mut().sync_file(&file)?;
+        self.broker(id).flush = Some(upto);
+        Ok(())
+    }
+
+    /// Completes a controlled shutdown: the process exits cleanly (rules BR5, D3).
+    pub(super) fn stop(&mut self, id: Id) -> Result<(), AdapterError> {
+        let node = self.node(id)?;
+        let leads = node.replica().leader().is_some();
+        let broker = BrokerId(id.into());
+        let leads = leads || self.controller.controller().partition().leader == Some(broker);
+        if leads || self.session(id) != Some(BrokerState::ShuttingDown) {
+            return Err(AdapterError::not_enabled(format!("b{id} may not stop yet")));
+        }
+        if self.broker(id).flush.take().is_some() {
+            self.node(id)?.end_flush(Ok(()), &mut Vec::new());
+        }
+        let Some(Process::Up(node)) = self.broker(id).process.take() else {
+            return Err(AdapterError::Internal(format!("b{id} is gone")));
+        };
+        let epoch = node.replica().config().broker_epoch;
+        let disk = node.shut_down()?;
+        self.mark_down(id, disk, epoch, ProcessState::Stopped)
+    }
+
+    /// Marks a broker as down, keeping only its disk. Updates the network and the clients.
+    fn mark_down(
+        &mut self,
+        id: Id,
+        disk: D,
+        epoch: BrokerEpoch,
+        life: ProcessState,
+    ) -> Result<(), AdapterError> {
+        let mut view = disk.with_copy(|copy| recovered_view(copy, id, epoch, life))?;
+        let flushed = self.broker(id).flushed;
+        view.flushed = flushed;
+        *self.broker(id) = Broker {
+            process: Some(Process::Down(disk, Box::new(view))),
+            unread: std::collections::VecDeque::new(),
+            applied: None,
+            flush: None,
+            flushed,
+        };
+        let up: Vec<Id> = (1..=self.brokers()).filter(|id| self.is_up(*id)).collect();
+        self.network.on_broker_down(id, |to| to == CONTROLLER || up.contains(&to));
+        self.clients.on_broker_down(id);
+        self.stale_on_broker_down(id);
+        Ok(())
+    }
+
+    /// Starts a new process on the same disk: it registers, gets its broker epoch and recovers.
+    pub(super) fn restart(&mut self, id: Id) -> Result<(), AdapterError> {
+        if self.is_up(id) {
+            return Err(AdapterError::not_enabled(format!("b{id} is up")));
+        }
+        let Some(Process::Down(disk, view)) = self.broker(id).process.take() else {
+            return Err(AdapterError::Internal(format!("b{id} is gone")));
+        };
+        let broker = BrokerId(id.into());
+        let marker = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
+        // Rule Y1: the log is intact if only the process crashed. A real broker detects that by
+        // comparing boot ids; here the adapter decides.
+        let is_same_boot = view.life == ProcessState::Crashed && self.metadata_version >= 2;
+        let clean_shutdown =
+            marker.or(is_same_boot.then_some(BrokerEpoch(view.broker_epoch.into())));
+        let register = ControllerInput::Register { broker, clean_shutdown };
+        self.controller.step(register, &mut self.controller_out);
+        let is_rejection = |output: &ControllerOutput| match output {
+            ControllerOutput::RegistrationRefused { broker: to, .. } => *to == broker,
+            _ => false,
+        };
+        if let Some(at) = self.controller_out.iter().position(is_rejection) {
+            // The broker stays down and keeps its clean-shutdown marker for the next attempt to
+            // register (rule BR1).
+            self.controller_out.remove(at);
+            self.broker(id).process = Some(Process::Down(disk, view));
+            return Ok(());
+        }
+        let mut disk = disk.reopened()?;
+        take_clean_shutdown(&mut disk)?;
+        let assigned_epoch = |output: &ControllerOutput| match *output {
+            ControllerOutput::Registered { broker: to, epoch } if to == broker => Some(epoch),
+            _ => None,
+        };
+        let at = self.controller_out.iter().position(|o| assigned_epoch(o).is_some());
+        let output = at.map(|at| self.controller_out.remove(at));
+        let unregistered =
+            || AdapterError::hidden(format!("b{id} was not assigned a broker epoch"));
+        let epoch = output.as_ref().and_then(assigned_epoch).ok_or_else(unregistered)?;
+        let node = open_node(disk, config(id, self.time.config(epoch)), self.metadata_version)?;
+        self.broker(id).process = Some(Process::Up(Box::new(node)));
+        self.check_fetch_retries(id)
+    }
+
+    /// Notifies every other broker that its connection to the restarted one broke. Each must resend
+    /// its lost fetch, if that is still current, and nothing else.
+    ///
+    /// A follower is skipped if it has an unread response from the previous incarnation, because it
+    /// would notice the disconnect only after reading that response.
+    fn check_fetch_retries(&mut self, id: Id) -> Result<(), AdapterError> {
+        let others = (1..=self.brokers()).filter(|other| *other != id);
+        for other in others.filter(|other| self.is_up(*other)).collect::<Vec<_>>() {
+            let channel = |from, to, kind| Channel { from, to, connection: Connection::Open, kind };
+            let responses = channel(id, other, Kind::FetchAnswer);
+            if !self.network.is_empty(responses) || self.has_stale_on(responses) {
+                continue;
+            }
+            let lost = self.network.take_all(channel(other, id, Kind::Fetch));
+            let lost: Vec<_> = lost.into_iter().map(|message| message.envelope.clone()).collect();
+            let mut output = StepOutput::default();
+            self.dispatch(other, BrokerInput::Disconnected(peer(id)), &mut output)?;
+            if output.sent != lost {
+                let what = format!("b{other} lost {lost:?} but resends {:?}", output.sent);
+                return Err(AdapterError::hidden(what));
+            }
+        }
+        Ok(())
+    }
+
+    /// The connections between two running nodes break, and both ends are notified.
+    pub(super) fn reset(
+        &mut self,
+        one: Id,
+        other: Id,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        self.network.reset(one, other);
+        self.stale_on_reset(one, other);
+        for (me, from) in [(one, other), (other, one)] {
+            if me != CONTROLLER {
+                self.dispatch(me, BrokerInput::Disconnected(peer(from)), output)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn fence(&mut self, id: Id, alive: Alive) -> Result<(), AdapterError> {
+        let fenced = self.session(id) == Some(BrokerState::Fenced);
+        if fenced || self.is_up(id) != (alive == Alive::Yes) {
+            let what = if alive == Alive::Yes { "running" } else { "dead" };
+            return Err(AdapterError::not_enabled(format!(
+                "b{id} is not a {what}, unfenced broker"
+            )));
+        }
+        let broker = BrokerId(id.into());
+        self.controller.step(ControllerInput::SessionExpired { broker }, &mut self.controller_out);
+        Ok(())
+    }
+
+    pub(super) fn shut_down(&mut self, id: Id) -> Result<(), AdapterError> {
+        let epoch = self.running(id)?.replica().config().broker_epoch;
+        if self.session(id) != Some(BrokerState::Active) {
+            return Err(AdapterError::not_enabled(format!("b{id} is not active")));
+        }
+        let broker = BrokerId(id.into());
+        self.controller.step(ControllerInput::ShutDown { broker, epoch }, &mut self.controller_out);
+        Ok(())
+    }
+
+    pub(super) fn change_min_isr(&mut self, to: u8) -> Result<(), AdapterError> {
+        let min_isr = u32::from(to);
+        if min_isr == 0 || self.controller.controller().partition().min_isr == min_isr {
+            return Err(AdapterError::not_enabled(format!(
+                "the min ISR cannot be changed to {to}"
+            )));
+        }
+        let change = ControllerInput::ChangeMinIsr { min_isr };
+        self.controller.step(change, &mut self.controller_out);
+        Ok(())
+    }
+
+    pub(super) fn reassign(&mut self, to: BrokerSet) -> Result<(), AdapterError> {
+        let target: Vec<BrokerId> = to.nodes().map(|id| BrokerId(id.into())).collect();
+        let target = (to != BrokerSet::EMPTY).then_some(&target[..]);
+        let result = self.controller.reassign(target, &mut self.controller_out);
+        result.map_err(|error| AdapterError::not_enabled(error.to_string()))
+    }
+
+    /// Sends every running replica's flush report to the controller, which must then complete the
+    /// reassignment.
+    pub(super) fn complete_reassignment(&mut self) -> Result<(), AdapterError> {
+        let mut controller = self.controller.clone();
+        for id in 1..=self.brokers() {
+            let report = self.running(id).ok().and_then(|node| FlushReport::of(node.replica()));
+            if let Some(report) = report {
+                controller.confirm_flush(report, &mut self.controller_out);
+            }
+        }
+        if self.controller_out.is_empty() {
+            return Err(AdapterError::not_enabled("no reassignment has every report it waits for"));
+        }
+        self.controller = controller;
+        Ok(())
+    }
+
+    pub(super) fn unfence(&mut self, id: Id) -> Result<(), AdapterError> {
+        let replica = self.running(id)?.replica();
+        let epoch = replica.config().broker_epoch;
+        if replica.registration().is_none() {
+            return Err(AdapterError::not_enabled(format!(
+                "b{id} has applied no metadata since it started"
+            )));
+        }
+        if self.session(id) != Some(BrokerState::Fenced) {
+            return Err(AdapterError::not_enabled(format!("b{id} is not fenced")));
+        }
+        let broker = BrokerId(id.into());
+        self.controller.step(ControllerInput::Unfence { broker, epoch }, &mut self.controller_out);
+        Ok(())
+    }
+
+    /// Sends every running replica's log report to the controller. The model reports and elects in
+    /// one step, so the reports are dropped unless a leader is elected.
+    pub(super) fn recover(&mut self) -> Result<(), AdapterError> {
+        if self.controller.controller().partition().leader.is_some() {
+            return Err(AdapterError::not_enabled("the partition has a leader"));
+        }
+        let mut controller = self.controller.clone();
+        for id in 1..=self.brokers() {
+            if let Some(report) = self.running(id).ok().and_then(|it| LogReport::of(it.replica())) {
+                controller.recover(RecoveryInput::Report(report), &mut self.controller_out);
+            }
+        }
+        if controller.controller().partition().leader.is_some() {
+            self.controller = controller;
+        }
+        Ok(())
+    }
+
+    pub(super) fn move_leader(&mut self, to: Id) -> Result<(), AdapterError> {
+        let broker = BrokerId(to.into());
+        self.controller.step(ControllerInput::MoveLeader { to: broker }, &mut self.controller_out);
+        let moved = |output: &ControllerOutput| match *output {
+            ControllerOutput::LeaderMove { outcome, .. } => Some(outcome),
+            _ => None,
+        };
+        let at = self.controller_out.iter().position(|o| moved(o).is_some());
+        let output = at.map(|at| self.controller_out.remove(at));
+        match output.as_ref().and_then(moved) {
+            Some(MoveOutcome::Moved) => Ok(()),
+            Some(MoveOutcome::NotNeeded) => {
+                Err(AdapterError::not_enabled(format!("b{to} leads already")))
+            }
+            Some(MoveOutcome::NotAvailable) | None => {
+                Err(AdapterError::not_enabled(format!("b{to} may not lead")))
+            }
+        }
+    }
+
+    /// DeleteRecords or retention advances a leader's log start (rule G5).
+    pub(super) fn delete_records(
+        &mut self,
+        id: Id,
+        to: u8,
+        output: &mut StepOutput,
+    ) -> Result<(), AdapterError> {
+        if self.running(id)?.replica().leader().is_none() {
+            return Err(AdapterError::not_enabled(format!(
+                "b{id} is not a leader and cannot delete records"
+            )));
+        }
+        let (replica, below) = (self.running(id)?.replica(), Offset(to.into()));
+        if let Some(partition) = replica.registration().filter(|_| self.wrong_disks.is_some()) {
+            let leader_epoch = partition.leader_epoch;
+            self.accepts(CheckInput::AllowDeletion { leader_epoch, below });
+            if self.controller.controller().deletable() < Some(below) {
+                return Err(AdapterError::not_enabled(
+                    "the controller does not allow the deletion",
+                ));
+            }
+        }
+        self.dispatch(id, BrokerInput::DeleteRecords(to), output)
+    }
+
+    /// A new controller takes over with the committed metadata, which here is all metadata.
+    pub(super) fn fail_over(&mut self) -> Result<(), AdapterError> {
+        if self.old_controller.is_some() {
+            return Err(AdapterError::not_enabled("there is an old controller already"));
+        }
+        let mut old = self.controller.clone();
+        old.replace();
+        self.old_controller = Some(old);
+        Ok(())
+    }
+
+    /// The old controller learns of the new one.
+    pub(super) fn step_down(&mut self) -> Result<(), AdapterError> {
+        let missing = || AdapterError::not_enabled("there is no old controller");
+        self.old_controller.take().map(drop).ok_or_else(missing)
+    }
+
+    /// The broker's registration state at the controller.
+    fn session(&self, id: Id) -> Option<BrokerState> {
+        let brokers = self.controller.controller().brokers();
+        brokers.get(&BrokerId(id.into())).map(|b| b.state)
+    }
+}
+
+/// For each file, how many bytes hold the records below `kept`.
+fn bytes_kept<D: Storage>(
+    node: &Node<D>,
+    id: Id,
+    kept: Option<Offset>,
+) -> Result<Option<Vec<(String, u64)>>, AdapterError> {
+    let leo = node.replica().leo();
+    if kept.is_some_and(|kept| kept > leo) {
+        return Err(AdapterError::not_enabled(format!("b{id} has only {leo} records")));
+    }
+    Ok(kept.map(|kept| node.log().bytes_below(kept)).transpose()?)
+}
+
+/// The view of a dead broker: what recovery finds on a copy of its disk, with no high watermark.
+fn recovered_view<D: Storage>(
+    mut copy: D,
+    id: Id,
+    epoch: BrokerEpoch,
+    life: ProcessState,
+) -> Result<BrokerView, AdapterError> {
+    if life == ProcessState::Stopped {
+        // Rule D3: after a clean shutdown, a power loss must lose nothing.
+        copy.lose_power(&[])?;
+    }
+    let (_, mut view) = observe::recover(copy, config(id, Config::new(epoch)))?;
+    (view.life, view.hw) = (life, 0);
+    Ok(view)
+}
+
+/// The size of a clock jump, which exceeds `replica.lag.time.max.ms`.
+const JUMP_MS: i64 = 60_000;
+
+/// How far the clock is set back. The amount exceeds the sum of all forward jumps, so the clock
+/// never catches up with a timestamp from before the setback.
+const SETBACK_MS: i64 = 1 << 40;
+
+/// The one clock that every broker reads.
+#[derive(Clone, Debug)]
+pub(super) struct Time {
+    clock: Clock,
+    now_ms: i64,
+}
+
+impl Time {
+    pub fn new(clock: Clock) -> Self {
+        Self { clock, now_ms: 0 }
+    }
+
+    pub fn now_ms(&self) -> i64 {
+        self.now_ms
+    }
+
+    /// Returns the time, or `None` with `Clock::Slow`, where more than `replica.lag.time.max.ms`
+    /// may pass between any two steps.
+    pub fn exact_ms(&self) -> Option<i64> {
+        (self.clock == Clock::Exact).then_some(self.now_ms)
+    }
+
+    /// Returns the replica's configuration. With `Clock::Slow`, `replica.lag.time.max.ms` counts as
+    /// expired in every step, so only a follower at the leader's LEO is caught up. A negative lag
+    /// limit has that effect without advancing time.
+    pub fn config(&self, broker_epoch: BrokerEpoch) -> Config {
+        let config = Config::new(broker_epoch);
+        match self.clock {
+            Clock::Slow => Config { lag_max_ms: -1, ..config },
+            Clock::Exact => config,
+        }
+    }
+
+    /// Executes a clock jump or setback.
+    pub fn shift(&mut self, action: Action) -> Result<(), AdapterError> {
+        self.check(action)?;
+        self.now_ms += if action == Action::ClockJump { JUMP_MS } else { -SETBACK_MS };
+        Ok(())
+    }
+
+    /// Checks that the action is enabled with this kind of clock.
+    pub fn check(&self, action: Action) -> Result<(), AdapterError> {
+        let slow = matches!(action, Action::LagCheck { .. });
+        if slow == (self.clock == Clock::Slow) {
+            return Ok(());
+        }
+        let clock = if slow { "exact" } else { "slow" };
+        Err(AdapterError::not_enabled(format!("the clock of the header's bounds is {clock}")))
+    }
+}
+
+/// The failures, admin operations and produce requests that the trace's bounds still allow.
+#[derive(Clone, Debug)]
+pub(super) struct Budget {
+    bounds: Arc<Bounds>,
+    left: [u8; bounds::Budget::ALL.len()],
+}
+
+impl Budget {
+    pub fn of(bounds: &Bounds) -> Self {
+        Self { bounds: Arc::new(bounds.clone()), left: bounds.budgets() }
+    }
+
+    /// Charges an action to its budget. Recovery actions, such as a restart, are free.
+    pub fn spend(&mut self, action: Action) -> Result<(), AdapterError> {
+        let Some(budget) = bounds::Budget::spent_by(action) else { return Ok(()) };
+        let left = &mut self.left[budget as usize];
+        let spent = || {
+            let name = budget.label();
+            AdapterError::not_enabled(format!("the {name} of the header's bounds are spent"))
+        };
+        *left = left.checked_sub(1).ok_or_else(spent)?;
+        Ok(())
+    }
+
+    /// Checks that this value is one of those that the idempotent producer sends.
+    pub fn check_send(&self, value: u8) -> Result<(), AdapterError> {
+        let beyond = || AdapterError::not_enabled("the header's bounds have no such record");
+        (1..=self.bounds.records).contains(&value).then_some(()).ok_or_else(beyond)
+    }
+
+    /// Returns how many record values, counted from 1, are reserved for the idempotent producer. It
+    /// is 0 if there is no such producer.
+    pub fn sequenced_values(&self) -> u16 {
+        if self.bounds.sends > 0 { self.bounds.records.into() } else { 0 }
+    }
+
+    /// Checks that the bounds allow one more record with these acks.
+    pub fn check_produce(&self, produced: u16, acks: Acks) -> Result<(), AdapterError> {
+        if self.bounds.sends > 0 && !self.bounds.has_two_producers() {
+            Err(AdapterError::not_enabled("the header's bounds have only an idempotent producer"))
+        } else if produced >= u16::from(self.bounds.plain_records()) {
+            Err(AdapterError::not_enabled(
+                "all records of the header's bounds are already produced",
+            ))
+        } else if !self.bounds.acks.contains(&acks) {
+            Err(AdapterError::not_enabled("the header's bounds do not allow these acks"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_budget_is_spent_only_by_its_own_action() {
+        let broker = 1;
+        let kinds = [
+            Action::Move { to: broker },
+            Action::Crash { broker },
+            Action::PowerLoss { broker, keep: 0 },
+            Action::LagCheck { broker },
+            Action::Checkpoint { broker },
+            Action::FenceRunning { broker },
+            Action::ShutDown { broker },
+            Action::Reset { one: broker, other: 2 },
+            Action::ChangeMinIsr { to: 2 },
+            Action::TimeOut { broker },
+            Action::ClockJump,
+            Action::ClockSetback,
+            Action::DeleteRecords { broker, to: 1 },
+            Action::ControllerFailover,
+            Action::Flush { broker },
+            Action::Reassign { to: BrokerSet::EMPTY },
+            Action::Send { broker, value: 1 },
+        ];
+        assert_eq!(kinds.len(), bounds::Budget::ALL.len());
+        let bounds = Bounds {
+            records: 2,
+            acks: vec![Acks::All],
+            moves: 1,
+            crashes: 1,
+            power_losses: 1,
+            lag_checks: 1,
+            checkpoints: 1,
+            fences: 1,
+            shutdowns: 1,
+            resets: 1,
+            min_isr_changes: 1,
+            timeouts: 1,
+            clock_jumps: 1,
+            clock_setbacks: 1,
+            deletions: 1,
+            controller_failovers: 1,
+            flushes: 1,
+            reassignments: 1,
+            sends: 1,
+            ..Bounds::NOTHING
+        };
+        let mut budget = Budget::of(&bounds);
+        for action in kinds {
+            assert_eq!(budget.spend(action), Ok(()), "{action}");
+        }
+        for action in kinds {
+            assert!(matches!(budget.spend(action), Err(AdapterError::NotEnabled(_))), "{action}");
+        }
+        assert_eq!(budget.spend(Action::Restart { broker }), Ok(()), "recovery is free");
+        assert!(budget.check_send(3).is_err());
+        assert_eq!(budget.check_produce(0, Acks::All), Ok(()), "deletions bring a second producer");
+        assert!(budget.check_produce(1, Acks::All).is_err(), "it writes one record");
+        let budget = Budget::of(&Bounds { deletions: 0, ..bounds.clone() });
+        assert!(budget.check_produce(0, Acks::All).is_err(), "the idempotent one is alone");
+        let budget = Budget::of(&Bounds { sends: 0, ..bounds });
+        assert_eq!(budget.check_produce(1, Acks::All), Ok(()));
+        assert!(budget.check_produce(2, Acks::All).is_err(), "both records are produced");
+        assert!(budget.check_produce(0, Acks::Leader).is_err(), "acks=1 is not in the bounds");
+    }
+}

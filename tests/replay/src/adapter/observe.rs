@@ -1,0 +1,645 @@
+//! Translates the implementation into the trace format: node states into views, frames into
+//! messages.
+//!
+//! Frames go through the real decoders. A field that the trace format lacks must have the only
+//! value possible here; anything else is an [`AdapterError::Hidden`] difference.
+//! [`crate::exempt`] lists how each field of the replica is treated.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use klog::controller::{Controller, Reassignment};
+use klog::node::NodeConfig;
+use klog::node::{ControllerNode, Node};
+use klog::replica::io::{
+    AlterPartitionRequest, BrokerImage, BrokerState, MetadataImage, PartitionImage,
+};
+use klog::replica::isr::{IsrState, Membership, Outcome, Progress};
+use klog::replica::leader::DelayedProduce;
+use klog::replica::{self, Leader, Parts, Registration};
+use klog::storage::disk::Disk;
+use klog::storage::log::{batch, checkpoint};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
+use klog::wire::{self, CorrelationId, DecodeError};
+use klog_terms::action::Node as Id;
+use klog_terms::assignment::Assignment;
+use klog_terms::checks::{Checks, Dispute, Grounds, History};
+use klog_terms::message::{Image, Member};
+use klog_terms::view::{self, BrokerState as State, PendingFlush, Session};
+use klog_terms::{BrokerView, ControllerView, EpochStart, Message, Record, Role};
+
+use super::broker::Caching;
+use super::clients::PRODUCER_ID;
+use super::{AdapterError, Cluster, PARTITION, Storage, TOPIC, TOPIC_ID};
+
+impl<D: Storage> Cluster<D> {
+    /// The complete state of a broker.
+    pub fn observe(&self, id: Id) -> Result<BrokerView, AdapterError> {
+        self.view(id).map(Cow::into_owned)
+    }
+
+    /// Like [`Self::observe`], but borrows a cached view.
+    #[doc(hidden)]
+    pub fn view(&self, id: Id) -> Result<Cow<'_, BrokerView>, AdapterError> {
+        let caching = if self.memo.is_some() { Caching::On } else { Caching::Off };
+        let view = self.brokers[usize::from(id) - 1].view(self.time.exact_ms(), caching);
+        view.map_err(|error| match error {
+            AdapterError::Hidden(what) => AdapterError::Hidden(format!("b{id}: {what}")),
+            other => other,
+        })
+    }
+
+    /// The complete state of the controller.
+    pub fn observe_controller(&self) -> Result<ControllerView, AdapterError> {
+        self.controller_view().map(Cow::into_owned)
+    }
+
+    /// Whether the controller compares logs once ISR and ELR are empty.
+    pub(crate) fn elects_by_logs(&self) -> bool {
+        self.controller.controller().last_known_elr().is_some()
+    }
+
+    /// Like [`Self::observe_controller`], but borrows a cached view.
+    #[doc(hidden)]
+    pub fn controller_view(&self) -> Result<Cow<'_, ControllerView>, AdapterError> {
+        let old = self.old_controller.as_deref();
+        let view = || controller_view(&self.controller, old);
+        let cached = &self.controller.cache().view;
+        if old.is_some() {
+            return view().map(Cow::Owned);
+        }
+        if cached.get().is_none() {
+            // Caching the view pays off because many copies of the cluster share one controller
+            // state.
+            let view = view()?;
+            cached.get_or_init(|| view);
+        }
+        Ok(Cow::Borrowed(cached.get().expect("just cached")))
+    }
+}
+
+/// Returns a running broker's state in the trace format. `image` is the last metadata that this
+/// incarnation applied. `now_ms` decides which timestamps are within `replica.lag.time.max.ms`. It
+/// is `None` with `Clock::Slow`, which ignores timestamps.
+pub(super) fn broker_view<D: Disk>(
+    node: &Node<D>,
+    image: Option<&MetadataImage>,
+    now_ms: Option<i64>,
+) -> Result<BrokerView, AdapterError> {
+    if let Some(why) = node.failure() {
+        return Err(AdapterError::Internal(why.to_owned()));
+    }
+    let parts = node.replica().parts();
+    check_against_metadata(&parts, image)?;
+    let log = log(node)?;
+    check(parts.log.leo.0 == log.len() as u64, "the LEO differs from the number of records")?;
+    let registration = parts.registration;
+    let epochs = parts.log.epochs.entries().iter();
+    let mut view = BrokerView::new(broker_epoch_of(parts.config.broker_epoch)?);
+    view.role = role(&parts, now_ms)?;
+    view.partition_epoch =
+        registration.map_or(Ok(0), |known| to_u8("partition epoch", known.partition_epoch.0))?;
+    view.epochs =
+        epochs.map(|&(epoch, start)| epoch_start(epoch, start)).collect::<Result<_, _>>()?;
+    view.hw = offset(parts.log.hw)?;
+    view.hw_checkpoint = hw_checkpoint(node.log().disk())?;
+    view.proposed_at = parts.in_flight.map(proposed_at).transpose()?;
+    view.waiting = delayed_produces(&parts, &log)?;
+    view.log_start = offset(parts.log.start)?;
+    view.log = log;
+    view.flushes_appends = node.replica().is_relied_on();
+    view.doubts_log_start = node.replica().doubts_log_start();
+    // A trace shows the checks only with a budget of wrong disks, and only then is it known what
+    // may be deleted.
+    let shown = node.replica().checks().filter(|checks| checks.deletable.is_some());
+    view.checks = shown.map(checks).transpose()?;
+    view.objection = node.replica().objection().map(|(_, why)| grounds(why)).transpose()?;
+    Ok(view)
+}
+
+fn checks(real: replica::io::Checks) -> Result<Checks, AdapterError> {
+    let mut checks = Checks::default();
+    checks.defends_from = real.defends_from.map(epoch).transpose()?;
+    checks.deletable = real.deletable.map(offset).transpose()?;
+    checks.had_records = real.had_records;
+    Ok(checks)
+}
+
+fn grounds(real: replica::Grounds) -> Result<Grounds, AdapterError> {
+    match real {
+        replica::Grounds::Committed { epoch, hw } => epoch_start(epoch, hw).map(Grounds::Committed),
+        replica::Grounds::LogStart(start) => offset(start).map(Grounds::LogStart),
+        replica::Grounds::EmptyLog => Ok(Grounds::EmptyLog),
+        other => Err(AdapterError::hidden(format!("it objects with {other:?}"))),
+    }
+}
+
+/// Returns the flush in progress, if any. `began` is the LEO at which it began.
+pub(super) fn flushing<D: Disk>(
+    node: &Node<D>,
+    began: Option<u8>,
+) -> Result<Option<PendingFlush>, AdapterError> {
+    let running = began.zip(node.log().flushing());
+    running.map(|(upto, uncut)| Ok(PendingFlush { upto, uncut: offset(uncut)? })).transpose()
+}
+
+/// Returns every record on disk, preceded by placeholders for the records below the log start. A
+/// placeholder has the deleted record's value if the producer snapshot still lists that batch.
+fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
+    let log = node.log();
+    let mut records = vec![Record::DELETED; offset(log.start())?.into()];
+    for (at, sequence) in log.deleted_batches(PRODUCER_ID)? {
+        records[at.0 as usize].value = to_u8("value", sequence + 1)?;
+    }
+    let mut first_error = None;
+    log.for_each_record(log.start(), log.leo(), |leader_epoch, found| {
+        match record(leader_epoch, found) {
+            Ok(found) => records.push(found),
+            Err(error) => first_error = first_error.take().or(Some(error)),
+        }
+    })?;
+    first_error.map_or(Ok(records), Err)
+}
+
+/// The checkpointed high watermark; 0 if there is none.
+pub(super) fn hw_checkpoint<D: Disk>(disk: &D) -> Result<u8, AdapterError> {
+    checkpoint::read_own_hw(disk, &(TOPIC.to_owned(), PARTITION))?.map_or(Ok(0), offset)
+}
+
+/// Opens a node on the disk of a broker that is down, and returns that broker's state. It has the
+/// checkpoint as it was on the disk, because the recovery may lower it.
+pub(super) fn recover<D: Disk>(
+    disk: D,
+    config: NodeConfig,
+) -> Result<(Node<D>, BrokerView), AdapterError> {
+    let hw_checkpoint = hw_checkpoint(&disk)?;
+    let (node, _) = Node::open(disk, config)?;
+    let mut view = broker_view(&node, None, None)?;
+    view.hw_checkpoint = hw_checkpoint;
+    Ok((node, view))
+}
+
+/// Checks that the broker registrations, replica list and min ISR match the applied metadata. A
+/// trace records them only for a leader.
+fn check_against_metadata(
+    parts: &Parts<'_>,
+    image: Option<&MetadataImage>,
+) -> Result<(), AdapterError> {
+    let Some(image) = image else {
+        return check(
+            parts.registration.is_none() && parts.brokers.is_empty(),
+            "it has metadata that this incarnation did not apply",
+        );
+    };
+    check(
+        *parts.brokers == image.brokers,
+        "its broker registrations differ from the applied metadata",
+    )?;
+    parts.registration.map_or(Ok(()), |registration| {
+        let Registration { leader: _, leader_epoch: _, partition_epoch: _, replicas, min_isr } =
+            registration;
+        check(
+            *replicas == image.partition.replicas && *min_isr == image.partition.min_isr,
+            "its replicas or min ISR differ from the applied metadata",
+        )
+    })
+}
+
+/// The leader epoch and partition epoch of a proposal.
+fn proposed_at(proposal: &AlterPartitionRequest) -> Result<(u8, u8), AdapterError> {
+    let partition_epoch = to_u8("partition epoch", proposal.partition_epoch.0)?;
+    Ok((epoch(proposal.leader_epoch)?, partition_epoch))
+}
+
+fn role(parts: &Parts<'_>, now_ms: Option<i64>) -> Result<Role, AdapterError> {
+    match (parts.role, parts.registration) {
+        (replica::Role::Idle, Some(known))
+            if !known.replicas.contains(&parts.id) || known.leader == Some(parts.id) =>
+        {
+            Ok(Role::Follower {
+                epoch: epoch(known.leader_epoch)?,
+                leader: None,
+                truncating: false,
+            })
+        }
+        (replica::Role::Idle, _) => Ok(Role::None),
+        (replica::Role::Follower, Some(known)) => Ok(Role::Follower {
+            epoch: epoch(known.leader_epoch)?,
+            leader: known.leader.map(broker).transpose()?,
+            // There is no truncation phase: divergence is detected by Fetch.
+            truncating: false,
+        }),
+        (replica::Role::Leader(leading), Some(known)) => leader(parts, known, leading, now_ms),
+        (replica::Role::Failed, _) => Err(AdapterError::Internal("a write failed".to_owned())),
+        (_, None) => Err(AdapterError::hidden("a role without a registration")),
+    }
+}
+
+fn leader(
+    parts: &Parts<'_>,
+    registration: &Registration,
+    leading: &Leader,
+    now_ms: Option<i64>,
+) -> Result<Role, AdapterError> {
+    let Leader { epoch_start, isr, waiting: _ } = leading;
+    let IsrState { leader, membership, followers } = isr;
+    check(*leader == parts.id, "its ISR state names another leader")?;
+    let committed = membership.committed().iter().copied();
+    Ok(Role::Leader {
+        epoch: epoch(registration.leader_epoch)?,
+        epoch_start: offset(*epoch_start)?,
+        isr: committed.map(broker).collect::<Result<_, _>>()?,
+        pending: pending(parts, registration, membership)?,
+        followers: followers
+            .iter()
+            .map(|(id, progress)| follower(parts, *id, progress, now_ms))
+            .collect::<Result<_, _>>()?,
+        min_isr: to_u8("min ISR", registration.min_isr)?,
+        known: states(parts.brokers.iter())?,
+    })
+}
+
+fn follower(
+    parts: &Parts<'_>,
+    id: BrokerId,
+    progress: &Progress,
+    now_ms: Option<i64>,
+) -> Result<view::FollowerState, AdapterError> {
+    let Progress { leo, leader_leo_at_fetch, last_fetch_ms, last_caught_up_ms, broker_epoch } =
+        *progress;
+    let heard = |now_ms: i64| -> Result<view::FetchRecency, AdapterError> {
+        let limit_ms = parts.config.lag_max_ms;
+        let recent =
+            |at: Option<i64>| at.is_some_and(|at| (now_ms - limit_ms..=now_ms).contains(&at));
+        let previous = leader_leo_at_fetch.filter(|_| recent(last_fetch_ms));
+        Ok(view::FetchRecency {
+            caught_up: recent(last_caught_up_ms),
+            previous: previous.map(offset).transpose()?,
+        })
+    };
+    Ok(view::FollowerState {
+        broker: broker(id)?,
+        leo: leo.map(offset).transpose()?,
+        broker_epoch: broker_epoch.map(broker_epoch_of).transpose()?,
+        heard: now_ms.map(heard).transpose()?,
+    })
+}
+
+/// Returns the delayed produces, which only a leader has.
+fn delayed_produces(
+    parts: &Parts<'_>,
+    log: &[Record],
+) -> Result<Vec<view::DelayedProduce>, AdapterError> {
+    let (replica::Role::Leader(leading), Some(known)) = (parts.role, parts.registration) else {
+        return Ok(Vec::new());
+    };
+    leading.waiting.values().map(|produce| delayed_produce(known, produce, log)).collect()
+}
+
+fn delayed_produce(
+    registration: &Registration,
+    produce: &DelayedProduce,
+    log: &[Record],
+) -> Result<view::DelayedProduce, AdapterError> {
+    let DelayedProduce { base, required, epoch: of, deadline_ms: _ } = *produce;
+    check(
+        required.0 == base.0 + 1 && of == registration.leader_epoch,
+        "a delayed produce of another epoch, or of more than one record",
+    )?;
+    let at = offset(base)?;
+    let record = log.get(usize::from(at));
+    let lost = || AdapterError::hidden("a produce waits for a record that is not in the log");
+    let value = record.ok_or_else(lost)?.value;
+    Ok(view::DelayedProduce { offset: at, value, epoch: epoch(of)? })
+}
+
+fn pending(
+    parts: &Parts<'_>,
+    registration: &Registration,
+    membership: &Membership,
+) -> Result<Option<view::Proposal>, AdapterError> {
+    let Membership::Pending { isr: _, proposal, outcome } = membership else {
+        return Ok(None);
+    };
+    let AlterPartitionRequest {
+        broker: proposer,
+        broker_epoch,
+        leader_epoch,
+        partition_epoch,
+        isr: members,
+    } = proposal;
+    check(
+        (*proposer, *broker_epoch) == (parts.id, parts.config.broker_epoch)
+            && (*leader_epoch, *partition_epoch)
+                == (registration.leader_epoch, registration.partition_epoch),
+        "a pending proposal with a stale broker, leader or partition epoch",
+    )?;
+    let member = |&(id, of): &(BrokerId, Option<BrokerEpoch>)| -> Result<Member, AdapterError> {
+        Ok((broker(id)?, of.map(broker_epoch_of).transpose()?))
+    };
+    Ok(Some(view::Proposal {
+        isr: members.iter().map(member).collect::<Result<_, _>>()?,
+        outcome: match outcome {
+            Outcome::Open => view::Outcome::Open,
+            Outcome::Unknown => view::Outcome::Unknown,
+        },
+    }))
+}
+
+/// The registrations, broker 1 first.
+fn states<'a>(
+    brokers: impl Iterator<Item = (&'a BrokerId, &'a BrokerImage)>,
+) -> Result<Vec<State>, AdapterError> {
+    (1..)
+        .zip(brokers)
+        .map(|(number, (id, image))| {
+            check(broker(*id)? == number, "a broker is not registered")?;
+            let BrokerImage { epoch, state } = *image;
+            let state = match state {
+                BrokerState::Active => Session::Active,
+                BrokerState::Fenced => Session::Fenced,
+                BrokerState::ShuttingDown => Session::ShuttingDown,
+            };
+            Ok(State { epoch: broker_epoch_of(epoch)?, state })
+        })
+        .collect()
+}
+
+/// Returns the controller's view. `old` is a previous controller that does not know yet that it was
+/// replaced.
+fn controller_view(
+    node: &ControllerNode,
+    old: Option<&ControllerNode>,
+) -> Result<ControllerView, AdapterError> {
+    let controller = node.controller();
+    let last_broker_epoch = broker_epoch_of(controller.last_broker_epoch())?;
+    let mut view = ControllerView::new(controller_image(controller)?, last_broker_epoch);
+    view.old = old.map(|old| controller_image(old.controller())).transpose()?;
+    let last_known_elr = controller.last_known_elr().into_iter().flatten();
+    view.last_known_elr = last_known_elr.map(broker).collect::<Result<_, _>>()?;
+    view.dispute = dispute(controller)?;
+    Ok(view)
+}
+
+fn dispute(controller: &Controller) -> Result<Option<Dispute>, AdapterError> {
+    let Some(real) = controller.dispute() else { return Ok(None) };
+    let accused = real.accused.ok_or_else(|| AdapterError::hidden("it distrusts its metadata"))?;
+    let lacks = real.accusation.map(|record| epoch_start(record.epoch, record.hw)).transpose()?;
+    let mut dispute = Dispute::new(broker(accused.broker)?, epoch(accused.leader_epoch)?, lacks);
+    dispute.has_restarted = controller.brokers()[&accused.broker].epoch != accused.broker_epoch;
+    Ok(Some(dispute))
+}
+
+fn history(controller: &Controller) -> Result<Option<History>, AdapterError> {
+    let Some(deletable) = controller.deletable() else { return Ok(None) };
+    let mut history = History::default();
+    history.unclean_epoch = epoch(controller.unclean_epoch())?;
+    history.has_forked = controller.has_forked();
+    history.deletable = Some(offset(deletable)?);
+    history.had_records = controller.had_records();
+    Ok(Some(history))
+}
+
+fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
+    let PartitionImage {
+        leader,
+        leader_epoch,
+        partition_epoch,
+        replicas,
+        isr,
+        elr,
+        last_leader,
+        min_isr,
+    } = controller.partition();
+    let brokers = |ids: &std::collections::BTreeSet<BrokerId>| {
+        ids.iter().copied().map(broker).collect::<Result<_, _>>()
+    };
+    let Reassignment { adding, removing } = controller.reassignment();
+    let replicas = replicas.iter().copied().map(broker).collect::<Result<_, _>>()?;
+    let assignment =
+        Assignment { replicas, adding: brokers(adding)?, removing: brokers(removing)? };
+    let registered = states(controller.brokers().iter())?;
+    let mut image = Image::new(assignment, to_u8("min ISR", *min_isr)?, registered);
+    image.leader = leader.map(broker).transpose()?;
+    image.leader_epoch = epoch(*leader_epoch)?;
+    image.partition_epoch = to_u8("partition epoch", partition_epoch.0)?;
+    image.isr = brokers(isr)?;
+    image.elr = brokers(elr)?;
+    image.last_leader = last_leader.map(broker).transpose()?;
+    image.had_unclean_election = controller.notice(BrokerId(1)).had_unclean_election;
+    image.history = history(controller)?;
+    Ok(image)
+}
+
+/// Decodes a request sent by broker `from`.
+pub(super) fn request(from: Id, frame: &[u8]) -> Result<(CorrelationId, Message), AdapterError> {
+    let (header, request) = wire::RequestBody::decode(frame).map_err(undecodable)?;
+    let message = match request {
+        wire::RequestBody::Fetch(fetch) => self::fetch(from, fetch)?,
+        wire::RequestBody::AlterPartition(alter) => alter_partition(from, alter)?,
+        other => return Err(AdapterError::hidden(format!("a broker sent {other:?}"))),
+    };
+    Ok((header.correlation_id, message))
+}
+
+fn fetch(from: Id, fetch: wire::FetchRequest<'_>) -> Result<Message, AdapterError> {
+    let wire::ReplicaState { replica_id, replica_epoch } = fetch.replica_state;
+    check(replica_id == Some(BrokerId(from.into())), "a fetch with another broker's id")?;
+    let topic = only("a fetch", fetch.topics)?;
+    let partition = only("a fetch", topic.partitions)?;
+    check(
+        (topic.topic_id, partition.partition) == (TOPIC_ID, PARTITION),
+        "a fetch for another partition",
+    )?;
+    let missing = "a fetch without an epoch or a log start";
+    Ok(Message::Fetch {
+        epoch: epoch(partition.current_leader_epoch.ok_or(AdapterError::hidden(missing))?)?,
+        offset: offset(partition.fetch_offset)?,
+        last_epoch: partition.last_fetched_epoch.map(epoch).transpose()?,
+        broker_epoch: broker_epoch_of(replica_epoch.ok_or(AdapterError::hidden(missing))?)?,
+        log_start: offset(partition.log_start_offset.ok_or(AdapterError::hidden(missing))?)?,
+    })
+}
+
+fn alter_partition(from: Id, alter: wire::AlterPartitionRequest) -> Result<Message, AdapterError> {
+    check(alter.broker_id == BrokerId(from.into()), "an AlterPartition with another broker's id")?;
+    let topic = only("an AlterPartition", alter.topics)?;
+    let partition = only("an AlterPartition", topic.partitions)?;
+    check(
+        (topic.topic_id, partition.partition) == (TOPIC_ID, PARTITION),
+        "an AlterPartition for another partition",
+    )?;
+    let member = |m: &wire::IsrMember| -> Result<Member, AdapterError> {
+        Ok((broker(m.broker_id)?, m.broker_epoch.map(broker_epoch_of).transpose()?))
+    };
+    Ok(Message::AlterPartition {
+        broker_epoch: broker_epoch_of(alter.broker_epoch)?,
+        leader_epoch: epoch(partition.leader_epoch)?,
+        partition_epoch: to_u8("partition epoch", partition.partition_epoch.0)?,
+        isr: partition.new_isr.iter().map(member).collect::<Result<_, _>>()?,
+    })
+}
+
+/// Decodes the response to `request`.
+pub(super) fn response(
+    request: &Message,
+    frame: &[u8],
+) -> Result<(CorrelationId, Message), AdapterError> {
+    let response = wire::decode_response(frame).map_err(undecodable)?;
+    let id = response.correlation_id;
+    let message = match *request {
+        Message::Fetch { epoch, offset, .. } => {
+            fetch_response((epoch, offset), response.body().map_err(undecodable)?)?
+        }
+        Message::AlterPartition { leader_epoch, partition_epoch, .. } => {
+            let of = (leader_epoch, partition_epoch);
+            alter_partition_response(of, response.body().map_err(undecodable)?)?
+        }
+        Message::EpochEnd { .. } => {
+            return Err(AdapterError::hidden(
+                "a broker sent OffsetsForLeaderEpoch, but it finds divergence by Fetch",
+            ));
+        }
+        Message::FetchAnswer { .. }
+        | Message::EpochEndAnswer { .. }
+        | Message::AlterPartitionAnswer { .. } => {
+            return Err(AdapterError::hidden("a response to a response"));
+        }
+    };
+    Ok((id, message))
+}
+
+fn fetch_response(
+    (of_epoch, of_offset): (u8, u8),
+    response: wire::FetchResponse<'_>,
+) -> Result<Message, AdapterError> {
+    check(response.error == ErrorCode::None, "a top-level error in a fetch response")?;
+    let partition = only("a response", only("a response", response.topics)?.partitions)?;
+    let rejected = partition.error != ErrorCode::None;
+    // The follower ignores the log start offset unless the error code is one of these.
+    let has_log_start = matches!(partition.error, ErrorCode::None | ErrorCode::OffsetOutOfRange);
+    let log_start = partition.log_start_offset.filter(|_| has_log_start);
+    check(log_start.is_some() == has_log_start, "a fetch response without a log start")?;
+    // The follower ignores the high watermark of an error response, so a trace records it as 0.
+    let hw = match partition.high_watermark.filter(|_| !rejected) {
+        Some(hw) => offset(hw)?,
+        None if rejected => 0,
+        None => return Err(AdapterError::hidden("a fetch response without a high watermark")),
+    };
+    let diverging = partition.diverging_epoch;
+    Ok(Message::FetchAnswer {
+        of_epoch,
+        of_offset,
+        error: partition.error.code(),
+        hw,
+        log_start: log_start.map_or(Ok(0), offset)?,
+        records: records(of_offset, partition.records.unwrap_or_default())?,
+        diverging: diverging.map(|end| epoch_start(end.epoch, end.end_offset)).transpose()?,
+    })
+}
+
+/// The records of a fetch response, whose offsets must be consecutive from `first`.
+fn records(first: u8, mut bytes: &[u8]) -> Result<Vec<Record>, AdapterError> {
+    let mut records = Vec::new();
+    let malformed = |e| AdapterError::hidden(format!("records in a fetch response: expected {e}"));
+    while !bytes.is_empty() {
+        let header = batch::verify(bytes).map_err(malformed)?;
+        let (one, rest) = bytes.split_at(header.bytes as usize);
+        let leader_epoch =
+            header.leader_epoch.ok_or(AdapterError::hidden("a batch without a leader epoch"))?;
+        for record in batch::records(one).map_err(malformed)? {
+            let record = record.map_err(malformed)?;
+            check(
+                record.offset.0 == u64::from(first) + records.len() as u64,
+                "a gap between the records of a fetch response",
+            )?;
+            records.push(self::record(leader_epoch, &record)?);
+        }
+        bytes = rest;
+    }
+    Ok(records)
+}
+
+fn record(leader_epoch: Epoch, record: &batch::Record<'_>) -> Result<Record, AdapterError> {
+    match record.value {
+        Some(&[value]) => Ok((epoch(leader_epoch)?, value).into()),
+        other => Err(AdapterError::hidden(format!("no producer sent the record value {other:?}"))),
+    }
+}
+
+fn alter_partition_response(
+    (of_leader_epoch, of_partition_epoch): (u8, u8),
+    response: wire::AlterPartitionResponse,
+) -> Result<Message, AdapterError> {
+    let rejected = |error: ErrorCode| Message::AlterPartitionAnswer {
+        of_leader_epoch,
+        of_partition_epoch,
+        error: error.code(),
+        leader_epoch: 0,
+        partition_epoch: 0,
+        isr: Vec::new(),
+    };
+    if response.error != ErrorCode::None {
+        return Ok(rejected(response.error));
+    }
+    let partition = only("a response", only("a response", response.topics)?.partitions)?;
+    if partition.error != ErrorCode::None {
+        return Ok(rejected(partition.error));
+    }
+    let missing = AdapterError::hidden("an AlterPartition response without a leader epoch");
+    Ok(Message::AlterPartitionAnswer {
+        of_leader_epoch,
+        of_partition_epoch,
+        error: 0,
+        leader_epoch: epoch(partition.leader_epoch.ok_or(missing)?)?,
+        partition_epoch: to_u8("partition epoch", partition.partition_epoch.0)?,
+        isr: partition.isr.into_iter().map(broker).collect::<Result<_, _>>()?,
+    })
+}
+
+fn undecodable(error: DecodeError) -> AdapterError {
+    AdapterError::hidden(format!("cannot decode a frame of the implementation: {error}"))
+}
+
+/// Fails with `AdapterError::Hidden` unless the condition holds.
+fn check(holds: bool, what: &str) -> Result<(), AdapterError> {
+    if holds { Ok(()) } else { Err(AdapterError::hidden(what)) }
+}
+
+/// The only topic or partition of a message.
+fn only<T>(what: &str, items: Vec<T>) -> Result<T, AdapterError> {
+    let mut items = items.into_iter();
+    match (items.next(), items.next()) {
+        (Some(item), None) => Ok(item),
+        _ => Err(AdapterError::hidden(format!("{what} is not for exactly one partition"))),
+    }
+}
+
+pub(super) fn broker(id: BrokerId) -> Result<Id, AdapterError> {
+    to_u8("broker", id.0)
+}
+
+fn epoch(epoch: Epoch) -> Result<u8, AdapterError> {
+    to_u8("leader epoch", epoch.0)
+}
+
+pub(super) fn offset(offset: Offset) -> Result<u8, AdapterError> {
+    to_u8("offset", offset.0)
+}
+
+fn broker_epoch_of(epoch: BrokerEpoch) -> Result<u8, AdapterError> {
+    to_u8("broker epoch", epoch.0)
+}
+
+fn epoch_start(of: Epoch, at: Offset) -> Result<EpochStart, AdapterError> {
+    Ok((epoch(of)?, offset(at)?).into())
+}
+
+/// Narrows a number of the implementation to the `u8` that traces use.
+pub(super) fn to_u8<N>(what: &str, number: N) -> Result<u8, AdapterError>
+where
+    N: Copy + fmt::Display + TryInto<u8>,
+{
+    let too_big = |_| AdapterError::hidden(format!("{what} {number} does not fit a trace"));
+    number.try_into().map_err(too_big)
+}

@@ -1,0 +1,10 @@
+//! The paths of the releases up to 0.2: their closed types, and the former names of items.
+//!
+//! A closed type converts to the open type of the same name, which documents it and does the work.
+//! This module uses the rest of the crate, and never the other way around. Its functions are
+//! `#[inline]`, so that only a program that calls them waits for them to compile.
+
+#![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
+
+pub mod adapter;
+pub mod replay;

@@ -1,0 +1,43 @@
+//! The replay of a closed trace.
+
+use klog_terms::compat::{Action, Trace};
+
+use crate::adapter::Storage;
+use crate::replay::{self as today, Failure as Open};
+pub use crate::replay::{
+    FailureKind as Why, FailureKind, FollowSummary as Followed, FollowSummary, Mismatch,
+    NodeDifference, ReplaySummary as Replayed, ReplaySummary, StaleCheck as Doomed, StaleCheck,
+};
+
+klog_terms::closed! {
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct Failure for Open {
+        step: usize,
+        line: usize,
+        action: Option<Action> as open,
+        why: FailureKind,
+    }
+}
+
+impl Failure {
+    klog_terms::delegate! {
+        to Open;
+        fn exit_code(self: &Self as open_ref) -> u8;
+        fn result(self: &Self as open_ref) -> &'static str;
+        fn headline(self: &Self as open_ref) -> String;
+        fn report(self: &Self as open_ref, path: &str, disk: &str) -> String;
+        fn describe(self: &Self as open_ref, name: &str) -> String;
+    }
+
+    klog_terms::renamed! { fn told => describe(self: &Self, name: &str) -> String; }
+}
+
+klog_terms::delegate! {
+    to today;
+    fn replay<D: Storage>(trace: &Trace as open_ref, stale_check: StaleCheck)
+        -> Result<ReplaySummary, Box<Failure>> as open_error;
+    fn replay_with_differences<D: Storage>(trace: &Trace as open_ref, stale_check: StaleCheck)
+        -> Result<(ReplaySummary, Vec<NodeDifference>), Box<Failure>> as open_error;
+    fn follow<D: Storage>(trace: &Trace as open_ref, enable_bugs: impl FnOnce())
+        -> Result<FollowSummary, Box<Failure>> as open_error;
+}

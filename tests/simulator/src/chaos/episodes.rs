@@ -1,0 +1,438 @@
+//! Generates schedules. A run consists of a few *episodes*, which are short scripts of faults. Most
+//! kinds of episode follow a counterexample of the model, and two kinds inject random faults.
+//! Correct code and mutants get the same schedules.
+//!
+//! An episode gives the roles `a`, `b` and `c` to the first three brokers, and `a` leads at first.
+//!
+//! Schedules contain only failures that the protocol promises to survive, so no record may be lost.
+//! Only one broker per run ever loses power, and no other broker dies in the same episode. The
+//! power loss removes records only from a topic whose min ISR is always 2.
+
+use klog_terms::action::Node;
+
+use super::cluster::{LAG_MS, SESSION_MS};
+use super::schedule::Lane::{FetchResponses, Fetches, QuorumRequests, QuorumResponses};
+use super::schedule::{Flow, Lane, Schedule, Step};
+use crate::rng::SplitMix64;
+
+/// A script of faults: its name, the function that writes its steps, and which of that function's
+/// three brokers loses power, if any.
+type Episode = (&'static str, fn(&mut Script, [Node; 3]), Option<usize>);
+
+const EPISODES: [Episode; 21] = [
+    ("deposed-leader", deposed_leader, None),
+    ("fast-failovers", fast_failovers, None),
+    ("long-tail", long_tail, None),
+    ("late-fetch", late_fetch, None),
+    ("left-alone", left_alone, None),
+    ("isolated-leader", isolated_leader, None),
+    ("unheard-shrink", unheard_shrink, None),
+    ("unheard-expansion", unheard_expansion, None),
+    ("lost-answer", lost_answer, None),
+    ("refused-proposal", refused_proposal, None),
+    ("late-proposal", late_proposal, None),
+    ("pending-expansion", pending_expansion, None),
+    ("stale-watermark", stale_watermark, None),
+    ("rising-min-isr", rising_min_isr, None),
+    ("last-replica", last_replica, Some(0)),
+    ("forgetful-follower", forgetful_follower, Some(1)),
+    ("fetch-of-the-dead", fetch_of_the_dead, Some(1)),
+    ("proposal-of-the-dead", proposal_of_the_dead, Some(1)),
+    ("bad-disk", bad_disk, None),
+    (STORM, storm, None),
+    ("massacre", massacre, None),
+];
+
+/// The episode whose steps are drawn blindly, so that some of them are impossible.
+pub const STORM: &str = "storm";
+
+const EPISODES_A_RUN: usize = 3;
+const ALL: [Node; 5] = [1, 2, 3, 4, 5];
+const QUORUM: [Lane; 2] = [QuorumRequests, QuorumResponses];
+const LANES: [Lane; 4] = [Fetches, FetchResponses, QuorumRequests, QuorumResponses];
+const HELD: Flow = Flow::HeldAfter(0);
+
+/// Enough milliseconds for a few produces, polls and fetches.
+const BEAT: u16 = 40;
+
+/// Generates a seed's schedule. Seven consecutive seeds, starting at a multiple of seven, cover
+/// every episode once.
+pub fn generate(seed: u64) -> Schedule {
+    let hands = (EPISODES.len() / EPISODES_A_RUN) as u64;
+    let deck = shuffled(&mut SplitMix64::new(!(seed / hands)), EPISODES);
+    compose(seed, &deck[(seed % hands) as usize * EPISODES_A_RUN..][..EPISODES_A_RUN])
+}
+
+/// Generates a schedule of only the named episodes. An unknown name yields a one-line error.
+pub fn generate_only(seed: u64, names: &[String]) -> Result<Schedule, String> {
+    let find = |name: &String| {
+        EPISODES.into_iter().find(|episode| episode.0 == name).ok_or_else(|| {
+            let known = EPISODES.map(|episode| episode.0);
+            format!(
+                "there is no episode `{}`; use one of {}",
+                name.escape_debug(),
+                known.join(", ")
+            )
+        })
+    };
+    Ok(compose(seed, &names.iter().map(find).collect::<Result<Vec<_>, _>>()?))
+}
+
+fn compose(seed: u64, episodes: &[Episode]) -> Schedule {
+    let mut rng = SplitMix64::new(seed);
+    let brokers = [3, 3, 3, 3, 4, 5][rng.below(6)];
+    let fragile = 1 + rng.below(3) as Node;
+    let mut script = Script { rng, brokers, steps: Vec::new() };
+    for &(name, episode, powerless) in episodes {
+        let mut roles = shuffled(&mut script.rng, [1, 2, 3]);
+        while powerless.is_some_and(|role| roles[role] != fragile) {
+            roles.rotate_left(1);
+        }
+        script.then(Step::Begin { episode: name.to_owned() });
+        episode(&mut script, roles);
+    }
+    // `FillDisk` limits the size of each file. A small segment would roll before reaching the
+    // limit.
+    let fills = script.steps.iter().any(|step| matches!(step, Step::FillDisk { .. }));
+    let segment_bytes = if fills || script.rng.ratio(2, 3) { 1 << 30 } else { 4096 };
+    Schedule { seed, brokers, segment_bytes, steps: script.steps }
+}
+
+// ---- Leaders that change quickly ----
+
+/// The leader has records that nobody else has, and is replaced.
+fn deposed_leader(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b, c]).wait(BEAT * 2);
+    match it.rng.below(4) {
+        0 => it.then(Step::Kill { broker: a }).await_active(a, false),
+        1 => it.then(Step::ShutDown { broker: a }),
+        2 => it.then(Step::Pause { broker: a }).await_active(a, false),
+        _ => it.move_to(b),
+    };
+    it.wait(BEAT);
+}
+
+/// The leader changes repeatedly before any follower has caught up (KIP-101, KIP-279).
+fn fast_failovers(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT);
+    it.hold(FetchResponses, a, &[c]).open(FetchResponses, a, &[b]).wait(BEAT / 4);
+    it.link(&[FetchResponses], &ALL, &ALL, HELD).wait(BEAT / 2);
+    for leader in [b, [a, a, c][it.rng.below(3)], [a, b, c][it.rng.below(3)], c] {
+        it.move_to(leader).wait(BEAT);
+    }
+}
+
+/// The old leader has a longer log than the new leader, and is re-elected before it has truncated.
+fn long_tail(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b, c]).hold(FetchResponses, b, &[a]).wait(BEAT * 3 / 2);
+    it.hold(Fetches, a, &[b]).move_to(b).wait(BEAT / 4).refetch(a, b);
+    it.wait(BEAT * 3 / 2).move_to(a).wait(BEAT);
+}
+
+/// A fetch arrives two epochs late. Meanwhile its sender has truncated below the fetch offset.
+fn late_fetch(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(Fetches, b, &[a]).wait(BEAT * 3 / 2);
+    it.hold(Fetches, c, &[a]).wait(BEAT / 2).producers(false).strand(Fetches, c);
+    // Broker `a` leads twice. In between it is paused, or keeps its log, or truncates and appends
+    // again.
+    let between = it.rng.below(4);
+    match between {
+        0 => it.then(Step::Pause { broker: a }),
+        1 => it.hold(FetchResponses, b, &[a]),
+        _ => it,
+    };
+    it.move_to(b).wait(BEAT).move_to(a).then(Step::Resume { broker: a }).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).producers(between > 1).wait(BEAT).then(Step::Release).wait(BEAT / 2);
+    it.move_to(c).producers(true).wait(BEAT);
+}
+
+/// A new leader's high watermark is below the committed offset, and so is a follower's log end.
+fn stale_watermark(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b]).wait(BEAT).producers(false).wait(BEAT / 2);
+    it.hold(FetchResponses, a, &[c]).await_isr(b, false).wait(BEAT);
+    it.hold(FetchResponses, c, &[a, b]).hold(Fetches, a, &[c]).hold(Fetches, b, &[c]);
+    it.move_to(c).wait(BEAT / 2).refetch(b, c).ambush(b).producers(true).wait(BEAT);
+}
+
+// ---- An ISR that shrinks ----
+
+/// The ISR shrinks to the leader, min ISR may fall, and then the leader is fenced or killed.
+fn left_alone(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).min_isr(2).hold(FetchResponses, a, &[b]).await_isr(b, false);
+    it.hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT).min_isr(1).wait(BEAT);
+    if it.rng.ratio(1, 3) {
+        it.open(FetchResponses, a, &[c]).await_isr(c, true).wait(BEAT);
+    }
+    if it.rng.ratio(1, 2) {
+        it.expire(a)
+    } else {
+        it.then(Step::Kill { broker: a })
+    };
+    it.await_active(a, false).wait(BEAT);
+}
+
+/// The leader is cut off from the other brokers until its session expires. Clients still reach it.
+fn isolated_leader(it: &mut Script, [a, ..]: [Node; 3]) {
+    let flow = [HELD, Flow::Cut][it.rng.below(2)];
+    it.lead(a).isolate(&LANES, a, flow).await_active(a, false).wait(BEAT * 2);
+}
+
+/// Min ISR rises while the followers fall behind. The leader may learn of both at once.
+fn rising_min_isr(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).min_isr(1).hold(FetchResponses, a, &[b]).await_isr(b, false);
+    it.hold(FetchResponses, a, &[c]);
+    if it.rng.ratio(1, 4) {
+        it.min_isr(2).await_isr(c, false);
+    } else {
+        it.wait(BEAT).then(Step::Pause { broker: a }).min_isr(2).expire(c);
+        it.then(Step::Resume { broker: a });
+    }
+    it.wait(BEAT * 2).then(Step::Kill { broker: a }).await_active(a, false).wait(BEAT);
+}
+
+// ---- ISR proposals (AlterPartition) whose outcome the leader does not know ----
+
+/// The leader's proposal to drop a follower is held back, and the controller elects that follower.
+fn unheard_shrink(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).link(&[QuorumRequests], &[a], &ALL, HELD).hold(FetchResponses, a, &[b]);
+    it.wait(LAG_MS * 2).move_to(b).wait(BEAT);
+}
+
+/// The controller adds a follower to the ISR. The follower falls behind again before the leader
+/// learns of the change.
+fn unheard_expansion(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).hold(Fetches, b, &[a]).await_isr(b, false).wait(BEAT / 2);
+    it.link(&QUORUM, &ALL, &[a], HELD).open(Fetches, b, &[a]).await_isr(b, true);
+    it.hold(FetchResponses, a, &[b]).wait(LAG_MS + BEAT * 2).move_to(b).wait(BEAT);
+}
+
+/// Like `unheard_expansion`, but the response is lost. The other follower is in the ISR, or has
+/// just caught up.
+fn lost_answer(it: &mut Script, [a, b, c]: [Node; 3]) {
+    let behind = if it.rng.ratio(1, 4) { vec![b, c] } else { vec![b] };
+    it.control(c).lead(a).link(&[Fetches], &behind, &[a], HELD).await_isr(b, false).wait(BEAT / 2);
+    it.link(&QUORUM, &ALL, &[a], HELD).refetch(b, a).wait(BEAT);
+    it.hold(Fetches, b, &[a]).refetch(c, a).wait(LAG_MS);
+    it.link(&[QuorumRequests], &[a], &ALL, Flow::Cut).wait(BEAT * 2).move_to(b).wait(BEAT);
+}
+
+/// A resent proposal to add a follower is rejected while the follower is fenced. Then the original
+/// proposal arrives (gap X6).
+fn refused_proposal(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.control(c)
+        .lead(a)
+        .delay_expansion(a, b)
+        .then(Step::Pause { broker: b })
+        .strand(QuorumRequests, a);
+    it.expire(b).await_active(b, false);
+    it.link(&[QuorumRequests], &[a], &ALL, Flow::Open).wait(BEAT * 3);
+    it.then(Step::Resume { broker: b }).await_active(b, true).wait(BEAT);
+    it.then(Step::Release).ambush(b);
+}
+
+/// A proposal to add a follower arrives after the follower has fallen behind and the metadata has
+/// changed.
+fn late_proposal(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).min_isr(2).delay_expansion(a, b).min_isr(1).expire(b).wait(LAG_MS + BEAT / 2);
+    it.link(&[QuorumRequests], &ALL, &[a], HELD).link(&[QuorumRequests], &[a], &ALL, Flow::Open);
+    it.await_isr(b, true).move_to(b).wait(BEAT);
+}
+
+/// Below min ISR one follower catches up, but the proposal to add it never reaches the controller.
+/// Then the other follower becomes leader.
+fn pending_expansion(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a)
+        .hold(Fetches, b, &[a])
+        .hold(Fetches, c, &[a])
+        .await_isr(b, false)
+        .await_isr(c, false);
+    it.wait(BEAT / 2).link(&[QuorumRequests], &[a], &ALL, HELD).open(Fetches, b, &[a]);
+    it.wait(BEAT * 3).expire(a).wait(BEAT);
+}
+
+// ---- Power losses ----
+
+/// The last ISR member loses power, and returns before the ELR member does (KIP-966).
+fn last_replica(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[b]).await_isr(b, false).wait(BEAT);
+    it.isolate(&LANES, c, HELD).expire(c).await_isr(c, false);
+    it.power_loss(a, 1000).await_active(a, true).wait(BEAT * 2);
+}
+
+/// A caught-up follower loses power, and is asked to lead before it has refetched the lost records.
+fn forgetful_follower(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).wait(BEAT).producers(false).wait(BEAT);
+    it.hold(FetchResponses, a, &[b]).hold(Fetches, b, &[a]);
+    it.power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).ambush(b).producers(true).wait(BEAT);
+}
+
+/// A fetch arrives after its sender has lost records below the fetch offset (KIP-903).
+fn fetch_of_the_dead(it: &mut Script, [a, b, c]: [Node; 3]) {
+    it.lead(a).hold(FetchResponses, a, &[c]).await_isr(c, false).wait(BEAT / 2);
+    it.hold(Fetches, b, &[a]).wait(BEAT).producers(false).wait(BEAT / 4);
+    it.link(&[Fetches], &[b], &[a], Flow::HeldAfter(1)).wait(BEAT / 2);
+    it.strand(Fetches, b).hold(FetchResponses, a, &[b]);
+    it.power_loss(b, 1).await_active(b, true).wait(BEAT / 2);
+    it.open(Fetches, b, &[a]).wait(BEAT / 4).then(Step::Release).wait(BEAT);
+    it.move_to(b).producers(true).wait(BEAT);
+}
+
+/// A proposal to add a follower arrives, or is resent, after the follower lost power (KIP-903).
+fn proposal_of_the_dead(it: &mut Script, [a, b, _]: [Node; 3]) {
+    it.lead(a).delay_expansion(a, b).power_loss(b, 1000).await_active(b, true).wait(BEAT / 2);
+    it.strand(QuorumRequests, a).link(&[QuorumRequests], &[a], &ALL, Flow::Open).ambush(b);
+}
+
+// ---- Everything else ----
+
+fn bad_disk(it: &mut Script, [a, b, _]: [Node; 3]) {
+    let [full, failing] = shuffled(&mut it.rng, [a, b]);
+    it.lead(a).then(Step::FillDisk { broker: full }).then(Step::Start { broker: full });
+    it.await_active(full, true).wait(BEAT).then(Step::FailFlush { broker: failing }).wait(BEAT);
+}
+
+/// Brokers are killed at any moment, also while they start, and then all at once.
+fn massacre(it: &mut Script, _: [Node; 3]) {
+    for _ in 0..4 {
+        let (broker, ms) = (1 + it.rng.below(it.brokers.into()) as Node, it.rng.below(100) as u16);
+        it.wait(ms).then(Step::Kill { broker }).wait(ms / 2).then(Step::Start { broker });
+    }
+    it.wait(LAG_MS);
+    for broker in 1..=it.brokers {
+        it.then(Step::Kill { broker });
+    }
+}
+
+/// Injects random faults into random brokers, without waiting for one fault to end before the next.
+fn storm(it: &mut Script, _: [Node; 3]) {
+    for _ in 0..12 {
+        let broker = 1 + it.rng.below(it.brokers.into()) as Node;
+        let other = 1 + it.rng.below(it.brokers.into()) as Node;
+        let (lane, ms) = (LANES[it.rng.below(4)], it.rng.below(SESSION_MS as usize / 8) as u16);
+        match it.rng.below(16) {
+            0 => it.then(Step::Kill { broker }),
+            1 | 2 => it.then(Step::Kill { broker }).wait(ms).then(Step::Start { broker }),
+            3 => it.then(Step::Start { broker }).then(Step::Resume { broker }),
+            4 => it.then(Step::Pause { broker }).wait(ms * 3).then(Step::Resume { broker }),
+            5 => it.expire(broker),
+            6 => it.link(&[lane], &[broker], &ALL, Flow::Slow(ms)),
+            7 => it.link(&LANES, &[broker], &[other], Flow::Cut),
+            8 => it.isolate(&LANES, broker, Flow::Cut).isolate(&LANES, broker, Flow::Open),
+            9 => it.link(&[lane], &[broker], &[other], HELD),
+            10 | 11 => {
+                let lane = [Fetches, QuorumRequests][it.rng.below(2)];
+                it.link(&[lane], &[broker], &ALL, HELD).wait(ms).strand(lane, broker);
+                it.link(&[lane], &[broker], &ALL, Flow::Open).wait(ms).then(Step::Release)
+            }
+            12 => it.min_isr(1 + other % 3),
+            _ => it.move_to(broker),
+        };
+        it.wait(ms / 2);
+    }
+}
+
+// ---- The building blocks of episodes ----
+
+struct Script {
+    rng: SplitMix64,
+    brokers: Node,
+    steps: Vec<Step>,
+}
+
+impl Script {
+    fn then(&mut self, step: Step) -> &mut Self {
+        self.steps.push(step);
+        self
+    }
+
+    /// Waits for `ms` milliseconds, plus a random jitter of up to `min(ms, BEAT) / 2`.
+    fn wait(&mut self, ms: u16) -> &mut Self {
+        let more = self.rng.below(usize::from(ms.min(BEAT)) / 2 + 1) as u16;
+        self.then(Step::Wait { ms: ms + more })
+    }
+
+    fn link(&mut self, lanes: &[Lane], from: &[Node], to: &[Node], flow: Flow) -> &mut Self {
+        let present = |all: &[Node]| all.iter().copied().filter(|it| *it <= self.brokers).collect();
+        self.then(Step::Link { lanes: lanes.to_vec(), from: present(from), to: present(to), flow })
+    }
+
+    fn hold(&mut self, lane: Lane, from: Node, to: &[Node]) -> &mut Self {
+        self.link(&[lane], &[from], to, HELD)
+    }
+
+    fn open(&mut self, lane: Lane, from: Node, to: &[Node]) -> &mut Self {
+        self.link(&[lane], &[from], to, Flow::Open)
+    }
+
+    fn strand(&mut self, lane: Lane, from: Node) -> &mut Self {
+        self.then(Step::Strand { lane, from })
+    }
+
+    fn isolate(&mut self, lanes: &[Lane], broker: Node, flow: Flow) -> &mut Self {
+        self.link(lanes, &[broker], &ALL, flow).link(lanes, &ALL, &[broker], flow)
+    }
+
+    fn move_to(&mut self, to: Node) -> &mut Self {
+        self.then(Step::MoveLeaders { to })
+    }
+
+    fn ambush(&mut self, to: Node) -> &mut Self {
+        self.then(Step::Ambush { to, ms: LAG_MS })
+    }
+
+    fn lead(&mut self, broker: Node) -> &mut Self {
+        self.move_to(broker).wait(BEAT)
+    }
+
+    /// Lets only this broker request votes for a while, so that it becomes the active controller.
+    fn control(&mut self, broker: Node) -> &mut Self {
+        let others: Vec<_> = ALL.into_iter().filter(|it| *it != broker).collect();
+        self.link(&[QuorumRequests], &others, &ALL, Flow::Cut).wait(SESSION_MS * 3 / 4);
+        self.link(&[QuorumRequests], &others, &ALL, Flow::Open).wait(BEAT * 2)
+    }
+
+    fn min_isr(&mut self, to: u8) -> &mut Self {
+        self.then(Step::MinIsr { to })
+    }
+
+    fn expire(&mut self, broker: Node) -> &mut Self {
+        self.then(Step::Expire { broker })
+    }
+
+    fn producers(&mut self, on: bool) -> &mut Self {
+        self.then(Step::Producers { on })
+    }
+
+    fn await_isr(&mut self, broker: Node, member: bool) -> &mut Self {
+        self.then(Step::AwaitIsr { broker, member })
+    }
+
+    fn await_active(&mut self, broker: Node, active: bool) -> &mut Self {
+        self.then(Step::AwaitActive { broker, active })
+    }
+
+    fn power_loss(&mut self, broker: Node, batches: u16) -> &mut Self {
+        self.then(Step::PowerLoss { broker, batches }).then(Step::Start { broker })
+    }
+
+    /// Makes the follower fetch again on a new connection. Releasing the fetch that the proxy holds
+    /// would not be enough, because that fetch may cover only some partitions.
+    fn refetch(&mut self, follower: Node, leader: Node) -> &mut Self {
+        self.strand(Fetches, follower).open(Fetches, follower, &[leader])
+    }
+
+    /// The follower leaves the ISR, catches up and lags again. The proposal to add it is delayed.
+    fn delay_expansion(&mut self, leader: Node, follower: Node) -> &mut Self {
+        self.hold(Fetches, follower, &[leader]).await_isr(follower, false).wait(BEAT / 2);
+        self.link(&[QuorumRequests], &[leader], &ALL, HELD).open(Fetches, follower, &[leader]);
+        self.wait(BEAT).hold(FetchResponses, leader, &[follower])
+    }
+}
+
+fn shuffled<T, const N: usize>(rng: &mut SplitMix64, mut items: [T; N]) -> [T; N] {
+    for end in (1..N).rev() {
+        items.swap(end, rng.below(end + 1));
+    }
+    items
+}

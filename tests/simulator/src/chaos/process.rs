@@ -1,0 +1,228 @@
+//! A broker as a child process. It reads orders from standard input, reports its metadata on
+//! standard output, and exits when standard input closes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread::{self, Scope};
+use std::time::Duration;
+
+use klog::replica::io::{BrokerImage, PartitionImage};
+use klog::server::metadata::{Command, Metadata};
+use klog::server::settings::Settings;
+use klog::server::{Broker, sync_file};
+use klog::types::BrokerId;
+use klog::wire::TopicId;
+use klog_terms::action::Node;
+use rustix::io::Errno;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use serde::{Deserialize, Serialize};
+use signal_hook::consts::SIGTERM;
+use signal_hook::iterator::Signals;
+
+use super::{FLUSHED, STEADY, json};
+use crate::process::Process;
+
+/// The number of bytes by which the largest file may still grow on a "full" disk. A process log
+/// takes seconds to grow this much, but a segment takes only two large records. So the first write
+/// to fail is an append to a segment.
+const ROOM: u64 = 200_000;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// Proposes the commands, then reports [`News::Done`] with this number, whatever the outcome.
+    Propose(u64, Vec<Command>),
+    FailFlush,
+    FillDisk,
+    ShutDown,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum News {
+    /// The broker's metadata, first sent once the broker is registered and active.
+    View(View),
+    Done(u64),
+}
+
+/// A report, with the broker and incarnation that sent it.
+pub(super) type Letter = ((Node, u32), News);
+
+/// A broker's copy of the metadata.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct View {
+    pub index: u64,
+    pub brokers: BTreeMap<BrokerId, BrokerImage>,
+    pub topics: BTreeMap<String, (TopicId, Vec<PartitionImage>)>,
+}
+
+impl View {
+    fn of(metadata: &Metadata) -> Self {
+        let topics = metadata.topics().map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| it.partition().clone());
+            (topic.name.to_string(), (topic.id, partitions.collect()))
+        });
+        let brokers = metadata.brokers().clone();
+        Self { index: metadata.index, brokers, topics: topics.collect() }
+    }
+
+    /// Returns the partitions that get records all the time, so that their leaders notice a lagging
+    /// follower.
+    pub fn polled(&self) -> impl Iterator<Item = &PartitionImage> {
+        [STEADY, FLUSHED].into_iter().filter_map(|name| self.topics.get(name)).flat_map(|it| &it.1)
+    }
+
+    pub fn partitions(&self) -> impl Iterator<Item = &PartitionImage> {
+        self.topics.values().flat_map(|topic| &topic.1)
+    }
+}
+
+// ---- The parent's side ----
+
+/// The command that starts a broker. The program must pass its last argument to [`serve`].
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Launcher {
+    pub program: PathBuf,
+    pub arguments: Vec<String>,
+}
+
+impl Launcher {
+    /// Returns the command that runs a broker with this settings file.
+    #[doc(hidden)]
+    pub fn command(&self, settings: &Path) -> std::process::Command {
+        let mut command = std::process::Command::new(&self.program);
+        command.args(&self.arguments).arg(settings);
+        // Disable transparent huge pages. With them, the kernel would zero about 60 MB of memory
+        // each time a broker starts.
+        command.env("MIMALLOC_ALLOW_THP", "0");
+        command
+    }
+}
+
+/// Starts a broker. Its reports go to `inbox`, tagged with `sender`.
+pub(super) fn spawn(
+    mut command: std::process::Command,
+    errors: PathBuf,
+    sender: (Node, u32),
+    inbox: Sender<Letter>,
+) -> io::Result<Process> {
+    // Give the child its own process group. If this process dies while the child is paused, the
+    // kernel then sends the child SIGHUP and SIGCONT, so it is not left behind.
+    command.process_group(0);
+    let mut process = Process::spawn(command, errors, Some(Stdio::piped()))?;
+    let lines = BufReader::new(process.child.stdout.take().expect("piped")).lines();
+    thread::Builder::new().spawn(move || {
+        let news = lines.map_while(|line| serde_json::from_str(&line.ok()?).ok());
+        news.map(|news| (sender, news)).try_for_each(|news| inbox.send(news)).is_ok()
+    })?;
+    Ok(process)
+}
+
+impl Order {
+    /// The order is dropped if the process has just died.
+    pub fn send(&self, to: &mut Process) {
+        let line = json(self) + "\n";
+        let _ = to.child.stdin.as_mut().expect("piped").write_all(line.as_bytes());
+    }
+}
+
+// ---- The child's side ----
+
+static FAILS_FLUSH: AtomicBool = AtomicBool::new(false);
+
+fn sync(file: &Path) -> io::Result<()> {
+    if FAILS_FLUSH.load(SeqCst) { Err(Errno::IO.into()) } else { sync_file(file) }
+}
+
+/// Runs a broker with this settings file until an order or SIGTERM shuts it down. After an error
+/// the caller must exit the process.
+pub fn serve(settings: &Path) -> Result<(), String> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
+        .map_err(|error| error.to_string())?;
+    // A write past the file size limit raises SIGXFSZ, which kills the process by default. With a
+    // handler installed, the write returns an error instead.
+    signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())
+        .map_err(|error| error.to_string())?;
+    let (sender, orders) = mpsc::channel();
+    let mut terminations = Signals::new([SIGTERM]).map_err(|error| error.to_string())?;
+    let on_termination = sender.clone();
+    thread::spawn(move || {
+        terminations.forever().next().map(|_| on_termination.send(Order::ShutDown))
+    });
+    thread::spawn(move || {
+        for order in io::stdin().lines().map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
+            let _ = sender.send(order);
+        }
+        std::process::exit(1);
+    });
+    let settings = Settings::read(settings).map_err(|error| error.to_string())?;
+    let folders: Vec<_> = settings.log_dirs.iter().chain(&settings.process_logs).cloned().collect();
+    // The interval at which the broker's metadata is polled.
+    let glance = settings.heartbeat_interval / 12;
+    let broker = Broker::start(settings, sync).map_err(|error| error.to_string())?;
+    thread::scope(|scope| obey(scope, &broker, &orders, &folders, glance))?;
+    broker.shut_down().map_err(|error| error.to_string())
+}
+
+fn obey<'a>(
+    scope: &'a Scope<'a, '_>,
+    broker: &'a Broker,
+    orders: &Receiver<Order>,
+    folders: &[PathBuf],
+    glance: Duration,
+) -> Result<(), String> {
+    let mut reported = None;
+    loop {
+        if let Some(failure) = broker.failure() {
+            return Err(failure.to_string());
+        }
+        // No injected fault corrupts a log, so letting the broker repair one would hide a bug.
+        broker.damage().map_or(Ok(()), Err)?;
+        let metadata = broker.metadata();
+        if reported.replace(metadata.index) != Some(metadata.index) {
+            report(&News::View(View::of(&metadata)));
+        }
+        match orders.recv_timeout(glance) {
+            Ok(Order::Propose(number, commands)) => {
+                scope.spawn(move || propose(broker, number, commands));
+            }
+            Ok(Order::FailFlush) => FAILS_FLUSH.store(true, SeqCst),
+            Ok(Order::FillDisk) => {
+                let limit = folders.iter().map(|it| largest_file(it)).max().unwrap_or(0) + ROOM;
+                let limit = Rlimit { current: Some(limit), ..getrlimit(Resource::Fsize) };
+                setrlimit(Resource::Fsize, limit).map_err(|error| error.to_string())?;
+            }
+            Ok(Order::ShutDown) => return Ok(()),
+            Err(_) => {}
+        }
+    }
+}
+
+/// Proposes the commands concurrently, so that the quorum commits them together.
+fn propose(broker: &Broker, number: u64, commands: Vec<Command>) {
+    thread::scope(|scope| {
+        for command in commands {
+            scope.spawn(|| drop(broker.propose(command)));
+        }
+    });
+    report(&News::View(View::of(&broker.metadata())));
+    report(&News::Done(number));
+}
+
+fn report(news: &News) {
+    let _ = io::stdout().lock().write_all((json(news) + "\n").as_bytes());
+}
+
+fn largest_file(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|it| largest_file(&it.path())).max().unwrap_or(0),
+        Err(_) => path.metadata().map_or(0, |it| it.len()),
+    }
+}

@@ -1,0 +1,399 @@
+//! Runs the model's controller on one input, with the ids and epochs of a real cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use klog::controller::{
+    CheckInput, ControllerEffect, ControllerInput, Elr, FlushReport, MoveOutcome, Objection,
+    Reassignment, RecoveryInput, UncleanElection,
+};
+use klog::replica::Grounds;
+use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
+use klog::witness::line::ControllerState;
+use klog_protocol::controller::checks::sustains;
+use klog_protocol::controller::on_event;
+use klog_protocol::controller::reassignment::relied_on;
+use klog_protocol::node::{Event, NodeActor, Outbox};
+use klog_protocol::rules::Rules;
+use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::assignment::BrokerSet;
+use klog_terms::bounds;
+use klog_terms::view::{Policy, Session};
+use klog_terms::{ControllerView, Message, checks};
+
+use super::election::Election;
+use super::history::Dispute;
+use super::images::Extras;
+use super::window::{Window, error_code, sent};
+
+/// The most replicas that the model can reassign a partition to.
+pub const MAX_TARGET: usize = 8;
+
+/// The state of the model's controller.
+#[derive(Clone)]
+pub struct State {
+    pub shows: ControllerState,
+    pub extras: Extras,
+    /// The partition epoch of each replica's last flush report.
+    pub flush_reports: BTreeMap<BrokerId, PartitionEpoch>,
+    /// The state for electing a leader by comparing the replicas' logs. It is `None` at metadata
+    /// version 1.
+    pub election: Option<Election>,
+}
+
+impl State {
+    pub fn new(shows: ControllerState) -> Self {
+        Self { shows, extras: Extras::default(), flush_reports: BTreeMap::new(), election: None }
+    }
+}
+
+/// Returns the expected initial state of a partition. The model starts with every replica active. A
+/// real partition may start with only some active: they form the ISR, and the first one leads.
+pub fn created(like: &ControllerState) -> Result<ControllerState, String> {
+    let MetadataImage { partition: PartitionImage { replicas, min_isr, .. }, brokers } =
+        &like.image;
+    let registered: BTreeSet<_> = replicas.iter().filter(|id| brokers.contains_key(id)).collect();
+    if registered.len() != replicas.len() || *min_isr == 0 {
+        return Err("a partition needs a min ISR, and registered replicas, each once".to_owned());
+    }
+    let active = || replicas.iter().copied().filter(|id| brokers[id].state == BrokerState::Active);
+    let partition = PartitionImage {
+        leader: Some(active().next().ok_or("a partition needs an active replica")?),
+        leader_epoch: Epoch(0),
+        partition_epoch: PartitionEpoch(0),
+        replicas: replicas.clone(),
+        isr: active().collect(),
+        elr: BTreeSet::new(),
+        last_leader: None,
+        min_isr: *min_isr,
+    };
+    let last_broker_epoch = brokers.values().map(|it| it.epoch).max().unwrap_or_default();
+    let image = MetadataImage { partition, brokers: brokers.clone() };
+    Ok(ControllerState { image, last_broker_epoch, ..*like })
+}
+
+/// Applies an input and returns its effects, or says why the model has no such step.
+pub fn step(state: &mut State, input: &ControllerInput) -> Result<Vec<ControllerEffect>, String> {
+    let (mut window, (mut view, event)) =
+        Window::around(|window| (view_of(state, window), event_of(input, window)));
+    let (from, event) = event.ok_or("the model's controller has no clock")?;
+    let is_new = matches!(input, ControllerInput::Register { broker, .. }
+        if !state.shows.image.brokers.contains_key(broker));
+    let actor = actor_of(state, is_new, &window);
+    if !is_enabled(&state.shows, input, &view, from) {
+        return rejection(&state.shows, input).map(|response| vec![response]);
+    }
+    let mut outbox = Outbox::new();
+    on_event(&actor, &mut view, from, event, &mut outbox);
+    adopt(state, &view, false, &mut window);
+    let effect = |(to, event)| effect_of(input, to, &event, &window);
+    let mut effects: Vec<_> = sent(outbox).map(effect).collect();
+    if let ControllerInput::MoveLeader { to } = *input {
+        effects.push(ControllerEffect::AnswerMoveLeader { to, outcome: MoveOutcome::Moved });
+    }
+    Ok(effects)
+}
+
+/// Applies a reassignment, or cancels it if there is no target (rules J1 to J4). A request that
+/// changes nothing publishes no metadata.
+pub fn reassign(
+    state: &mut State,
+    target: Option<&[BrokerId]>,
+) -> Result<Vec<ControllerEffect>, String> {
+    let (before, Reassignment { adding, removing }) =
+        (&state.shows.image, &state.extras.in_progress);
+    let is_enabled = target.map_or_else(
+        || !(adding.is_empty() && removing.is_empty() || before.partition.isr.is_subset(adding)),
+        |target| {
+            let registered = before.brokers.keys().filter(|id| target.contains(id)).count();
+            registered > 0 && registered == target.len()
+        },
+    );
+    if !is_enabled {
+        return Err(format!("the model has no such step in {}", super::json(before)));
+    }
+    let target = target.unwrap_or_default();
+    let (mut window, mut view) = Window::around(|window| {
+        window.first = target.to_vec();
+        view_of(state, window)
+    });
+    let to = BrokerSet::try_from((1..=target.len() as Node).collect::<Vec<_>>())?;
+    let (actor, version) = (actor_of(state, false, &window), view.image.partition_epoch);
+    let event = Event::Reassign { to };
+    on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
+    adopt(state, &view, false, &mut window);
+    let published = || ControllerEffect::Metadata(state.shows.image.clone());
+    Ok((view.image.partition_epoch != version).then(published).into_iter().collect())
+}
+
+/// Applies a flush report, and completes the reassignment if it is the last one (rule J12).
+pub fn confirm_flush(
+    state: &mut State,
+    report: FlushReport,
+) -> Result<Vec<ControllerEffect>, String> {
+    let (mut window, mut view) = Window::around(|window| view_of(state, window));
+    let actor = actor_of(state, false, &window);
+    let remaining = window.real_brokers(&relied_on(&actor, &view.image));
+    let current = state.shows.image.partition.partition_epoch;
+    if report.partition_epoch != current || !remaining.contains(&report.broker) {
+        return Err(format!("this report is not valid in {}", super::json(&state.shows.image)));
+    }
+    state.flush_reports.insert(report.broker, current);
+    if remaining.iter().any(|id| state.flush_reports.get(id) != Some(&current)) {
+        return Ok(Vec::new());
+    }
+    on_event(&actor, &mut view, CONTROLLER, Event::CompleteReassignment, &mut Outbox::new());
+    adopt(state, &view, false, &mut window);
+    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
+}
+
+/// Applies a log report or a forced election (rules Y4 to Y8). `shown` is the logged leader, which
+/// a forced election uses as the operator's choice.
+pub fn recover(
+    state: &mut State,
+    input: &RecoveryInput,
+    shown: Option<BrokerId>,
+) -> Result<Vec<ControllerEffect>, String> {
+    let election = state.election.as_mut().ok_or("this partition has no election by logs")?;
+    let leader = match input {
+        RecoveryInput::Report(report) => {
+            election.report(report, &state.shows.image, state.extras.history)?
+        }
+        _ => Some(shown.ok_or("a forced election has no leader")?),
+    };
+    let Some(leader) = leader else { return Ok(Vec::new()) };
+    let winner = election.report_of(leader).ok_or("leader sent no report")?;
+    if let Some(history) = &mut state.extras.history {
+        let is_refuted = history.dispute.is_some_and(|dispute| election.refutes(dispute));
+        let epoch = Epoch(state.shows.image.partition.leader_epoch.0 + 1);
+        history.settle(winner, is_refuted, epoch);
+    }
+    let (mut window, (mut view, to)) =
+        Window::around(|window| (view_of(state, window), window.node(leader)));
+    let (actor, event) = (actor_of(state, false, &window), Event::Move { to });
+    on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
+    adopt(state, &view, *input != RecoveryInput::ElectAnyway, &mut window);
+    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
+}
+
+/// Applies what a replica has told the controller (rules W2, W3, W5, W10).
+pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffect>, String> {
+    let partition = &state.shows.image.partition;
+    let is_led_in = |epoch| partition.leader.is_some() && partition.leader_epoch == epoch;
+    let history = state.extras.history.as_mut().ok_or("its replicas do not check each other")?;
+    match input {
+        CheckInput::AllowDeletion { leader_epoch, below }
+            if is_led_in(leader_epoch) && history.deletable < Some(below) =>
+        {
+            history.deletable = Some(below);
+        }
+        CheckInput::HasRecords { leader_epoch } if is_led_in(leader_epoch) => {
+            history.had_records = true;
+        }
+        CheckInput::Restored { broker, .. } => {
+            state.election.iter_mut().for_each(|election| election.note_restored(broker));
+        }
+        CheckInput::Object(objection) => return object(state, objection),
+        _ => return Err(format!("this input is not valid in {}", super::json(&state.shows.image))),
+    }
+    Ok(Vec::new())
+}
+
+fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffect>, String> {
+    let Objection { broker, broker_epoch, leader_epoch, grounds, .. } = objection;
+    let (image, mut history) = (&state.shows.image, state.extras.history.unwrap_or_default());
+    let (mut window, (mut view, from, epoch, small)) = Window::around(|window| {
+        let mut view = view_of(state, window);
+        let deletable = history.deletable.map(|offset| window.offsets.small(offset));
+        view.image.history.get_or_insert_default().deletable = deletable;
+        (view, window.node(broker), window.epochs.small(leader_epoch), window.grounds(grounds))
+    });
+    let is_current = image.brokers.get(&broker).is_some_and(|known| known.epoch == broker_epoch);
+    let small =
+        small.filter(|small| is_current && sustains(&view.image, from, Some(epoch), *small));
+    let Some((small, accused)) = small.zip(image.partition.leader) else {
+        return Err(format!("this objection is not valid in {}", super::json(image)));
+    };
+    history.dispute = Some(Dispute {
+        objector: broker,
+        accused,
+        broker_epoch: image.brokers[&accused].epoch,
+        epoch: leader_epoch,
+        lacks: if let Grounds::Committed { epoch, hw } = grounds {
+            Some((epoch, hw))
+        } else {
+            None
+        },
+    });
+    let actor = actor_of(state, false, &window);
+    on_event(&actor, &mut view, CONTROLLER, Event::Object(small), &mut Outbox::new());
+    adopt(state, &view, false, &mut window);
+    state.extras.history = Some(history);
+    state.election.iter_mut().for_each(Election::distrust);
+    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
+}
+
+fn actor_of(state: &State, is_new: bool, window: &Window) -> NodeActor {
+    let mut actor = window.actor();
+    actor.policy = policy(&state.shows, is_new);
+    let elects_by_logs = state.election.is_some();
+    actor.rules.elects_by_logs = Arc::new(move || elects_by_logs);
+    let is_safeguarded = state.extras.is_safeguarded;
+    actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
+    actor.rules.keeps_elr_without_leader = Arc::new(move || is_safeguarded);
+    actor
+}
+
+fn adopt(state: &mut State, view: &ControllerView, is_by_logs: bool, window: &mut Window) {
+    if let Some(election) = &mut state.election {
+        let before = window.image(&state.shows.image, &state.extras.in_progress);
+        let is_outside = |it: Node| !before.isr.contains(&it) && !before.elr.contains(&it);
+        let is_unclean = !is_by_logs && view.image.leader.is_some_and(is_outside);
+        state.extras.had_unclean_election |= is_unclean && state.extras.is_safeguarded;
+        if let Some(history) = state.extras.history.as_mut().filter(|_| is_unclean) {
+            history.unclean_epoch = window.epochs.real(view.image.leader_epoch);
+            history.had_records = false;
+        }
+        election.update([&before, &view.image], is_unclean, window);
+    }
+    state.shows.image = window.real_image(&view.image);
+    state.shows.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
+    state.extras.in_progress = window.real_reassignment(&view.image);
+}
+
+fn view_of(State { shows: state, extras, .. }: &State, window: &mut Window) -> ControllerView {
+    // The model may increment each epoch. Give the next epochs a small number too, so that the
+    // model's result can be converted back.
+    let partition = &state.image.partition;
+    window.epochs.small(Epoch(partition.leader_epoch.0 + 1));
+    window.partition_epochs.small(PartitionEpoch(partition.partition_epoch.0 + 1));
+    window.broker_epochs.small(BrokerEpoch(state.last_broker_epoch.0.saturating_add(1)));
+    let last_broker_epoch = window.broker_epochs.small(state.last_broker_epoch);
+    let image = window.image(&state.image, &extras.in_progress);
+    let mut view = ControllerView::new(image, last_broker_epoch);
+    // `election.rs` settles a dispute, so the model's controller only needs to know that there is
+    // one.
+    let dispute = extras.history.and_then(|history| history.dispute);
+    view.dispute = dispute.map(|_| checks::Dispute::new(CONTROLLER, 0, None));
+    view
+}
+
+fn event_of(input: &ControllerInput, window: &mut Window) -> Option<(Node, Event)> {
+    Some(match *input {
+        ControllerInput::Register { broker, clean_shutdown } => {
+            let marker = clean_shutdown.map(|epoch| window.broker_epochs.small(epoch));
+            (window.node(broker), Event::Register { marker })
+        }
+        ControllerInput::AlterPartition { from, ref request } => {
+            (window.node(from), Event::Peer(Arc::new(window.proposal(request))))
+        }
+        ControllerInput::SessionExpired { broker } => {
+            (CONTROLLER, Event::Fence { broker: window.node(broker) })
+        }
+        ControllerInput::Unfence { broker, .. } => {
+            (CONTROLLER, Event::Unfence { broker: window.node(broker) })
+        }
+        ControllerInput::ShutDown { broker, .. } => {
+            (CONTROLLER, Event::ShutDown { broker: window.node(broker) })
+        }
+        ControllerInput::MoveLeader { to } => (CONTROLLER, Event::Move { to: window.node(to) }),
+        ControllerInput::ChangeMinIsr { min_isr } => {
+            (CONTROLLER, Event::ChangeMinIsr { to: window.min_isr(min_isr) })
+        }
+        ControllerInput::Heartbeat { .. } | ControllerInput::Tick { .. } => return None,
+    })
+}
+
+/// Returns the election policy for a step. Unclean elections are forbidden in the step that
+/// registers a new broker, a case that the model lacks. Such a broker holds no replica, so its
+/// registration must not trigger an election, even if unclean elections have just been enabled.
+fn policy(state: &ControllerState, is_new: bool) -> Policy {
+    let elr = if state.elr == Elr::On { bounds::Elr::On } else { bounds::Elr::Off };
+    let allows = state.unclean == UncleanElection::Allowed && !is_new;
+    Policy {
+        elr,
+        unclean: if allows { bounds::Unclean::Allowed } else { bounds::Unclean::Forbidden },
+    }
+}
+
+/// Checks the conditions that the model's `enabled_controller` places on the controller's state.
+fn is_enabled(
+    state: &ControllerState,
+    input: &ControllerInput,
+    view: &ControllerView,
+    from: Node,
+) -> bool {
+    let MetadataImage { partition, brokers } = &state.image;
+    let is = |broker: &BrokerId, epoch: &BrokerEpoch, state| {
+        brokers.get(broker).is_some_and(|it| (it.epoch, it.state) == (*epoch, state))
+    };
+    let session = |broker| brokers.get(broker).map_or(BrokerState::Fenced, |it| it.state);
+    match input {
+        ControllerInput::Register { .. } => {
+            let old: Session = view.image.registered(from).state;
+            Rules::correct().may_register(old)
+        }
+        ControllerInput::SessionExpired { broker } => session(broker) != BrokerState::Fenced,
+        ControllerInput::Unfence { broker, epoch } => is(broker, epoch, BrokerState::Fenced),
+        ControllerInput::ShutDown { broker, epoch } => is(broker, epoch, BrokerState::Active),
+        ControllerInput::MoveLeader { to } => {
+            session(to) == BrokerState::Active
+                && partition.isr.contains(to)
+                && partition.leader.is_some_and(|leader| leader != *to)
+        }
+        ControllerInput::ChangeMinIsr { min_isr } => ![0, partition.min_isr].contains(min_isr),
+        ControllerInput::AlterPartition { from, request } => *from == request.broker,
+        ControllerInput::Heartbeat { .. } | ControllerInput::Tick { .. } => false,
+    }
+}
+
+/// Returns the rejection for a registration or leader move that the model has no step for.
+fn rejection(state: &ControllerState, input: &ControllerInput) -> Result<ControllerEffect, String> {
+    match *input {
+        ControllerInput::Register { broker, .. } => {
+            let error = ErrorCode::DuplicateBrokerRegistration;
+            Ok(ControllerEffect::RegistrationRefused { broker, error })
+        }
+        ControllerInput::MoveLeader { to } => {
+            let leads = state.image.partition.leader == Some(to);
+            let outcome = if leads { MoveOutcome::NotNeeded } else { MoveOutcome::NotAvailable };
+            Ok(ControllerEffect::AnswerMoveLeader { to, outcome })
+        }
+        _ => Err(format!("the model has no such step in {}", super::json(&state.image))),
+    }
+}
+
+fn effect_of(
+    input: &ControllerInput,
+    to: Node,
+    event: &Event,
+    window: &Window,
+) -> ControllerEffect {
+    match (event, input) {
+        (Event::Metadata(image), _) => ControllerEffect::Metadata(window.real_image(image)),
+        (Event::Registered { epoch }, _) => {
+            let epoch = window.broker_epochs.real(*epoch);
+            ControllerEffect::Registered { broker: window.broker(to), epoch }
+        }
+        (Event::Peer(message), ControllerInput::AlterPartition { request, .. }) => {
+            let to = window.broker(to);
+            let answer = match **message {
+                Message::AlterPartitionAnswer { error: error @ 1.., .. } => {
+                    AlterPartitionResponse::Refused(error_code(error))
+                }
+                Message::AlterPartitionAnswer {
+                    leader_epoch, partition_epoch, ref isr, ..
+                } => AlterPartitionResponse::Accepted {
+                    leader: Some(to),
+                    leader_epoch: window.epochs.real(leader_epoch),
+                    partition_epoch: window.partition_epochs.real(partition_epoch),
+                    isr: window.real_brokers(isr),
+                },
+                _ => unreachable!("the controller sends no {message:?}"),
+            };
+            ControllerEffect::AnswerAlterPartition { to, proposal: request.clone(), answer }
+        }
+        _ => unreachable!("the controller sends no {event:?}"),
+    }
+}

@@ -1,0 +1,174 @@
+//! Runs the model's *election by logs* on real offsets and epochs (rules Y2 to Y9, W3, W6 to W10).
+//! When the ISR and ELR are empty, the replicas report their logs, and the controller compares them
+//! to pick a leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klog::controller::LogReport;
+use klog::replica::io::{BrokerState, MetadataImage, PartitionImage};
+use klog::types::{BrokerId, Offset};
+use klog_protocol::rules::dispute::{Case, Exhibit};
+use klog_protocol::rules::recovery::{self, Holding, Standing};
+use klog_terms::Image;
+use klog_terms::action::Node;
+
+use super::history::{Dispute, History};
+use super::window::Window;
+
+/// The controller's state for electing a leader by comparing the replicas' logs.
+#[derive(Clone, Default)]
+pub struct Election {
+    last_known_elr: BTreeSet<BrokerId>,
+    /// The replicas whose logs count as outsiders', because they are backups (rule W10).
+    restored: BTreeSet<BrokerId>,
+    reports: BTreeMap<BrokerId, LogReport>,
+    /// Whether an unclean election has happened since the ISR was last full. If so, the election
+    /// ignores an empty log, unless it belongs to the last leader or the last known ELR (rule Y6).
+    /// The model lacks this exception, because it never combines unclean elections with elections
+    /// that compare logs.
+    has_forked: bool,
+}
+
+impl Election {
+    /// Updates the last known ELR and the reports after a controller step (rules Y2, Y4).
+    pub fn update(&mut self, [before, after]: [&Image; 2], is_unclean: bool, window: &mut Window) {
+        let known = window.nodes(&self.last_known_elr);
+        let known = recovery::last_known_elr(known, before, after).filter(|_| !is_unclean);
+        self.last_known_elr = known.map(|node| window.broker(node)).collect();
+        self.has_forked =
+            (self.has_forked || is_unclean) && after.isr.len() < after.replica_count().into();
+        self.restored.retain(|id| !after.isr.contains(&window.node(*id)));
+        self.reports.retain(|id, _| after.leader.is_none() && after.is_active(window.node(*id)));
+    }
+
+    /// Forgets which replicas have had every committed record (rule W5).
+    pub fn distrust(&mut self) {
+        self.last_known_elr.clear();
+    }
+
+    pub fn note_restored(&mut self, broker: BrokerId) {
+        self.restored.insert(broker);
+    }
+
+    /// Records a log report, and returns the leader that the model then elects, if any.
+    pub fn report(
+        &mut self,
+        report: &LogReport,
+        image: &MetadataImage,
+        history: Option<History>,
+    ) -> Result<Option<BrokerId>, String> {
+        let (partition, registered) = (&image.partition, image.brokers.get(&report.broker));
+        let counts = registered
+            .is_some_and(|it| (it.epoch, it.state) == (report.broker_epoch, BrokerState::Active))
+            && (partition.leader, partition.leader_epoch) == (None, report.leader_epoch)
+            && partition.replicas.contains(&report.broker);
+        if !counts {
+            return Err(format!("this log report is not valid in {}", super::json(image)));
+        }
+        let dispute = history.and_then(|history| history.dispute);
+        if dispute.is_some() && report.committed.is_none() {
+            return Err("a report in a dispute needs a log start and a high watermark".to_owned());
+        }
+        self.reports.insert(report.broker, report.clone());
+        if let Some(dispute) = dispute.filter(|dispute| self.refutes(*dispute)) {
+            return Ok(Some(dispute.accused));
+        }
+        let elected = match history.zip(dispute) {
+            Some((history, dispute)) => self.winner(history, dispute, &partition.replicas),
+            None => self.leader_by_logs(partition, history.is_some()),
+        };
+        let elected = elected.map(|node| partition.replicas[usize::from(node) - 1]);
+        let had_records = history.is_some_and(|history| history.had_records);
+        Ok(elected.filter(|id| !had_records || self.reports[id].leo > Offset(0)))
+    }
+
+    /// Whether the accused leader's own process has reported the record that it is said to lack
+    /// (rule W8).
+    pub fn refutes(&self, dispute: Dispute) -> bool {
+        let Some((log, (epoch, end))) = self.testimony(dispute).zip(dispute.lacks) else {
+            return false;
+        };
+        let starts = self.starts([end]);
+        exhibit(1, log, &starts).has((epoch.0, rank(&starts, end)))
+    }
+
+    fn testimony(&self, dispute: Dispute) -> Option<&LogReport> {
+        self.reports.get(&dispute.accused).filter(|log| log.broker_epoch == dispute.broker_epoch)
+    }
+
+    /// Runs the model's election in a dispute, once every replica has reported (rules W6, W7).
+    fn winner(&self, history: History, dispute: Dispute, replicas: &[BrokerId]) -> Option<Node> {
+        let starts = self.starts(history.deletable.into_iter().chain(dispute.lacks.unzip().1));
+        let mut case = Case::default();
+        case.accused = (1..).zip(replicas).find(|(_, id)| **id == dispute.accused)?.0;
+        case.epoch = self.testimony(dispute).map(|_| dispute.epoch.0);
+        case.lacks = dispute.lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
+        case.deletable = history.deletable.map(|offset| rank(&starts, offset));
+        case.unclean_epoch = history.unclean_epoch.0;
+        case.has_forked = self.has_forked;
+        let log = |(node, id)| Some(exhibit(node, self.reports.get(id)?, &starts));
+        case.elects(&(1..).zip(replicas).map(log).collect::<Option<Vec<_>>>()?)
+    }
+
+    /// Runs the model's election by logs. Rule Y9 applies only to a safeguarded partition.
+    fn leader_by_logs(&self, partition: &PartitionImage, is_safeguarded: bool) -> Option<Node> {
+        let starts = self.starts([]);
+        let mut holdings = Vec::new();
+        for (node, id) in (1..).zip(&partition.replicas) {
+            let standing = match () {
+                () if self.restored.contains(id) => Standing::Outside,
+                () if partition.last_leader == Some(*id) => Standing::LastLeader,
+                () if self.last_known_elr.contains(id) => Standing::LastKnownElr,
+                () => Standing::Outside,
+            };
+            match self.reports.get(id) {
+                Some(log)
+                    if self.has_forked
+                        && standing == Standing::Outside
+                        && log.epochs.is_empty() => {}
+                Some(log) => holdings.push(Holding::new(node, standing, epochs_of(log, &starts))),
+                None if recovery::awaits(standing) => return None,
+                None => {}
+            }
+        }
+        let is_restored = |id| partition.last_leader == Some(id) && self.restored.contains(&id);
+        let restored = (1..).zip(&partition.replicas).find(|(_, id)| is_restored(**id));
+        holdings.extend(restored.map(|(node, _)| Holding::new(node, Standing::LastLeader, vec![])));
+        let elected = recovery::elects(&holdings).filter(|_| partition.elr.is_empty())?;
+        let is_in_doubt = is_safeguarded && recovery::may_diverge_unseen(&holdings, elected);
+        (!is_in_doubt).then_some(elected)
+    }
+
+    /// Splits the offsets into ranges, each of which becomes one record of the model. A range
+    /// starts at each of `others`, and at every offset in a report.
+    fn starts(&self, others: impl IntoIterator<Item = Offset>) -> BTreeSet<Offset> {
+        let mut starts: BTreeSet<Offset> = others.into_iter().chain([Offset(0)]).collect();
+        for log in self.reports.values() {
+            starts.extend(log.epochs.iter().map(|entry| entry.1).chain([log.leo]));
+            starts.extend(log.committed.into_iter().flat_map(<[Offset; 2]>::from));
+        }
+        starts
+    }
+
+    /// The report of this broker. An operator may elect any broker that has sent one, since the
+    /// model treats that election as unclean (rule Y8).
+    pub fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
+        self.reports.get(&broker)
+    }
+}
+
+fn rank(starts: &BTreeSet<Offset>, offset: Offset) -> usize {
+    starts.range(..offset).count()
+}
+
+/// Converts a reported log to a log of the model, given as the epoch of each record.
+fn epochs_of(log: &LogReport, starts: &BTreeSet<Offset>) -> Vec<Option<i32>> {
+    let epoch = |start: &Offset| Some(log.epochs.iter().rfind(|entry| entry.1 <= *start)?.0.0);
+    starts.range(..log.leo).map(epoch).collect()
+}
+
+fn exhibit(node: Node, log: &LogReport, starts: &BTreeSet<Offset>) -> Exhibit {
+    let (start, hw) = log.committed.unwrap_or_default();
+    let holding = Holding::new(node, Standing::Outside, epochs_of(log, starts));
+    Exhibit::new(holding, rank(starts, start), rank(starts, hw))
+}

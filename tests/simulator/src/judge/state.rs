@@ -1,0 +1,306 @@
+//! The model's broker state with real offsets and epochs, and its conversion to and from a
+//! *window*, which maps them to the model's small numbers (`window.rs`).
+//!
+//! The judge computes this state itself. Logged state is compared with it, never copied into it.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use klog::replica::Grounds;
+use klog::replica::io::{Checks, RequestId};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
+use klog::witness::line::{EpochsDigest, Follower, Leader, Offsets, Role, Standing};
+use klog_protocol::node::{Event, NodeActor, Outbox};
+use klog_terms::action::Node;
+use klog_terms::view::{self, DelayedProduce, FetchRecency, FollowerState};
+use klog_terms::{BrokerView, Record, checks};
+
+use super::window::{Window, sent};
+
+/// A log without its records. [`Records`](super::records::Records) stores those by epoch.
+#[derive(Clone, Default)]
+pub struct Log {
+    pub offsets: Offsets,
+    pub epochs: Rc<[(Epoch, Offset)]>,
+    /// Batches below this offset may be missing or rewritten, because this replica or the one that
+    /// it copied was compacted.
+    pub cleaned: Offset,
+}
+
+/// A delayed produce.
+#[derive(Clone, Copy)]
+pub struct Waiting {
+    pub request: RequestId,
+    pub base: Offset,
+    pub next: Offset,
+    pub deadline_ms: i64,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub id: BrokerId,
+    pub broker_epoch: BrokerEpoch,
+    pub lag_max_ms: i64,
+    pub now_ms: i64,
+    pub log: Log,
+    pub standing: Standing,
+    pub followers: Vec<Follower>,
+    /// The delayed produces, in offset order.
+    pub waiting: VecDeque<Waiting>,
+    /// These two are the fields of the same name in the model's broker.
+    pub flushes_appends: bool,
+    pub doubts_log_start: bool,
+    /// The checks of the last metadata image. The model sees them only in the steps that read them.
+    pub checks: Option<Checks>,
+    pub objection: Option<Grounds>,
+}
+
+/// The model's broker and the event that it is about to handle. `window` maps their small offsets
+/// and epochs to the real ones.
+pub struct Reaction {
+    pub window: Window,
+    pub actor: NodeActor,
+    pub view: BrokerView,
+    pub me: Node,
+    pub from: Node,
+    pub event: Event,
+    /// The indices of the epoch cache entries that the model sees in `view`.
+    shown: Vec<usize>,
+}
+
+impl Reaction {
+    /// Runs the model, and returns what it sends.
+    pub fn run(&mut self) -> impl Iterator<Item = (Node, Event)> + use<> {
+        let (mut outbox, event) = (Outbox::new(), self.event.clone());
+        let Self { actor, me, view, from, .. } = self;
+        klog_protocol::broker::on_event(actor, *me, view, *from, event, &mut outbox);
+        sent(outbox)
+    }
+}
+
+impl Log {
+    /// The epoch of the record at this offset.
+    pub fn epoch_at(&self, offset: Offset) -> Option<Epoch> {
+        let after = self.epochs.partition_point(|entry| entry.1 <= offset);
+        Some(self.epochs[after.checked_sub(1)?].0)
+    }
+
+    /// Selects the epoch cache entries to pass to the model, because the cache grows with the run.
+    /// The model needs only the entries at both ends, and those near an epoch or offset it uses.
+    fn entries_near(&self, epochs: &[Epoch], offsets: &[Offset]) -> Vec<usize> {
+        let cache = &self.epochs;
+        let by_epoch = epochs.iter().map(|it| cache.partition_point(|entry| entry.0 <= *it));
+        let by_offset = offsets.iter().chain([&self.offsets.hw]);
+        let by_offset = by_offset.map(|it| cache.partition_point(|entry| entry.1 < *it));
+        let places = by_epoch.chain(by_offset).chain([0, cache.len().saturating_sub(1)]);
+        let near = places.flat_map(|at| [at.saturating_sub(1), at]);
+        let mut near: Vec<usize> = near.filter(|at| *at < cache.len()).collect();
+        near.sort_unstable();
+        near.dedup();
+        near
+    }
+}
+
+impl State {
+    /// Converts this state to the model's numbers for one event. `event_of` returns the sender and
+    /// the event.
+    pub fn before(&self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Reaction {
+        let mut window = Window::new();
+        event_of(&mut window);
+        let shown = self.log.entries_near(window.epochs.all(), window.offsets.all());
+        self.mention(&mut window, &shown);
+        let (me, (from, event), view) =
+            window.settle(|it| (it.node(self.id), event_of(it), self.view(it, &shown)));
+        Reaction { actor: window.actor(), window, view, me, from, event, shown }
+    }
+
+    /// Adds to the window the numbers that the model's state usually needs. This is only an
+    /// optimization, which avoids converting the state twice.
+    fn mention(&self, window: &mut Window, shown: &[usize]) {
+        let (Offsets { start, leo, hw, .. }, standing) = (self.log.offsets, &self.standing);
+        window.node(self.id);
+        window.broker_epochs.small(self.broker_epoch);
+        window.partition_epochs.small(standing.partition_epoch);
+        standing.role.epoch().map(|it| window.epochs.small(it));
+        for at in shown {
+            window.entry(self.log.epochs[*at]);
+        }
+        let followers = self.followers.iter().flat_map(|it| [it.leo, it.leader_leo_at_fetch]);
+        followers.flatten().chain([start, leo, hw]).for_each(|it| _ = window.offsets.small(it));
+        match &standing.role {
+            Role::Follower { leader: Some(leader), .. } => _ = window.node(*leader),
+            Role::Leader(leader) => {
+                window.offsets.small(leader.epoch_start);
+                for (id, image) in &leader.brokers {
+                    window.node(*id);
+                    window.broker_epochs.small(image.epoch);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn view(&self, window: &mut Window, shown: &[usize]) -> BrokerView {
+        let (Offsets { start, leo, hw, .. }, standing) = (self.log.offsets, &self.standing);
+        let (role, leo) = (self.role(window), window.offsets.small(leo));
+        let proposed_at = standing.proposed_at.map(|(epoch, partition_epoch)| {
+            (window.epochs.small(epoch), window.partition_epochs.small(partition_epoch))
+        });
+        // One record of the model stands for a range of real offsets. All real delayed produces
+        // that end in that range become one delayed produce in the model.
+        let epoch = role.epoch().unwrap_or(0);
+        let waits = |offset: &u8| !self.waiting_in(window, *offset).is_empty();
+        let ends = if self.waiting.is_empty() { 0 } else { leo };
+        let waiting =
+            (0..ends).filter(waits).map(|offset| DelayedProduce { offset, value: 1, epoch });
+        let waiting = waiting.collect();
+        let mut view = BrokerView::new(window.broker_epochs.small(self.broker_epoch));
+        view.waiting = waiting;
+        view.role = role;
+        view.partition_epoch = window.partition_epochs.small(standing.partition_epoch);
+        // Placeholders suffice, because no rule reads a record that is already in the log.
+        view.log = vec![Record { epoch: 0, value: 1 }; leo.into()];
+        view.log_start = window.offsets.small(start);
+        view.epochs = shown.iter().map(|at| window.entry(self.log.epochs[*at])).collect();
+        view.hw = window.offsets.small(hw);
+        view.proposed_at = proposed_at;
+        view.flushes_appends = self.flushes_appends;
+        view.doubts_log_start = self.doubts_log_start;
+        // No step of the model reads the other objections.
+        let refuses_to_lead = self.objection == Some(Grounds::EmptyLog);
+        view.objection = refuses_to_lead.then_some(checks::Grounds::EmptyLog);
+        view
+    }
+
+    /// Returns the indices of the delayed produces that end within the model's record at `offset`.
+    /// One record of the model stands for a range of real offsets.
+    pub fn waiting_in(&self, window: &Window, offset: u8) -> std::ops::Range<usize> {
+        let place = |offset| {
+            let offset = window.offsets.real(offset);
+            self.waiting.partition_point(|it| it.next <= offset)
+        };
+        place(offset)..place(offset + 1)
+    }
+
+    fn role(&self, window: &mut Window) -> view::Role {
+        match &self.standing.role {
+            Role::None | Role::Failed => view::Role::None,
+            Role::Follower { epoch, leader } => view::Role::Follower {
+                epoch: window.epochs.small(*epoch),
+                leader: leader.map(|id| window.node(id)),
+                truncating: false,
+            },
+            Role::Leader(leader) => view::Role::Leader {
+                epoch: window.epochs.small(leader.epoch),
+                epoch_start: window.offsets.small(leader.epoch_start),
+                isr: window.nodes(&leader.isr),
+                pending: leader.pending.as_ref().map(|isr| view::Proposal {
+                    isr: window.members(isr),
+                    outcome: [view::Outcome::Open, view::Outcome::Unknown]
+                        [usize::from(leader.outcome_unknown)],
+                }),
+                followers: self.followers.iter().map(|it| self.follower(it, window)).collect(),
+                min_isr: window.min_isr(leader.min_isr),
+                known: window.registry(&leader.brokers),
+            },
+        }
+    }
+
+    /// Converts a follower's state. The model has no timestamps, and only records whether the
+    /// follower fetched or was caught up within the lag time.
+    fn follower(&self, follower: &Follower, window: &mut Window) -> FollowerState {
+        let since = self.now_ms.saturating_sub(self.lag_max_ms);
+        let is_recent = |stamp: Option<i64>| stamp.is_some_and(|stamp| stamp >= since);
+        let previous = follower.leader_leo_at_fetch.filter(|_| is_recent(follower.last_fetch_ms));
+        FollowerState {
+            broker: window.node(follower.id),
+            leo: follower.leo.map(|leo| window.offsets.small(leo)),
+            broker_epoch: follower.broker_epoch.map(|epoch| window.broker_epochs.small(epoch)),
+            heard: Some(FetchRecency {
+                caught_up: is_recent(follower.last_caught_up_ms),
+                previous: previous.map(|leo| window.offsets.small(leo)),
+            }),
+        }
+    }
+
+    /// Copies the model's state back after its step, except for the delayed produces.
+    pub fn adopt(&mut self, reaction: &Reaction) {
+        let Reaction { window, view, .. } = reaction;
+        self.flushes_appends = view.flushes_appends;
+        self.doubts_log_start = view.doubts_log_start;
+        self.objection = view.objection.map(|grounds| window.real_grounds(grounds));
+        self.adopt_log(reaction);
+        self.standing.partition_epoch = window.partition_epochs.real(view.partition_epoch);
+        self.standing.proposed_at = view.proposed_at.map(|(epoch, partition_epoch)| {
+            (window.epochs.real(epoch), window.partition_epochs.real(partition_epoch))
+        });
+        if view.role.epoch().map(|it| window.epochs.real(it)) != self.standing.role.epoch() {
+            self.followers.clear();
+        }
+        // Reuse the ISR and the broker registrations, which seldom change and are costly to build.
+        let (mut members, mut brokers) = match std::mem::take(&mut self.standing.role) {
+            Role::Leader(Leader { isr, brokers, .. }) => (isr, brokers),
+            _ => Default::default(),
+        };
+        self.standing.role = match &view.role {
+            view::Role::None => Role::None,
+            view::Role::Follower { epoch, leader, .. } => Role::Follower {
+                epoch: window.epochs.real(*epoch),
+                leader: leader.map(|node| window.broker(node)),
+            },
+            view::Role::Leader { epoch, epoch_start, isr, pending, followers, min_isr, known } => {
+                self.followers = followers.iter().map(|it| self.stamped(*it, window)).collect();
+                if !members.iter().copied().eq(isr.iter().map(|it| window.broker(*it))) {
+                    members = window.real_brokers(isr);
+                }
+                let known = window.real_registry(known);
+                if !known.clone().eq(brokers.iter().map(|(id, image)| (*id, *image))) {
+                    brokers = known.collect();
+                }
+                let is_unknown = |it: &view::Proposal| it.outcome == view::Outcome::Unknown;
+                Role::Leader(Leader {
+                    epoch: window.epochs.real(*epoch),
+                    epoch_start: window.offsets.real(*epoch_start),
+                    isr: members,
+                    pending: pending.as_ref().map(|it| window.real_members(&it.isr)),
+                    outcome_unknown: pending.as_ref().is_some_and(is_unknown),
+                    min_isr: window.real_min_isr(*min_isr),
+                    brokers,
+                })
+            }
+        };
+    }
+
+    /// Converts a follower's state from the model's numbers to real ones. A known follower keeps
+    /// its timestamps. If a new follower is caught up, its last caught-up time is set to now.
+    fn stamped(&self, follower: FollowerState, window: &Window) -> Follower {
+        let id = window.broker(follower.broker);
+        let last_caught_up_ms = follower.heard.filter(|it| it.caught_up).map(|_| self.now_ms);
+        let known = self.followers.iter().find(|it| it.id == id).copied();
+        Follower {
+            leo: follower.leo.map(|leo| window.offsets.real(leo)),
+            broker_epoch: follower.broker_epoch.map(|epoch| window.broker_epochs.real(epoch)),
+            ..known.unwrap_or(Follower { id, last_caught_up_ms, ..Follower::default() })
+        }
+    }
+
+    fn adopt_log(&mut self, Reaction { window, view, shown, .. }: &Reaction) {
+        let [start, leo, hw] =
+            [view.log_start, view.log.len() as u8, view.hw].map(|it| window.offsets.real(it));
+        let flushed = if view.flushes_appends { leo } else { self.log.offsets.flushed.min(leo) };
+        self.log.offsets = Offsets { start, leo, hw, flushed };
+        self.log.cleaned = self.log.cleaned.min(leo);
+        let (cache, after) =
+            (&self.log.epochs, view.epochs.iter().map(|it| window.real_entry(*it)));
+        if !after.clone().eq(shown.iter().map(|at| cache[*at])) {
+            // The model saw only some of the epoch cache entries. Keep each of the others as long
+            // as its first record is in the log.
+            let hidden = cache.iter().enumerate().filter(|(at, _)| !shown.contains(at));
+            let kept = hidden.map(|it| *it.1).filter(|entry| (start..leo).contains(&entry.1));
+            let mut entries: Vec<_> = kept.chain(after).collect();
+            entries.sort_unstable();
+            self.standing.epochs = EpochsDigest::of(&entries);
+            self.log.epochs = entries.into();
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Runs whole brokers under failures, and judges what they did.
+//!
+//! [`simulator`] runs them on a simulated clock, network and disk, and [`chaos`] as real processes.
+//! [`judge`] checks that the model allows every step in their logs.
+//!
+//! This crate is internal, and its API can change in any release. Depend on `klog-conform` instead.
+
+// Replaces the implementation with a copy whose mutants can be switched on at run time.
+#[cfg(feature = "mutants")]
+extern crate klog_mutated as klog;
+
+pub mod chaos;
+pub mod judge;
+#[expect(missing_docs, reason = "the names say it")]
+pub mod process;
+#[expect(missing_docs, reason = "the names say it")]
+pub mod reach;
+pub mod rng;
+pub mod simulator;
+
+mod compat;

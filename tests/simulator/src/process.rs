@@ -1,0 +1,88 @@
+//! A real server as a child process, for drills and for `conform chaos`.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// A child, which is killed when this is dropped.
+#[derive(Debug)]
+pub struct Process {
+    pub child: Child,
+    log: PathBuf,
+}
+
+/// How a process has ended, and what it has logged.
+pub struct Ending {
+    pub status: ExitStatus,
+    log: String,
+}
+
+/// Prevents child processes from being spawned. Hold this lock while binding a port again: until a
+/// child calls `exec`, it has copies of all our sockets, which keeps their ports in use even after
+/// we close them.
+pub fn no_spawns() -> MutexGuard<'static, ()> {
+    static SPAWNING: Mutex<()> = Mutex::new(());
+    SPAWNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Process {
+    /// Starts a server, and appends its standard error to `log`. So is its standard output, unless
+    /// `stdout` is given.
+    pub fn spawn(mut command: Command, log: PathBuf, stdout: Option<Stdio>) -> io::Result<Self> {
+        let file = File::options().create(true).append(true).open(&log)?;
+        let stdout = stdout.unwrap_or(file.try_clone()?.into());
+        command.stdin(Stdio::piped()).stdout(stdout).stderr(file);
+        let _alone = no_spawns();
+        Ok(Self { child: command.spawn()?, log })
+    }
+
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
+
+    /// Returns `None` while the process runs.
+    pub fn ending(&mut self) -> io::Result<Option<Ending>> {
+        let Some(status) = self.child.try_wait()? else { return Ok(None) };
+        let log = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
+        Ok(Some(Ending { status, log }))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+impl Ending {
+    pub fn last_line(&self) -> &str {
+        self.log.lines().last().unwrap_or_default()
+    }
+
+    /// Returns the place and message of a Rust program's panic.
+    pub fn panic(&self) -> Option<String> {
+        let at = self.log.find("panicked at")?;
+        Some(self.log[at..].lines().take(2).collect::<Vec<_>>().join(" "))
+    }
+
+    /// Returns the part of the log that most likely explains the end.
+    pub fn reason(&self) -> String {
+        let is_fatal = |line: &&str| line.contains(" FATAL ") || line.contains("Exception");
+        let line = self.log.lines().rfind(is_fatal).unwrap_or(self.last_line());
+        self.panic().unwrap_or_else(|| line.to_owned())
+    }
+}
+
+/// Returns a path as a value in a properties file.
+pub fn escaped(path: &Path) -> String {
+    let escape = |unit: u16| match char::from_u32(unit.into()) {
+        Some(plain) if plain.is_ascii_graphic() && plain != '\\' => plain.to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    path.to_string_lossy().encode_utf16().map(escape).collect()
+}

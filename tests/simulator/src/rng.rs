@@ -1,0 +1,58 @@
+//! Seeded random number generators, so that every run can be reproduced.
+
+/// The random number generator that simulations use (Steele, Lea and Flood 2014).
+#[derive(Clone, Debug)]
+pub struct SplitMix64(u64);
+
+impl SplitMix64 {
+    /// Creates a generator. Any seed is valid, including 0.
+    pub fn new(seed: u64) -> Self {
+        Self(seed)
+    }
+
+    /// The next 64 random bits.
+    pub fn next_u64(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.0;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    /// A number in `0..end`. `end` must not be 0.
+    pub fn below(&mut self, end: usize) -> usize {
+        ((u128::from(self.next_u64()) * end as u128) >> 64) as usize
+    }
+
+    /// True with probability `numerator / denominator`.
+    pub fn ratio(&mut self, numerator: usize, denominator: usize) -> bool {
+        self.below(denominator.max(1)) < numerator
+    }
+
+    /// One of `items`, with probability proportional to its weight; `None` if all weigh 0.
+    #[doc(hidden)]
+    pub fn weighted<T: Copy>(&mut self, items: &[T], weight: impl Fn(T) -> usize) -> Option<T> {
+        let mut rest = self.below(items.iter().map(|item| weight(*item)).sum::<usize>().max(1));
+        items.iter().copied().find(|item| {
+            let weight = weight(*item);
+            let is_hit = rest < weight;
+            rest = rest.saturating_sub(weight);
+            is_hit
+        })
+    }
+}
+
+/// The generator of random walks of the model (Marsaglia 2003). Tests depend on its exact sequence.
+/// The seed must not be 0.
+#[derive(Clone, Debug)]
+pub struct XorShift(pub u64);
+
+impl XorShift {
+    /// A number in `0..end`. `end` must not be 0.
+    pub fn below(&mut self, end: usize) -> usize {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        (self.0 >> 11) as usize % end
+    }
+}

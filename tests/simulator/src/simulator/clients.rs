@@ -1,0 +1,248 @@
+//! The clients of `conform chaos`, for simulated and for real brokers. They speak Kafka's protocol
+//! to the brokers, and nothing else.
+//!
+//! | file | job |
+//! |---|---|
+//! | `work.rs` | the workload that a seed chooses, and that of a script |
+//! | `scene.rs`, `client.rs` | shared state, and each client's connections |
+//! | `producer.rs`, `records.rs` | producers, and their batches |
+//! | `consumer.rs`, `reads.rs` | consumers, and their requests |
+//! | `member.rs` | the members of groups |
+//! | `operator.rs`, `admin.rs` | the operator, and its requests |
+//! | `probe.rs` | whether the cluster serves in time |
+//! | `judge.rs` | finds anomalies in the responses |
+
+mod admin;
+mod client;
+mod consumer;
+mod judge;
+mod member;
+mod operator;
+mod probe;
+mod producer;
+mod reads;
+mod records;
+mod scene;
+mod work;
+
+pub use scene::Place;
+pub use work::Work;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use klog_host::Host;
+use tokio::sync::oneshot;
+
+use super::copies::Losses;
+use super::lock;
+use crate::chaos::{Counts, Finding, Kind};
+use crate::rng::SplitMix64;
+use client::Client;
+use consumer::Consumer;
+use member::Member;
+use operator::Operator;
+use probe::Probe;
+use producer::Producer;
+use records::Draft;
+use scene::Scene;
+use work::Habits;
+
+/// How long a healthy cluster may take to create the topics.
+const CREATION: Duration = Duration::from_secs(60);
+
+/// All clients of a run.
+#[derive(Clone)]
+pub struct Clients {
+    scene: Arc<Scene>,
+    /// The source of seeds for the clients that check liveness or force an election.
+    seeds: Arc<Mutex<SplitMix64>>,
+}
+
+impl Clients {
+    /// Creates the topics and starts the clients, which keep running through all failures.
+    /// `brokers` lists the addresses, starting with broker 1.
+    pub async fn start(
+        host: Arc<dyn Host>,
+        brokers: Vec<String>,
+        work: &Work,
+        seed: u64,
+        losses: Losses,
+    ) -> Self {
+        let scene = Arc::new(Scene::new(host, brokers, work, losses));
+        // Each kind of client has its own seeds, so that shrinking the workload does not change the
+        // seeds of the other kinds.
+        let mut kinds = SplitMix64::new(seed);
+        let [mut probes, mut producers, mut consumers, mut groups, chores] =
+            [(); 5].map(|()| SplitMix64::new(kinds.next_u64()));
+        let founder = Client::new(&scene, probes.next_u64(), Habits::PATIENT);
+        let clients = Self { scene: scene.clone(), seeds: Arc::new(Mutex::new(probes)) };
+        if scene.host.within(CREATION, found(founder)).await.is_none() {
+            let text = "the topics could not be created";
+            scene.judge(|it| it.verdict.report(Kind::Stalled, "no-topics", text));
+        }
+        for (number, plan) in work.producers.iter().enumerate() {
+            let client = Client::new(&scene, producers.next_u64(), plan.habits);
+            clients.spawn("producer", Producer::run(client, number, *plan));
+        }
+        for plan in &work.consumers {
+            let client = Client::new(&scene, consumers.next_u64(), plan.habits);
+            clients.spawn("consumer", Consumer::run(client, *plan));
+        }
+        for (number, plan) in work.groups.iter().enumerate() {
+            for _ in 0..plan.members {
+                let client = Client::new(&scene, groups.next_u64(), plan.habits);
+                clients.spawn("member", Member::run(client, number, *plan));
+            }
+        }
+        for &(chore, pause_ms) in &work.chores {
+            let seed = chores.clone().next_u64() ^ chore as u64;
+            let client = Client::new(&scene, seed, Habits { pause_ms, ..Habits::PATIENT });
+            clients.spawn("operator", Operator::run(client, chore));
+        }
+        clients
+    }
+
+    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.scene.host.spawn(name, Box::pin(task)).expect("the clients' machine has room");
+    }
+
+    /// Checks the liveness of all partitions concurrently. Returns the finding of the first
+    /// partition that fails.
+    async fn probe<F>(&self, patience: Duration, run: impl Fn(Probe) -> F) -> Result<(), Finding>
+    where
+        F: Future<Output = Result<(), Finding>> + Send + 'static,
+    {
+        let mut results = Vec::new();
+        for place in self.scene.all_places() {
+            let client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+            let (probe, (sender, result)) =
+                (run(Probe::new(client, place, patience)), oneshot::channel());
+            self.spawn("probe", async { _ = sender.send(probe.await) });
+            results.push(result);
+        }
+        let mut first = Ok(());
+        for result in results {
+            first = first.and(result.await.expect("a probe ends with its result"));
+        }
+        first
+    }
+
+    /// Checks liveness while only the brokers in `core` are healthy. Each partition and group with
+    /// enough replicas among them must accept and serve an acks=all write, unless its leader is in
+    /// `excused`. A finding is also recorded for the final report.
+    pub async fn serves(
+        &self,
+        core: &[u8],
+        excused: &[u8],
+        patience: Duration,
+    ) -> Result<(), Finding> {
+        let probes = self.probe(patience, |it| it.served_by(core.to_vec(), excused.to_vec()));
+        self.relenting(Box::pin(probes)).await
+    }
+
+    /// Like [`Self::serves`], but for a whole cluster on slow disks. It allows time to commit a
+    /// backlog of writes first.
+    pub async fn serves_slowly(&self, all: &[u8], patience: Duration) -> Result<(), Finding> {
+        let probes = self.probe(patience, |it| it.served_after_backlog(all.to_vec()));
+        self.relenting(Box::pin(probes)).await
+    }
+
+    /// Asks once for an unclean election, as `klog elect` does.
+    pub async fn force_election(&self, topic: &str, partition: i32) {
+        let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        let broker = client.any_broker();
+        client.elect(broker, (topic, partition), 1).await;
+    }
+
+    /// Asks once to make a broker a voter or an observer. Returns whether it is one afterwards.
+    pub async fn set_voter(&self, member: u8, is_voter: bool) -> bool {
+        let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        let broker = client.any_broker();
+        client.set_voter(broker, member, is_voter).await
+    }
+
+    /// Awaits `wait`. If that takes long, the clients pause until it completes, so that overload is
+    /// not mistaken for a stall.
+    pub async fn relenting<T>(&self, wait: impl Future<Output = T>) -> T {
+        *lock(&self.scene.probed_since) = Some(self.scene.host.now());
+        let result = wait.await;
+        *lock(&self.scene.probed_since) = None;
+        result
+    }
+
+    /// Pauses or resumes the producers.
+    pub fn set_producing(&self, is_on: bool) {
+        self.scene.are_producing.store(is_on, Ordering::SeqCst);
+    }
+
+    /// Sends one record of this size to the partition's leader, and does not wait for the response.
+    pub fn write_large(&self, place: Place, bytes: usize) {
+        let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        let draft = Draft { key: None, bytes: Some(bytes), timestamp: self.scene.host.wall_ms() };
+        self.spawn("producer", async move {
+            let Some(broker) = client.route(place).await else { return };
+            let batch = client.batch(place, &[draft], 0, None);
+            client.produce(broker, &[(-1, vec![batch])]).await;
+        });
+    }
+
+    /// Makes each client end after its current round.
+    pub fn stop(&self) {
+        self.scene.is_over.store(true, Ordering::SeqCst);
+    }
+
+    /// Stops the clients, reads every replica back, and judges the run. The cluster must be healed.
+    pub async fn finish(&self, patience: Duration) -> (Counts, Vec<Finding>) {
+        self.stop();
+        // The result can be ignored, because the probe reports its findings to the judge.
+        self.probe(patience, Probe::recovered).await.ok();
+        self.scene.judge(|judge| {
+            judge.close();
+            (judge.verdict.counts, judge.verdict.findings())
+        })
+    }
+
+    /// Returns the findings so far, the most serious first. Each text begins with its class.
+    pub fn findings(&self) -> Vec<Finding> {
+        self.scene.judge(|it| it.verdict.findings())
+    }
+
+    /// Returns a text for each partition, with a line for each acknowledged or polled batch.
+    pub fn histories(&self) -> Vec<(Place, String)> {
+        let history = |place: &Place| (*place, self.scene.judge(|judge| judge.history(*place)));
+        self.scene.places.iter().map(history).collect()
+    }
+
+    /// Returns the counts so far.
+    pub fn counts(&self) -> Counts {
+        self.scene.judge(|it| it.verdict.counts)
+    }
+
+    /// Returns the counts of the events that [`Counts`] has no field for.
+    pub fn tally(&self) -> BTreeMap<&'static str, u64> {
+        self.scene.judge(|it| it.verdict.tally.clone())
+    }
+
+    /// Records that a broker's wall clock is about to jump ahead, so retention may delete early.
+    pub fn clock_is_ahead(&self, by: Duration) {
+        self.scene.judge(|it| it.verdict.clock_lead = it.verdict.clock_lead.max(by));
+    }
+}
+
+/// Creates the topics. If the workload has consumer groups, also creates `__consumer_offsets` now,
+/// while every broker is still up to host a replica.
+async fn found(mut client: Client) {
+    let scene = client.scene.clone();
+    for topic in 0..scene.work.topics.len() {
+        client.provide(topic).await;
+    }
+    while !scene.work.groups.is_empty() {
+        let broker = client.any_broker();
+        if client.find_coordinator(broker, 0).await.is_some() || !client.pause().await {
+            break;
+        }
+    }
+}

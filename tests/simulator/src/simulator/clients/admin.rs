@@ -1,0 +1,188 @@
+//! Admin requests. Each returns the response's error code, or `None` if there is no response.
+//!
+//! A topic that is deleted and created again has several *incarnations*.
+
+use std::time::Duration;
+
+use klog::types::ErrorCode;
+use klog::wire::{self, ApiId, TopicId};
+
+use super::Place;
+use super::client::{Client, Request};
+use crate::simulator::chance::Chance as _;
+
+/// The brokers ignore this timeout.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// How long a broker may wait for the quorum's leader during a change of voters.
+const QUORUM_TIME: Duration = Duration::from_secs(20);
+
+impl Client {
+    /// Creates a topic with randomly assigned replicas.
+    pub async fn create_topic(&mut self, broker: u8, topic: usize) -> Option<ErrorCode> {
+        let (plan, name) = (self.scene.work.topics[topic], Place::name(topic));
+        let assign = |partition| {
+            let replicas = self.any_brokers(plan.replicas).into_iter().map(i32::from);
+            wire::CreatableAssignment { partition, broker_ids: replicas.collect() }
+        };
+        let assignments = (0..plan.partitions.into()).map(assign).collect();
+        let settings = plan.settings();
+        let configs =
+            settings.iter().map(|it| wire::CreatableConfig { name: it.0, value: Some(&it.1) });
+        let (num_partitions, replication_factor, configs) = (-1, -1, configs.collect());
+        let topic = wire::CreatableTopic {
+            name: &name,
+            num_partitions,
+            replication_factor,
+            assignments,
+            configs,
+        };
+        let message = wire::CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: TIMEOUT_MS,
+            validate_only: false,
+        };
+        let request = Request::new(self.rng.version(ApiId::CreateTopics.versions()), &message);
+        let reply = self.call(broker, request).await?;
+        Some(self.decode::<wire::CreateTopicsResponse<'_>>(&reply)?.topics.first()?.error)
+    }
+
+    pub fn any_brokers(&mut self, count: u8) -> Vec<u8> {
+        let mut brokers = self.scene.broker_ids();
+        self.rng.shuffle(&mut brokers);
+        brokers.truncate(count.into());
+        brokers
+    }
+
+    /// Deletes a topic by id, so that a delayed request cannot delete a later incarnation.
+    pub async fn delete_topic(&mut self, broker: u8, topic_id: TopicId) -> Option<ErrorCode> {
+        let topics = vec![wire::DeletableTopic { name: None, topic_id }];
+        let message =
+            wire::DeleteTopicsRequest { topics, topic_names: Vec::new(), timeout_ms: TIMEOUT_MS };
+        let reply = self.call(broker, Request::new(6, &message)).await?;
+        Some(self.decode::<wire::DeleteTopicsResponse<'_>>(&reply)?.topics.first()?.error)
+    }
+
+    pub async fn set_min_isr(&mut self, broker: u8, topic: usize, to: u8) -> Option<ErrorCode> {
+        let (name, value) = (&Place::name(topic), to.to_string());
+        let configs = vec![wire::AlterConfig {
+            name: "min.insync.replicas",
+            operation: 0,
+            value: Some(&value),
+        }];
+        let resource = wire::AlterResource { resource_type: wire::TOPIC_RESOURCE, name, configs };
+        let message = wire::IncrementalAlterConfigsRequest {
+            resources: vec![resource],
+            validate_only: false,
+        };
+        let reply = self.call(broker, Request::new(1, &message)).await?;
+        let response: wire::IncrementalAlterConfigsResponse<'_> = self.decode(&reply)?;
+        Some(response.resources.first()?.error)
+    }
+
+    /// Reassigns a partition, or cancels its reassignment if `to` is `None`.
+    pub async fn reassign(
+        &mut self,
+        broker: u8,
+        place: Place,
+        to: Option<&[u8]>,
+    ) -> Option<ErrorCode> {
+        let replicas = to.map(|to| to.iter().copied().map(i32::from).collect());
+        let partitions = vec![wire::ReassignablePartition { partition: place.partition, replicas }];
+        let name = &Place::name(place.topic);
+        let message = wire::AlterPartitionReassignmentsRequest {
+            timeout_ms: TIMEOUT_MS,
+            allow_replication_factor_change: true,
+            topics: vec![wire::ReassignableTopic { name, partitions }],
+        };
+        let reply = self.call(broker, Request::new(1, &message)).await?;
+        let response: wire::AlterPartitionReassignmentsResponse<'_> = self.decode(&reply)?;
+        Some(response.topics.first()?.partitions.first()?.error)
+    }
+
+    /// Makes `to` the preferred leader among `replicas`, and requests its election.
+    pub async fn move_leader(
+        &mut self,
+        broker: u8,
+        (place, replicas): (Place, &[u8]),
+        to: u8,
+    ) -> Option<ErrorCode> {
+        if replicas.first() != Some(&to) {
+            let mut order = replicas.to_vec();
+            order.sort_by_key(|it| *it != to);
+            let error = self.reassign(broker, place, Some(&order)).await?;
+            if error != ErrorCode::None {
+                return Some(error);
+            }
+        }
+        self.elect(broker, (&Place::name(place.topic), place.partition), 0).await
+    }
+
+    /// Requests an election. `election_type` is 0 for preferred and 1 for unclean.
+    pub async fn elect(
+        &mut self,
+        broker: u8,
+        (name, partition): (&str, i32),
+        election_type: i8,
+    ) -> Option<ErrorCode> {
+        let topics = Some(vec![wire::TopicPartitions { name, partitions: vec![partition] }]);
+        let message = wire::ElectLeadersRequest { election_type, topics, timeout_ms: TIMEOUT_MS };
+        let request = Request::new(self.rng.version(ApiId::ElectLeaders.versions()), &message);
+        let reply = self.call(broker, request).await?;
+        let response: wire::ElectLeadersResponse<'_> = self.decode(&reply)?;
+        Some(response.topics.first()?.partitions.first()?.error)
+    }
+
+    /// Sends AddRaftVoter or RemoveRaftVoter, and returns whether `member` has the wanted role
+    /// afterwards. `klog::wire` keeps these messages private, so they are written out here.
+    pub async fn set_voter(&mut self, broker: u8, member: u8, is_voter: bool) -> bool {
+        let (no_cluster_id, any_folder) = ([0], [0; 16]);
+        let (member, timeout) = (i32::from(member).to_be_bytes(), TIMEOUT_MS.to_be_bytes());
+        let (api, body, already) = if is_voter {
+            let body = [&no_cluster_id[..], &timeout, &member, &any_folder, &[1, 0]].concat();
+            (ApiId::AddRaftVoter, body, ErrorCode::DuplicateVoter)
+        } else {
+            let body = [&no_cluster_id[..], &member, &any_folder, &[0]].concat();
+            (ApiId::RemoveRaftVoter, body, ErrorCode::VoterNotFound)
+        };
+        // Version 0, correlation id 0, an empty client id and no tagged fields.
+        let message = [&api.key().to_be_bytes()[..], &[0; 9], &body].concat();
+        let frame = [&(message.len() as u32).to_be_bytes()[..], &message].concat();
+        let request = Request { frame, version: 0, wait: Some(QUORUM_TIME) };
+        let Some(reply) = self.call(broker, request).await else { return false };
+        // The error code follows the length, the header and the throttle time.
+        let error = reply.frame.get(13..15);
+        [ErrorCode::None, already].iter().any(|done| error == Some(&done.code().to_be_bytes()))
+    }
+
+    /// Deletes the records below `to`, or below the high watermark if `to` is `None`. Returns the
+    /// error code and the new low watermark. The low watermark is `None` if the client cannot tell
+    /// which incarnation of the topic the response is about.
+    pub async fn delete_records(
+        &mut self,
+        broker: u8,
+        place: Place,
+        to: Option<u64>,
+    ) -> Option<(ErrorCode, Option<u64>)> {
+        let (partition, offset) = (place.partition, to.map_or(-1, u64::cast_signed));
+        let (name, wait_ms) = (&Place::name(place.topic), self.rng.one_of(&[0, 200, 2000]));
+        let partitions = vec![wire::DeleteRecordsPartition { partition, offset }];
+        let topics = vec![wire::DeleteRecordsTopic { name, partitions }];
+        let message = wire::DeleteRecordsRequest { topics, timeout_ms: wait_ms as i32 };
+        let request = Request::new(self.rng.version(ApiId::DeleteRecords.versions()), &message);
+        let number = self.scene.judge(|judge| {
+            let (asked, verdict) = judge.asked(place);
+            asked.deletes(to, verdict)
+        });
+        let reply = self.call(broker, request.waiting(wait_ms)).await?;
+        let response: wire::DeleteRecordsResponse<'_> = self.decode(&reply)?;
+        let told = response.topics.into_iter().flat_map(|it| it.partitions);
+        let told = self.parts(&reply, [place].into_iter(), told, |it| it.partition)?[0];
+        let (error, low) = (told.error, told.low_watermark.map(|it| it.0));
+        self.scene.judge(|judge| {
+            let (asked, verdict) = judge.asked(place);
+            asked.deleted(number, (error, low), verdict);
+        });
+        Some((error, low.filter(|_| self.incarnation(&reply, place).is_some())))
+    }
+}

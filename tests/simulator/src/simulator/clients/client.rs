@@ -1,0 +1,334 @@
+//! The common part of every client: its connections to brokers and its cached metadata.
+//!
+//! A topic that is deleted and created again has several *incarnations*, numbered from 0.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::types::{BrokerId, ErrorCode};
+use klog::wire::{self, CorrelationId, RequestCodec, ResponseCodec, TopicId};
+use klog_host::Socket;
+
+use super::work::Habits;
+use super::{Place, Scene};
+use crate::rng::SplitMix64;
+use crate::simulator::chance::Chance as _;
+
+/// A client refreshes its metadata at least this often.
+const METADATA_AGE: Duration = Duration::from_secs(5);
+
+/// Once a liveness probe has lasted this long, the clients pause until it ends. Otherwise a broker
+/// with an overloaded disk could be mistaken for a stalled one.
+const RELIEF: Duration = Duration::from_secs(10);
+
+/// An encoded request.
+pub struct Request {
+    pub frame: Vec<u8>,
+    pub version: i16,
+    /// How long the broker may wait before it responds. `None` if it does not respond.
+    pub wait: Option<Duration>,
+}
+
+/// A response that is not decoded yet.
+pub struct Reply {
+    pub frame: Vec<u8>,
+    version: i16,
+    broker: u8,
+    /// When the request was sent.
+    pub sent: Duration,
+    /// For each topic, the incarnation that the broker had before the request arrived.
+    incarnations: BTreeMap<usize, usize>,
+}
+
+/// A partition as one broker has described it.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub topic_id: TopicId,
+    pub incarnation: usize,
+    pub leader: Option<u8>,
+    pub epoch: i32,
+    pub replicas: Vec<u8>,
+    pub isr: Vec<u8>,
+    pub elr: Vec<u8>,
+}
+
+pub type Layouts = BTreeMap<Place, Layout>;
+
+/// A connection to one broker process. Metadata from one process never goes backwards.
+struct Link {
+    socket: Arc<dyn Socket>,
+    last_id: i32,
+    /// Each request's id and version, when it was sent, and when it times out.
+    in_flight: VecDeque<(i32, i16, Duration, Duration)>,
+    incarnations: BTreeMap<usize, usize>,
+    looked: Duration,
+}
+
+pub struct Client {
+    pub scene: Arc<Scene>,
+    pub rng: SplitMix64,
+    pub habits: Habits,
+    links: BTreeMap<u8, Link>,
+    /// The newest metadata that the client has received.
+    pub view: Layouts,
+    refresh_at: Duration,
+    /// The number of rounds left in the current burst.
+    burst: u32,
+}
+
+impl Request {
+    pub fn new<'a>(version: i16, message: &impl RequestCodec<'a>) -> Self {
+        let mut frame = Vec::with_capacity(128);
+        wire::encode_versioned_request(&mut frame, version, CorrelationId(0), Some("c"), message);
+        Self { frame, version, wait: Some(Duration::ZERO) }
+    }
+
+    pub fn waiting(self, ms: u32) -> Self {
+        Self { wait: Some(Duration::from_millis(ms.into())), ..self }
+    }
+}
+
+impl Client {
+    pub fn new(scene: &Arc<Scene>, seed: u64, habits: Habits) -> Self {
+        let (scene, rng) = (scene.clone(), SplitMix64::new(seed));
+        let (links, view) = (BTreeMap::new(), Layouts::new());
+        Self { scene, rng, habits, links, view, refresh_at: Duration::ZERO, burst: 0 }
+    }
+
+    pub fn any_broker(&mut self) -> u8 {
+        1 + self.rng.below(self.scene.brokers.len()) as u8
+    }
+
+    /// Waits for the client's next round. Returns false if the run is over.
+    pub async fn pause(&mut self) -> bool {
+        let mut mean_ms = self.habits.pause_ms;
+        if self.habits.is_bursty && self.burst > 0 {
+            (self.burst, mean_ms) = (self.burst - 1, mean_ms / 10);
+        } else if self.habits.is_bursty {
+            self.burst = self.rng.between(2, 30) as u32;
+            mean_ms *= self.burst;
+        }
+        self.scene.host.sleep(self.rng.pause(mean_ms)).await;
+        while self.scene.probed_for() > Some(RELIEF) {
+            self.scene.host.sleep(self.rng.pause(500)).await;
+        }
+        self.scene.goes_on()
+    }
+
+    // ---- Metadata ----
+
+    /// Picks the broker for a request: usually the partition's known leader, sometimes a random
+    /// one.
+    pub async fn route(&mut self, place: Place) -> Option<u8> {
+        if self.scene.host.now() >= self.refresh_at {
+            let broker = self.any_broker();
+            self.look(broker).await?;
+            self.refresh_at = self.scene.host.now() + METADATA_AGE;
+        }
+        let leader = self.view.get(&place).and_then(|it| it.leader);
+        if leader.is_none() {
+            self.refresh_at = Duration::ZERO;
+        }
+        if self.rng.ratio(1, 40) { Some(self.any_broker()) } else { leader }
+    }
+
+    /// Returns all partitions that share this partition's leader, itself included, in random order.
+    pub fn neighbours(&mut self, place: Place) -> Vec<Place> {
+        let leader = |place| self.view.get(&place).map(|it| it.leader);
+        let places = self.scene.places.iter().copied();
+        let mut places: Vec<_> = places.filter(|it| leader(*it) == leader(place)).collect();
+        self.rng.shuffle(&mut places);
+        places
+    }
+
+    /// Decides at random whether to expire the cached metadata. It is called after a failed
+    /// request, since the leader may have changed.
+    pub fn doubt(&mut self) {
+        if self.rng.ratio(1, self.habits.stubbornness.into()) {
+            self.refresh_at = Duration::ZERO;
+        }
+    }
+
+    /// Fetches this broker's metadata, and merges it into the client's view.
+    pub async fn look(&mut self, broker: u8) -> Option<Layouts> {
+        self.connect(broker).await?;
+        let request = Request::new(
+            0,
+            &wire::DescribeTopicPartitionsRequest {
+                topics: Vec::new(),
+                response_partition_limit: i32::MAX,
+                cursor: None,
+            },
+        );
+        self.send(broker, request).await?;
+        let reply = self.receive(broker).await?;
+        let layouts = self.layouts(&self.decode(&reply)?);
+        let link = self.links.get_mut(&broker)?;
+        link.incarnations = layouts.iter().map(|it| (it.0.topic, it.1.incarnation)).collect();
+        link.looked = self.scene.host.now();
+        for (place, new) in &layouts {
+            let age = |it: &Layout| (it.incarnation, it.epoch);
+            if self.view.get(place).is_none_or(|old| age(old) <= age(new)) {
+                self.view.insert(*place, new.clone());
+            }
+        }
+        Some(layouts)
+    }
+
+    fn layouts(&self, response: &wire::DescribeTopicPartitionsResponse<'_>) -> Layouts {
+        let ids = |all: &[BrokerId]| all.iter().map(|it| it.0 as u8).collect();
+        let mut layouts = Layouts::new();
+        for told in response.topics.iter().filter(|it| it.error == ErrorCode::None) {
+            let mut topics = (0..self.scene.work.topics.len()).chain([Place::OFFSETS]);
+            let Some(topic) = topics.find(|it| told.name == Some(&Place::name(*it))) else {
+                continue;
+            };
+            let topic_id = told.topic_id;
+            let Some(incarnation) = self.scene.judge(|it| it.identify(topic, topic_id)) else {
+                continue;
+            };
+            for it in &told.partitions {
+                let layout = Layout {
+                    topic_id,
+                    incarnation,
+                    leader: it.leader_id.map(|it| it.0 as u8),
+                    epoch: it.leader_epoch.map_or(0, |it| it.0),
+                    replicas: ids(&it.replicas),
+                    isr: ids(&it.isr),
+                    elr: ids(it.elr.as_deref().unwrap_or_default()),
+                };
+                layouts.insert(Place { topic, partition: it.partition }, layout);
+            }
+        }
+        layouts
+    }
+
+    /// Returns the topic incarnation that a response refers to, for a request by topic name.
+    ///
+    /// Returns `None` unless the broker already had the latest incarnation before the request. Also
+    /// returns `None` if the partition has lost records since the request.
+    pub fn incarnation(&self, reply: &Reply, place: Place) -> Option<usize> {
+        let latest = self.scene.judge(|it| it.latest(place.topic));
+        let is_known = reply.incarnations.get(&place.topic) == Some(&latest);
+        (is_known && !self.is_outdated(reply, place)).then_some(latest)
+    }
+
+    /// Whether this partition has lost the last copy of a record since the request was sent.
+    pub fn is_outdated(&self, reply: &Reply, place: Place) -> bool {
+        self.scene.judge(|it| it.is_outdated(place, reply.sent))
+    }
+
+    // ---- Requests ----
+
+    /// Sends a request and awaits the response. Any failure closes the connection, so consecutive
+    /// successful calls reach the same process.
+    pub async fn call(&mut self, broker: u8, request: Request) -> Option<Reply> {
+        self.reach(broker).await?;
+        self.send(broker, request).await?;
+        self.receive(broker).await
+    }
+
+    /// Connects if need be, and learns which topics the broker has.
+    pub async fn reach(&mut self, broker: u8) -> Option<()> {
+        let is_current = self.links.get(&broker).is_some_and(|link| {
+            let has = |topic| link.incarnations.get(&topic).copied();
+            let mut topics = 0..self.scene.work.topics.len();
+            self.scene.host.now() < link.looked + Duration::from_millis(200)
+                || self.scene.judge(|judge| topics.all(|it| has(it) == Some(judge.latest(it))))
+        });
+        if is_current { Some(()) } else { self.look(broker).await.map(drop) }
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.habits.timeout_ms.into())
+    }
+
+    async fn connect(&mut self, broker: u8) -> Option<()> {
+        if !self.links.contains_key(&broker) {
+            let host = &self.scene.host;
+            let socket = host.connect(self.scene.brokers.get(usize::from(broker).checked_sub(1)?)?);
+            let Some(Ok(socket)) = host.within(self.timeout(), socket).await else {
+                return self.hang_up(broker);
+            };
+            let (in_flight, incarnations) = (VecDeque::new(), BTreeMap::new());
+            let link = Link { socket, last_id: 0, in_flight, incarnations, looked: Duration::ZERO };
+            self.links.insert(broker, link);
+        }
+        Some(())
+    }
+
+    fn hang_up<T>(&mut self, broker: u8) -> Option<T> {
+        self.links.remove(&broker);
+        self.doubt();
+        None
+    }
+
+    /// Sends a request on an existing connection.
+    pub async fn send(&mut self, broker: u8, request: Request) -> Option<()> {
+        let Request { mut frame, version, wait } = request;
+        let (now, timeout) = (self.scene.host.now(), self.timeout());
+        let link = self.links.get_mut(&broker)?;
+        link.last_id += 1;
+        // The correlation id follows the length, the API key and the version.
+        frame[8..12].copy_from_slice(&link.last_id.to_be_bytes());
+        link.in_flight.extend(wait.map(|wait| (link.last_id, version, now, now + wait + timeout)));
+        match self.scene.host.within(timeout, link.socket.write_all(&frame)).await {
+            Some(Ok(())) => Some(()),
+            _ => self.hang_up(broker),
+        }
+    }
+
+    /// Receives the response to the oldest request in flight.
+    pub async fn receive(&mut self, broker: u8) -> Option<Reply> {
+        let link = self.links.get_mut(&broker)?;
+        let (id, version, sent, deadline) = link.in_flight.pop_front()?;
+        let read = async {
+            let mut frame = vec![0; 8];
+            link.socket.read_exact(&mut frame).await.ok()?;
+            let length = u32::from_be_bytes(*frame.first_chunk()?);
+            if frame[4..] != id.to_be_bytes() || !(4..=wire::MAX_FRAME_BYTES).contains(&length) {
+                return Some(Err(frame));
+            }
+            frame.resize(4 + length as usize, 0);
+            link.socket.read_exact(&mut frame[8..]).await.ok().map(|()| Ok(frame))
+        };
+        match self.scene.host.until(deadline, read).await.flatten() {
+            Some(Ok(frame)) => {
+                let incarnations = link.incarnations.clone();
+                return Some(Reply { frame, version, broker, sent, incarnations });
+            }
+            Some(Err(head)) => self.garbled(broker, &format!("request {id} gets {head:02x?}")),
+            None => {}
+        }
+        self.hang_up(broker)
+    }
+
+    pub fn decode<'a, M: ResponseCodec<'a>>(&self, reply: &'a Reply) -> Option<M> {
+        let decoded = wire::decode_versioned_response(&reply.frame, reply.version);
+        decoded.map(|it| it.1).map_err(|error| self.garbled(reply.broker, &error.to_string())).ok()
+    }
+
+    /// Returns the partitions of a response if they match the request's, in order. Otherwise
+    /// reports the response as garbled.
+    pub fn parts<P>(
+        &self,
+        reply: &Reply,
+        asked: impl Iterator<Item = Place>,
+        told: impl Iterator<Item = P>,
+        partition: impl Fn(&P) -> i32,
+    ) -> Option<Vec<P>> {
+        let (asked, told): (Vec<_>, Vec<_>) =
+            (asked.map(|it| it.partition).collect(), told.collect());
+        let partitions: Vec<_> = told.iter().map(partition).collect();
+        if partitions != asked {
+            self.garbled(reply.broker, &format!("it has partitions {partitions:?}, not {asked:?}"));
+        }
+        (partitions == asked).then_some(told)
+    }
+
+    pub fn garbled(&self, broker: u8, why: &str) {
+        let text = format!("a response of broker {broker} is wrong: {why}");
+        self.scene.judge(|it| it.verdict.anomaly("garbled", &text));
+    }
+}

@@ -1,0 +1,483 @@
+//! Tests that each check finds a planted anomaly, and accepts the closest valid history.
+
+use std::time::Duration;
+
+use klog::storage::log::batch::{self, CODECS};
+use klog::types::{Epoch, ErrorCode, Offset};
+use klog::wire::TopicId;
+
+use super::super::records::{self, Draft, Polled};
+use super::super::work::{Retention, Topic};
+use super::{Judge, Ledger, Place, Share, Stamp};
+use crate::chaos::Kind::{self, Anomaly, Lost};
+use crate::simulator::copies::Loss;
+
+const PLACE: Place = Place { topic: 0, partition: 0 };
+
+const PLAIN: Topic = Topic {
+    partitions: 1,
+    replicas: 3,
+    min_isr: 2,
+    segment_bytes: 1024,
+    segment_ms: None,
+    flush_messages: None,
+    retention: Retention::Forever,
+    keys: None,
+    tombstone_ms: None,
+};
+const COMPACTED: Topic = Topic { keys: Some(9), ..PLAIN };
+const EXPIRING: Topic = Topic { tombstone_ms: Some(1), ..COMPACTED };
+
+/// A history in which each step takes a second.
+struct History {
+    judge: Judge,
+    batches: Vec<Vec<u8>>,
+}
+
+impl History {
+    fn now(&mut self) -> Duration {
+        self.judge.verdict.now += Duration::from_secs(1);
+        self.judge.verdict.wall_ms += 1000;
+        self.judge.verdict.now
+    }
+
+    fn ledger(&mut self) -> Ledger<'_> {
+        self.now();
+        self.judge.ledger(PLACE, self.judge.latest(0))
+    }
+
+    /// Sends a batch with one record per key. A negative key stands for a tombstone.
+    fn send(&mut self, keys: &[i8], stamp: Option<Stamp>) -> usize {
+        self.now();
+        let timestamp = self.judge.verdict.wall_ms;
+        let draft = |key: &i8| Draft {
+            key: Some(key.unsigned_abs()),
+            bytes: (*key > 0).then_some(9),
+            timestamp,
+        };
+        let (drafts, number): (Vec<_>, _) = (keys.iter().map(draft).collect(), self.batches.len());
+        let (bytes, written) = records::build(PLACE, number, &drafts, 0);
+        let (asked, verdict) = self.judge.asked(PLACE);
+        asked.writes((written, bytes.len()), stamp, verdict);
+        asked.sends(number);
+        self.batches.push(bytes);
+        number
+    }
+
+    fn write(&mut self, keys: &[i8], base: u64) {
+        let batch = self.send(keys, None);
+        self.ledger().acknowledged(batch, base);
+    }
+
+    /// Sends one record as an idempotent producer.
+    fn sequence(&mut self, epoch: i16, sequence: i32) -> usize {
+        self.send(&[1], Some(Stamp { producer: 7, epoch, sequence }))
+    }
+
+    /// Builds a fetch result from pairs of batch number and base offset.
+    fn log(&self, batches: &[(usize, u64)]) -> Polled {
+        let stamped = |&(number, base): &(usize, u64)| {
+            let mut bytes = self.batches[number].clone();
+            batch::stamp(&mut bytes, Offset(base), Epoch(0));
+            bytes
+        };
+        records::read(&batches.iter().flat_map(stamped).collect::<Vec<_>>()).unwrap()
+    }
+
+    fn poll(&mut self, from: u64, batches: &[(usize, u64)]) {
+        let polled = self.log(batches);
+        self.ledger().polled(from, &polled, u64::MAX);
+    }
+
+    fn delete(&mut self, to: Option<u64>, response: Option<(ErrorCode, Option<u64>)>) {
+        self.now();
+        let (asked, verdict) = self.judge.asked(PLACE);
+        let number = asked.deletes(to, verdict);
+        if let Some(it) = response {
+            asked.deleted(number, it, verdict);
+        }
+    }
+
+    fn starts_at(&mut self, epoch: i32, start: u64) {
+        let sent = self.now();
+        self.ledger().starts_at(Some(epoch), start, sent);
+    }
+
+    /// Destroys the last copy of every record from offset `from` on.
+    fn destroy(&mut self, topic: usize, from: u64, left: Vec<Vec<u8>>) {
+        let (at, topic, of) = (self.now(), Place::name(topic), (TopicId([1; 16]), 0));
+        let loss = Loss {
+            at,
+            is_forced: false,
+            topic,
+            of,
+            offsets: from..9,
+            start: 0,
+            is_at_front: false,
+            left,
+        };
+        self.judge.excuse(&[loss], 1);
+    }
+
+    fn commit(&mut self, generation: i32, error: ErrorCode) {
+        self.now();
+        let offset = self.judge.commits(("g", generation), 0);
+        self.judge.committed(offset, error);
+    }
+}
+
+#[track_caller]
+fn expect(topic: Topic, expected: &[(Kind, &str)], steps: impl FnOnce(&mut History)) -> Judge {
+    let mut history = History { judge: Judge::new(&[topic]), batches: Vec::new() };
+    steps(&mut history);
+    history.judge.close();
+    let all = history.judge.verdict.findings();
+    let found: Vec<_> =
+        all.iter().map(|it| (it.kind, it.text.split(':').next().unwrap())).collect();
+    assert_eq!(found, expected, "{all:#?}");
+    history.judge
+}
+
+/// Asserts that the history passes with `good`, and yields the finding `found` with `bad`.
+#[track_caller]
+fn differs<T>(
+    topic: Topic,
+    [good, bad]: [T; 2],
+    found: (Kind, &str),
+    steps: impl Fn(&mut History, T),
+) {
+    expect(topic, &[], |it| steps(it, good));
+    expect(topic, &[found], |it| steps(it, bad));
+}
+
+#[test]
+fn every_codec_is_read_as_it_was_written() {
+    let drafts = [Some(300), None].map(|bytes| Draft { key: Some(1), bytes, timestamp: 5 });
+    for codec in 0..CODECS.len() as u8 {
+        let (mut bytes, written) = records::build(PLACE, 70_000, &drafts, codec);
+        assert_eq!(batch::verify_produced(&bytes).unwrap().0.compression(), codec);
+        let read = records::read(&bytes).unwrap().records;
+        let read: Vec<_> = read.iter().map(|it| (it.batch, it.index, it.digest)).collect();
+        assert_eq!(read, [(70_000, 0, written[0].digest), (70_000, 1, written[1].digest)]);
+        assert!(records::read(&bytes[..bytes.len() - 1]).is_err());
+        bytes[70] ^= 1;
+        assert!(records::read(&bytes).is_err());
+    }
+}
+
+#[test]
+fn an_acknowledged_record_that_is_replaced_is_lost() {
+    let judge = expect(PLAIN, &[(Lost, "two-values")], |it| {
+        it.write(&[1, 1, 1], 0);
+        it.send(&[1], None);
+        it.poll(2, &[(1, 2)]);
+    });
+    assert_eq!(
+        judge.verdict.findings()[0].text,
+        "two-values: at 4.000 s, in t0-0, batch 1, polled at offsets 2 to 2 at 4.000 s, takes the \
+         place of batch 0, acknowledged at offsets 0 to 2 at 2.000 s"
+    );
+    assert_eq!(judge.verdict.counts.records_lost, 3);
+}
+
+#[test]
+fn a_polled_record_stays() {
+    differs(PLAIN, [1, 0], (Anomaly, "two-values"), |it, base| {
+        it.send(&[1], None);
+        it.poll(0, &[(0, 0)]);
+        it.send(&[1], None);
+        it.poll(base, &[(1, base)]);
+    });
+}
+
+#[test]
+fn a_later_write_is_at_a_higher_offset() {
+    differs(PLAIN, [6, 3], (Lost, "log-went-back"), |it, base| {
+        it.write(&[1], 5);
+        it.write(&[1], base);
+    });
+}
+
+#[test]
+fn a_retry_is_not_acknowledged_where_a_deleted_record_was() {
+    differs(PLAIN, [1, 0], (Lost, "two-values"), |it, base| {
+        let retried = it.sequence(0, 0);
+        it.write(&[1], 0);
+        it.delete(Some(1), None);
+        it.starts_at(0, 1);
+        it.ledger().acknowledged(retried, base);
+    });
+}
+
+#[test]
+fn a_record_is_read_as_it_was_written() {
+    differs(PLAIN, [0, 1], (Lost, "changed"), |it, change| {
+        it.write(&[1], 0);
+        let mut polled = it.log(&[(0, 0)]);
+        polled.records[0].digest ^= change;
+        it.ledger().polled(0, &polled, 1);
+    });
+}
+
+#[test]
+fn a_poll_rises_without_a_gap_up_to_the_high_watermark() {
+    let poll = |it: &mut History, (batches, end): (&[(usize, u64)], u64)| {
+        (0..3).for_each(|base| it.write(&[1], base));
+        let polled = it.log(batches);
+        it.ledger().polled(1, &polled, end);
+    };
+    let good = (&[(1, 1), (2, 2)][..], 3);
+    differs(PLAIN, [good, (&[(2, 2)], 3)], (Lost, "skipped"), poll);
+    differs(PLAIN, [good, (&[(2, 2), (1, 1)], 3)], (Anomaly, "poll-order"), poll);
+    differs(PLAIN, [good, (&[(0, 0)], 3)], (Anomaly, "poll-order"), poll);
+    differs(PLAIN, [good, (good.0, 2)], (Anomaly, "read-uncommitted"), poll);
+}
+
+#[test]
+fn a_rejected_record_is_not_read() {
+    let errors = [ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::NotEnoughReplicas];
+    differs(PLAIN, errors, (Anomaly, "rejected-read"), |it, error| {
+        it.send(&[1], None);
+        it.judge.asked(PLACE).0.failed(0, error);
+        it.poll(0, &[(0, 0)]);
+    });
+}
+
+#[test]
+fn a_batch_with_acks_1_is_where_it_was_acknowledged_or_nowhere() {
+    differs(PLAIN, [0, 4], (Anomaly, "duplicate"), |it, base| {
+        (0..2).for_each(|_| _ = it.send(&[1], None));
+        it.ledger().appended(0, 0);
+        it.ledger().appended(1, base);
+        it.poll(0, &[(1, 0)]);
+    });
+}
+
+#[test]
+fn a_producer_is_forgotten_only_with_all_its_batches() {
+    differs(PLAIN, [2, 1], (Anomaly, "duplicate"), |it, deleted| {
+        for sequence in 0..2 {
+            let batch = it.sequence(0, sequence);
+            it.ledger().acknowledged(batch, batch as u64);
+        }
+        it.delete(Some(deleted), None);
+        it.ledger().acknowledged(0, 2);
+        it.delete(Some(3), None);
+    });
+}
+
+#[test]
+fn a_producers_batches_are_in_order() {
+    let write = |it: &mut History, (epoch, sequence, base)| {
+        let batches = [it.sequence(1, 0), it.sequence(epoch, sequence)];
+        it.ledger().acknowledged(batches[0], 0);
+        it.ledger().acknowledged(batches[1], base);
+    };
+    differs(PLAIN, [(1, 1, 1), (0, 1, 1)], (Anomaly, "reordered"), write);
+    differs(PLAIN, [(2, 0, 1), (2, 1, 1)], (Anomaly, "sequence-gap"), write);
+    // A sequence gap is allowed if the missing batch could be at an offset that no client has seen.
+    differs(PLAIN, [(1, 2, 2), (1, 2, 1)], (Anomaly, "sequence-gap"), write);
+    differs(PLAIN, [true, false], (Anomaly, "sequence-gap"), |it, is_created_again| {
+        is_created_again.then(|| it.judge.deletes_topic(0));
+        let batch = it.sequence(0, 5);
+        it.ledger().acknowledged(batch, 0);
+    });
+}
+
+#[test]
+fn a_log_starts_no_later_than_was_asked() {
+    let delete = |it: &mut History, (to, response, start)| {
+        it.write(&[1, 1], 0);
+        it.delete(to, response);
+        it.write(&[1, 1], 2);
+        it.starts_at(0, start);
+    };
+    let (found, refused) = ((Lost, "start-too-high"), Some((ErrorCode::OffsetOutOfRange, None)));
+    differs(PLAIN, [(Some(1), None, 1), (Some(1), None, 2)], found, delete);
+    differs(PLAIN, [(Some(3), None, 3), (Some(3), refused, 3)], found, delete);
+    let late = Some((ErrorCode::RequestTimedOut, None));
+    differs(PLAIN, [(None, late, 2), (None, late, 3)], found, delete);
+    let done = |low| (Some(2), Some((ErrorCode::None, Some(low))), 0);
+    differs(PLAIN, [done(2), done(1)], (Anomaly, "not-deleted"), delete);
+}
+
+#[test]
+fn retention_deletes_only_what_is_old_or_too_much() {
+    let delete = |it: &mut History, (start, lead)| {
+        (0..3).for_each(|base| it.write(&[1], base));
+        it.judge.verdict.clock_lead = Duration::from_secs(lead);
+        it.starts_at(0, start);
+    };
+    let found = (Lost, "start-too-high");
+    let by_time = Topic { retention: Retention::Ms(4500), ..PLAIN };
+    differs(by_time, [(2, 0), (3, 0)], found, delete);
+    differs(by_time, [(3, 2), (3, 1)], found, delete);
+    differs(Topic { retention: Retention::Bytes(150), ..PLAIN }, [(1, 0), (2, 0)], found, delete);
+}
+
+#[test]
+fn only_a_deposed_leader_tells_an_older_start_or_end() {
+    differs(PLAIN, [3, 5], (Anomaly, "start-fell"), |it, epoch| {
+        it.ledger().deleted(4, 9);
+        it.starts_at(epoch, 0);
+    });
+    let latest = |it: &mut History, (epoch, is_concurrent)| {
+        let before = it.now();
+        it.ledger().high_watermark(4, 9);
+        let sent = if is_concurrent { before } else { it.now() };
+        it.ledger().latest(epoch, 8, sent);
+    };
+    differs(PLAIN, [(3, false), (5, false)], (Anomaly, "latest-fell"), latest);
+    differs(PLAIN, [(4, true), (4, false)], (Anomaly, "latest-fell"), latest);
+}
+
+#[test]
+fn an_epoch_ends_after_what_was_committed_in_it() {
+    differs(PLAIN, [3, 4], (Anomaly, "epoch-cut"), |it, epoch| {
+        it.ledger().high_watermark(4, 9);
+        let sent = it.now();
+        it.ledger().epoch_ends(epoch, 8, sent);
+    });
+}
+
+#[test]
+fn a_lookup_by_time_finds_the_first_record() {
+    for bad in [(0, 1000), (1, 3001), (2, 5000)] {
+        differs(PLAIN, [(1, 3000), bad], (Anomaly, "wrong-time"), |it, found| {
+            (0..3).for_each(|base| it.write(&[1], base));
+            it.ledger().found(2000, found);
+        });
+    }
+}
+
+#[test]
+fn the_cleaner_removes_only_what_is_superseded_or_expired() {
+    let clean = |it: &mut History, keys: [i8; 3]| {
+        it.write(&keys[..1], 0);
+        it.write(&keys[1..2], 1);
+        it.poll(0, &[(1, 1)]);
+        it.write(&keys[2..], 2);
+    };
+    let found = (Lost, "compacted-too-much");
+    differs(COMPACTED, [[1, 1, 2], [1, 2, 1]], found, clean);
+    differs(COMPACTED, [[1, -1, 2], [-1, 2, 2]], found, clean);
+    differs(EXPIRING, [[-1, 2, 2], [1, 2, 2]], found, clean);
+}
+
+#[test]
+fn a_whole_log_gives_each_key_its_last_value() {
+    let read = |it: &mut History, batches: &[(usize, u64)]| {
+        (0..).zip([1, -1, 2, 2]).for_each(|(base, key)| it.write(&[key], base));
+        let records = it.log(batches).records;
+        it.ledger().whole(1, (0, 4), &records);
+    };
+    differs(EXPIRING, [&[(3, 3)][..], &[(0, 0), (3, 3)]], (Lost, "deleted-key-back"), read);
+    differs(EXPIRING, [&[(3, 3)][..], &[(2, 2)]], (Lost, "last-value-missing"), read);
+    differs(COMPACTED, [&[(1, 1), (3, 3)][..], &[(3, 3)]], (Lost, "last-value-missing"), read);
+}
+
+#[test]
+fn only_the_first_batch_of_a_fetch_exceeds_its_limits() {
+    // Each tuple holds one partition's number of records, bytes and batches. The limits are 100
+    // bytes per partition and 150 per fetch.
+    let fetch = |it: &mut History, shares: [(u64, usize, usize); 2]| {
+        let share = |(end, bytes, batches)| {
+            let high_watermark = Some(end);
+            Share {
+                place: PLACE,
+                offset: 0,
+                max_bytes: 100,
+                high_watermark,
+                bytes,
+                batches,
+                is_compacted: false,
+            }
+        };
+        it.judge.verdict.fetched(1, 150, &shares.map(share));
+    };
+    let found = (Anomaly, "fetch-too-large");
+    differs(PLAIN, [[(9, 900, 1), (9, 0, 0)], [(9, 900, 1), (9, 9, 1)]], found, fetch);
+    differs(PLAIN, [[(9, 120, 1), (9, 30, 1)], [(9, 30, 1), (9, 120, 1)]], found, fetch);
+    differs(PLAIN, [[(9, 100, 2), (9, 50, 1)], [(9, 101, 2), (9, 0, 0)]], found, fetch);
+    let found = (Anomaly, "fetch-starved");
+    differs(PLAIN, [[(0, 0, 0), (9, 900, 1)], [(9, 0, 0), (9, 900, 1)]], found, fetch);
+}
+
+#[test]
+fn a_generation_has_one_assignment() {
+    for bad in ["b 8", "a 7", ""] {
+        differs(PLAIN, ["b 7", bad], (Anomaly, "two-assignments"), |it, assignment| {
+            it.judge.assigned(("g", 1), "a", "a 7");
+            it.judge.assigned(("g", 1), "b", assignment);
+        });
+    }
+    differs(PLAIN, [2, 1], (Anomaly, "fenced-commit"), |it, generation| {
+        it.judge.assigned(("g", 2), "a", "a 7");
+        it.commit(generation, ErrorCode::None);
+    });
+}
+
+#[test]
+fn a_group_has_its_last_acknowledged_offset() {
+    use ErrorCode::{IllegalGeneration, None as Done, NotCoordinator};
+    let fetch = |it: &mut History, (offset, as_of)| {
+        for error in [NotCoordinator, Done, Done, IllegalGeneration] {
+            it.commit(1, error);
+        }
+        it.judge.offset_fetched("g", 0, offset, Duration::from_secs(as_of));
+    };
+    differs(PLAIN, [(2, 9), (1, 9)], (Lost, "commit-lost"), fetch);
+    differs(PLAIN, [(-1, 1), (-1, 3)], (Lost, "commit-lost"), fetch);
+    differs(PLAIN, [(0, 9), (3, 9)], (Anomaly, "commit-invented"), fetch);
+    differs(PLAIN, [(1, 3), (4, 3)], (Anomaly, "commit-invented"), fetch);
+}
+
+#[test]
+fn only_the_offsets_of_destroyed_records_are_given_out_again_and_only_once() {
+    for bad in [[0, 1], [1, 1]] {
+        differs(PLAIN, [[1, 2], bad], (Lost, "two-values"), |it, bases| {
+            it.write(&[1], 0);
+            it.write(&[1], 1);
+            it.destroy(0, 1, Vec::new());
+            for base in bases {
+                it.write(&[1], base);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_producer_goes_on_after_its_last_batch_that_survived() {
+    for good in [(1, 1), (0, 2)] {
+        differs(PLAIN, [good, (1, 2)], (Anomaly, "sequence-gap"), |it, (end, next)| {
+            let batches = [0, 1, 2].map(|sequence| it.sequence(0, sequence));
+            it.poll(0, &[(batches[0], 0), (batches[1], 1)]);
+            it.destroy(0, end, Vec::new());
+            it.ledger().acknowledged(batches[next], end);
+        });
+    }
+}
+
+#[test]
+fn a_group_has_its_last_offset_that_survived() {
+    differs(PLAIN, [1, 0], (Lost, "commit-lost"), |it, offset| {
+        (0..3).for_each(|_| it.commit(1, ErrorCode::None));
+        let (key, value) = (Some(&[0, 1][..]), Some(&[0, 4, 0, 0, 0, 0, 0, 0, 0, 1][..]));
+        let left = batch::build(&[batch::NewRecord { key, value, ..Default::default() }]);
+        it.destroy(Place::OFFSETS, 2, vec![left.unwrap()]);
+        it.judge.offset_fetched("g", 0, offset, Duration::MAX);
+    });
+}
+
+#[test]
+fn ids_are_not_reused_or_replaced() {
+    differs(PLAIN, [2, 1], (Anomaly, "producer-id-reused"), |it, id| {
+        it.judge.producer_id(1);
+        it.judge.producer_id(id);
+    });
+    differs(PLAIN, [true, false], (Anomaly, "topic-replaced"), |it, is_deleted| {
+        it.judge.identify(0, TopicId([1; 16]));
+        is_deleted.then(|| it.judge.deletes_topic(0));
+        assert_eq!(it.judge.identify(0, TopicId([2; 16])), is_deleted.then_some(1));
+    });
+}

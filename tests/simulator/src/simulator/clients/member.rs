@@ -1,0 +1,235 @@
+//! Consumer group members. They join, sync, send heartbeats, and commit offsets for the partitions
+//! of the first topic.
+
+use klog::types::ErrorCode;
+use klog::wire::{self, ApiId};
+
+use super::client::{Client, Request};
+use super::{Place, work};
+use crate::simulator::chance::Chance as _;
+
+/// Returns the name of a group. Groups `n` and `n + 6` share a coordinator if `__consumer_offsets`
+/// has at most 3 partitions, because the hashes of their names differ by 6.
+pub fn group_name(number: usize) -> String {
+    format!("g{}", char::from(b'a' + number as u8))
+}
+
+/// Returns the partition of `__consumer_offsets` that stores this group's offsets.
+pub fn partition_of(number: usize, partitions: u8) -> i32 {
+    partition_of_name(&group_name(number), partitions)
+}
+
+pub fn partition_of_name(group: &str, partitions: u8) -> i32 {
+    let hash = group.bytes().fold(0, |hash, it| hash * 31 + i32::from(it));
+    hash % i32::from(partitions)
+}
+
+impl Client {
+    /// Finds a group's coordinator. The first FindCoordinator creates `__consumer_offsets`.
+    pub async fn find_coordinator(&mut self, broker: u8, group: usize) -> Option<u8> {
+        let key = &group_name(group);
+        let message = wire::FindCoordinatorRequest { key, key_type: 0, keys: vec![key] };
+        let version = self.rng.version(ApiId::FindCoordinator.versions());
+        let reply = self.call(broker, Request::new(version, &message)).await?;
+        let response: wire::FindCoordinatorResponse<'_> = self.decode(&reply)?;
+        Some(response.broker_id.or_else(|| response.coordinators.first()?.broker_id)?.0 as u8)
+    }
+
+    async fn commit(&mut self, broker: u8, who: (&str, i32), member_id: &str) -> Option<ErrorCode> {
+        self.reach(broker).await?;
+        let (group_id, generation_id) = who;
+        let partition = self.rng.below(self.scene.work.topics[0].partitions.into()) as i32;
+        let number = self.scene.judge(|it| it.commits(who, partition));
+        let (offset, name) = (number as i64, Place::name(0));
+        let partitions =
+            vec![wire::CommitPartition { partition, offset, leader_epoch: -1, metadata: None }];
+        let message = wire::OffsetCommitRequest {
+            group_id,
+            generation_id,
+            member_id,
+            group_instance_id: None,
+            retention_time_ms: -1,
+            topics: vec![wire::CommitTopic { name: &name, partitions }],
+        };
+        let version = self.rng.version(ApiId::OffsetCommit.versions());
+        let reply = self.call(broker, Request::new(version, &message)).await?;
+        let response: wire::OffsetCommitResponse<'_> = self.decode(&reply)?;
+        let told = response.topics.into_iter().flat_map(|it| it.partitions);
+        let asked = [Place { topic: 0, partition }].into_iter();
+        let error = self.parts(&reply, asked, told, |it| it.partition)?[0].error;
+        self.scene.judge(|it| it.committed(number, error));
+        Some(error)
+    }
+
+    /// Fetches and checks a group's committed offsets.
+    ///
+    /// A deposed coordinator may return stale offsets. To rule that out, this function first
+    /// commits offsets for a memberless group with the same coordinator, and checks those too.
+    pub async fn audit(&mut self, broker: u8, group: usize) -> Option<ErrorCode> {
+        let (as_of, twin) = (self.scene.host.now(), group_name(group + 6));
+        let mut error = self.commit(broker, (&twin, -1), "").await?;
+        for group_id in [&group_name(group), &twin] {
+            if error != ErrorCode::None {
+                break;
+            }
+            let name = Place::name(0);
+            let places = self.scene.places.iter().copied().filter(|it| it.topic == 0);
+            let places: Vec<_> = places.collect();
+            let partitions = places.iter().map(|it| it.partition).collect();
+            let topics = Some(vec![wire::OffsetFetchTopic { name: &name, partitions }]);
+            let (member_id, member_epoch) = (None, -1);
+            let one = wire::OffsetFetchGroup { group_id, member_id, member_epoch, topics };
+            let (topics, groups) = (one.topics.clone(), vec![one]);
+            let message =
+                wire::OffsetFetchRequest { group_id, topics, groups, require_stable: false };
+            let version = self.rng.version(2..=*ApiId::OffsetFetch.versions().end());
+            let reply = self.call(broker, Request::new(version, &message)).await?;
+            let mut response: wire::OffsetFetchResponse<'_> = self.decode(&reply)?;
+            let topics;
+            (error, topics) = response
+                .groups
+                .pop()
+                .map_or((response.error, response.topics), |it| (it.error, it.topics));
+            if error == ErrorCode::None {
+                let told = topics.into_iter().flat_map(|it| it.partitions);
+                for it in self.parts(&reply, places.into_iter(), told, |it| it.partition)? {
+                    self.scene.judge(|judge| {
+                        judge.offset_fetched(group_id, it.partition, it.offset, as_of);
+                    });
+                }
+            }
+        }
+        Some(error)
+    }
+}
+
+pub struct Member {
+    client: Client,
+    plan: work::Group,
+    group: usize,
+    coordinator: Option<u8>,
+    /// The member id, which is empty until the coordinator assigns one.
+    id: String,
+    /// `None` while the member needs to join.
+    generation: Option<i32>,
+}
+
+impl Member {
+    pub async fn run(client: Client, group: usize, plan: work::Group) {
+        let id = String::new();
+        let mut member = Self { client, plan, group, coordinator: None, id, generation: None };
+        while member.client.pause().await {
+            match member.round().await {
+                Some(ErrorCode::None | ErrorCode::MemberIdRequired) => {}
+                Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => {
+                    member.generation = None;
+                }
+                Some(ErrorCode::UnknownMemberId) => {
+                    (member.id, member.generation) = (String::new(), None);
+                }
+                _ if member.client.rng.ratio(1, plan.habits.stubbornness.min(3).into()) => {
+                    member.coordinator = None;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn session_ms(&self) -> u32 {
+        self.plan.habits.pause_ms * 5
+    }
+
+    async fn round(&mut self) -> Option<ErrorCode> {
+        let Some(broker) = self.coordinator else {
+            let any = self.client.any_broker();
+            let broker = self.client.find_coordinator(any, self.group).await?;
+            self.coordinator = Some(broker);
+            return self.client.audit(broker, self.group).await;
+        };
+        let Some(generation) = self.generation else { return self.join(broker).await };
+        let group = group_name(self.group);
+        match self.client.rng.below(40) {
+            0 if self.plan.churns => return self.leave(broker).await,
+            // Go silent for about a session timeout, and then commit without rejoining.
+            1 if self.plan.churns => {
+                let silence = self.client.rng.pause(self.session_ms() * 3 / 2);
+                self.client.scene.host.sleep(silence).await;
+            }
+            0..4 => return self.client.audit(broker, self.group).await,
+            4..20 => return self.heartbeat(broker, generation).await,
+            _ => {}
+        }
+        self.client.commit(broker, (&group, generation), &self.id).await
+    }
+
+    async fn join(&mut self, broker: u8) -> Option<ErrorCode> {
+        let (group_id, session_ms) = (&group_name(self.group), self.session_ms());
+        let message = wire::JoinGroupRequest {
+            group_id,
+            session_timeout_ms: session_ms as i32,
+            rebalance_timeout_ms: session_ms as i32,
+            member_id: &self.id,
+            group_instance_id: None,
+            protocol_type: "consumer",
+            protocols: vec![wire::JoinProtocol { name: "signed", metadata: &[] }],
+            reason: None,
+        };
+        let request = Request::new(self.client.rng.version(ApiId::JoinGroup.versions()), &message);
+        let reply = self.client.call(broker, request.waiting(session_ms)).await?;
+        let joined: wire::JoinGroupResponse<'_> = self.client.decode(&reply)?;
+        if matches!(joined.error, ErrorCode::None | ErrorCode::MemberIdRequired) {
+            joined.member_id.clone_into(&mut self.id);
+        }
+        if joined.error != ErrorCode::None {
+            return Some(joined.error);
+        }
+        let (signature, generation_id) = (self.client.rng.next_u64() >> 32, joined.generation_id);
+        let sign = |it: &wire::JoinedMember<'_>| format!("{} {signature}", it.member_id);
+        let texts: Vec<_> = joined.members.iter().map(sign).collect();
+        let assignments = joined.members.iter().zip(&texts).map(|(it, text)| {
+            wire::MemberAssignment { member_id: it.member_id, assignment: text.as_bytes() }
+        });
+        let message = wire::SyncGroupRequest {
+            group_id,
+            generation_id,
+            member_id: &self.id,
+            group_instance_id: None,
+            protocol_type: Some("consumer"),
+            protocol_name: Some("signed"),
+            assignments: assignments.collect(),
+        };
+        let request = Request::new(self.client.rng.version(ApiId::SyncGroup.versions()), &message);
+        let reply = self.client.call(broker, request.waiting(session_ms)).await?;
+        let synced: wire::SyncGroupResponse<'_> = self.client.decode(&reply)?;
+        let partition = partition_of(self.group, self.client.scene.work.offsets_partitions);
+        let is_outdated =
+            self.client.is_outdated(&reply, Place { topic: Place::OFFSETS, partition });
+        if synced.error == ErrorCode::None && !is_outdated {
+            let assignment = String::from_utf8_lossy(synced.assignment);
+            let who = (group_id.as_str(), generation_id);
+            self.client.scene.judge(|it| it.assigned(who, &self.id, &assignment));
+            self.generation = Some(generation_id);
+        }
+        Some(synced.error)
+    }
+
+    async fn heartbeat(&mut self, broker: u8, generation_id: i32) -> Option<ErrorCode> {
+        let (group_id, member_id) = (&group_name(self.group), &self.id);
+        let message =
+            wire::HeartbeatRequest { group_id, generation_id, member_id, group_instance_id: None };
+        let request = Request::new(self.client.rng.version(ApiId::Heartbeat.versions()), &message);
+        let reply = self.client.call(broker, request).await?;
+        Some(self.client.decode::<wire::HeartbeatResponse>(&reply)?.error)
+    }
+
+    async fn leave(&mut self, broker: u8) -> Option<ErrorCode> {
+        let (group_id, member_id) = (&group_name(self.group), &std::mem::take(&mut self.id));
+        self.generation = None;
+        let members =
+            vec![wire::LeavingMember { member_id, group_instance_id: None, reason: None }];
+        let message = wire::LeaveGroupRequest { group_id, member_id, members };
+        let request = Request::new(self.client.rng.version(ApiId::LeaveGroup.versions()), &message);
+        let reply = self.client.call(broker, request).await?;
+        Some(self.client.decode::<wire::LeaveGroupResponse<'_>>(&reply)?.error)
+    }
+}

@@ -1,0 +1,130 @@
+//! The state that all clients of a run share: the host, the workload and the judge.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use klog_host::Host;
+
+use super::judge::Judge;
+use super::producer::Batch;
+use super::work::Work;
+use crate::simulator::copies::Losses;
+use crate::simulator::lock;
+
+/// A partition. Its topic is an index into the workload's topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    pub topic: usize,
+    pub partition: i32,
+}
+
+impl Place {
+    /// The topic index that stands for `__consumer_offsets`.
+    pub const OFFSETS: usize = usize::MAX;
+
+    pub fn name(topic: usize) -> String {
+        if topic == Self::OFFSETS { "__consumer_offsets".to_owned() } else { format!("t{topic}") }
+    }
+
+    /// Groups consecutive partitions of a request by topic, keeping their order.
+    pub fn by_topic<T, P>(
+        all: &[T],
+        part: impl Fn(&T) -> (Self, P),
+    ) -> Vec<(usize, String, Vec<P>)> {
+        let mut topics: Vec<(usize, String, Vec<P>)> = Vec::new();
+        for (Self { topic, .. }, part) in all.iter().map(part) {
+            match topics.last_mut().filter(|it| it.0 == topic) {
+                Some(last) => last.2.push(part),
+                None => topics.push((topic, Self::name(topic), vec![part])),
+            }
+        }
+        topics
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", Self::name(self.topic), self.partition)
+    }
+}
+
+pub struct Scene {
+    pub host: Arc<dyn Host>,
+    /// The brokers' addresses, starting with broker 1.
+    pub brokers: Vec<String>,
+    pub work: Work,
+    /// The partitions of the workload's topics.
+    pub places: Vec<Place>,
+    judge: Mutex<Judge>,
+    losses: Losses,
+    /// The last acknowledged batch of each idempotent producer in each partition.
+    last_batches: Mutex<BTreeMap<(Place, usize), Batch>>,
+    /// When the current liveness probe began, if one is running.
+    pub probed_since: Mutex<Option<Duration>>,
+    pub are_producing: AtomicBool,
+    pub is_over: AtomicBool,
+}
+
+impl Scene {
+    pub fn new(host: Arc<dyn Host>, brokers: Vec<String>, work: &Work, losses: Losses) -> Self {
+        let places = work.topics.iter().enumerate().flat_map(|(topic, it)| {
+            (0..it.partitions.into()).map(move |partition| Place { topic, partition })
+        });
+        Self {
+            host,
+            brokers,
+            work: work.clone(),
+            places: places.collect(),
+            judge: Mutex::new(Judge::new(&work.topics)),
+            losses,
+            last_batches: Mutex::default(),
+            probed_since: Mutex::default(),
+            are_producing: AtomicBool::new(true),
+            is_over: AtomicBool::new(false),
+        }
+    }
+
+    /// Calls the judge, after updating its clock and its list of losses.
+    pub fn judge<T>(&self, call: impl FnOnce(&mut Judge) -> T) -> T {
+        let mut judge = lock(&self.judge);
+        (judge.verdict.now, judge.verdict.wall_ms) = (self.host.now(), self.host.wall_ms());
+        judge.excuse(&lock(&self.losses), self.work.offsets_partitions);
+        call(&mut judge)
+    }
+
+    pub fn note(&self, what: &'static str) {
+        self.judge(|it| it.verdict.note(what));
+    }
+
+    /// Returns how long the current liveness probe has been running, if there is one.
+    pub fn probed_for(&self) -> Option<Duration> {
+        lock(&self.probed_since).map(|since| self.host.now().saturating_sub(since))
+    }
+
+    pub fn goes_on(&self) -> bool {
+        !self.is_over.load(Ordering::SeqCst)
+    }
+
+    /// Returns all partitions, including those of `__consumer_offsets` if there are groups.
+    pub fn all_places(&self) -> Vec<Place> {
+        let count = if self.work.groups.is_empty() { 0 } else { self.work.offsets_partitions };
+        let offsets = (0..count.into()).map(|partition| Place { topic: Place::OFFSETS, partition });
+        self.places.iter().copied().chain(offsets).collect()
+    }
+
+    pub fn broker_ids(&self) -> Vec<u8> {
+        (1..=self.brokers.len() as u8).collect()
+    }
+
+    pub fn remember(&self, producer: usize, batch: Batch) {
+        lock(&self.last_batches).insert((batch.place, producer), batch);
+    }
+
+    pub fn last_batches(&self, place: Place) -> Vec<Batch> {
+        let all = lock(&self.last_batches);
+        all.range((place, 0)..=(place, usize::MAX)).map(|it| it.1.clone()).collect()
+    }
+}

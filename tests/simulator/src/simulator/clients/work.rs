@@ -1,0 +1,438 @@
+//! The workload of a run. A seed switches each feature on or off, and chooses its rate.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::rng::SplitMix64;
+use crate::simulator::chance::Chance as _;
+
+/// The topics and the clients of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Work {
+    pub(super) topics: Vec<Topic>,
+    pub(super) producers: Vec<Producer>,
+    pub(super) consumers: Vec<Consumer>,
+    pub(super) groups: Vec<Group>,
+    /// The operator's recurring admin operations, each with its mean pause in milliseconds.
+    pub(super) chores: Vec<(Chore, u32)>,
+    pub(super) offsets_partitions: u8,
+    /// How often retention and the cleaner look at a log.
+    upkeep_ms: u32,
+    /// Whether a script drives real brokers. The operator then keeps no timeline, and touches only
+    /// the topic `TRIMMED`.
+    #[serde(skip)]
+    pub(super) is_scripted: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Topic {
+    pub partitions: u8,
+    pub replicas: u8,
+    pub min_isr: u8,
+    pub segment_bytes: u32,
+    pub segment_ms: Option<u32>,
+    pub flush_messages: Option<u32>,
+    pub retention: Retention,
+    /// The number of record keys that producers keep overwriting. If set, the topic is compacted.
+    pub keys: Option<u8>,
+    /// `delete.retention.ms`. If it is `None`, no tombstone expires during the run.
+    pub tombstone_ms: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Retention {
+    Forever,
+    Bytes(u32),
+    Ms(u32),
+}
+
+/// A client's timing and retry behaviour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Habits {
+    /// The mean pause between two rounds of requests.
+    pub pause_ms: u32,
+    pub timeout_ms: u32,
+    /// The mean number of failed requests before the client refreshes its metadata.
+    pub stubbornness: u8,
+    /// Whether the client alternates between bursts and idle periods.
+    pub is_bursty: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Producer {
+    pub habits: Habits,
+    pub mode: Mode,
+    /// The maximum number of requests in flight.
+    pub pipeline: u8,
+    /// The maximum number of records in a batch.
+    pub records: u8,
+    /// Values are smaller than `2^value_bits` bytes.
+    pub value_bits: u8,
+    pub compresses: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Mode {
+    /// Batches are sent with acks=all, and retried.
+    Idempotent,
+    /// Each batch is sent once, with acks=all.
+    AcksAll,
+    /// Each batch is sent once, with acks=all, 1 or 0.
+    AnyAcks,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Consumer {
+    pub habits: Habits,
+    /// Whether the consumer uses tiny fetch size limits, of about one batch, half of the time.
+    pub is_tight: bool,
+    /// Whether the consumer sometimes seeks, and so reads records again.
+    pub seeks: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Group {
+    pub habits: Habits,
+    pub members: u8,
+    /// Whether members leave or fall silent now and then.
+    pub churns: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Chore {
+    DeleteRecords,
+    Reassign,
+    /// Starts a reassignment, and cancels it soon after.
+    Cancel,
+    MoveLeader,
+    ChangeMinIsr,
+    /// Deletes a topic other than the first, and creates it again.
+    Recreate,
+}
+
+impl Work {
+    /// The topic of a scripted run whose oldest records are deleted.
+    pub(super) const TRIMMED: usize = 2;
+
+    /// Returns the workload of a scripted run, whose topics exist and have these partition counts.
+    ///
+    /// A script holds a race open for only a few ticks, and needs new records in each. So two
+    /// producers give up at once on a write that waits for a follower. The others wait for a late
+    /// acknowledgement.
+    pub(crate) fn of_script(partitions: [u8; 3], segment_bytes: u32, tick_ms: u32) -> Self {
+        use Mode::{AcksAll, AnyAcks, Idempotent};
+        let topic = |partitions| Topic {
+            partitions,
+            replicas: 3,
+            min_isr: 2,
+            segment_bytes,
+            segment_ms: None,
+            flush_messages: None,
+            retention: Retention::Forever,
+            keys: None,
+            tombstone_ms: None,
+        };
+        let habits = |pause_ticks: u32, timeout_ticks: u32, stubbornness| Habits {
+            pause_ms: pause_ticks * tick_ms,
+            timeout_ms: timeout_ticks * tick_ms,
+            stubbornness,
+            is_bursty: false,
+        };
+        let producer = |(mode, habits)| Producer {
+            habits,
+            mode,
+            pipeline: 1,
+            records: 3,
+            value_bits: 3,
+            compresses: false,
+        };
+        let (hasty, patient, stubborn) = (habits(1, 2, 1), habits(2, 64, 1), habits(2, 64, 10));
+        let producers = [
+            (AcksAll, hasty),
+            (AnyAcks, hasty),
+            (AcksAll, patient),
+            (AcksAll, stubborn),
+            (Idempotent, patient),
+        ];
+        let consumer = |habits| Consumer { habits, is_tight: false, seeks: true };
+        Self {
+            topics: partitions.map(topic).to_vec(),
+            producers: producers.map(producer).to_vec(),
+            consumers: [hasty, stubborn].map(consumer).to_vec(),
+            groups: vec![Group { habits: habits(4, 8, 1), members: 1, churns: false }],
+            chores: vec![(Chore::DeleteRecords, 8 * tick_ms)],
+            offsets_partitions: 1,
+            upkeep_ms: 1000,
+            is_scripted: true,
+        }
+    }
+
+    /// Generates a random workload for a cluster of at least two brokers.
+    pub fn of_seed(rng: &mut SplitMix64, brokers: u8) -> Self {
+        let flushes = rng.ratio(1, 4);
+        let topics: Vec<_> =
+            (0..rng.one_of(&[1, 1, 2, 2, 3])).map(|_| Topic::of(rng, brokers, flushes)).collect();
+        let (count, rate) = (rng.between(2, 4) as u32, rng.between(20, 45) as u32);
+        let producers = (0..count).map(|_| Producer::of(rng, 1000 * count / rate)).collect();
+        let consumers = (0..rng.between(1, 3)).map(|_| Consumer::of(rng)).collect();
+        let groups = (0..rng.one_of(&[0, 0, 1, 1, 2])).map(|_| Group::of(rng)).collect();
+        let mut chores = Vec::new();
+        for (chore, eighths, pauses_ms) in [
+            (Chore::DeleteRecords, 4, [150, 500, 2000]),
+            (Chore::Reassign, 2, [700, 2000, 6000]),
+            (Chore::Cancel, 1, [700, 2000, 6000]),
+            (Chore::MoveLeader, 3, [400, 1500, 5000]),
+            (Chore::ChangeMinIsr, 2, [700, 2000, 6000]),
+            (Chore::Recreate, if topics.len() > 1 { 3 } else { 0 }, [2000, 5000, 12_000]),
+        ] {
+            if rng.ratio(eighths, 8) {
+                chores.push((chore, rng.one_of(&pauses_ms)));
+            }
+        }
+        let (offsets_partitions, upkeep_ms) =
+            (rng.one_of(&[1, 1, 2]), rng.one_of(&[200, 700, 2000]));
+        let is_scripted = false;
+        Self {
+            topics,
+            producers,
+            consumers,
+            groups,
+            chores,
+            offsets_partitions,
+            upkeep_ms,
+            is_scripted,
+        }
+    }
+
+    /// Whether every topic has this many replicas throughout a run.
+    #[cfg(test)]
+    pub fn keeps_replicas(&self, count: u8) -> bool {
+        let moves = self.does(Chore::Reassign) || self.does(Chore::Cancel);
+        !moves && self.topics.iter().all(|topic| topic.replicas == count)
+    }
+
+    /// Returns a limit that the workload violates on a cluster of this size. A workload read from a
+    /// file may be invalid.
+    pub fn broken_bound(&self, brokers: u8) -> Option<&'static str> {
+        let topics = |is_so: &dyn Fn(&Topic) -> bool| self.topics.iter().all(is_so);
+        let producers = |is_so: &dyn Fn(&Producer) -> bool| self.producers.iter().all(is_so);
+        let bounds = [
+            ((1..=100).contains(&self.topics.len()), "1 to 100 topics"),
+            (topics(&|it| it.partitions > 0), "partitions of at least 1"),
+            (topics(&|it| (2..=brokers).contains(&it.replicas)), "2 to `brokers` replicas"),
+            (topics(&|it| (2..=3).contains(&it.min_isr)), "a min_isr of 2 or 3"),
+            (topics(&|it| it.segment_bytes >= 1024), "segment_bytes of at least 1024"),
+            (topics(&|it| it.segment_ms != Some(0)), "segment_ms of at least 1, or null"),
+            (topics(&|it| it.flush_messages != Some(0)), "flush_messages of at least 1, or null"),
+            (topics(&|it| it.keys != Some(0)), "keys of at least 1, or null"),
+            (producers(&|it| (1..=5).contains(&it.pipeline)), "a pipeline of 1 to 5"),
+            (producers(&|it| it.records > 0), "records of at least 1"),
+            (producers(&|it| it.value_bits <= 16), "value_bits of at most 16"),
+            (self.groups.len() <= 6, "at most 6 groups"),
+            ((1..=3).contains(&self.offsets_partitions), "offsets_partitions of 1 to 3"),
+            (self.upkeep_ms > 0, "upkeep_ms of at least 1"),
+        ];
+        bounds.into_iter().find(|it| !it.0).map(|it| it.1)
+    }
+
+    /// Returns simpler workloads to try when shrinking a failed run. Each omits one feature, and
+    /// the largest simplifications come first.
+    pub fn simpler(&self) -> Vec<Self> {
+        let mut all = Vec::new();
+        let mut add = |change: &dyn Fn(&mut Self)| {
+            let mut work = self.clone();
+            change(&mut work);
+            if work != *self && !work.topics.is_empty() && !all.contains(&work) {
+                all.push(work);
+            }
+        };
+        add(&|it| it.groups.clear());
+        add(&|it| it.chores.clear());
+        add(&|it| it.consumers.clear());
+        (0..self.topics.len()).rev().for_each(|at| add(&|it| _ = it.topics.remove(at)));
+        (0..self.chores.len()).for_each(|at| add(&|it| _ = it.chores.remove(at)));
+        (0..self.groups.len()).rev().for_each(|at| add(&|it| _ = it.groups.remove(at)));
+        (0..self.consumers.len()).rev().for_each(|at| add(&|it| _ = it.consumers.remove(at)));
+        (0..self.producers.len()).rev().for_each(|at| add(&|it| _ = it.producers.remove(at)));
+        for at in 0..self.topics.len() {
+            add(&|it| it.topics[at].partitions = 1);
+            add(&|it| (it.topics[at].keys, it.topics[at].tombstone_ms) = (None, None));
+            add(&|it| it.topics[at].retention = Retention::Forever);
+            add(&|it| (it.topics[at].segment_bytes, it.topics[at].segment_ms) = (1 << 20, None));
+        }
+        add(&|it| it.producers.iter_mut().for_each(|it| it.compresses = false));
+        add(&|it| it.producers.iter_mut().for_each(|it| it.records = 1));
+        all
+    }
+
+    pub(super) fn does(&self, chore: Chore) -> bool {
+        self.chores.iter().any(|it| it.0 == chore)
+    }
+
+    pub(super) fn offsets_min_isr(&self) -> u8 {
+        self.topics.iter().map(|it| it.min_isr.min(it.replicas)).min().unwrap_or(2)
+    }
+
+    /// Whether every record and offset is flushed before it is acknowledged.
+    fn flushes(&self) -> bool {
+        self.topics.iter().all(|it| it.flush_messages == Some(1))
+    }
+
+    /// Returns the broker settings that this workload needs.
+    pub fn broker_settings(&self) -> Vec<(&'static str, String)> {
+        let flush_messages = if self.flushes() { 1 } else { i64::MAX };
+        vec![
+            ("auto.create.topics.enable", false.to_string()),
+            ("group.initial.rebalance.delay.ms", 100.to_string()),
+            ("group.min.session.timeout.ms", 100.to_string()),
+            ("log.cleaner.backoff.ms", self.upkeep_ms.to_string()),
+            ("log.flush.interval.messages", flush_messages.to_string()),
+            ("log.retention.check.interval.ms", self.upkeep_ms.to_string()),
+            ("min.insync.replicas", self.offsets_min_isr().to_string()),
+            ("offsets.topic.num.partitions", self.offsets_partitions.to_string()),
+            ("offsets.topic.replication.factor", 3.to_string()),
+            ("offsets.topic.segment.bytes", 4096.to_string()),
+        ]
+    }
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = |count: usize, what: &str| {
+            format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+        };
+        let partitions = self.topics.iter().map(|it| usize::from(it.partitions)).sum();
+        let mut parts = vec![count(partitions, "partition")];
+        for (many, what) in [
+            (self.producers.len(), "producer"),
+            (self.consumers.len(), "consumer"),
+            (self.groups.len(), "group"),
+        ] {
+            parts.extend((many > 0).then(|| count(many, what)));
+        }
+        let any = |has: fn(&Topic) -> bool| self.topics.iter().any(has);
+        let features = [
+            (any(|it| it.keys.is_some()), "compaction"),
+            (any(|it| it.retention != Retention::Forever), "retention"),
+            (self.does(Chore::DeleteRecords), "DeleteRecords"),
+            (self.does(Chore::Reassign) || self.does(Chore::Cancel), "reassignments"),
+            (self.does(Chore::MoveLeader), "leader moves"),
+            (self.does(Chore::ChangeMinIsr), "min ISR changes"),
+            (self.does(Chore::Recreate), "topic deletions"),
+        ];
+        parts.extend(features.iter().filter(|it| it.0).map(|it| it.1.to_owned()));
+        f.write_str(&parts.join(", "))
+    }
+}
+
+impl Topic {
+    fn of(rng: &mut SplitMix64, brokers: u8, flushes: bool) -> Self {
+        let replicas = rng.one_of(&[2, 3, 3, 3, 3, 3, 4, 5]).min(brokers);
+        let segment_bytes = rng.one_of(&[1 << 10, 1 << 12, 1 << 12, 1 << 14, 1 << 16, 1 << 20]);
+        let keys = rng.ratio(1, 4).then(|| rng.one_of(&[2, 8, 40]));
+        let retention = match rng.below(6) {
+            0 => Retention::Bytes(rng.one_of(&[1 << 10, 1 << 12, 1 << 15])),
+            1 => Retention::Ms(rng.one_of(&[500, 2000, 8000])),
+            _ => Retention::Forever,
+        };
+        // Large segments may need to roll by time, because only closed segments are compacted or
+        // deleted.
+        let must_roll = segment_bytes > 1 << 14 && (keys.is_some() || rng.ratio(1, 2));
+        let some_flushes = rng.one_of(&[None, None, None, Some(1), Some(7)]);
+        Self {
+            partitions: rng.one_of(&[1, 1, 2, 2, 3, 4]),
+            replicas,
+            min_isr: if replicas > 2 && rng.ratio(1, 6) { 3 } else { 2 },
+            segment_bytes,
+            segment_ms: must_roll.then(|| rng.one_of(&[1000, 4000])),
+            flush_messages: if flushes { Some(1) } else { some_flushes },
+            retention,
+            keys,
+            tombstone_ms: keys.and(rng.one_of(&[None, Some(3000), Some(8000)])),
+        }
+    }
+
+    /// Returns the topic's configuration, under Kafka's names.
+    pub fn settings(&self) -> Vec<(&'static str, String)> {
+        let (bytes, ms) = match self.retention {
+            Retention::Forever => (-1, -1),
+            Retention::Bytes(bytes) => (bytes.into(), -1),
+            Retention::Ms(ms) => (-1, ms.into()),
+        };
+        let policy = match (self.keys, self.retention) {
+            (None, _) => "delete",
+            (Some(_), Retention::Forever) => "compact",
+            (Some(_), _) => "compact,delete",
+        };
+        let or_never = |limit: Option<u32>| limit.map_or(i64::MAX, i64::from);
+        let numbers = [
+            ("delete.retention.ms", self.tombstone_ms.map_or(1 << 40, i64::from)),
+            ("flush.messages", or_never(self.flush_messages)),
+            ("min.insync.replicas", self.min_isr.into()),
+            ("retention.bytes", bytes),
+            ("retention.ms", ms),
+            ("segment.bytes", self.segment_bytes.into()),
+            ("segment.ms", or_never(self.segment_ms)),
+        ];
+        let texts = [("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "0.2")];
+        let numbers = numbers.map(|(name, value)| (name, value.to_string()));
+        numbers.into_iter().chain(texts.map(|(name, value)| (name, value.to_owned()))).collect()
+    }
+}
+
+impl Habits {
+    /// The timing and retry behaviour of the operator and of the liveness probes.
+    pub const PATIENT: Self =
+        Self { pause_ms: 100, timeout_ms: 3000, stubbornness: 1, is_bursty: false };
+
+    fn of(rng: &mut SplitMix64, pause_ms: u32) -> Self {
+        Self {
+            pause_ms,
+            timeout_ms: rng.one_of(&[150, 400, 1000, 3000]),
+            stubbornness: rng.one_of(&[1, 1, 3, 10]),
+            is_bursty: rng.ratio(1, 3),
+        }
+    }
+}
+
+impl Producer {
+    /// `request_ms` is the mean time from one request to the next.
+    fn of(rng: &mut SplitMix64, request_ms: u32) -> Self {
+        use Mode::{AcksAll, AnyAcks, Idempotent};
+        let pipeline = rng.one_of(&[1, 2, 5, 5]);
+        Self {
+            habits: Habits::of(rng, request_ms * (u32::from(pipeline) + 1) / 2),
+            mode: rng.one_of(&[Idempotent, Idempotent, Idempotent, AcksAll, AnyAcks]),
+            pipeline,
+            records: rng.one_of(&[1, 3, 8, 8, 30]),
+            value_bits: rng.one_of(&[3, 6, 6, 9, 15]),
+            compresses: rng.ratio(1, 5),
+        }
+    }
+}
+
+impl Consumer {
+    fn of(rng: &mut SplitMix64) -> Self {
+        let pause_ms = rng.one_of(&[60, 150, 500]);
+        let habits = Habits::of(rng, pause_ms);
+        Self { habits, is_tight: rng.ratio(1, 2), seeks: rng.ratio(1, 2) }
+    }
+}
+
+impl Group {
+    fn of(rng: &mut SplitMix64) -> Self {
+        let pause_ms = rng.one_of(&[250, 600]);
+        let habits = Habits { is_bursty: false, ..Habits::of(rng, pause_ms) };
+        Self { habits, members: rng.one_of(&[1, 2, 3]), churns: rng.ratio(1, 2) }
+    }
+}

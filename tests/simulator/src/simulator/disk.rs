@@ -1,0 +1,405 @@
+//! A simulated disk. Its calls take time, can fail, and can crash the calling process.
+
+mod store;
+mod tamper;
+
+pub use tamper::Backup;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use klog_host::{Boot, Entry, File, Files, Held, Open, Stamp};
+
+use super::chance::{Chance as _, MS, Nanos};
+use super::executor::{Executor, Fate, Life};
+use super::lock;
+use crate::rng::SplitMix64;
+use store::{Node, Store};
+
+/// The size of a disk, which also sets the size of a broker's reserve. Only a failure fills it.
+const SIZE: u64 = 16 << 20;
+/// The error message of a failed flush.
+pub const FAILED_FLUSH: &str = "the disk has failed to flush";
+/// The error message of a write to a full disk.
+pub const NO_SPACE: &str = "the disk is full";
+
+/// A countdown that crashes the process in the middle of a later disk call.
+#[derive(Clone, Debug)]
+pub struct Fuse {
+    /// The number of modifying calls that succeed before the crash.
+    pub calls: u32,
+    /// Whether to count only flushes, truncations and directory changes, which are rarer than
+    /// appends.
+    pub skips_appends: bool,
+    pub fate: Fate,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Call {
+    Append,
+    Change,
+    Flush,
+}
+
+#[derive(Debug)]
+pub struct Disk {
+    store: Store,
+    /// The boot id, which each power loss increments. `booted` is when a process first read the
+    /// current id, and serves as the boot time.
+    boots: u128,
+    booted: Option<Nanos>,
+    locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,
+    rng: SplitMix64,
+    /// The maximum duration of a flush while no slowdown is active.
+    usual_flush: Nanos,
+    /// The active slowdowns. Each is a flush duration and the earliest time at which the slowdown
+    /// can end. A flush takes 75 to 100 % of the longest of these durations.
+    pub slow_flushes: Vec<(Nanos, Nanos)>,
+    pub fuse: Option<Fuse>,
+    /// The number of flushes that succeed before one fails.
+    pub good_flushes: Option<u32>,
+    /// Whether that failure drops the file's unflushed pages.
+    pub drops_pages: bool,
+    /// The free space in bytes, if it is limited.
+    pub room: Option<u64>,
+    /// Whether the next power loss may keep later pages of a file without earlier ones.
+    pub makes_holes: bool,
+    /// The kinds of failure that have struck, of those that may wait for a disk call in vain.
+    pub suffered: BTreeSet<&'static str>,
+}
+
+impl Disk {
+    pub fn new(mut rng: SplitMix64) -> Self {
+        Self {
+            store: Store::default(),
+            boots: 1,
+            booted: None,
+            locks: BTreeMap::new(),
+            usual_flush: rng.one_of(&[MS / 10, MS / 2, 2 * MS]),
+            rng,
+            slow_flushes: Vec::new(),
+            fuse: None,
+            good_flushes: None,
+            drops_pages: false,
+            room: None,
+            makes_holes: false,
+            suffered: BTreeSet::new(),
+        }
+    }
+
+    pub fn lose_power(&mut self) {
+        (self.boots, self.booted) = (self.boots + 1, None);
+        self.suffered.insert(if self.makes_holes { "holes" } else { "power-loss" });
+        self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
+    }
+
+    fn require_room(&self, bytes: u64) -> io::Result<()> {
+        if self.room.is_some_and(|room| room < bytes) { Err(no_space()) } else { Ok(()) }
+    }
+
+    /// Gives back the room of a file that is about to be removed or replaced.
+    fn free(&mut self, path: &Path) {
+        let size = |content: &store::Content| content.bytes.len() as u64 + content.allocated;
+        let freed = self.content(path).map_or(0, size);
+        self.room = self.room.map(|room| room + freed);
+    }
+
+    /// Removes one of the [`slow_flushes`](Self::slow_flushes).
+    pub fn speed_up(&mut self, slow: Nanos) {
+        let all = self.slow_flushes.iter().enumerate().filter(|it| it.1.0 == slow);
+        if let Some((position, _)) = all.min_by_key(|it| it.1.1) {
+            self.slow_flushes.remove(position);
+        }
+    }
+}
+
+/// A disk, and the process that uses it.
+#[derive(Clone)]
+pub struct Mount {
+    pub disk: Arc<Mutex<Disk>>,
+    pub life: Arc<Life>,
+    pub executor: Arc<Executor>,
+}
+
+impl fmt::Debug for Mount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the disk of machine {}", self.life.place)
+    }
+}
+
+impl Mount {
+    fn disk(&self) -> io::Result<MutexGuard<'_, Disk>> {
+        if self.life.is_over() { Err(ended()) } else { Ok(lock(&self.disk)) }
+    }
+
+    /// Makes a call that changes the disk. If the process crashes during the call, the change may
+    /// not take effect.
+    fn call<T>(&self, call: Call, work: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
+        let disk = &mut *self.disk()?;
+        let counts = |fuse: &&mut Fuse| call != Call::Append || !fuse.skips_appends;
+        if let Some(fuse) = disk.fuse.as_mut().filter(counts) {
+            if fuse.calls == 0 {
+                self.life.end(fuse.fate.clone());
+                disk.suffered.extend((fuse.fate == Fate::Crash).then_some("crash-at-write"));
+                disk.fuse = None;
+                if call == Call::Append || disk.rng.ratio(1, 2) {
+                    drop(work(disk));
+                }
+                return Err(ended());
+            }
+            fuse.calls -= 1;
+        }
+        work(disk)
+    }
+
+    fn flush_file(&self, file: usize) -> io::Result<()> {
+        let flushed = self.flush_by(|store| {
+            store.files[file].flush();
+            Ok(())
+        });
+        let disk = &mut *self.disk()?;
+        if flushed.is_err() && disk.drops_pages {
+            disk.store.files[file].drop_pages(&mut disk.rng);
+        }
+        flushed
+    }
+
+    fn flush_by(&self, work: impl FnOnce(&mut Store) -> io::Result<()>) -> io::Result<()> {
+        self.call(Call::Flush, |disk| {
+            // The simulated clock stands still while a task runs, so add the time of the task's
+            // earlier disk calls.
+            let (now, begins) = (self.executor.now(), self.executor.task_time());
+            let slow = disk.slow_flushes.iter().filter(|it| begins <= it.1.max(now));
+            self.executor.charge(match slow.map(|it| it.0).max() {
+                None => disk.rng.between(disk.usual_flush / 4, disk.usual_flush),
+                Some(slow) => disk.rng.between(slow / 4 * 3, slow),
+            });
+            let fails = disk.good_flushes == Some(0);
+            disk.good_flushes = disk.good_flushes.and_then(|count| count.checked_sub(1));
+            if !fails {
+                return work(&mut disk.store);
+            }
+            disk.suffered.insert(if disk.drops_pages { "dropped-pages" } else { "failed-flush" });
+            Err(io::Error::other(FAILED_FLUSH))
+        })
+    }
+}
+
+fn no_space() -> io::Error {
+    io::Error::new(ErrorKind::StorageFull, NO_SPACE)
+}
+
+fn ended() -> io::Error {
+    io::Error::other("the process has ended")
+}
+
+impl Files for Mount {
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
+        let file = match how {
+            Open::Create => self.call(Call::Change, |disk| {
+                disk.require_room(1)?;
+                disk.store.create_file(path)
+            })?,
+            Open::Read | Open::Append | Open::InPlace => self.disk()?.store.file(path)?,
+        };
+        Ok(Arc::new(Handle { mount: self.clone(), file, how }))
+    }
+
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
+        let store = &self.disk()?.store;
+        Ok(store.find(path).map(|node| match node {
+            Node::File(file) => Entry::File(store.files[file].bytes.len() as u64),
+            Node::Directory(_) => Entry::Directory,
+        }))
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<(String, bool)>> {
+        let mut disk = self.disk()?;
+        let names = disk.store.directory(directory)?.names.iter();
+        Ok(names.map(|(name, node)| (name.clone(), matches!(node, Node::Directory(_)))).collect())
+    }
+
+    fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
+        self.disk()?.store.find(path).ok_or(ErrorKind::NotFound)?;
+        Ok(Path::new("/").join(path).components().collect())
+    }
+
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| disk.store.create_directory(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| {
+            disk.free(to);
+            disk.store.rename(from, to)
+        })
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| {
+            disk.free(path);
+            disk.store.file(path).and_then(|_| disk.store.set(path, None))
+        })
+    }
+
+    /// Removes the entries one by one, so that a crash can leave some of them.
+    fn remove_directory(&self, path: &Path) -> io::Result<()> {
+        for (name, is_directory) in self.list(path)? {
+            let inner = path.join(name);
+            if is_directory { self.remove_directory(&inner) } else { self.remove(&inner) }?;
+        }
+        self.call(Call::Change, |disk| disk.store.set(path, None))
+    }
+
+    fn sync_directory(&self, path: &Path) -> io::Result<()> {
+        self.flush_by(|store| store.directory(path).map(store::Directory::flush))
+    }
+
+    fn flush(&self, path: &Path) -> io::Result<()> {
+        let file = self.disk()?.store.file(path)?;
+        self.flush_file(file)
+    }
+
+    fn flush_all(&self, _directory: &Path) -> io::Result<()> {
+        self.flush_by(|store| {
+            store.directories.iter_mut().for_each(store::Directory::flush);
+            store.files.iter_mut().for_each(store::Content::flush);
+            Ok(())
+        })
+    }
+
+    fn evict(&self, path: &Path) -> io::Result<()> {
+        let store = &mut self.disk()?.store;
+        store.file(path).map(|file| store.files[file].evict())
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Held> {
+        let mut disk = self.disk()?;
+        if disk.store.find(path).is_none() {
+            disk.store.create_file(path)?;
+        }
+        if disk.locks.get(path).is_some_and(|it| !it.0.is_over() && it.1.strong_count() > 0) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        let held = Arc::new(());
+        disk.locks.insert(path.to_owned(), (self.life.clone(), Arc::downgrade(&held)));
+        Ok(Box::new(held))
+    }
+
+    /// Returns the inode number and change time. Inode numbers are never reused, and a directory's
+    /// change time is 0. `is_written` is always true, as after `cp` without `-p`.
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        let store = &self.disk()?.store;
+        let (inode, changed) = match store.find(path).ok_or(ErrorKind::NotFound)? {
+            Node::File(file) => (2 * file, store.files[file].changed),
+            Node::Directory(directory) => (2 * directory + 1, 0),
+        };
+        let (inode, changed) = (inode as u64, Duration::from_nanos(changed));
+        Ok(Stamp { inode, changed, is_written: true, mount: Some([1; 2]) })
+    }
+
+    fn time(&self) -> Duration {
+        Duration::from_nanos(self.executor.now())
+    }
+
+    fn boot(&self) -> Option<Boot> {
+        let mut disk = self.disk().ok()?;
+        let began = *disk.booted.get_or_insert(self.executor.now());
+        Some(Boot { id: disk.boots, began: Duration::from_nanos(began) })
+    }
+
+    fn space(&self, _directory: &Path) -> io::Result<[u64; 2]> {
+        Ok([SIZE, self.disk()?.room.unwrap_or(SIZE)])
+    }
+}
+
+#[derive(Debug)]
+struct Handle {
+    mount: Mount,
+    file: usize,
+    how: Open,
+}
+
+impl Handle {
+    fn writable(&self) -> io::Result<&Mount> {
+        if self.how == Open::Read {
+            Err(ErrorKind::PermissionDenied.into())
+        } else {
+            Ok(&self.mount)
+        }
+    }
+}
+
+impl File for Handle {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.mount.disk()?.store.files[self.file].bytes.len() as u64)
+    }
+
+    fn read_at(&self, bytes: &mut [u8], position: u64) -> io::Result<()> {
+        let disk = self.mount.disk()?;
+        let rest = disk.store.files[self.file].bytes.get(position as usize..).unwrap_or_default();
+        bytes.copy_from_slice(rest.get(..bytes.len()).ok_or(ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn append_some(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.writable()?.call(Call::Append, |disk| {
+            disk.require_room(1)?;
+            let mut count = disk.room.unwrap_or(u64::MAX).min(bytes.len() as u64);
+            if self.mount.life.is_over() {
+                let torn = disk.rng.between(0, count);
+                count = disk.rng.one_of(&[0, torn, count]);
+            }
+            disk.room = disk.room.map(|room| room - count);
+            let written = &bytes[..count as usize];
+            self.mount.executor.absorb(written);
+            disk.store.files[self.file].bytes.extend_from_slice(written);
+            disk.store.files[self.file].changed = self.mount.executor.now();
+            Ok(written.len())
+        })
+    }
+
+    /// Stores one byte, and counts the others as taken.
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Append, |disk| {
+            disk.require_room(length)?;
+            disk.room = disk.room.map(|room| room - length);
+            let content = &mut disk.store.files[self.file];
+            (content.bytes, content.allocated) = (vec![0], length - 1);
+            Ok(())
+        })
+    }
+
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Append, |disk| {
+            let content = &mut disk.store.files[self.file];
+            let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
+            if disk.room.is_some_and(|room| room < more) {
+                return Err(no_space());
+            }
+            if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {
+                disk.room = disk.room.map(|room| room - more);
+                self.mount.executor.absorb(bytes);
+                content.write_at(bytes, position as usize);
+                content.changed = self.mount.executor.now();
+            }
+            Ok(())
+        })
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.writable()?.call(Call::Change, |disk| {
+            disk.store.files[self.file].truncate(length as usize);
+            disk.store.files[self.file].changed = self.mount.executor.now();
+            Ok(())
+        })
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.mount.flush_file(self.file)
+    }
+}

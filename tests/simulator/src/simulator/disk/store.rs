@@ -1,0 +1,292 @@
+//! The contents of a simulated disk: which data is durable, and which survives a power loss.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::path::Path;
+
+use crate::rng::SplitMix64;
+use crate::simulator::chance::{Chance as _, Nanos};
+
+/// The unit of atomic writes, in bytes.
+const SECTOR: usize = 512;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Node {
+    File(usize),
+    Directory(usize),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Content {
+    pub bytes: Vec<u8>,
+    /// The length of the durable prefix of `bytes`.
+    clean: usize,
+    /// The bytes after `clean` that are still on disk, because their truncation was not flushed.
+    truncated: Vec<u8>,
+    /// The durable content of each sector that has been overwritten, by its position.
+    overwritten: BTreeMap<usize, Vec<u8>>,
+    /// When the file was last written.
+    pub changed: Nanos,
+    /// The room that the file takes beyond its bytes.
+    pub allocated: u64,
+    /// The bits that have flipped, as a mask for each byte position.
+    rot: BTreeMap<usize, u8>,
+    /// The bytes that are only in the page cache, because their flush failed. The disk has zeros
+    /// there. The flag says whether their loss has been counted.
+    dropped: Vec<(Range<usize>, bool)>,
+}
+
+impl Content {
+    /// Returns the length of the durable prefix.
+    pub fn flushed(&self) -> usize {
+        self.clean
+    }
+
+    /// Returns the bytes without their flipped bits, and without the pages that count as dropped.
+    pub fn written(&self) -> Vec<u8> {
+        let mut bytes = self.bytes.clone();
+        self.rot.iter().for_each(|(position, mask)| bytes[*position] ^= mask);
+        let counted = self.dropped.iter().filter(|(_, is_counted)| *is_counted);
+        counted.for_each(|(span, _)| bytes[span.clone()].fill(0));
+        bytes
+    }
+
+    pub fn is_rotten(&self, span: &Range<usize>) -> bool {
+        self.rot.range(span.clone()).any(|(_, mask)| *mask != 0)
+    }
+
+    pub fn rotten_bytes(&self) -> usize {
+        self.rot.values().filter(|mask| **mask != 0).count()
+    }
+
+    pub fn flip(&mut self, bit: usize) -> Option<usize> {
+        let (position, mask) = ((bit / 8).checked_rem(self.clean)?, 1 << (bit % 8));
+        self.bytes[position] ^= mask;
+        *self.rot.entry(position).or_default() ^= mask;
+        Some(position)
+    }
+
+    /// Returns the content as a backup restores it.
+    pub fn restored(mut self, copied_at: Option<Nanos>) -> Self {
+        self.evict();
+        self.flush();
+        Self { changed: copied_at.unwrap_or(self.changed), ..self }
+    }
+
+    /// Fails a flush as Linux does: the pages count as clean, although some were never written.
+    pub fn drop_pages(&mut self, rng: &mut SplitMix64) {
+        let (unflushed, drops_all) = (self.clean..self.bytes.len(), rng.ratio(1, 2));
+        for sector in (unflushed.start / SECTOR * SECTOR..unflushed.end).step_by(SECTOR) {
+            let span = sector.max(unflushed.start)..unflushed.end.min(sector + SECTOR);
+            if !span.is_empty() && (drops_all || rng.ratio(1, 2)) {
+                self.dropped.push((span, false));
+            }
+        }
+        self.flush();
+    }
+
+    pub fn has_uncounted_drop(&self) -> bool {
+        self.dropped.iter().any(|(_, is_counted)| !is_counted)
+    }
+
+    pub fn count_dropped(&mut self) {
+        self.dropped.iter_mut().for_each(|(_, is_counted)| *is_counted = true);
+    }
+
+    /// Replaces the cached pages with what the disk holds.
+    pub fn evict(&mut self) {
+        for (span, _) in std::mem::take(&mut self.dropped) {
+            self.rot.retain(|position, _| !span.contains(position));
+            self.bytes[span].fill(0);
+        }
+    }
+
+    pub fn write_at(&mut self, bytes: &[u8], position: usize) {
+        let end = position + bytes.len();
+        for at in (position / SECTOR * SECTOR..end.min(self.clean)).step_by(SECTOR) {
+            let old = &self.bytes[at..self.clean.min(at + SECTOR)];
+            self.overwritten.entry(at).or_insert_with(|| old.to_vec());
+        }
+        self.bytes.resize(end.max(self.bytes.len()), 0);
+        self.bytes[position..end].copy_from_slice(bytes);
+        self.rot.retain(|rotten, _| !(position..end).contains(rotten));
+    }
+
+    pub fn truncate(&mut self, length: usize) {
+        if length < self.clean {
+            self.truncated.splice(..0, self.bytes[length..self.clean].iter().copied());
+            self.clean = length;
+        }
+        self.bytes.resize(length, 0);
+        self.rot.split_off(&length);
+        self.dropped.retain_mut(|(span, _)| {
+            span.end = span.end.min(length);
+            span.start < span.end
+        });
+    }
+
+    pub fn flush(&mut self) {
+        (self.clean, self.truncated) = (self.bytes.len(), Vec::new());
+        self.overwritten.clear();
+    }
+
+    fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
+        self.evict();
+        for (at, old) in std::mem::take(&mut self.overwritten) {
+            if rng.ratio(2, 3) {
+                self.bytes.iter_mut().skip(at).zip(old).for_each(|(byte, old)| *byte = old);
+            }
+        }
+        if self.clean == self.bytes.len() && self.truncated.is_empty() {
+            return;
+        }
+        let written = self.bytes.split_off(self.clean);
+        // Losing a few bytes is likelier than losing many, because the OS writes back older data in
+        // the background.
+        let lost = (rng.spread(1, written.len().max(1) as u64) as usize).min(written.len());
+        let kept = written.len() - lost;
+        match rng.below(if makes_holes { 10 } else { 6 }) {
+            0 => self.bytes.extend(&written),
+            1 | 2 => self.bytes.append(&mut self.truncated),
+            3 | 4 => self.bytes.extend(&written[..kept]),
+            5 => self.bytes.extend(written[..kept].iter().chain(&vec![0; lost])),
+            _ => {
+                let mut is_written = rng.ratio(1, 2);
+                for (index, new) in written.iter().enumerate() {
+                    if self.bytes.len().is_multiple_of(SECTOR) {
+                        is_written = rng.ratio(2, 3);
+                    }
+                    let old = self.truncated.get(index).unwrap_or(&0);
+                    self.bytes.push(*if is_written { new } else { old });
+                }
+            }
+        }
+        self.flush();
+    }
+}
+
+/// An atomic change to a directory, which links or unlinks each of these names.
+type Change = Vec<(String, Option<Node>)>;
+
+#[derive(Debug, Default)]
+pub struct Directory {
+    pub names: BTreeMap<String, Node>,
+    durable: BTreeMap<String, Node>,
+    unflushed: Vec<Change>,
+}
+
+impl Directory {
+    pub fn change(&mut self, change: Change) {
+        apply(&mut self.names, &change);
+        self.unflushed.push(change);
+    }
+
+    pub fn flush(&mut self) {
+        self.unflushed.drain(..).for_each(|change| apply(&mut self.durable, &change));
+    }
+
+    /// Keeps a random prefix of the unflushed changes, as a journaling file system does.
+    fn lose_power(&mut self, rng: &mut SplitMix64) {
+        self.unflushed.truncate(rng.below(self.unflushed.len() + 1));
+        self.flush();
+        self.names.clone_from(&self.durable);
+    }
+}
+
+fn apply(names: &mut BTreeMap<String, Node>, change: &Change) {
+    for (name, node) in change {
+        match node {
+            Some(node) => names.insert(name.clone(), *node),
+            None => names.remove(name),
+        };
+    }
+}
+
+/// All files and directories by number, including unlinked ones.
+#[derive(Debug)]
+pub struct Store {
+    pub files: Vec<Content>,
+    /// Directory 0 is the root.
+    pub directories: Vec<Directory>,
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self { files: Vec::new(), directories: vec![Directory::default()] }
+    }
+}
+
+impl Store {
+    pub fn find(&self, path: &Path) -> Option<Node> {
+        path.to_str()?.split('/').try_fold(Node::Directory(0), |node, name| match (node, name) {
+            (_, "" | ".") => Some(node),
+            (Node::Directory(at), _) => self.directories[at].names.get(name).copied(),
+            (Node::File(_), _) => None,
+        })
+    }
+
+    pub fn file(&self, path: &Path) -> io::Result<usize> {
+        match self.find(path).ok_or(ErrorKind::NotFound)? {
+            Node::File(file) => Ok(file),
+            Node::Directory(_) => Err(ErrorKind::IsADirectory.into()),
+        }
+    }
+
+    pub fn directory(&mut self, path: &Path) -> io::Result<&mut Directory> {
+        match self.find(path).ok_or(ErrorKind::NotFound)? {
+            Node::Directory(directory) => Ok(&mut self.directories[directory]),
+            Node::File(_) => Err(ErrorKind::NotADirectory.into()),
+        }
+    }
+
+    /// Links the path to a node, or unlinks it if `node` is `None`.
+    pub fn set(&mut self, path: &Path, node: Option<Node>) -> io::Result<()> {
+        let (parent, name) = split(path)?;
+        self.directory(parent)?.change(vec![(name, node)]);
+        Ok(())
+    }
+
+    pub fn create_file(&mut self, path: &Path) -> io::Result<usize> {
+        if self.find(path).is_some() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
+        self.set(path, Some(Node::File(self.files.len())))?;
+        self.files.push(Content::default());
+        Ok(self.files.len() - 1)
+    }
+
+    pub fn create_directory(&mut self, path: &Path) -> io::Result<()> {
+        if self.find(path).is_none() {
+            self.create_directory(split(path)?.0)?;
+            self.set(path, Some(Node::Directory(self.directories.len())))?;
+            self.directories.push(Directory::default());
+        }
+        self.directory(path).map(drop)
+    }
+
+    pub fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        let node = self.find(from).ok_or(ErrorKind::NotFound)?;
+        if self.directory(to).is_ok_and(|it| !it.names.is_empty()) {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        let ((source, old), (target, new)) = (split(from)?, split(to)?);
+        if source == target {
+            self.directory(source)?.change(vec![(old, None), (new, Some(node))]);
+            return Ok(());
+        }
+        self.set(to, Some(node))?;
+        self.set(from, None)
+    }
+
+    pub fn lose_power(&mut self, rng: &mut SplitMix64, makes_holes: bool) {
+        self.directories.iter_mut().for_each(|it| it.lose_power(rng));
+        self.files.iter_mut().for_each(|it| it.lose_power(rng, makes_holes));
+    }
+}
+
+fn split(path: &Path) -> io::Result<(&Path, String)> {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let parts = path.parent().zip(name.map(str::to_owned));
+    parts.ok_or_else(|| ErrorKind::InvalidInput.into())
+}

@@ -1,0 +1,115 @@
+//! Changes to a disk that no broker has made, and a view of the disk that does not disturb it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::Disk;
+use super::store::{Content, Directory, Node};
+use crate::simulator::chance::Nanos;
+
+/// A copy of a file or a directory.
+#[derive(Clone)]
+pub enum Backup {
+    File(Content),
+    Directory(BTreeMap<String, Backup>),
+}
+
+impl Disk {
+    /// Returns the sorted names in a directory, or none if it does not exist.
+    pub fn names(&self, directory: &Path) -> Vec<String> {
+        let Some(Node::Directory(number)) = self.store.find(directory) else { return Vec::new() };
+        self.store.directories[number].names.keys().cloned().collect()
+    }
+
+    /// Returns the path of every file below `directory`.
+    pub fn files_below(&self, directory: &Path) -> Vec<PathBuf> {
+        let below = |path: PathBuf| match self.store.find(&path) {
+            Some(Node::File(_)) => vec![path],
+            _ => self.files_below(&path),
+        };
+        self.names(directory).iter().flat_map(|name| below(directory.join(name))).collect()
+    }
+
+    pub fn content(&self, file: &Path) -> Option<&Content> {
+        Some(&self.store.files[self.store.file(file).ok()?])
+    }
+
+    /// Flips a flushed bit, and leaves the file's change time as it is. `bit` counts modulo the
+    /// number of flushed bits. Returns the position of the byte.
+    pub fn flip(&mut self, file: &Path, bit: u32) -> Option<usize> {
+        let number = self.store.file(file).ok()?;
+        self.store.files[number].flip(bit as usize)
+    }
+
+    /// Sets a file's change time, as `touch` does.
+    pub fn touch(&mut self, file: &Path, now: Nanos) {
+        if let Ok(number) = self.store.file(file) {
+            self.store.files[number].changed = now;
+        }
+    }
+
+    /// Durably removes a file or a directory, if it exists. No process may be running.
+    pub fn remove(&mut self, path: &Path) {
+        self.link(path, None);
+    }
+
+    /// Durably moves a directory, and replaces whatever is at `to`. No process may be running.
+    pub fn relocate(&mut self, from: &Path, to: &Path) {
+        self.link(to, self.store.find(from));
+        self.remove(from);
+    }
+
+    /// Copies a file or a directory, all at one moment.
+    pub fn back_up(&self, path: &Path) -> Option<Backup> {
+        let inner = |name: String| Some((self.back_up(&path.join(&name))?, name));
+        Some(match self.store.find(path)? {
+            Node::File(number) => Backup::File(self.store.files[number].clone()),
+            Node::Directory(_) => {
+                let entries = self.names(path).into_iter().filter_map(inner);
+                Backup::Directory(entries.map(|(backup, name)| (name, backup)).collect())
+            }
+        })
+    }
+
+    /// Replaces `path` with a backup. The files keep their change times unless `copied_at` is
+    /// given. No process may be running.
+    pub fn restore(&mut self, path: &Path, backup: Backup, copied_at: Option<Nanos>) {
+        let node = self.unpack(backup, copied_at);
+        self.link(path, Some(node));
+    }
+
+    fn unpack(&mut self, backup: Backup, copied_at: Option<Nanos>) -> Node {
+        match backup {
+            Backup::File(content) => {
+                self.store.files.push(content.restored(copied_at));
+                Node::File(self.store.files.len() - 1)
+            }
+            Backup::Directory(entries) => {
+                let unpack = |(name, inner)| (name, Some(self.unpack(inner, copied_at)));
+                let mut directory = Directory::default();
+                directory.change(entries.into_iter().map(unpack).collect());
+                directory.flush();
+                self.store.directories.push(directory);
+                Node::Directory(self.store.directories.len() - 1)
+            }
+        }
+    }
+
+    fn link(&mut self, path: &Path, node: Option<Node>) {
+        if self.store.set(path, node).is_ok()
+            && let Some(Ok(parent)) = path.parent().map(|parent| self.store.directory(parent))
+        {
+            parent.flush();
+        }
+    }
+
+    /// Whether a failed flush has dropped pages since the last call of [`Self::count_dropped`].
+    pub fn has_dropped_pages(&self) -> bool {
+        self.store.files.iter().any(Content::has_uncounted_drop)
+    }
+
+    /// Makes [`Content::written`] show the dropped pages as lost.
+    pub fn count_dropped(&mut self) {
+        self.store.files.iter_mut().for_each(Content::count_dropped);
+    }
+}

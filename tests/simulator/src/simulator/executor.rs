@@ -1,0 +1,318 @@
+//! Runs tasks on one thread in a seeded random order, with a clock that jumps to the next timer.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::panic::{self, AssertUnwindSafe};
+use std::pin::Pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, Once, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
+
+use klog_host::Task;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::chance::{Chance as _, MS, Nanos};
+use super::lock;
+use crate::rng::SplitMix64;
+
+/// More polls than this at one instant are reported as a busy loop.
+const MAX_POLLS_AT_ONCE: u32 = 200_000;
+
+/// The id of a machine: 0 for the clients' machine, and otherwise the broker id.
+pub type Place = u8;
+
+/// How a process ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// The process exited or was killed, and its machine keeps running.
+    Crash,
+    PowerLoss,
+    /// The process panicked with this message. The effect is that of a crash.
+    Panic(String),
+}
+
+/// The state of a process, shared with its tasks, sockets and files.
+#[derive(Debug, Default)]
+pub struct Life {
+    pub place: Place,
+    /// How the process ended. Once this is set, nothing that the process does has any effect.
+    pub fate: OnceLock<Fate>,
+    pub is_paused: AtomicBool,
+    /// The maximum length of the random stalls of the process's threads, or 0 for no stalls.
+    pub stall: AtomicU64,
+}
+
+impl Life {
+    pub fn is_over(&self) -> bool {
+        self.fate.get().is_some()
+    }
+
+    /// Ends the process. Returns whether it was still alive.
+    pub fn end(&self, fate: Fate) -> bool {
+        self.fate.set(fate).is_ok()
+    }
+}
+
+pub struct Executor {
+    now: AtomicU64,
+    /// The time at which the current task's blocking calls complete.
+    busy_until: AtomicU64,
+    digest: AtomicU64,
+    woken: Arc<Mutex<Vec<usize>>>,
+    timers: Mutex<Timers>,
+    tasks: Mutex<Tasks>,
+}
+
+#[derive(Default)]
+struct Timers {
+    due: BTreeMap<(Nanos, u64), Waker>,
+    count: u64,
+}
+
+struct Tasks {
+    /// The tasks by id, with `None` for a finished task.
+    all: Vec<Option<Slot>>,
+    /// The runnable tasks, sorted so that the order of wake-ups does not affect the run.
+    ready: Vec<usize>,
+    polls_at_once: u32,
+    rng: SplitMix64,
+}
+
+/// A task that is taken out to be polled, with its id and its process.
+type Drawn = (usize, Arc<Life>, (Task, Waker));
+
+struct Slot {
+    name: &'static str,
+    life: Arc<Life>,
+    /// `None` while the task is being polled.
+    task: Option<(Task, Waker)>,
+    busy_until: Nanos,
+}
+
+struct Alarm {
+    id: usize,
+    woken: Arc<Mutex<Vec<usize>>>,
+}
+
+impl Wake for Alarm {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        lock(&self.woken).push(self.id);
+    }
+}
+
+impl Executor {
+    pub fn new(rng: SplitMix64) -> Arc<Self> {
+        let tasks = Tasks { all: Vec::new(), ready: Vec::new(), polls_at_once: 0, rng };
+        Arc::new(Self {
+            now: AtomicU64::new(0),
+            busy_until: AtomicU64::new(0),
+            digest: AtomicU64::new(0),
+            woken: Arc::default(),
+            timers: Mutex::default(),
+            tasks: Mutex::new(tasks),
+        })
+    }
+
+    pub fn now(&self) -> Nanos {
+        self.now.load(Relaxed)
+    }
+
+    /// Adds bytes that were sent or written, and their time, to the hash that shows whether two
+    /// runs are identical.
+    pub fn absorb(&self, bytes: &[u8]) {
+        self.digest.store(xxh3_64_with_seed(bytes, self.digest() ^ self.now()), Relaxed);
+    }
+
+    pub fn digest(&self) -> u64 {
+        self.digest.load(Relaxed)
+    }
+
+    /// Returns the current task's time, which includes its blocking calls.
+    pub fn task_time(&self) -> Nanos {
+        self.busy_until.load(Relaxed).max(self.now())
+    }
+
+    /// Records that the current task has blocked its thread for `time`.
+    pub fn charge(&self, time: Nanos) {
+        self.busy_until.store(self.task_time() + time, Relaxed);
+    }
+
+    pub fn is_in_debt(&self) -> bool {
+        self.busy_until.load(Relaxed) > self.now()
+    }
+
+    pub fn wake_at(&self, at: Nanos, waker: Waker) -> (Nanos, u64) {
+        let mut timers = lock(&self.timers);
+        timers.count += 1;
+        let key = (at, timers.count);
+        timers.due.insert(key, waker);
+        key
+    }
+
+    pub fn sleep_until(self: &Arc<Self>, at: Nanos) -> Sleep {
+        Sleep { executor: self.clone(), at, timer: None }
+    }
+
+    pub fn spawn(&self, life: &Arc<Life>, name: &'static str, task: Task) {
+        let mut tasks = lock(&self.tasks);
+        let id = tasks.all.len();
+        let waker = Waker::from(Arc::new(Alarm { id, woken: self.woken.clone() }));
+        let slot = Slot { name, life: life.clone(), task: Some((task, waker)), busy_until: 0 };
+        tasks.all.push(Some(slot));
+        tasks.ready.push(id);
+    }
+
+    /// Stops or continues a process, as SIGSTOP and SIGCONT do.
+    pub fn pause(&self, life: &Arc<Life>, is_paused: bool) {
+        life.is_paused.store(is_paused, Relaxed);
+        let tasks = lock(&self.tasks);
+        let is_own =
+            |id: &usize| tasks.all[*id].as_ref().is_some_and(|it| Arc::ptr_eq(&it.life, life));
+        lock(&self.woken).extend((0..tasks.all.len()).filter(is_own));
+    }
+
+    /// Drops the tasks of the processes that have ended.
+    pub fn sweep(&self) {
+        let mut tasks = lock(&self.tasks);
+        let ended = tasks.all.iter_mut().filter_map(|it| it.take_if(|it| it.life.is_over()));
+        let ended: Vec<_> = ended.collect();
+        // Unlock first, because dropping a task may wake or spawn others.
+        drop(tasks);
+        for slot in ended {
+            drop(quietly(|| drop(slot)));
+        }
+    }
+
+    /// Polls one task. Returns the task's process if it ended during the poll.
+    pub fn step(&self) -> Result<Option<Arc<Life>>, String> {
+        let (id, life, (mut task, waker)) = self.draw()?;
+        self.busy_until.store(0, Relaxed);
+        let polled = quietly(|| task.as_mut().poll(&mut Context::from_waker(&waker)));
+        if let Err(message) = &polled {
+            life.end(Fate::Panic(message.clone()));
+        }
+        let mut tasks = lock(&self.tasks);
+        if let (Ok(Poll::Pending), Some(slot)) = (polled, &mut tasks.all[id]) {
+            (slot.task, slot.busy_until) = (Some((task, waker)), self.busy_until.load(Relaxed));
+        } else {
+            tasks.all[id] = None;
+            drop(tasks);
+            drop(quietly(|| drop(task)));
+        }
+        Ok(Some(life).filter(|life| life.is_over()))
+    }
+
+    /// Picks a runnable task at random, advancing the clock until there is one.
+    fn draw(&self) -> Result<Drawn, String> {
+        let Tasks { all, ready, polls_at_once, rng, .. } = &mut *lock(&self.tasks);
+        loop {
+            for id in lock(&self.woken).drain(..) {
+                if let Err(position) = ready.binary_search(&id) {
+                    ready.insert(position, id);
+                }
+            }
+            if ready.is_empty() {
+                *polls_at_once *= u32::from(!self.advance()?);
+                continue;
+            }
+            let id = ready.remove(rng.below(ready.len()));
+            let Some(slot) = all[id].as_mut().filter(|it| !it.life.is_paused.load(Relaxed)) else {
+                continue;
+            };
+            let (now, stall) = (self.now(), slot.life.stall.load(Relaxed));
+            if stall > 0 && slot.busy_until < now && rng.ratio(1, 8) {
+                slot.busy_until = now + rng.spread(MS / 10, stall);
+            }
+            if slot.busy_until > now {
+                let waker = slot.task.as_ref().expect("none is polled").1.clone();
+                lock(&self.timers).due.insert((slot.busy_until, u64::MAX - id as u64), waker);
+                continue;
+            }
+            *polls_at_once += 1;
+            if *polls_at_once > MAX_POLLS_AT_ONCE {
+                let (name, place) = (slot.name, slot.life.place);
+                return Err(format!("time stands still: `{name}` on machine {place} never waits"));
+            }
+            return Ok((id, slot.life.clone(), slot.task.take().expect("none is polled")));
+        }
+    }
+
+    /// Advances the clock to the next timer, and fires all timers that are due. Returns whether the
+    /// clock moved.
+    fn advance(&self) -> Result<bool, String> {
+        let (mut timers, before) = (lock(&self.timers), self.now());
+        let next = timers.due.first_key_value().map(|it| it.0.0).filter(|at| *at < Nanos::MAX);
+        let now = next.ok_or("every task waits, and no timer is set")?.max(before);
+        self.now.store(now, Relaxed);
+        while let Some(timer) = timers.due.first_entry().filter(|it| it.key().0 <= now) {
+            timer.remove().wake();
+        }
+        Ok(now > before)
+    }
+}
+
+pub struct Sleep {
+    executor: Arc<Executor>,
+    at: Nanos,
+    timer: Option<((Nanos, u64), Waker)>,
+}
+
+impl Future for Sleep {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        if self.executor.now() >= self.at {
+            return Poll::Ready(());
+        }
+        let waker = context.waker();
+        let key = match &self.timer {
+            Some((_, known)) if known.will_wake(waker) => return Poll::Pending,
+            Some((key, _)) => {
+                lock(&self.executor.timers).due.insert(*key, waker.clone());
+                *key
+            }
+            None => self.executor.wake_at(self.at, waker.clone()),
+        };
+        self.timer = Some((key, waker.clone()));
+        Poll::Pending
+    }
+}
+
+impl Drop for Sleep {
+    fn drop(&mut self) {
+        if let Some((key, _)) = self.timer.as_ref().filter(|_| self.at > self.executor.now()) {
+            lock(&self.executor.timers).due.remove(key);
+        }
+    }
+}
+
+thread_local! {
+    static IS_QUIET: Cell<bool> = const { Cell::new(false) };
+    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Returns the result of `work`, or the message of its first panic, which is not printed. A panic
+/// counts even if `work` catches it.
+pub fn quietly<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let usual = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if IS_QUIET.get() {
+                let message = info.to_string().replace('\n', " ");
+                PANIC.with_borrow_mut(|first| _ = first.get_or_insert(message));
+            } else {
+                usual(info);
+            }
+        }));
+    });
+    let was_quiet = IS_QUIET.replace(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(work));
+    IS_QUIET.set(was_quiet);
+    PANIC.take().map_or_else(|| result.map_err(|_| "panicked".to_owned()), Err)
+}

@@ -1,0 +1,289 @@
+//! Damages, removes or restores the files of a broker, and changes or loses voters.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog::server::recover_quorum;
+use klog::storage::data::layout::{ACKNOWLEDGED_FILE, parse_directory};
+
+use super::cluster::{Cluster, TICK};
+use super::failures::names;
+use crate::simulator::clients::Clients;
+use crate::simulator::disk::{Backup, Disk};
+use crate::simulator::executor::Place;
+use crate::simulator::lock;
+use crate::simulator::plan::{Pick, Stop, Tamper, What, millis, unmounted};
+
+/// Applies `how` to these brokers. If `stop` is given they are stopped first, and stay down for
+/// `time`.
+pub async fn tamper(
+    cluster: &Arc<Cluster>,
+    brokers: &[Place],
+    (how, stop): (Tamper, Option<Stop>),
+    time: Duration,
+) {
+    let Some(stop) = stop else {
+        return brokers.iter().for_each(|broker| cluster.alter(*broker, how, None));
+    };
+    let mut backups = BTreeMap::new();
+    if let Tamper::Restore { age_ms, .. } = how {
+        cluster.note(format!("{}: the operator takes a backup", names(brokers)));
+        backups.extend(brokers.iter().map(|broker| (*broker, cluster.back_up(*broker))));
+        cluster.pass(millis(age_ms)).await;
+    }
+    let alter = async {
+        for broker in brokers {
+            cluster.alter(*broker, how, backups.remove(broker));
+        }
+        cluster.pass(time).await;
+    };
+    cluster.while_down(brokers, stop, alter).await;
+    if let Tamper::Unmount { .. } = how {
+        for broker in brokers {
+            cluster.pass(time).await;
+            cluster.while_down(&[*broker], Stop::ShutDown, async { cluster.mount(*broker) }).await;
+        }
+    }
+}
+
+/// A backup of each data folder.
+type Backups = Vec<(PathBuf, Backup)>;
+
+impl Cluster {
+    /// Sleeps for `time`, but not beyond the end of the failures.
+    async fn pass(&self, time: Duration) {
+        let heals_at = self.state().heals_at;
+        self.host.sleep_until(heals_at.min(self.host.now() + time)).await;
+    }
+
+    fn folders(&self, broker: Place) -> Vec<PathBuf> {
+        self.state().seat(broker).folders.clone()
+    }
+
+    pub fn quorum_folder(&self, broker: Place) -> PathBuf {
+        self.stage.quorum_folder(&self.folders(broker))
+    }
+
+    fn back_up(&self, broker: Place) -> Backups {
+        let folders = self.folders(broker).into_iter();
+        folders
+            .filter_map(|path| Some((path.clone(), self.world.disk(broker).back_up(&path)?)))
+            .collect()
+    }
+
+    /// Changes a broker's disk, unless that would take the metadata log from too many voters.
+    fn alter(&self, broker: Place, how: Tamper, backups: Option<Backups>) {
+        let Some(path) = self.target(broker, how) else { return };
+        let quorum = self.quorum_folder(broker);
+        let hits_quorum = path.starts_with(&quorum) || quorum.starts_with(&path);
+        let is_only_folder = self.folders(broker).len() == 1;
+        // A voter's former disk must never return once the voter has started without it.
+        let would_return = matches!(how, Tamper::Unmount { .. }) && is_only_folder;
+        if hits_quorum && (would_return || !self.keeps_quorum_without(&[broker])) {
+            return;
+        }
+        if hits_quorum {
+            self.state().seat(broker).loses_quorum_log();
+        }
+        if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-start")) {
+            lock(&self.world.copies).forgetful.insert(broker);
+        }
+        let shown = path.display();
+        let words = match how {
+            Tamper::FlipBit { bit, .. } => {
+                let Some(byte) = self.change(broker, |disk| disk.flip(&path, bit)) else { return };
+                format!("a bit flips in byte {byte} of {shown}")
+            }
+            Tamper::RemoveFile { .. } | Tamper::RemoveLog { .. } => {
+                self.change(broker, |disk| disk.remove(&path));
+                format!("{shown} disappears")
+            }
+            Tamper::LoseFolder { is_replaced, .. } => {
+                self.change(broker, |disk| disk.remove(&path));
+                if is_replaced || is_only_folder {
+                    format!("the disk of {shown} dies, and is replaced")
+                } else {
+                    self.state().seat(broker).folders.retain(|folder| *folder != path);
+                    format!("the disk of {shown} dies, and is taken out of log.dirs")
+                }
+            }
+            Tamper::Unmount { .. } => {
+                self.change(broker, |disk| disk.relocate(&path, &unmounted(&path)));
+                format!("the disk of {shown} is not mounted")
+            }
+            Tamper::Restore { is_snapshot, .. } => {
+                self.restore(broker, backups.unwrap_or_default(), is_snapshot);
+                let from = if is_snapshot { "snapshot" } else { "copy" };
+                format!("its data folders are restored from the {from}")
+            }
+        };
+        self.note(format!("b{broker}: {words}"));
+        self.note_tried(how.kind());
+    }
+
+    /// Returns the file or folder that `how` changes. For a restore that is the first folder.
+    fn target(&self, broker: Place, how: Tamper) -> Option<PathBuf> {
+        let (folders, files) = (self.folders(broker), self.files(broker));
+        let disk = self.world.disk(broker);
+        let has_bits =
+            |file: &PathBuf| disk.content(file).is_some_and(|content| content.flushed() > 0);
+        let is_mounted = |folder: &PathBuf| disk.names(&unmounted(folder)).is_empty();
+        match how {
+            _ if !folders.iter().all(is_mounted) => None,
+            Tamper::FlipBit { file, .. } => {
+                pick(files.into_iter().filter(has_bits).collect(), file)
+            }
+            Tamper::RemoveFile { file } => pick(files, file),
+            Tamper::RemoveLog { nth } => {
+                let mut logs: Vec<_> = files.iter().filter_map(|file| file.parent()).collect();
+                logs.retain(|directory| parse_directory(&name_of(directory)).is_some());
+                logs.dedup();
+                Some(logs.get(usize::from(nth) % logs.len().max(1))?.into())
+            }
+            Tamper::LoseFolder { nth, .. } | Tamper::Unmount { nth } => {
+                Some(folders[usize::from(nth) % folders.len()].clone())
+            }
+            Tamper::Restore { .. } => folders.first().cloned(),
+        }
+    }
+
+    /// Returns every file of a broker.
+    fn files(&self, broker: Place) -> Vec<PathBuf> {
+        let mut folders = self.folders(broker);
+        folders.extend(self.stage.has_quorum_disk.then(|| self.quorum_folder(broker)));
+        folders.iter().flat_map(|folder| self.world.disk(broker).files_below(folder)).collect()
+    }
+
+    /// Restores the data folders. After a rollback to a snapshot the operator takes the manual's
+    /// steps.
+    fn restore(&self, broker: Place, backups: Backups, is_snapshot: bool) {
+        let (now, quorum) = (self.world.executor.now(), self.quorum_folder(broker));
+        let folders = self.folders(broker);
+        let is_backed_up = |folder: &PathBuf| backups.iter().any(|(path, _)| path == folder);
+        let new: Vec<_> = folders.iter().filter(|folder| !is_backed_up(folder)).collect();
+        self.change(broker, |disk| {
+            for folder in new {
+                disk.remove(folder);
+            }
+            for (path, backup) in backups.into_iter().filter(|(path, _)| folders.contains(path)) {
+                disk.restore(&path, backup, (!is_snapshot).then_some(now));
+            }
+            if is_snapshot {
+                disk.remove(&folders[0].join(ACKNOWLEDGED_FILE));
+            }
+            if is_snapshot && quorum.starts_with(&folders[0]) {
+                disk.files_below(&quorum).iter().for_each(|file| disk.touch(file, now));
+            }
+        });
+    }
+
+    /// Mounts the disks that are not mounted. That hides whatever the broker has written to their
+    /// mount points. Returns whether there were any.
+    pub fn mount(&self, broker: Place) -> bool {
+        let mut folders = self.folders(broker);
+        folders.retain(|folder| !self.world.disk(broker).names(&unmounted(folder)).is_empty());
+        for folder in &folders {
+            self.change(broker, |disk| disk.remove(folder));
+            self.change(broker, |disk| disk.relocate(&unmounted(folder), folder));
+            self.note(format!("b{broker}: the operator mounts {}", folder.display()));
+        }
+        !folders.is_empty()
+    }
+
+    /// Changes a disk from outside its broker, and tells the checks.
+    pub fn change<T>(&self, broker: Place, change: impl FnOnce(&mut Disk) -> T) -> T {
+        self.state().seat(broker).is_altered = true;
+        self.world.damage(broker, change)
+    }
+}
+
+fn name_of(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Picks a file. Files are of one kind if their names differ only in digits.
+fn pick(mut files: Vec<PathBuf>, Pick { kind, nth }: Pick) -> Option<PathBuf> {
+    let Some(kind) = kind else { return files.get(nth as usize).cloned() };
+    let kind_of = |file: &PathBuf| name_of(file).replace(char::is_numeric, "");
+    let mut kinds: Vec<_> = files.iter().map(kind_of).collect();
+    kinds.sort();
+    kinds.dedup();
+    // Segments have most of the bytes, so they count several times.
+    kinds.extend(
+        kinds
+            .contains(&".log".to_owned())
+            .then(|| [".log"; 4].map(String::from))
+            .into_iter()
+            .flatten(),
+    );
+    let kind = kinds.get(usize::from(kind) % kinds.len().max(1))?;
+    files.retain(|file| kind_of(file) == *kind);
+    files.get(nth as usize % files.len()).cloned()
+}
+
+// ---- Voters ----
+
+/// Turns a voter into an observer, and back after `time`. One voter is changed at a time.
+pub async fn change_voters(cluster: &Cluster, clients: &Clients, broker: Place, time: Duration) {
+    if cluster.state().observer.is_some() || cluster.state().has_lost_majority {
+        return;
+    }
+    cluster.state().observer = Some(broker);
+    cluster.note(format!("the operator removes voter {broker}"));
+    let heals_at = cluster.state().heals_at;
+    // A request without a response could take effect later, so repeat it until one succeeds.
+    while !clients.set_voter(broker, false).await {
+        cluster.host.sleep(TICK * 4).await;
+    }
+    cluster.note_tried(What::ChangeVoters.kind());
+    cluster.host.sleep_until(heals_at.min(cluster.host.now() + time)).await;
+    cluster.note(format!("the operator adds voter {broker}"));
+    while !clients.set_voter(broker, true).await {
+        cluster.host.sleep(TICK * 4).await;
+    }
+    cluster.state().observer = None;
+}
+
+/// Kills all brokers, takes the metadata log from a majority of the voters, and recovers the
+/// quorum. `survivor` keeps its metadata log, however stale that is.
+pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Duration) {
+    let all: Vec<_> = cluster.brokers().collect();
+    let is_whole = all.iter().all(|broker| !cluster.state().seat(*broker).is_empty_voter());
+    if !is_whole || cluster.state().observer.is_some() || cluster.state().has_lost_majority {
+        return;
+    }
+    cluster.state().has_lost_majority = true;
+    cluster.note_tried(What::LoseMajority.kind());
+    let others = all.iter().copied().filter(|broker| *broker != survivor);
+    let lost: Vec<_> = others.take(all.len() / 2 + 1).collect();
+    let wipe = async {
+        cluster.note(format!("{}: the disk with the metadata log dies", names(&lost)));
+        for broker in &lost {
+            let quorum = cluster.quorum_folder(*broker);
+            cluster.state().seat(*broker).loses_quorum_log();
+            cluster.change(*broker, |disk| disk.remove(quorum.parent().unwrap_or(&quorum)));
+        }
+        // A log that has deleted more than the surviving metadata allows is reported as damaged.
+        for broker in &all {
+            cluster.state().seat(*broker).is_altered = true;
+        }
+        cluster.state().forget_metadata();
+        lock(&cluster.world.copies).forget_metadata();
+        cluster.pass(time).await;
+    };
+    cluster.while_down(&all, Stop::Kill, wipe).await;
+    let heals_at = cluster.state().heals_at;
+    cluster.host.sleep_until(heals_at + TICK * 20).await;
+    let settings = cluster.stage.settings_of(survivor, &cluster.folders(survivor), "");
+    let settings = settings.expect("the plan is checked");
+    loop {
+        cluster.note("the operator runs `klog quorum recover --accept-loss`".to_owned());
+        // The command fails while a voter is down.
+        if recover_quorum(&settings, cluster.host.clone(), true).await.is_ok() {
+            return;
+        }
+        cluster.host.sleep(TICK * 20).await;
+    }
+}

@@ -1,0 +1,125 @@
+//! The detection of lost records, whatever `acks` setting they were produced with.
+
+use std::fmt;
+
+use crate::action::{Acks, Action, Node};
+use crate::bounds::Unclean;
+use crate::trace::{Step, Trace};
+use crate::view::{ClusterView, World};
+
+/// Finds a committed record that the protocol itself has lost, and returns its offset and value.
+/// Such a record is missing from a current leader or from every log, although no failure destroyed
+/// its last copy.
+pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
+    let ghost = world.ghost();
+    let may_elect_any = ghost.unclean && world.policy().unclean == Unclean::Allowed;
+    let mut promised = ghost.surviving().filter(|record| !may_elect_any || ghost.covers(*record));
+    promised.find(|&record| {
+        let has = |n: Node| ghost.has_copy(world.broker(n), record);
+        let is_settled = |n: Node| world.controller().image.is_settled_replica(n);
+        let is_kept = |n: Node| has(n) && (world.drops_after_flush() || is_settled(n));
+        !world.nodes().any(has)
+            || world.nodes().any(|n| world.leads_now(n) && !has(n)) && world.nodes().any(is_kept)
+    })
+}
+
+/// Returns the strongest of these `acks` settings other than acks=all.
+pub fn weak_acks(acks: &[Acks]) -> Option<Acks> {
+    acks.iter().copied().filter(|acks| *acks != Acks::All).max()
+}
+
+/// A record that a client relies on, and that a current leader lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Loss {
+    pub value: u8,
+    pub offset: u8,
+    pub acks: Acks,
+    /// Whether the producer received a successful response.
+    pub acknowledged: bool,
+    /// Whether the record was ever below a high watermark.
+    pub readable: bool,
+    /// The first leader that lacks the record.
+    pub leader: Node,
+    /// The step at which the record went missing, counted from 1.
+    pub step: usize,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { value, offset, leader, .. } = self;
+        let how = if self.acknowledged { "acknowledged" } else { "appended" };
+        let read = if self.readable { " and readable" } else { "" };
+        let acks = self.acks.as_str();
+        write!(f, "value {value} was {how} (acks={acks}){read} at offset {offset}, ")?;
+        write!(f, "and the current leader b{leader} lacks it")
+    }
+}
+
+/// Returns the record that `step` appends, if any. The result's `step` field is 0, because the
+/// record is not missing yet.
+fn appended(before: &ClusterView, step: &Step) -> Option<Loss> {
+    let (leader, acks) = match step.action {
+        Action::Produce { broker, acks } => (broker, acks),
+        Action::Send { broker, .. } => (broker, Acks::All),
+        _ => return None,
+    };
+    let log = &step.brokers.get(&leader)?.log;
+    let end = before.log(leader).len();
+    let (value, offset) = (log.get(end)?.value, end as u8);
+    Some(Loss { value, offset, acks, acknowledged: false, readable: false, leader, step: 0 })
+}
+
+/// Tracks the records that are appended along a trace.
+#[derive(Clone, Debug, Default)]
+pub struct Appended(Vec<Loss>);
+
+impl Appended {
+    /// Updates the records for the step that leads from `before` to `after`.
+    pub fn advance(&mut self, before: &ClusterView, step: &Step, after: &ClusterView) {
+        self.0.extend(appended(before, step));
+        let leader = after.nodes().find(|n| after.leads_now(*n));
+        for record in &mut self.0 {
+            let (value, at) = (record.value, usize::from(record.offset));
+            record.acknowledged |= step.answers.iter().any(|it| (it.value, it.error) == (value, 0));
+            let has = |n| after.log(n).get(at).is_some_and(|it| it.value == value);
+            record.readable |= after.nodes().any(|n| has(n) && record.offset < after.hw(n));
+            let Some(leader) = leader else { continue };
+            let deleted = after.broker(leader).log_start.min(after.ghost.deleted);
+            let counts = record.acknowledged || record.readable || record.acks == Acks::None;
+            if has(leader) || record.readable && record.offset < deleted {
+                record.step = 0;
+            } else if counts && record.step == 0 {
+                (record.leader, record.step) = (leader, step.step);
+            }
+        }
+    }
+
+    /// Returns every record, in append order. `step` is 0 for a record that is not missing.
+    pub fn records(&self) -> &[Loss] {
+        &self.0
+    }
+
+    /// Returns the records that the most recent leader lacks. A record that was sent with acks=all
+    /// counts only if it was acknowledged or readable.
+    pub fn losses(&self) -> impl Iterator<Item = Loss> {
+        self.0.iter().copied().filter(|record| record.step > 0)
+    }
+}
+
+/// The [`Appended::losses`] at the end of this path.
+pub fn losses(start: &ClusterView, steps: &[Step]) -> Vec<Loss> {
+    let (mut view, mut records) = (start.clone(), Appended::default());
+    for step in steps {
+        let after = view.after(step);
+        records.advance(&view, step, &after);
+        view = after;
+    }
+    records.losses().collect()
+}
+
+/// The [`losses`] of a whole trace.
+pub fn losses_in(trace: &Trace) -> Vec<Loss> {
+    losses(&ClusterView::first(trace), &trace.steps)
+}

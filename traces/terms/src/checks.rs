@@ -1,0 +1,104 @@
+//! The state by which replicas check each other (rules W1 to W7). Only a run with a budget of wrong
+//! disks keeps it, because it tells states apart that are otherwise equal.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::action::Node;
+use crate::view::EpochStart;
+
+/// What the metadata says of the partition's past.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct History {
+    /// The latest leader epoch that began with an unclean election, or 0.
+    pub unclean_epoch: u8,
+    /// Whether some replica has been outside the ISR ever since that election, or may have been.
+    pub has_forked: bool,
+    /// The offset below which records may be deleted; none if it is unknown.
+    pub deletable: Option<u8>,
+    /// Whether a leader has reported committed records since the last unclean election.
+    pub had_records: bool,
+}
+
+/// What a broker has learned of the [`History`].
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Checks {
+    /// The broker keeps its committed records if the last of them has at least this leader epoch;
+    /// none if it must obey its leader.
+    pub defends_from: Option<u8>,
+    /// The offset below which records may be deleted; none if it is unknown.
+    pub deletable: Option<u8>,
+    /// Whether the partition has had committed records.
+    pub had_records: bool,
+}
+
+/// Why a replica refuses to follow, or to lead.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Grounds {
+    /// The leader lacks the replica's last committed record. The fields are that record's epoch and
+    /// the replica's high watermark (rule W1).
+    Committed(EpochStart),
+    /// The leader's log starts at this offset, which no deletion explains (rule W2).
+    LogStart(u8),
+    /// The replica is elected with an empty log, although the partition has had records (rule W3).
+    EmptyLog,
+}
+
+/// An objection that the controller has sustained, and that no election has settled yet (rule W5).
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Dispute {
+    /// The leader that has lost its claim.
+    pub accused: Node,
+    /// The leader epoch in which it led.
+    pub epoch: u8,
+    /// Whether it has registered again, so that its high watermark may have fallen.
+    pub has_restarted: bool,
+    /// The epoch and the end offset of the committed record that it is said to lack, if any.
+    pub lacks: Option<EpochStart>,
+}
+
+impl Dispute {
+    /// A dispute that has just begun.
+    #[inline]
+    pub fn new(accused: Node, epoch: u8, lacks: Option<EpochStart>) -> Self {
+        Self { accused, epoch, has_restarted: false, lacks }
+    }
+}

@@ -1,0 +1,241 @@
+//! Conversion between the closed types of a release and the open ones.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A closed type of a release, which stands for an open type.
+pub trait Released: Sized {
+    /// The open type.
+    type Open;
+
+    /// Converts to the open type. What the release did not have gets the value that it implied.
+    fn to_open(&self) -> Self::Open;
+
+    /// Converts from the open type, and drops the fields that the release did not have.
+    ///
+    /// # Panics
+    ///
+    /// Panics on a variant that the release did not have.
+    fn from_open(open: &Self::Open) -> Self;
+}
+
+/// Short for [`Released::from_open`].
+pub fn released<T: Released>(open: &T::Open) -> T {
+    T::from_open(open)
+}
+
+/// Converts each item to its open type.
+pub fn all_open<T: Released>(items: &[T]) -> Vec<T::Open> {
+    items.iter().map(T::to_open).collect()
+}
+
+impl<T: Released> Released for Vec<T> {
+    type Open = Vec<T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        all_open(self)
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        open.iter().map(released).collect()
+    }
+}
+
+impl<T: Released> Released for Option<T> {
+    type Open = Option<T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        self.as_ref().map(T::to_open)
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        open.as_ref().map(released)
+    }
+}
+
+impl<T: Released> Released for Box<T> {
+    type Open = Box<T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        Box::new(T::to_open(self))
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        Box::new(T::from_open(open))
+    }
+}
+
+impl<T: Released> Released for Arc<T> {
+    type Open = Arc<T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        Arc::new(T::to_open(self))
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        Arc::new(T::from_open(open))
+    }
+}
+
+impl<Key: Copy + Ord, T: Released> Released for BTreeMap<Key, T> {
+    type Open = BTreeMap<Key, T::Open>;
+
+    fn to_open(&self) -> Self::Open {
+        self.iter().map(|(key, value)| (*key, value.to_open())).collect()
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        open.iter().map(|(key, value)| (*key, released(value))).collect()
+    }
+}
+
+impl<T: Released, E: Clone> Released for Result<T, E> {
+    type Open = Result<T::Open, E>;
+
+    fn to_open(&self) -> Self::Open {
+        self.as_ref().map(T::to_open).map_err(E::clone)
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        open.as_ref().map(released).map_err(E::clone)
+    }
+}
+
+impl<Label: Clone, T: Released> Released for (Label, T) {
+    type Open = (Label, T::Open);
+
+    fn to_open(&self) -> Self::Open {
+        (self.0.clone(), self.1.to_open())
+    }
+
+    fn from_open(open: &Self::Open) -> Self {
+        (open.0.clone(), released(&open.1))
+    }
+}
+
+/// Defines a closed struct or enum, and implements [`Released`] field by field.
+///
+/// A field is cloned, or converted if it is marked `as open`. Any other mark names a module with
+/// its own `to_open` and `from_open`. After `else`, a struct gives a value to each field that only
+/// the open type has, and an enum pairs the variants whose names differ.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! closed {
+    (
+        $(#[$meta:meta])*
+        pub struct $name:ident for $open:ty {
+            $($(#[$field_meta:meta])* $field:ident: $type:ty $(as $mark:ident)?,)*
+        } $(else { $($added:ident: $value:expr,)* })?
+    ) => {
+        $(#[$meta])*
+        pub struct $name {
+            $($(#[$field_meta])* pub $field: $type,)*
+        }
+
+        impl $crate::compat::Released for $name {
+            type Open = $open;
+
+            #[inline]
+            fn to_open(&self) -> Self::Open {
+                Self::Open {
+                    $($field: $crate::closed!(@to_open &self.$field $(, $mark)?),)*
+                    $($($added: $value,)*)?
+                }
+            }
+
+            #[inline]
+            fn from_open(open: &Self::Open) -> Self {
+                Self { $($field: $crate::closed!(@from_open &open.$field $(, $mark)?),)* }
+            }
+        }
+    };
+    (
+        $(#[$meta:meta])*
+        pub enum $name:ident for $open:ty {
+            $($variant:ident
+                $({ $($(#[$field_meta:meta])* $field:ident: $type:ty $(as $mark:ident)?),* $(,)? })?
+                $(($($item:ident: $item_type:ty $(as $item_mark:ident)?),*))?,
+            )*
+        } $(else { $($former:ident => $today:ident,)* })?
+    ) => {
+        $(#[$meta])*
+        pub enum $name {
+            $($variant $({ $($(#[$field_meta])* $field: $type),* })? $(($($item_type),*))?,)*
+        }
+
+        impl $crate::compat::Released for $name {
+            type Open = $open;
+
+            #[inline]
+            fn to_open(&self) -> Self::Open {
+                match self {
+                    $($(&Self::$former => Self::Open::$today,)*)?
+                    $(Self::$variant $({ $($field),* })? $(($($item),*))? => Self::Open::$variant
+                        $({ $($field: $crate::closed!(@to_open $field $(, $mark)?)),* })?
+                        $(($($crate::closed!(@to_open $item $(, $item_mark)?)),*))?,
+                    )*
+                }
+            }
+
+            #[allow(unreachable_patterns, reason = "the open type may have no more variants yet")]
+            #[inline]
+            fn from_open(open: &Self::Open) -> Self {
+                match open {
+                    $($(Self::Open::$today => Self::$former,)*)?
+                    $(Self::Open::$variant $({ $($field),* })? $(($($item),*))? => Self::$variant
+                        $({ $($field: $crate::closed!(@from_open $field $(, $mark)?)),* })?
+                        $(($($crate::closed!(@from_open $item $(, $item_mark)?)),*))?,
+                    )*
+                    _ => panic!("{open:?} is newer than the closed `{}`", stringify!($name)),
+                }
+            }
+        }
+    };
+    (@$direction:ident $value:expr) => { Clone::clone($value) };
+    (@$direction:ident $value:expr, open) => { $crate::compat::Released::$direction($value) };
+    (@$direction:ident $value:expr, $module:ident) => { $module::$direction($value) };
+}
+
+/// Defines a closed enum without fields, and a table of its ids and sentences.
+macro_rules! closed_table {
+    ($name:ident for $open:ty, $table:ident; $($variant:ident,)*) => {
+        $crate::closed! {
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+            #[repr(u8)]
+            pub enum $name for $open { $($variant,)* }
+        }
+
+        pub const $table: [($name, &str, &str); [$($name::$variant),*].len()] =
+            [$(($name::$variant, <$open>::$variant.id(), <$open>::$variant.sentence())),*];
+
+        impl $name {
+            pub fn id(self) -> &'static str {
+                $table[self as usize].1
+            }
+
+            pub fn by_id(id: &str) -> Option<Self> {
+                $table.iter().find(|row| row.1 == id).map(|row| row.0)
+            }
+
+            pub fn sentence(self) -> &'static str {
+                $table[self as usize].2
+            }
+        }
+    };
+}
+
+pub(super) use closed_table;
+
+/// Gives a closed type the methods of its open type that take and return no closed type.
+macro_rules! same_methods {
+    ($name:ident: $(fn $method:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {
+        impl $name {$(
+            #[inline]
+            pub fn $method(&self $(, $arg: $type)*) -> $result {
+                $crate::compat::Released::to_open(self).$method($($arg),*)
+            }
+        )*}
+    };
+}
+
+pub(super) use same_methods;

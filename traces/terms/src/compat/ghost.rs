@@ -1,0 +1,137 @@
+//! The closed ghost state, in which `read` also tells whether a copy of a record survives.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::trace::CommittedRecord;
+use super::view::Opened;
+use super::{Action, ClientResponse, Released, World, released};
+pub use crate::ghost::Sequences;
+
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct Ghost {
+    pub committed: Vec<Option<u8>>,
+    pub floors: Vec<u8>,
+    /// For each offset, the first value that a live broker exposed. A committed value is cleared
+    /// when its last copy is destroyed.
+    pub read: Vec<Option<u8>>,
+    pub lost: Vec<u8>,
+    pub deleted: u8,
+    pub held: Vec<u8>,
+    pub unclean: bool,
+    pub read_differs: bool,
+    pub leader_hw_fell: bool,
+    pub dishonest: bool,
+    pub refused_written: bool,
+    pub epoch_shared: bool,
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub sequences: Sequences,
+}
+
+impl Released for Ghost {
+    type Open = crate::Ghost;
+
+    fn to_open(&self) -> crate::Ghost {
+        let committed = |offset: usize| self.committed.get(offset).copied().flatten();
+        let slots = || self.read.iter().enumerate();
+        let mut surviving: Vec<_> = slots().map(|(at, read)| committed(at).and(*read)).collect();
+        surviving.truncate(self.committed.len());
+        let mut open = crate::Ghost {
+            committed: self.committed.clone(),
+            latest: Vec::new(),
+            excused: Vec::new(),
+            unclean_epoch: 0,
+            exemptions: 0,
+            floors: self.floors.clone(),
+            read: slots().map(|(at, read)| read.or(committed(at))).collect(),
+            surviving,
+            acknowledged: None,
+            lost: self.lost.clone(),
+            deleted: self.deleted,
+            held: self.held.clone(),
+            unclean: self.unclean,
+            read_differs: self.read_differs,
+            leader_hw_fell: self.leader_hw_fell,
+            dishonest: self.dishonest,
+            refused_written: self.refused_written,
+            epoch_shared: self.epoch_shared,
+            sequences: self.sequences,
+            disks: crate::ghost::Disks::default(),
+        };
+        // In the release, a partition's first loss excused every record.
+        if open.outside_claim() {
+            open.excuse_before(u8::MAX);
+        }
+        open
+    }
+
+    fn from_open(open: &crate::Ghost) -> Self {
+        let mut read = open.read.clone();
+        for ((read, surviving), committed) in
+            read.iter_mut().zip(&open.surviving).zip(&open.committed)
+        {
+            if committed.is_some() {
+                *read = *surviving;
+            }
+        }
+        Self {
+            committed: open.committed.clone(),
+            floors: open.floors.clone(),
+            read,
+            lost: open.lost.clone(),
+            deleted: open.deleted,
+            held: open.held.clone(),
+            unclean: open.unclean,
+            read_differs: open.read_differs,
+            leader_hw_fell: open.leader_hw_fell,
+            dishonest: open.dishonest,
+            refused_written: open.refused_written,
+            epoch_shared: open.epoch_shared,
+            sequences: open.sequences,
+        }
+    }
+}
+
+impl Ghost {
+    pub fn outside_claim(&self) -> bool {
+        self.to_open().outside_claim()
+    }
+
+    pub fn lost_too_much(&self) -> bool {
+        self.to_open().lost_too_much()
+    }
+
+    pub fn surviving(&self) -> impl Iterator<Item = CommittedRecord> {
+        self.to_open().surviving().collect::<Vec<_>>().into_iter()
+    }
+
+    pub fn committed_since(&self, before: &Self) -> Vec<CommittedRecord> {
+        self.to_open().committed_since(&before.to_open())
+    }
+
+    pub fn is_affected_by<W: World>(
+        before: &W,
+        after: &W,
+        action: Action,
+        responses: &[ClientResponse],
+    ) -> bool {
+        let [before, after] = [before, after].map(Opened::new);
+        crate::Ghost::is_affected_by(&before, &after, action.to_open(), responses)
+    }
+
+    pub fn after<W: World>(
+        &self,
+        before: &W,
+        after: &W,
+        action: Action,
+        responses: &[ClientResponse],
+    ) -> Option<Self> {
+        let [before, after] = [before, after].map(Opened::new);
+        let next = self.to_open().after(&before, &after, action.to_open(), responses)?;
+        Some(released(&next)).filter(|next| next != self)
+    }
+}

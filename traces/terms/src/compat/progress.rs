@@ -1,0 +1,54 @@
+//! The closed progress properties.
+
+use std::sync::LazyLock;
+
+use super::convert::closed_table;
+use super::view::Opened;
+use super::{Action, Released as _, World};
+use crate::progress as today;
+pub use crate::progress::{Requirement, Requirement as Asks};
+
+closed_table! {
+    Progress for today::Progress, PROGRESS;
+    CanSettle, Served, NoFairLivelock,
+}
+
+impl Progress {
+    pub fn requirement(self) -> Requirement {
+        self.to_open().requirement()
+    }
+
+    pub fn action_kinds(self) -> &'static [&'static str] {
+        static KINDS: LazyLock<[Vec<&str>; 3]> = LazyLock::new(|| {
+            PROGRESS.map(|(progress, ..)| {
+                let mut kinds = progress.to_open().action_kinds().to_vec();
+                kinds.retain(|kind| Action::KINDS.contains(kind));
+                kinds
+            })
+        });
+        &KINDS[self as usize]
+    }
+
+    pub fn is_done<W: World>(self, world: &W) -> bool {
+        self.to_open().is_done(&Opened::new(world))
+    }
+
+    #[deprecated(note = "renamed to `requirement`")]
+    pub fn asks(self) -> Requirement {
+        self.requirement()
+    }
+
+    #[deprecated(note = "renamed to `action_kinds`")]
+    pub fn by(self) -> &'static [&'static str] {
+        self.action_kinds()
+    }
+}
+
+pub fn is_recovered<W: World>(world: &W) -> bool {
+    today::is_recovered(&Opened::new(world))
+}
+
+#[deprecated(note = "renamed to `is_recovered`")]
+pub fn is_mended<W: World>(world: &W) -> bool {
+    is_recovered(world)
+}

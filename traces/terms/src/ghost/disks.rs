@@ -1,0 +1,89 @@
+//! The history of a run in which a disk may be wrong without its broker knowing it.
+//!
+//! A wrong disk can make a leader commit a second record at an offset, so this history keeps every
+//! committed record, and not one for each offset.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Ghost;
+use crate::action::{Action, Node};
+use crate::bounds::Unclean;
+use crate::view::{BrokerView, Record, World};
+
+/// The history that the properties of wrong disks need.
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Disks {
+    /// Whether a disk has been altered.
+    pub is_altered: bool,
+    /// The offset and record of everything that was below a leader's high watermark, ascending.
+    pub committed: Vec<(u8, Record)>,
+    /// A follower gave up a record below its high watermark, and nothing legitimate explains it.
+    pub has_given_up: bool,
+    /// A dispute ended with a leader that lacks a committed record which another replica has.
+    pub has_misjudged: bool,
+}
+
+impl Ghost {
+    /// Updates [`Self::disks`] for a step.
+    pub(super) fn follow_disks<W: World>(&mut self, before: &W, after: &W, action: Action) {
+        match action {
+            Action::AlterDisk { .. } => self.disks.is_altered = true,
+            Action::DeliverFetchAnswer { to, .. } => {
+                self.disks.has_given_up |= self.gives_up(before, after, to);
+            }
+            Action::ElectByLogs if before.controller().dispute.is_some() => {
+                let leader = after.controller().image.leader;
+                self.disks.has_misjudged |= leader.is_some_and(|n| self.lacks_a_copy(after, n));
+            }
+            _ => {}
+        }
+        for leader in after.nodes().filter(|n| after.leads(*n).is_some()) {
+            for committed in known_committed(after.broker(leader)) {
+                if let Err(at) = self.disks.committed.binary_search(&committed) {
+                    self.disks.committed.insert(at, committed);
+                }
+            }
+        }
+    }
+
+    fn gives_up<W: World>(&self, before: &W, after: &W, broker: Node) -> bool {
+        known_committed(before.broker(broker))
+            .filter(|committed| self.must_be_kept(after, *committed))
+            .any(|committed| !holds(after.broker(broker), committed))
+    }
+
+    fn lacks_a_copy<W: World>(&self, world: &W, leader: Node) -> bool {
+        let image = &world.controller().image;
+        let survives = |committed: &(u8, Record)| {
+            world.nodes().any(|n| image.is_replica(n) && holds(world.broker(n), *committed))
+        };
+        let committed = self.disks.committed.iter().copied();
+        committed
+            .filter(|committed| self.must_be_kept(world, *committed))
+            .filter(survives)
+            .any(|committed| !holds(world.broker(leader), committed))
+    }
+
+    /// Whether neither a deletion nor an operator's choice allows a record to be given up.
+    fn must_be_kept<W: World>(&self, world: &W, (offset, record): (u8, Record)) -> bool {
+        let is_given_up =
+            world.policy().unclean == Unclean::Allowed && record.epoch < self.unclean_epoch;
+        offset >= self.deleted && !is_given_up
+    }
+}
+
+#[inline]
+fn known_committed(broker: &BrokerView) -> impl Iterator<Item = (u8, Record)> {
+    let records = broker.records().map(|(offset, record)| (offset as u8, *record));
+    records.filter(|(offset, _)| *offset < broker.hw)
+}
+
+#[inline]
+fn holds(broker: &BrokerView, (offset, record): (u8, Record)) -> bool {
+    offset >= broker.log_start && broker.log.get(usize::from(offset)) == Some(&record)
+}

@@ -1,0 +1,40 @@
+//! The terms in which the model and the implementation are compared. This has no protocol logic.
+//!
+//! These are what happened ([`Action`]), what was observed ([`ClusterView`], [`Message`]), and what
+//! must hold ([`property::Property`]). A [`Trace`] file carries all three. Each property is written
+//! once, and is checked on model states, replayed steps and recorded traces.
+//!
+//! This crate is internal, and its API can change in any release. Depend on `klog-trace` instead.
+
+pub mod acks;
+pub mod action;
+pub mod assignment;
+pub mod bounds;
+pub mod checks;
+pub mod diff;
+#[cfg(test)]
+mod fixture;
+pub mod ghost;
+pub mod message;
+pub mod progress;
+pub mod property;
+pub mod trace;
+pub mod usage;
+pub mod view;
+pub mod witness;
+
+#[doc(hidden)]
+pub mod compat;
+
+pub use action::{Acks, Action, Connection};
+pub use ghost::Ghost;
+pub use message::{ClientResponse, Envelope, Image, Message};
+pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};
+pub use view::{
+    BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Record, Role, World,
+};
+
+/// For `skip_serializing_if`: a trace omits optional fields that have their default value.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

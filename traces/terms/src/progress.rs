@@ -1,0 +1,226 @@
+//! Progress properties: the partition can recover, and delayed produces can complete.
+//!
+//! These are checked on the whole state graph, not on single states. Each has goal states
+//! ([`Progress::is_done`]) and a set of actions. A reachability property requires that those
+//! actions can reach a goal from every state. A liveness property requires that every run that is
+//! fair to those actions visits a goal.
+
+use crate::action::Node;
+use crate::property::first_missing;
+use crate::view::{FollowerState, ProcessState, Role, Session, World};
+
+/// A reachability or liveness property. The discriminant indexes [`PROGRESS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each is described in `PROGRESS`")]
+pub enum Progress {
+    CanSettle,
+    Served,
+    NoFairLivelock,
+}
+
+/// Every progress property with its id and description.
+pub const PROGRESS: &[(Progress, &str, &str)] = &[
+    (
+        Progress::CanSettle,
+        "can-settle",
+        "from every state, restarts and other recovery steps can bring every replica into the \
+         ISR, with equal logs, everything committed, no delayed produce, no reassignment in \
+         progress and no log on another broker",
+    ),
+    (
+        Progress::Served,
+        "served",
+        "if leader, controller, ISR and any follower about to join it are up and agree, and min \
+         ISR is met, deliveries and the shrink task can complete every delayed acks=all produce",
+    ),
+    (
+        Progress::NoFairLivelock,
+        "no-fair-livelock",
+        "every run settles under weak fairness for restarts, deliveries and the other recovery \
+         steps",
+    ),
+];
+
+/// What a progress property requires of its goal states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// A goal state is reachable from every state (`AG EF goal`).
+    Possible,
+    /// Every fair run visits goal states infinitely often (`[]<>goal`). Fairness is weak fairness
+    /// for each kind of action. Stuttering steps do not count.
+    Fair,
+}
+
+/// Message deliveries and the brokers' background tasks.
+const DELIVERIES: [&str; 10] = [
+    "deliver-fetch",
+    "deliver-fetch-answer",
+    "deliver-alter-partition",
+    "deliver-alter-partition-answer",
+    "verdict",
+    "resend",
+    "truncate",
+    "tick",
+    "elect-by-logs",
+    "object",
+];
+
+/// [`DELIVERIES`] and the steps that recover from a disruption.
+const RECOVERY: [&str; 17] = [
+    "deliver-fetch",
+    "deliver-fetch-answer",
+    "deliver-alter-partition",
+    "deliver-alter-partition-answer",
+    "verdict",
+    "resend",
+    "truncate",
+    "apply-metadata",
+    "restart",
+    "fence",
+    "unfence",
+    "stop",
+    "tick",
+    "elect-by-logs",
+    "step-down",
+    "complete-reassignment",
+    "object",
+];
+
+impl Progress {
+    /// The id used on the command line and in files.
+    pub const fn id(self) -> &'static str {
+        PROGRESS[self as usize].1
+    }
+
+    /// Describes the property in one sentence.
+    pub const fn sentence(self) -> &'static str {
+        PROGRESS[self as usize].2
+    }
+
+    /// The inverse of [`Progress::id`].
+    pub fn by_id(id: &str) -> Option<Self> {
+        PROGRESS.iter().map(|row| row.0).find(|progress| progress.id() == id)
+    }
+
+    /// Returns whether this is a reachability or a liveness property.
+    pub fn requirement(self) -> Requirement {
+        match self {
+            Self::CanSettle | Self::Served => Requirement::Possible,
+            Self::NoFairLivelock => Requirement::Fair,
+        }
+    }
+
+    /// The kinds of action that may be used to reach a goal state.
+    pub fn action_kinds(self) -> &'static [&'static str] {
+        match self {
+            Self::CanSettle | Self::NoFairLivelock => &RECOVERY,
+            Self::Served => &DELIVERIES,
+        }
+    }
+
+    /// Whether this is a goal state. A state in which no progress is required also counts.
+    pub fn is_done<W: World>(self, world: &W) -> bool {
+        match self {
+            Self::CanSettle | Self::NoFairLivelock => !must_settle(world) || is_settled(world),
+            Self::Served => match agreed_leader(world) {
+                Some(leader) => world.broker(leader).waiting.is_empty(),
+                None => true,
+            },
+        }
+    }
+}
+
+/// Whether the partition must be able to return to a full ISR with equal logs.
+///
+/// A protocol that does not always recover is exempt once the state is outside the guarantee, for
+/// example after an unclean election. It is also exempt if every member of the ISR and ELR has
+/// stopped uncleanly. After a wrong disk, only a partition whose logs must decide is exempt.
+fn must_settle<W: World>(world: &W) -> bool {
+    let image = &world.controller().image;
+    if world.ghost().disks.is_altered {
+        return !image.has_no_candidate();
+    }
+    let mut members = image.isr.iter().chain(&image.elr);
+    world.always_recovers()
+        || !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))
+}
+
+fn is_settled<W: World>(world: &W) -> bool {
+    let image = &world.controller().image;
+    let Some(leader) = image.leader else { return false };
+    let leader_view = world.broker(leader);
+    let end = leader_view.log.len() as u8;
+    world.leads_now(leader)
+        && image.isr.len() == usize::from(image.replica_count())
+        && !image.is_reassigning()
+        && world.nodes().all(|n| {
+            let view = world.broker(n);
+            // Log start offsets may differ: a former leader may have deleted records without its
+            // followers learning of it.
+            let same = view.log.len() == leader_view.log.len()
+                && view.first_difference(leader_view, end).is_none();
+            let caught_up =
+                if image.is_replica(n) { same && view.hw == end } else { view.log.is_empty() };
+            view.life == ProcessState::Up && caught_up && view.waiting.is_empty()
+        })
+}
+
+/// Whether every replica is running, in the ISR and fully caught up, nothing is pending, and the
+/// leader has every committed record.
+pub fn is_recovered<W: World>(world: &W) -> bool {
+    let leader = world.controller().image.leader;
+    is_settled(world) && leader.is_some_and(|leader| first_missing(world, leader).is_none())
+}
+
+/// Returns the leader if it should be able to commit. The ISR must have at least min ISR members,
+/// and the leader must know the current partition epoch and min ISR. Every ISR member, and every
+/// follower that is about to join, must be running, active and in the current leader epoch.
+fn agreed_leader<W: World>(world: &W) -> Option<Node> {
+    let image = &world.controller().image;
+    let leader = image.leader?;
+    let view = world.broker(leader);
+    let current = |n: Node| match world.broker(n).role {
+        Role::Leader { epoch, .. } => n == leader && epoch == image.leader_epoch,
+        Role::Follower { epoch, leader: followed, .. } => {
+            followed == Some(leader) && epoch == image.leader_epoch
+        }
+        Role::None => false,
+    };
+    let serves = |n: Node| {
+        let registered = image.registered(n);
+        let same_incarnation = world.broker(n).broker_epoch == registered.epoch;
+        world.is_up(n) && same_incarnation && registered.state == Session::Active && current(n)
+    };
+    let agrees = view.partition_epoch == image.partition_epoch
+        && view.known_min_isr(world.brokers()) == Some(world.min_isr());
+    let enough = image.isr.len() >= usize::from(world.min_isr());
+    // The high watermark also waits for eligible followers outside the ISR that were caught up
+    // recently (rule H2), so these followers must be able to fetch too.
+    let joins = |f: &FollowerState| f.heard.is_some_and(|heard| heard.caught_up);
+    let about_to_join = match &view.role {
+        Role::Leader { followers, known, .. } => followers.iter().filter(|f| joins(f)).all(|f| {
+            let registered = image.registered(f.broker);
+            let is_known = known[usize::from(f.broker) - 1] == registered;
+            is_known && (!f.is_eligible(registered) || serves(f.broker))
+        }),
+        _ => false,
+    };
+    let isr_serves = image.isr.iter().all(|n| serves(*n));
+    (agrees && enough && isr_serves && about_to_join).then_some(leader)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::action::Action;
+
+    #[test]
+    fn rows_are_indexed_by_discriminant_and_name_existing_kinds() {
+        for (index, (progress, id, _)) in PROGRESS.iter().enumerate() {
+            assert_eq!((*progress as usize, Progress::by_id(id)), (index, Some(*progress)));
+            assert!(progress.action_kinds().iter().all(|kind| Action::KINDS.contains(kind)));
+        }
+        assert_eq!(Progress::by_id("logs-match"), None);
+    }
+}

@@ -1,0 +1,514 @@
+//! Witnesses: situations that a scenario must reach, to show that it does not pass vacuously.
+//!
+//! To add one, append an entry to the `witnesses!` table. Each scenario lists the witnesses that it
+//! expects.
+
+use crate::action::{Action, Node};
+use crate::message::{ClientResponse, Envelope, Image, Message};
+use crate::view::{BrokerView, FollowerState, ProcessState, Role, World};
+
+/// One step, with the states before and after it.
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the names say it")]
+pub struct Transition<'a, W> {
+    pub before: &'a W,
+    pub action: &'a Action,
+    pub after: &'a W,
+    /// Messages newly sent.
+    pub sent: &'a [&'a Envelope],
+    /// Responses to producers.
+    pub answers: &'a [ClientResponse],
+}
+
+impl<'a, W> Transition<'a, W> {
+    /// Describes a step by its states, its action, and what it sent to nodes and to producers.
+    pub fn new(
+        [before, after]: [&'a W; 2],
+        action: &'a Action,
+        sent: &'a [&'a Envelope],
+        answers: &'a [ClientResponse],
+    ) -> Self {
+        Self { before, action, after, sent, answers }
+    }
+}
+
+/// Defines [`Witness`] and [`WITNESSES`] from one entry per witness.
+///
+/// An entry has one of two predicates. `reaches` takes the whole [`World`] after the step. `occurs`
+/// takes a [`Transition`], and may read only the nodes that take part in the step. Searches memoize
+/// the result of `occurs`, with those nodes as the cache key.
+macro_rules! witnesses {
+    ($($name:ident {
+        id: $id:literal,
+        sentence: $sentence:literal,
+        $(occurs: |$step:ident| $occurs:expr,)?
+        $(reaches: |$world:ident| $reaches:expr,)?
+    })+) => {
+        /// A situation to look for in a step. The discriminant indexes [`WITNESSES`].
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
+        pub enum Witness {
+            $(#[doc = $sentence] $name,)+
+        }
+
+        /// Every witness with its id and description.
+        pub const WITNESSES: &[(Witness, &str, &str)] = &[$((Witness::$name, $id, $sentence)),+];
+
+        impl Witness {
+            /// Whether the situation occurs in this step.
+            pub fn occurs_in<W: World>(self, step: &Transition<'_, W>) -> bool {
+                match self {
+                    $(Self::$name => {
+                        $(fn occurs<W: World>($step: &Transition<'_, W>) -> bool {
+                            $occurs
+                        })?
+                        $(fn occurs<W: World>(step: &Transition<'_, W>) -> bool {
+                            let $world = step.after;
+                            $reaches
+                        })?
+                        occurs(step)
+                    })+
+                }
+            }
+
+            /// Whether the witness depends only on the state after a step; see [`Self::holds_in`].
+            #[inline]
+            pub const fn is_of_state(self) -> bool {
+                match self {
+                    $($(Self::$name => !stringify!($world).is_empty(),)?)+
+                    _ => false,
+                }
+            }
+
+            /// Whether the witness holds in `state`. Always false for a witness that needs a step.
+            #[inline]
+            pub fn holds_in<W: World>(self, state: &W) -> bool {
+                match self {
+                    $($(Self::$name => {
+                        let $world = state;
+                        $reaches
+                    })?)+
+                    _ => false,
+                }
+            }
+        }
+    };
+}
+
+witnesses! {
+    LagOfOneRound {
+        id: "lag-of-one-round",
+        sentence: "a live follower holds a committed record and does not know that it is \
+            committed",
+        reaches: |world| {
+            let committed = &world.ghost().committed;
+            world.nodes().filter(|&b| world.is_up(b) && world.leads(b).is_none()).any(|b| {
+                let log = world.log(b).iter().enumerate();
+                log.skip(usize::from(world.hw(b)))
+                    .any(|(o, r)| committed.get(o).copied().flatten() == Some(r.value))
+            })
+        },
+    }
+
+    Truncation {
+        id: "truncation",
+        sentence: "a live broker truncates its log",
+        occurs: |step| {
+            any_live_broker(step, |old, new| {
+                new.log.len() < old.log.len() || new.first_difference(old, u8::MAX).is_some()
+            })
+        },
+    }
+
+    Error19 {
+        id: "error-19",
+        sentence: "acks=all is rejected before the append, because the ISR is under min ISR",
+        occurs: |step| produce_response(step, 19),
+    }
+
+    IsrShrunk {
+        id: "isr-shrunk",
+        sentence: "the controller removes a member from the ISR",
+        occurs: |step| {
+            let (before, after) = (image(step.before), image(step.after));
+            before.isr.iter().any(|b| !after.isr.contains(b))
+        },
+    }
+
+    Diverging {
+        id: "diverging-answer",
+        sentence: "a fetch response carries a diverging epoch",
+        occurs: |step| fetch_response(step, |_, _, diverging| diverging.is_some()),
+    }
+
+    Fenced {
+        id: "fenced-epoch",
+        sentence: "a request with an older leader epoch gets error 74",
+        occurs: |step| fetch_response(step, |_, error, _| error == 74),
+    }
+
+    IsrExpanded {
+        id: "isr-expanded",
+        sentence: "the controller adds a member to the ISR",
+        occurs: |step| {
+            let (before, after) = (image(step.before), image(step.after));
+            after.isr.iter().any(|b| !before.isr.contains(b))
+        },
+    }
+
+    Error20 {
+        id: "error-20",
+        sentence: "a produce below the high watermark gets error 20, because the ISR shrank before \
+            it completed",
+        occurs: |step| produce_response(step, 20),
+    }
+
+    TimedOut {
+        id: "error-7",
+        sentence: "a delayed produce times out with error 7, its outcome unknown",
+        occurs: |step| produce_response(step, 7),
+    }
+
+    UnknownEpoch {
+        id: "unknown-epoch",
+        sentence: "a request with a newer leader epoch than the receiver's gets error 75",
+        occurs: |step| fetch_response(step, |_, error, _| error == 75),
+    }
+
+    BelowEpochStart {
+        id: "below-epoch-start",
+        sentence: "a follower at the high watermark may not join the ISR, because the leader's \
+            epoch starts above it",
+        occurs: |step| {
+            let Action::DeliverFetch { from, to, .. } = *step.action else { return false };
+            let leader = step.after.broker(to);
+            let Role::Leader { epoch_start, isr, pending: None, .. } = &leader.role else {
+                return false;
+            };
+            let waits = |of_offset: u8| (leader.hw..*epoch_start).contains(&of_offset);
+            let fetched = step.sent.iter().any(|envelope| match *envelope.message {
+                Message::FetchAnswer { of_offset, error: 0, diverging: None, .. } => {
+                    waits(of_offset)
+                }
+                _ => false,
+            });
+            !isr.contains(&from) && fetched
+        },
+    }
+
+    FrozenUnderMinIsr {
+        id: "hw-frozen",
+        sentence: "every ISR member has a record that stays uncommitted, because the ISR is under \
+            min ISR",
+        reaches: |world| {
+            world.nodes().any(|broker| {
+                let view = world.broker(broker);
+                let Role::Leader { isr, .. } = &view.role else { return false };
+                let min_isr = view.known_min_isr(world.brokers());
+                let under = min_isr.is_some_and(|min| isr.len() < min.into());
+                under && all_past_hw(view, |n| isr.contains(&n))
+            })
+        },
+    }
+
+    TwoRounds {
+        id: "two-rounds",
+        sentence: "a follower is sent a diverging epoch that it does not have, so one truncation \
+            may not be enough",
+        occurs: |step| {
+            fetch_response(step, |to, _, diverging| {
+                let epochs = &step.after.broker(to).epochs;
+                diverging.is_some_and(|end| epochs.iter().all(|own| own.epoch != end))
+            })
+        },
+    }
+
+    SameReElected {
+        id: "same-re-elected",
+        sentence: "a leader learns that it leads a newer epoch",
+        occurs: |step| {
+            applies_metadata(step, |old, new| {
+                old.leads().is_some_and(|was| new.leads().is_some_and(|is| is > was))
+            })
+        },
+    }
+
+    Coalesced {
+        id: "coalesced-leadership",
+        sentence: "a broker applies metadata that skips a whole leader epoch",
+        occurs: |step| {
+            applies_metadata(step, |old, new| {
+                old.role.epoch().zip(new.role.epoch()).is_some_and(|(was, is)| is > was + 1)
+            })
+        },
+    }
+
+    ElrElection {
+        id: "elr-election",
+        sentence: "a leader is elected from the ELR",
+        occurs: |step| {
+            let (before, after) = (image(step.before), image(step.after));
+            after.leader.is_some_and(|leader| before.elr.contains(&leader)) && before != after
+        },
+    }
+
+    UncleanLeavesElr {
+        id: "unclean-leaves-elr",
+        sentence: "a broker that was not shut down cleanly leaves the ELR when it registers",
+        occurs: |step| {
+            let Action::Restart { broker } = *step.action else { return false };
+            image(step.before).elr.contains(&broker) && !image(step.after).elr.contains(&broker)
+        },
+    }
+
+    RecordsLost {
+        id: "records-lost",
+        sentence: "a broker loses records in a power loss",
+        occurs: |step| {
+            let Action::PowerLoss { broker, .. } = *step.action else { return false };
+            step.after.log(broker).len() < step.before.log(broker).len()
+        },
+    }
+
+    LastMemberStands {
+        id: "last-member-stands",
+        sentence: "a later leader has everything committed, and every other broker is dead",
+        reaches: |world| {
+            let image = image(world);
+            let Some(leader) = image.leader.filter(|_| image.leader_epoch > 0) else {
+                return false;
+            };
+            let dead = |n: Node| n == leader || world.broker(n).life != ProcessState::Up;
+            let has_committed = || world.ghost().committed.iter().any(Option::is_some);
+            world.nodes().all(dead) && has_committed() && world.leads_now(leader)
+        },
+    }
+
+    Acknowledged {
+        id: "acknowledged",
+        sentence: "a delayed acks=all produce succeeds",
+        occurs: |step| {
+            matches!(step.action, Action::Verdict { .. }) && produce_response(step, 0)
+        },
+    }
+
+    ReadToTheEnd {
+        id: "read-to-the-end",
+        sentence: "consumers can read the leader's whole log, and it reports its log end as the \
+            latest offset",
+        reaches: |world| {
+            world.nodes().any(|b| {
+                if !world.leads_now(b) {
+                    return false;
+                }
+                let end = world.log(b).len();
+                let reported = world.told_end(b).is_some_and(|at| usize::from(at) == end);
+                let read = usize::from(world.readable(b)) == end;
+                end > 0 && read && reported
+            })
+        },
+    }
+
+    AnsweredByAppend {
+        id: "answered-by-append",
+        sentence: "a produce succeeds as soon as the leader has appended the record",
+        occurs: |step| {
+            matches!(step.action, Action::Produce { .. }) && produce_response(step, 0)
+        },
+    }
+
+    RoundBehind {
+        id: "round-behind",
+        sentence: "a follower behind the log end counts as caught up again, because it has reached \
+            the leader's log end as of its previous fetch (bug B40)",
+        occurs: |step| {
+            let Action::DeliverFetch { from, to, .. } = *step.action else { return false };
+            let known = |world: &W| match &world.broker(to).role {
+                Role::Leader { followers, .. } => {
+                    followers.iter().find(|p| p.broker == from).copied()
+                }
+                _ => None,
+            };
+            let caught_up = |p: &FollowerState| p.heard.is_some_and(|heard| heard.caught_up);
+            let end = step.after.log(to).len();
+            let behind = |p: &FollowerState| p.leo.is_some_and(|leo| usize::from(leo) < end);
+            let was_behind = known(step.before).is_some_and(|p| !caught_up(&p));
+            was_behind && known(step.after).is_some_and(|p| caught_up(&p) && behind(&p))
+        },
+    }
+
+    WaitedFor {
+        id: "waited-for",
+        sentence: "min ISR is met and the whole maximal ISR has a record that stays uncommitted, \
+            because a follower is about to join",
+        occurs: |step| {
+            let Action::DeliverFetch { to, .. } = *step.action else { return false };
+            let view = step.after.broker(to);
+            let Role::Leader { isr, pending, followers, known, .. } = &view.role else {
+                return false;
+            };
+            let min = view.known_min_isr(step.after.brokers());
+            let enough = min.is_some_and(|min| isr.len() >= min.into());
+            let proposed = |n: Node| pending.iter().any(|p| p.isr.iter().any(|(id, _)| *id == n));
+            let is_member = |n: Node| isr.contains(&n) || proposed(n);
+            let may_join = |p: &FollowerState| {
+                let registered = known.get(usize::from(p.broker) - 1);
+                registered.is_some_and(|registered| p.is_eligible(*registered))
+            };
+            let is_waited_for = |p: &FollowerState| {
+                let behind = p.leo.is_some_and(|leo| leo <= view.hw);
+                let caught_up = p.heard.is_some_and(|heard| heard.caught_up);
+                !is_member(p.broker) && behind && caught_up && may_join(p)
+            };
+            let changed = step.before.broker(to) != view;
+            enough && changed && all_past_hw(view, is_member) && followers.iter().any(is_waited_for)
+        },
+    }
+
+    BegunAnew {
+        id: "begun-anew",
+        sentence: "a follower whose log ends below the leader's log start truncates fully and \
+            restarts there",
+        occurs: |step| any_live_broker(step, |old, new| old.log.len() < usize::from(new.log_start)),
+    }
+
+    NotController {
+        id: "not-controller",
+        sentence: "a replaced controller responds with error 41, because it cannot commit its \
+            decision",
+        occurs: |step| {
+            step.sent.iter().any(|envelope| {
+                matches!(*envelope.message, Message::AlterPartitionAnswer { error: 41, .. })
+            })
+        },
+    }
+
+    FlushCutShort {
+        id: "flush-cut-short",
+        sentence: "a broker stops cleanly after its log was truncated during a flush and has grown \
+            back",
+        occurs: |step| {
+            let Action::Stop { broker } = *step.action else { return false };
+            let view = step.before.broker(broker);
+            let leo = view.log.len();
+            view.flushing.is_some_and(|f| usize::from(f.uncut) < leo && leo <= f.upto.into())
+        },
+    }
+
+    Reassigned {
+        id: "reassigned",
+        sentence: "a reassignment completes in a later step than the one that began it",
+        occurs: |step| {
+            let completes = matches!(
+                step.action,
+                Action::DeliverAlterPartition { .. } | Action::CompleteReassignment
+            );
+            completes
+                && image(step.before).is_reassigning()
+                && !image(step.after).is_reassigning()
+        },
+    }
+
+    Error108 {
+        id: "error-108",
+        sentence: "a leader's proposal completes the reassignment that removes this leader",
+        occurs: |step| {
+            step.sent.iter().any(|envelope| {
+                matches!(*envelope.message, Message::AlterPartitionAnswer { error: 108, .. })
+            })
+        },
+    }
+
+    TargetAwaited {
+        id: "target-awaited",
+        sentence: "every added replica is in the ISR, and the reassignment waits for one that \
+            stays",
+        reaches: |world| {
+            let Image { assignment, isr, .. } = image(world);
+            assignment.as_ref().is_some_and(|it| {
+                !it.adding.is_empty()
+                    && it.adding.iter().all(|n| isr.contains(n))
+                    && it.target().iter().any(|n| !isr.contains(n))
+            })
+        },
+    }
+}
+
+impl Witness {
+    /// The id used on the command line and in files.
+    pub const fn id(self) -> &'static str {
+        WITNESSES[self as usize].1
+    }
+
+    /// The inverse of [`Witness::id`].
+    pub fn by_id(id: &str) -> Option<Self> {
+        WITNESSES.iter().map(|row| row.0).find(|witness| witness.id() == id)
+    }
+
+    /// The situation, in one sentence.
+    pub const fn sentence(self) -> &'static str {
+        WITNESSES[self as usize].2
+    }
+}
+
+fn image<W: World>(world: &W) -> &Image {
+    &world.controller().image
+}
+
+/// Whether a producer gets a response with this error code.
+fn produce_response<W>(step: &Transition<'_, W>, error: i16) -> bool {
+    step.answers.iter().any(|response| response.error == error)
+}
+
+/// Whether a Fetch or OffsetForLeaderEpoch response was sent that satisfies `predicate(receiver,
+/// error, diverging epoch)`.
+fn fetch_response<W>(
+    step: &Transition<'_, W>,
+    predicate: impl Fn(Node, i16, Option<u8>) -> bool,
+) -> bool {
+    step.sent.iter().any(|envelope| match &*envelope.message {
+        Message::FetchAnswer { error, diverging, .. } => {
+            predicate(envelope.to, *error, diverging.map(|end| end.epoch))
+        }
+        Message::EpochEndAnswer { error, .. } => predicate(envelope.to, *error, None),
+        _ => false,
+    })
+}
+
+/// Whether the step changes a running broker, without stopping it, in a way that satisfies
+/// `predicate(before, after)`.
+fn any_live_broker<W: World>(
+    step: &Transition<'_, W>,
+    predicate: impl Fn(&BrokerView, &BrokerView) -> bool,
+) -> bool {
+    let (before, after) = (step.before, step.after);
+    after.nodes().any(|b| {
+        let (old, new) = (before.broker(b), after.broker(b));
+        !std::ptr::eq(old, new)
+            && before.is_up(b)
+            && after.is_up(b)
+            && predicate(old, new)
+            && old != new
+    })
+}
+
+/// Whether the step applies metadata at a broker that satisfies `predicate(before, after)`.
+fn applies_metadata<W: World>(
+    step: &Transition<'_, W>,
+    predicate: impl Fn(&BrokerView, &BrokerView) -> bool,
+) -> bool {
+    match *step.action {
+        Action::ApplyMetadata { broker, .. } => {
+            predicate(step.before.broker(broker), step.after.broker(broker))
+        }
+        _ => false,
+    }
+}
+
+/// Whether the broker is a leader whose HW is below its own LEO and every selected follower's LEO.
+fn all_past_hw(view: &BrokerView, selected: impl Fn(Node) -> bool) -> bool {
+    let Role::Leader { followers, .. } = &view.role else { return false };
+    let past_hw = |leo: u8| leo > view.hw;
+    let mut followers = followers.iter().filter(|p| selected(p.broker));
+    past_hw(view.log.len() as u8) && followers.all(|p| p.leo.is_some_and(past_hw))
+}

@@ -2,6 +2,13 @@
 //!
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
 
+use klog_protocol::broker::checks::alterations;
+use klog_protocol::broker::{isr, leader, leo, log_report};
+use klog_protocol::controller::checks::sustains;
+use klog_protocol::controller::reassignment;
+use klog_protocol::node::LogReport;
+use klog_protocol::rules::BrokerFacts;
+use klog_protocol::{controller, producers};
 use klog_terms::action::{Connection, Node};
 use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
 use klog_terms::message::Kind;
@@ -12,17 +19,10 @@ use super::Partition;
 use super::budgets::Budgets;
 use super::network::{self, InFlight};
 use super::state::{State, StateExt as _};
-use klog_protocol::broker::checks::alterations;
-use klog_protocol::broker::{isr, leader, leo, log_report};
-use klog_protocol::controller::checks::sustains;
-use klog_protocol::controller::reassignment;
-use klog_protocol::node::LogReport;
-use klog_protocol::rules::BrokerFacts;
-use klog_protocol::{controller, producers};
 
 impl Partition {
     /// Every enabled action, in a fixed order.
-    pub(super) fn enabled(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+    pub(super) fn enabled(&self, state: &State<'_>, each: &mut dyn FnMut(Action)) {
         let budgets = state.budgets();
         deliveries(state).for_each(&mut *each);
         if state.controller().old.is_some() {
@@ -57,7 +57,7 @@ impl Partition {
     ///
     /// An objection is sent and sustained in one step. One that is still on its way when the broker
     /// withdraws it or dies is like one that arrived just before.
-    fn enabled_checks(&self, state: &State<'_>, n: Node, each: &mut impl FnMut(Action)) {
+    fn enabled_checks(&self, state: &State<'_>, n: Node, each: &mut dyn FnMut(Action)) {
         let (broker, image) = (state.broker(n), &state.controller().image);
         // The model has no producer snapshot for the records that a wrong disk deletes.
         let may_go_wrong = state.budgets().has_wrong_disk() && self.bounds.sends == 0;
@@ -82,7 +82,7 @@ impl Partition {
         budgets: Budgets,
         n: Node,
         broker: &BrokerView,
-        each: &mut impl FnMut(Action),
+        each: &mut dyn FnMut(Action),
     ) {
         let unread = network::unread(state, n).count() as u8;
         let unread = match self.bounds.metadata {
@@ -112,7 +112,7 @@ impl Partition {
         budgets: Budgets,
         n: Node,
         broker: &BrokerView,
-        each: &mut impl FnMut(Action),
+        each: &mut dyn FnMut(Action),
     ) {
         if broker.life != ProcessState::Up {
             // The machine can still lose power after the process has exited. Flushed records
@@ -153,7 +153,7 @@ impl Partition {
         budgets: Budgets,
         n: Node,
         broker: &BrokerView,
-        each: &mut impl FnMut(Action),
+        each: &mut dyn FnMut(Action),
     ) {
         if self.bounds.clock == Clock::Exact {
             each(Action::Tick { broker: n });
@@ -180,7 +180,7 @@ impl Partition {
         }
     }
 
-    fn enabled_controller(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {
+    fn enabled_controller(&self, state: &State<'_>, each: &mut dyn FnMut(Action)) {
         let image = &state.controller().image;
         let budgets = state.budgets();
         for n in 1..=self.bounds.brokers {
@@ -264,7 +264,7 @@ impl Partition {
         n: Node,
         broker: &BrokerView,
         least: u8,
-        each: &mut impl FnMut(Action),
+        each: &mut dyn FnMut(Action),
     ) {
         if !budgets.has(Budget::PowerLosses) {
             return;

@@ -22,7 +22,7 @@ jobs:
         stages:
           - workflow rustdoc api released packages
           - brokers clients upgrade browser tutorial
-          - engine slow audit simulator results kafka
+          - engine slow-config slow-model slow-code guides audit simulator results kafka
           - mutants
           - former-faults
           - counts million

@@ -49,6 +49,7 @@ mod results;
 mod retries;
 mod simulator;
 mod spellings;
+mod stages;
 mod support;
 mod sweep;
 mod tidy;

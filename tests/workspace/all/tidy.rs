@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use crate::support::{files, is_test_file, metadata, read};
+use crate::support::{files, is_test_file, read};
 
 const MAX_WIDTH: usize = 100;
 
@@ -141,66 +141,4 @@ fn a_planted_offence_is_found() {
         (1, Rule::FirstSentence),
     ];
     assert_eq!(rules(check_rust("model/src/a.rs", &bad)), expected);
-}
-
-/// Returns the stages in these lists of `.ci/run`.
-fn listed<'a>(script: &'a str, lists: &[&str]) -> Vec<&'a str> {
-    let stages_of = |list: &&str| {
-        let (_, rest) = script.split_once(&format!("\n{list}=(")).expect(list);
-        rest.split_once(')').expect(list).0.split_whitespace()
-    };
-    sorted(lists.iter().flat_map(stages_of))
-}
-
-fn sorted<'a>(stages: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-    let mut stages: Vec<_> = stages.collect();
-    stages.sort_unstable();
-    stages
-}
-
-#[test]
-fn every_stage_runs_in_the_gate_or_every_night() {
-    let script = read(".ci/run");
-    let defined = script.lines().filter_map(|line| line.strip_prefix("stage_")?.split('(').next());
-    let lists = ["GATE", "THOROUGH", "BESIDE", "LAST", "LONG"];
-    assert_eq!(sorted(defined), listed(&script, &lists));
-
-    assert!(read(".github/workflows/ci.yml").contains("- run: .ci/run\n"));
-    let nightly = read(".github/workflows/nightly.yml");
-    let jobs = nightly.lines().filter_map(|line| line.strip_prefix("          - "));
-    assert_eq!(sorted(jobs.flat_map(str::split_whitespace)), listed(&script, &lists[1..]));
-}
-
-#[test]
-fn the_thorough_run_has_every_list_but_the_long_one() {
-    let script = read(".ci/run");
-    let body = |function: &str| {
-        let (_, rest) = script.split_once(&format!("\n{function}() {{")).expect(function);
-        rest.split_once("\n}").expect(function).0
-    };
-    assert!(body("gate").contains(r#"in "${GATE[@]}"; do "stage_$name""#));
-
-    let lines: Vec<_> = body("everything").lines().map(str::trim).collect();
-    assert!(lines.contains(&"gate"));
-    for list in ["THOROUGH", "BESIDE", "LAST"] {
-        let runs_list = |line: &&str| line.starts_with("note_failures") && line.contains(list);
-        assert!(lines.iter().any(runs_list), "--all leaves out {list}");
-    }
-}
-
-#[test]
-fn a_stage_runs_each_test_target_that_cargo_test_leaves_out() {
-    let script = read(".ci/run");
-    let metadata = metadata();
-    let packages = metadata["packages"].as_array().expect("a list");
-    let targets =
-        packages.iter().flat_map(|package| package["targets"].as_array().expect("a list"));
-    let left_out = targets.filter(|target| target["kind"][0] == "test" && target["test"] == false);
-    let names: Vec<_> = left_out.map(|target| target["name"].as_str().expect("a name")).collect();
-    assert!(names.contains(&"server"), "{names:?}");
-    for name in names {
-        let flag = ["--test", name];
-        let words: Vec<_> = script.split_whitespace().collect();
-        assert!(words.windows(2).any(|pair| pair == flag), "no stage has `--test {name}`");
-    }
 }

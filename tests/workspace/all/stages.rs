@@ -1,0 +1,112 @@
+//! `.ci/run` runs every stage, and `--changed` those that a change can affect.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::{CommandResult, metadata, read, root};
+
+/// Returns the stages in these lists of `.ci/run`.
+fn listed<'a>(script: &'a str, lists: &[&str]) -> Vec<&'a str> {
+    let stages_of = |list: &&str| {
+        let (_, rest) = script.split_once(&format!("\n{list}=(")).expect(list);
+        rest.split_once(')').expect(list).0.split_whitespace()
+    };
+    sorted(lists.iter().flat_map(stages_of))
+}
+
+fn sorted<'a>(stages: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut stages: Vec<_> = stages.collect();
+    stages.sort_unstable();
+    stages
+}
+
+#[test]
+fn every_stage_runs_in_the_gate_or_every_night() {
+    let script = read(".ci/run");
+    let defined = script.lines().filter_map(|line| line.strip_prefix("stage_")?.split('(').next());
+    // This name stands for several stages.
+    let defined = defined.filter(|stage| *stage != "slow");
+    let lists = ["GATE", "THOROUGH", "BESIDE", "LAST", "LONG"];
+    assert_eq!(sorted(defined), listed(&script, &lists));
+
+    assert!(read(".github/workflows/ci.yml").contains("- run: .ci/run\n"));
+    let nightly = read(".github/workflows/nightly.yml");
+    let jobs = nightly.lines().filter_map(|line| line.strip_prefix("          - "));
+    assert_eq!(sorted(jobs.flat_map(str::split_whitespace)), listed(&script, &lists[1..]));
+}
+
+/// Runs a command in a repository that has only the scripts. A stage does nothing there, and fails
+/// if the variable `FAILS` names it.
+fn with_empty_stages(command: &str) -> CommandResult {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join(".ci")).unwrap();
+    for script in [".ci/run", ".ci/affected", ".ci/tools.sh"] {
+        fs::copy(root().join(script), folder.path().join(script)).unwrap();
+    }
+    let script = read(".ci/run").replace("run cargo fetch", ":");
+    let script = script.replace(r#""stage_${named[0]}""#, r"[[ ${named[0]} != ${FAILS:-} ]]");
+    fs::write(folder.path().join(".ci/run"), script).unwrap();
+    let commit = "git init -q && git add . && git -c user.name=CI -c user.email= commit -qm Start";
+    let mut shell = Command::new("sh");
+    shell.current_dir(folder.path()).env("GIT_CONFIG_GLOBAL", "/dev/null");
+    shell.args(["-c", &format!("{commit} && {command}")]).output().unwrap().into()
+}
+
+/// Returns the stages in the closing table.
+fn timed(ran: &CommandResult) -> Vec<&str> {
+    sorted(ran.out.lines().filter_map(|line| line.split_once(" s  ")?.1.split(' ').next()))
+}
+
+fn after_an_edit_of(path: &str) -> CommandResult {
+    with_empty_stages(&format!("mkdir -p $(dirname {path}) && touch {path} && .ci/run --changed"))
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failure_ends_the_gate_but_not_the_thorough_stages() {
+    let ran = with_empty_stages("FAILS=clippy .ci/run --all");
+    assert_eq!((ran.code, timed(&ran)), (Some(1), vec!["clippy", "format"]));
+
+    let script = read(".ci/run");
+    for stage in ["engine", "packages"] {
+        let ran = with_empty_stages(&format!("FAILS={stage} .ci/run --all"));
+        assert_eq!(timed(&ran), listed(&script, &["GATE", "THOROUGH", "BESIDE", "LAST"]));
+        assert_eq!(ran.code, Some(1));
+        assert!(ran.err.ends_with(&format!("FAILED: .ci/run {stage}\n")), "{}", ran.err);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_change_runs_the_stages_that_it_can_affect() {
+    for (path, affected, unaffected) in [
+        ("model/check/src/config/advice.rs", "slow-config", "slow-model"),
+        ("impl/core/src/replica.rs", "mutants", "kafka"),
+        ("model/protocol/src/rules.rs", "kafka", "brokers"),
+        ("traces/terms/src/compat.rs", "released", "engine"),
+        ("docs/checking.md", "guides", "clippy"),
+    ] {
+        let ran = after_an_edit_of(path);
+        assert!(timed(&ran).contains(&affected), "{path}: {}{}", ran.out, ran.err);
+        assert!(!timed(&ran).contains(&unaffected), "{path}: {}", ran.out);
+    }
+    assert_eq!(timed(&after_an_edit_of("unknown")), timed(&with_empty_stages(".ci/run --all")));
+    assert_eq!(with_empty_stages(".ci/run --changed").code, Some(1), "nothing was checked");
+}
+
+#[test]
+fn a_stage_runs_each_test_target_that_cargo_test_leaves_out() {
+    let script = read(".ci/run");
+    let metadata = metadata();
+    let packages = metadata["packages"].as_array().expect("a list");
+    let targets =
+        packages.iter().flat_map(|package| package["targets"].as_array().expect("a list"));
+    let left_out = targets.filter(|target| target["kind"][0] == "test" && target["test"] == false);
+    let names: Vec<_> = left_out.map(|target| target["name"].as_str().expect("a name")).collect();
+    assert!(names.contains(&"server"), "{names:?}");
+    for name in names {
+        let flag = ["--test", name];
+        let words: Vec<_> = script.split_whitespace().collect();
+        assert!(words.windows(2).any(|pair| pair == flag), "no stage has `--test {name}`");
+    }
+}

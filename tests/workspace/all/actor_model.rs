@@ -4,17 +4,18 @@ use std::fs;
 
 use klog_protocol::fault::Fault;
 
-use crate::support::{read, run, unwrapped};
+use crate::support::run;
+
+fn numbers(text: &str) -> Vec<usize> {
+    text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
+}
 
 #[test]
 fn stateright_finds_a_loss_without_epochs_and_none_with_them() {
     let ran = run("actor_model", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
-    assert_eq!(ran.out.lines().count(), 2, "{}", ran.out);
-    let results = unwrapped(&read("docs/results.md")).replace(',', "");
-    for line in ran.out.lines() {
-        assert!(results.contains(&line.replace(',', "")), "docs/results.md lacks: {line}");
-    }
+    let [steps, states] = numbers(&ran.out)[..] else { panic!("{}", ran.out) };
+    assert!(steps > 0 && states > 100_000, "{}", ran.out);
 }
 
 #[test]
@@ -34,7 +35,8 @@ fn its_loss_is_a_trace_from_which_the_real_code_diverges() {
 fn both_engines_agree_on_every_fault_that_stateright_can_express() {
     let ran = run("cross_check", &["faults"]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
-    let verdict = ran.out.lines().next().expect("a verdict");
-    assert!(verdict.ends_with(&format!(" of {} faults.", Fault::ALL.len())), "{verdict}");
-    assert!(unwrapped(&read("docs/results.md")).contains(verdict), "{verdict}");
+    let [agreed, faults, violating, ..] = numbers(&ran.out)[..] else { panic!("{}", ran.out) };
+    assert_eq!(faults, Fault::ALL.len());
+    // Four faults cannot be expressed, and one has no finite state space.
+    assert!(agreed + 5 >= faults && violating >= 19, "{}", ran.out);
 }

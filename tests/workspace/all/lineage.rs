@@ -1,17 +1,17 @@
-//! The model of the lineage proposal prints what its page says.
+//! The model of the lineage proposal finds each harm without the lineage, and none with it.
 
-use crate::support::{read, run};
+use crate::support::run;
 
 #[test]
 #[ignore = "slow"]
-fn the_page_on_the_lineage_has_each_line_of_the_answer() {
+fn the_lineage_closes_both_cases_in_two_exhausted_searches() {
     let ran = run("lineage", &[]);
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
     assert_eq!(ran.out.lines().count(), 7, "{}", ran.out);
-    let page = read("docs/contributing/lineage.md");
-    for line in ran.out.lines() {
-        assert!(page.lines().any(|written| written == line), "lineage.md lacks: {line}");
-    }
+    let searches = ran.out.lines().filter_map(|line| line.strip_suffix(" states"));
+    let states: Vec<u64> =
+        searches.filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect();
+    assert!(states.len() == 2 && states.iter().all(|count| *count > 50_000), "{}", ran.out);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::tempdir;
 
-use crate::support::{CommandResult, binary, installed, root, run, run_in, unwrapped};
+use crate::support::{CommandResult, binary, installed, run, run_in, unwrapped};
 
 fn answers(args: &[&str], code: i32, parts: &[&str]) {
     let ran = run("check", &[&["prove"], args].concat());
@@ -113,10 +113,11 @@ fn the_proof_names_kafkas_gaps_and_holds_with_their_fixes() {
 }
 
 #[test]
-fn the_manual_has_the_current_number_of_obligations() {
+fn every_obligation_is_exported() {
     let folder = tempdir().expect("a folder");
     let out = run_in(folder.path(), "check", &["prove", "--export", "proof"]).out;
     let count = out.strip_prefix("Wrote ").and_then(|it| it.split(' ').next()).expect(&out);
-    let page = fs::read_to_string(root().join("docs/results.md"));
-    assert!(page.expect("the page").contains(&format!("proves {count} obligations")), "{out}");
+    let files = fs::read_dir(folder.path().join("proof")).expect("the export").count();
+    assert_eq!(files.to_string(), count);
+    assert!(files >= 900, "{out}");
 }

@@ -83,7 +83,7 @@ fn clients_carry_on_when_a_leader_is_killed() {
     }
 }
 
-/// A short version of the soak test in docs/results.md.
+/// A short version of the soak test in CONTRIBUTING.md.
 #[test]
 #[ignore = "installs a client"]
 fn a_short_soak_loses_nothing() {

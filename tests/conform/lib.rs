@@ -17,6 +17,7 @@ pub mod crash_points;
 mod drill;
 mod drivers;
 pub mod explore;
+pub mod figures;
 pub mod files;
 pub mod graph;
 pub mod kafka;

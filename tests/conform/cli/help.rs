@@ -155,7 +155,8 @@ Examples:
 
 pub const RESULTS: &str = "\
 Examples:
-  conform results                        update the figures in docs/results.md
+  conform results                        update the quicker figures in docs/results.md
+  conform results --long                 update all of them, for a release
   conform results --check                check that they are current
   conform results --only crash-points    update one figure
   conform results --print 'edges --all'  print a figure in full
@@ -163,6 +164,7 @@ Examples:
 In the page, a figure is the text between a line with one of these marks and <!-- end -->:
   <!-- conform FIGURE -->                the full figure, with its table
   <!-- conform FIGURE: total -->         its total, in one line
+In a git repository, a note below it has the commit and the commands. --check ignores the note.
 
 Exit codes:
   0   the figures were updated or are current

@@ -1,16 +1,18 @@
 //! `conform results` checks, updates and prints figures.
 
 use std::fs;
+use std::process::Command;
 
+use klog_harness::figures::Figure;
 use klog_harness::files;
-use klog_search::scenario::standard;
+use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{CommandResult, read, root, run_in};
+use crate::support::{CommandResult, binary, read, root, run_in};
 
-/// Runs `conform results` in a temporary project whose results page is `page`. Also returns the
-/// page after the run. The project has only one small core trace, to keep the measurements fast.
-fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
+/// A project whose results page is `page`. It has only one small core trace, to keep the
+/// measurements fast.
+fn project(page: &str) -> TempDir {
     let project = TempDir::new().unwrap();
     let path = |name: &str| project.path().join(name);
     for folder in ["docs", "traces/core"] {
@@ -22,8 +24,17 @@ fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
     let smallest = traces.iter().min_by_key(|trace| trace.metadata().unwrap().len()).unwrap();
     fs::copy(smallest, path("traces/core/001.jsonl")).unwrap();
     fs::write(path("docs/results.md"), page).unwrap();
+    project
+}
+
+/// Runs `conform results`, and also returns the page after the run.
+fn results_in(project: &TempDir, flags: &[&str]) -> (CommandResult, String) {
     let ran = run_in(project.path(), "conform", &[&["results"], flags].concat());
-    (ran, fs::read_to_string(path("docs/results.md")).unwrap())
+    (ran, fs::read_to_string(project.path().join("docs/results.md")).unwrap())
+}
+
+fn results(page: &str, flags: &[&str]) -> (CommandResult, String) {
+    results_in(&project(page), flags)
 }
 
 #[test]
@@ -67,11 +78,106 @@ fn a_missing_or_malformed_mark_is_refused() {
     }
 }
 
-/// Only `.ci/run counts` repeats the slow measurements in docs/results.md. This test fails when a
-/// new scenario makes them out of date.
 #[test]
-fn the_long_figures_cover_every_standard_scenario() {
-    let (page, count) = (read("docs/results.md").replace('\n', " "), standard().len());
-    let phrase = format!("of the {count} standard scenarios");
-    assert!(page.contains(&phrase), "the page lacks `{phrase}`; measure that figure again");
+fn a_failed_measurement_leaves_the_page_alone() {
+    let page = "<!-- conform corrupt -->\nOld.\n<!-- end -->\n";
+    let project = project(page);
+    fs::write(project.path().join("traces/core/001.jsonl"), "no trace\n").unwrap();
+    let (ran, after) = results_in(&project, &[]);
+    assert_eq!((ran.code, after.as_str()), (Some(2), page), "{}", ran.err);
+}
+
+#[test]
+fn a_figure_that_has_left_the_page_can_still_be_named() {
+    let (ran, _) = results("# Results\n", &["--check", "--only", "edges --threads 1"]);
+    assert_eq!(ran.code, Some(0), "{}", ran.err);
+}
+
+#[test]
+#[ignore = "needs git"]
+fn a_figure_has_its_commit_and_stays_current_at_a_later_one() {
+    let project = project("<!-- conform corrupt: total -->\n<!-- end -->\n");
+    let git = |line: &str| {
+        let line = format!("-c user.name=a -c user.email=a@b -c commit.gpgsign=false {line}");
+        let output = Command::new("git").current_dir(&project).args(line.split(' ')).output();
+        let ran = CommandResult::from(output.unwrap());
+        assert_eq!(ran.code, Some(0), "{}", ran.err);
+        ran.out
+    };
+    for line in ["init", "add .", "commit -m first"] {
+        git(line);
+    }
+    let (_, page) = results_in(&project, &[]);
+    let note = format!("at `{}`:\n`conform corrupt`", &git("rev-parse HEAD")[..8]);
+    assert!(page.contains(&note), "{page}");
+    assert_eq!(results_in(&project, &[]).1, page);
+
+    git("commit -am second");
+    assert_eq!(results_in(&project, &["--check"]).0.code, Some(0));
+
+    git("mv traces/core/001.jsonl traces/core/002.jsonl");
+    assert!(results_in(&project, &[]).1.contains("with uncommitted changes"));
+}
+
+#[test]
+fn each_figure_of_the_page_can_be_measured_and_has_its_commands() {
+    let page = read("docs/results.md");
+    let marked: Vec<&str> = page.split("<!-- conform ").skip(1).collect();
+    assert!(marked.len() > 10);
+    for text in marked {
+        let (label, text) = text.split_once(" -->").unwrap();
+        let figure = Figure::named(label.trim_end_matches(": total")).expect(label);
+        let (_, note) = text.split_once("<sub>Measured ").expect(label);
+        for command in figure.commands {
+            assert!(note.contains(&format!("`{command}`")), "{label} lacks `{command}`");
+        }
+    }
+}
+
+/// Measures and writes a figure, with these replacements in its command lines.
+fn measure_with(name: &str, changes: &[(&str, &str)]) -> Result<Value, String> {
+    let figure = Figure::named(name).unwrap();
+    let values = figure.measure(&|line| {
+        let line = changes.iter().fold(line.to_owned(), |line, (old, new)| line.replace(old, new));
+        let mut words = line.trim_start_matches("cargo run --example ").split(' ');
+        let mut command = Command::new(binary(words.next().unwrap()));
+        command.current_dir(root()).args(words.filter(|word| *word != "--")).output()
+    })?;
+    // A template panics if it lacks a value.
+    println!("{}{}", figure.full(&values), figure.one_line(&values));
+    Ok(values)
+}
+
+const SMALL: [(&str, &str); 4] = [
+    ("--brokers 3", "--brokers 2"),
+    ("--records 2", "--records 1"),
+    ("--failures 2", "--failures 1"),
+    ("--failures 3", "--failures 1"),
+];
+
+/// These are measured only for a release, which is too late to learn that an output has changed.
+#[test]
+#[ignore = "slow"]
+fn the_slow_figures_can_be_measured_at_a_small_size() {
+    for (name, changes, count) in [
+        ("run --failures", &SMALL[..], "/3/states"),
+        ("one-copy-suffices", &SMALL, "/3/states"),
+        ("edges --failures", &SMALL, "/1/steps"),
+        ("prove --tie", &[("--tie", "--tie round-behind shutdown")], "/tied/1"),
+        ("cross_check", &[("faults", "faults truncate-to-hw")], "/0"),
+        ("chaos", &[("5000", "1")], "/0/total/records_acknowledged"),
+    ] {
+        let values = measure_with(name, changes).unwrap();
+        assert!(values.pointer(count).and_then(Value::as_u64) > Some(0), "{name}");
+    }
+}
+
+#[test]
+fn a_search_that_is_bounded_or_violates_a_property_is_no_figure() {
+    for (flag, status) in [("--max-states 50", "3"), ("--fault acknowledge-on-append", "12")] {
+        let command = format!("check run {flag}");
+        let changes = [&SMALL[..], &[("check run", &command)]].concat();
+        let error = measure_with("run --failures", &changes).unwrap_err();
+        assert!(error.contains(&format!("exit status: {status};")), "{error}");
+    }
 }

@@ -1,0 +1,361 @@
+//! Every figure that `conform results` can measure.
+
+use super::markdown::Table;
+use super::{Figure, Kind, Reader, drills, reading};
+
+/// What a figure is unless it says otherwise: a count, whose values are its commands' documents.
+const COUNT: Figure = Figure {
+    name: "",
+    commands: &[],
+    kind: Kind::Count,
+    exits: &[0],
+    reader: Reader::Json(|documents| Ok(documents.into())),
+    sentence: "",
+    total: "",
+    table: None,
+};
+
+const EXHAUSTED: &str = "All {rows} searches are **exhausted**, and find no violation.";
+
+/// The figures, in the order in which they are measured.
+pub const FIGURES: &[Figure] = &[
+    Figure {
+        name: "edges --all",
+        commands: &["conform edges --all"],
+        kind: Kind::Long,
+        total: "**{sum /edges/executed} transitions** of {rows} scenarios ({sum /model_states} \
+                states) run on the implementation: {sum /differences} differences.",
+        table: Some(Table {
+            list: "/0/runs",
+            columns: &[
+                ("scenario", "/scenario"),
+                ("steps", "/edges/executed"),
+                ("differences", "/differences"),
+                ("states", "/model_states"),
+                ("with the code's protocol state", "/core_states"),
+                ("with its full state", "/product_states"),
+            ],
+            sums: true,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "crash-points",
+        commands: &["conform crash-points"],
+        sentence: "{/0/traces} traces, {/0/moments} crash points, **{/0/recoveries} recoveries**: \
+                   {/0/wrong} failed.",
+        ..COUNT
+    },
+    Figure {
+        name: "cover",
+        commands: &["conform cover"],
+        total: "{sum /traces} traces cover {sum /edges} transitions in {sum /steps} steps (lower \
+                bound {sum /least_steps}): {sum /differences} differences.",
+        table: Some(Table {
+            list: "/0/runs",
+            columns: &[
+                ("scenario", "/scenario"),
+                ("edges", "/edges"),
+                ("traces", "/traces"),
+                ("steps", "/steps"),
+                ("lower bound", "/least_steps"),
+                ("ratio", "/ratio"),
+                ("differences", "/differences"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "core --check",
+        commands: &["conform core --check"],
+        sentence: "{/0/traces} traces, {/0/steps} steps, {/0/bytes} bytes.",
+        ..COUNT
+    },
+    Figure {
+        name: "corrupt",
+        commands: &["conform corrupt"],
+        sentence: "**{/0/refused_percent} %** of the changed fields are rejected, and \
+                   **{/0/untrue_refused_percent} %** of all invalid changes.",
+        table: Some(Table {
+            list: "/0/rows",
+            columns: &[
+                ("change", "/change"),
+                ("changes", "/changes"),
+                ("rejected by the parser", "/refused_when_read"),
+                ("by the replay", "/refused_by_replay"),
+                ("by the header", "/refused_by_header"),
+                ("accepted", "/accepted"),
+                ("of these still valid", "/true_as_well"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "simulate --runs 8000 --accept",
+        commands: &["conform simulate --runs 8000 --accept"],
+        sentence: "**{/0/runs} runs, {/0/events} events, {/0/refused} rejected.**",
+        ..COUNT
+    },
+    Figure {
+        name: "accept RUNS --controls",
+        commands: &[
+            "conform simulate --runs 14 --steps 60 --out RUNS",
+            "conform accept RUNS --controls",
+        ],
+        sentence: "Of {/1/controls/changes} single changes to the logs of {/1/runs} runs, the \
+                   parser rejects {/1/controls/unreadable} and the model {/1/controls/refused}.",
+        ..COUNT
+    },
+    Figure {
+        name: "simulate --runs 14 --coverage",
+        commands: &[
+            "conform simulate --runs 14 --steps 250 --coverage",
+            "conform simulate --runs 14 --steps 1000 --coverage",
+            "conform simulate --runs 14 --steps 5000 --coverage",
+        ],
+        total: "In {/2/blind/steps} steps, a random schedule covers {/2/blind/of_core_set} of the \
+                core set's {/2/core_set} classes, a guided one {/2/guided/of_core_set}.",
+        table: Some(Table {
+            list: "",
+            columns: &[
+                ("steps", "/blind/steps"),
+                ("classes, random", "/blind/classes"),
+                ("guided", "/guided/classes"),
+                ("classes of the core set", "/core_set"),
+                ("random", "/blind/of_core_set"),
+                ("guided", "/guided/of_core_set"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "edges --threads 1",
+        commands: &["conform edges --threads 1 --scenario three-lag --scenario clock-jump"],
+        kind: Kind::Time,
+        total: "{range /edges_per_second} transitions a second on one thread.",
+        table: Some(Table {
+            list: "/0/runs",
+            columns: &[
+                ("scenario", "/scenario"),
+                ("steps executed", "/executions"),
+                ("seconds", "/seconds"),
+                ("edges a second", "/edges_per_second"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "edges --threads 2 --memo",
+        commands: &["conform edges --threads 2 --memo"],
+        kind: Kind::Time,
+        total: "{range /edges_per_second} transitions a second on two threads with `--memo`.",
+        table: Some(Table {
+            list: "/0/runs",
+            columns: &[
+                ("scenario", "/scenario"),
+                ("edges", "/edges/executed"),
+                ("differences", "/differences"),
+                ("cache misses", "/executions"),
+                ("edges a second", "/edges_per_second"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "cover --threads 1",
+        commands: &[
+            "conform cover --threads 1 --scenario fast-failover --disk memory",
+            "conform cover --threads 1 --scenario min-isr --disk memory",
+            "conform cover --threads 1 --scenario fast-failover --disk files",
+            "conform cover --threads 1 --scenario min-isr --disk files",
+        ],
+        kind: Kind::Time,
+        total: "{/1/runs/0/steps_per_second} steps a second in memory and \
+                {/3/runs/0/steps_per_second} on files ({/1/runs/0/scenario}, one thread).",
+        table: Some(Table {
+            list: "",
+            columns: &[
+                ("disk", "/runs/0/disk"),
+                ("scenario", "/runs/0/scenario"),
+                ("steps", "/runs/0/executions"),
+                ("steps a second", "/runs/0/steps_per_second"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "simulate --accept",
+        commands: &[
+            "conform simulate --runs 1 --seed 5 --steps 20000 --bound min_isr=2 --accept",
+            "conform simulate --runs 1 --seed 5 --steps 200000 --bound min_isr=2 --accept",
+        ],
+        kind: Kind::Time,
+        total: "{range /judged_per_second} events validated a second.",
+        table: Some(Table {
+            list: "",
+            columns: &[("events", "/events"), ("validated a second", "/judged_per_second")],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "actor_model",
+        commands: &["cargo run --example actor_model"],
+        reader: Reader::Words("lost in # steps. With leader epochs, it survives in all # states."),
+        sentence: "Without leader epochs, a committed record is lost in {/0} steps. With them it \
+                   survives, in an exhausted search of {/1} states.",
+        ..COUNT
+    },
+    Figure {
+        name: "cross_check",
+        commands: &["cargo run --example cross_check -- faults"],
+        kind: Kind::Long,
+        reader: Reader::Words("agree on # of # faults. # violate the same invariants"),
+        sentence: "**stateright and our engine agree on {/0} of {/1} faults**, and differ on \
+                   none. {/2} violate an invariant in both.",
+        ..COUNT
+    },
+    Figure {
+        name: "twin",
+        commands: &["check twin --module kip320"],
+        reader: Reader::Json(reading::exhausted),
+        sentence: "The search is exhausted with {/0/states} states, {/0/first/generated} \
+                   generated, at depth {/0/first/depth}.",
+        ..COUNT
+    },
+    Figure {
+        name: "run --failures",
+        commands: &[
+            "check run --brokers 2 --records 2 --failures 3 --min-isr 1 --acks all",
+            "check run --brokers 2 --records 2 --failures 3 --min-isr 2 --acks all",
+            "check run --brokers 3 --records 2 --failures 2 --min-isr 1 --acks all",
+            "check run --brokers 3 --records 2 --failures 2 --min-isr 2 --acks all",
+        ],
+        kind: Kind::Long,
+        // 14 is a loss outside the guarantee, which violates no property.
+        exits: &[0, 14],
+        reader: Reader::Json(reading::exhausted),
+        sentence: EXHAUSTED,
+        table: Some(Table {
+            list: "",
+            columns: &[
+                ("brokers", "/first/bounds/brokers"),
+                ("records", "/first/bounds/records"),
+                ("failures", "/first/failures"),
+                ("min ISR", "/first/bounds/min_isr"),
+                ("states", "/states"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "one-copy-suffices",
+        commands: &[
+            "check run --brokers 3 --min-isr 2 --records 2 --crashes 3 --power-losses 0 \
+             --property one-copy-suffices",
+            "check run --brokers 3 --min-isr 2 --records 2 --crashes 2 --power-losses 1 \
+             --property one-copy-suffices",
+            "check run --brokers 3 --min-isr 2 --records 2 --crashes 1 --power-losses 2 \
+             --property one-copy-suffices",
+            "check run --brokers 3 --min-isr 2 --records 2 --crashes 0 --power-losses 3 \
+             --property one-copy-suffices",
+        ],
+        kind: Kind::Long,
+        exits: &[0, 14],
+        reader: Reader::Json(reading::exhausted),
+        sentence: EXHAUSTED,
+        table: Some(Table {
+            list: "",
+            columns: &[
+                ("crashes", "/first/bounds/crashes"),
+                ("power losses", "/first/bounds/power_losses"),
+                ("states", "/states"),
+            ],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    Figure {
+        name: "proof",
+        commands: &["check prove"],
+        kind: Kind::Long,
+        reader: Reader::Words(
+            "shown all # obligations: # clauses hold at the start and after each of # kinds",
+        ),
+        sentence: "**All {/0} obligations are proved**, for {/1} clauses and {/2} kinds of step.",
+        ..COUNT
+    },
+    Figure {
+        name: "prove --tie",
+        commands: &["check prove --tie"],
+        kind: Kind::Long,
+        reader: Reader::Text(reading::tie),
+        sentence: "The proof allows **{/tied/1} transitions** of {/tied/0} exhausted scenarios, \
+                   and {/skipped} are skipped. They take {/tied/3} of its {/tied/4} kinds of \
+                   step, and its invariant holds in their {/tied/2} states.",
+        ..COUNT
+    },
+    Figure {
+        name: "edges --failures",
+        commands: &["conform edges --failures 2 --brokers 3", "conform edges --failures 3"],
+        kind: Kind::Long,
+        reader: Reader::Json(reading::distinct_steps),
+        sentence: "With three brokers and any two failures, {/0/steps} steps stand for all \
+                   {/0/transitions} transitions: **{/0/differences} differences**. With two \
+                   brokers and any three, {/1/steps} stand for all {/1/transitions}: \
+                   **{/1/differences} differences**.",
+        ..COUNT
+    },
+    Figure {
+        name: "chaos",
+        commands: &["conform chaos --simulated --runs 5000"],
+        kind: Kind::Long,
+        sentence: "**No record with a surviving copy is lost unless the operator forces an \
+                   election, and no run stalls.** The runs have {/0/total/kills} kills, \
+                   {/0/total/power_losses} power losses and {/0/total/records_acknowledged} \
+                   records that were acknowledged with acks=all.\n\n\
+                   - In {/0/runs_with_one_copy} runs some record was down to one copy, and in \
+                   {/0/runs_with_no_copy} one counted as having none.\n\
+                   - In {/0/runs_with_forced_election} the operator had to force an election. In \
+                   {/0/runs_with_records_given_up} of them that gave up records that had a copy.\n\
+                   - In {/0/runs_with_lost_majority} most voters lost the metadata. The model \
+                   does not judge those runs, but the clients do.",
+        total: "In {/0/runs_with_records_given_up} runs a forced election gave up records that \
+                had a copy.",
+        ..COUNT
+    },
+    Figure {
+        name: "kafka replay",
+        commands: &["conform kafka replay"],
+        kind: Kind::Long,
+        reader: Reader::Text(reading::kafka_replay),
+        sentence: "Of {/stored/0} traces on Kafka {/release}, {/stored/1} agree, {/stored/2} \
+                   differ for a known cause, and {/stored/3} cannot be applied. Under the rules \
+                   of `kafka-4.x`, **{/again/1} of those that differ agree, and {/again/2} \
+                   differ**; {/again/3} cannot be applied.",
+        ..COUNT
+    },
+    Figure {
+        name: "beside_kafka",
+        commands: &["cargo bench -p klog --bench beside_kafka -- --parts throughput --rounds 5"],
+        kind: Kind::Clusters,
+        reader: Reader::Text(reading::throughput),
+        sentence: "Beside {/machine}",
+        total: "With {/workloads/0/name}, klog produces {/workloads/0/produce} and consumes \
+                {/workloads/0/consume} as fast as {/machine}",
+        table: Some(Table {
+            list: "/workloads",
+            columns: &[("records", "/name"), ("produce", "/produce"), ("consume", "/consume")],
+            sums: false,
+        }),
+        ..COUNT
+    },
+    drills::FIGURE,
+];

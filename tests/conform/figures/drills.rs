@@ -1,0 +1,115 @@
+//! The figure of the drills on real systems, which is also stored for `check site`.
+
+use serde_json::{Value, json};
+
+use super::markdown::{Table, verbatim};
+use super::reading::entries;
+use super::{Figure, Kind, Reader};
+
+/// The file of [`klog_drill::catalogue::OBSERVED`], relative to the checkout.
+pub const OBSERVED_PATH: &str = "model/drill/observed.csv";
+
+pub(super) const FIGURE: Figure = Figure {
+    name: "drill",
+    commands: &[
+        "conform drill --repeat 3 --system klog",
+        "conform drill --repeat 3 --system fluss",
+        "conform drill --repeat 3 --system kafka --release 0.10.2.2",
+        "conform drill --repeat 3 --system kafka --release 0.11.0.3",
+        "conform drill --repeat 3 --system kafka --release 3.9.1",
+        "conform drill --repeat 3 --system kafka --release 4.4.0",
+    ],
+    kind: Kind::Clusters,
+    // A drill that cannot be set up (3) and a loss (17) are results too.
+    exits: &[0, 3, 17],
+    reader: Reader::Json(read),
+    sentence: "",
+    total: "{rows} drills ran on klog, Fluss and Kafka.",
+    table: Some(Table { list: "/drills", columns: &COLUMNS, sums: false }),
+};
+
+const COLUMNS: [(&str, &str); 7] = [
+    ("drill", "/0"),
+    ("klog", "/1"),
+    ("Fluss 0.9.1", "/2"),
+    ("Kafka 0.10.2", "/3"),
+    ("Kafka 0.11", "/4"),
+    ("Kafka 3.9", "/5"),
+    ("Kafka 4.4", "/6"),
+];
+
+/// The text for [`OBSERVED_PATH`], if these are the values of the drills.
+pub fn observed(values: &Value) -> Option<&str> {
+    values["observed"].as_str()
+}
+
+fn read(systems: &[Value]) -> Result<Value, String> {
+    // The exit code of a loss hides that of a driver that fails later.
+    if let Some(system) = systems.iter().find(|system| entries(system, "unfinished").is_ok()) {
+        return Err(format!("the driver of {} has failed", system["system"]));
+    }
+    let mut rows = Vec::new();
+    let mut lines = vec![COLUMNS.map(|(heading, _)| heading).join(",")];
+    for (index, drill) in entries(&systems[0], "drills")?.iter().enumerate() {
+        let mut row = vec![drill["drill"].clone()];
+        let mut line = vec![word(drill, "drill")?];
+        for system in systems {
+            let trial = &system["drills"][index];
+            row.push(verbatim(&cell(trial)?));
+            line.push(word(trial, "result")?);
+        }
+        rows.push(row);
+        lines.push(line.join(","));
+    }
+    Ok(json!({"drills": rows, "observed": lines.join("\n") + "\n"}))
+}
+
+fn word<'a>(trial: &'a Value, field: &str) -> Result<&'a str, String> {
+    let word = trial[field].as_str().ok_or_else(|| format!("a drill lacks `{field}`"))?;
+    Ok(if word == "not-set-up" { "–" } else { word })
+}
+
+/// What a drill did on one system, and what the model predicts.
+fn cell(trial: &Value) -> Result<String, String> {
+    let count = |fate: &str| {
+        let attempts = trial["attempts"].as_array().into_iter().flatten();
+        attempts.filter(|attempt| attempt["result"] == fate).count()
+    };
+    let result = match (word(trial, "result")?, count("lost"), count("kept")) {
+        ("lost", 3, 0) => "**lost**".to_owned(),
+        ("lost", lost, kept) => format!("**lost** in {lost} of {}", lost + kept),
+        (other, ..) => other.to_owned(),
+    };
+    Ok(format!("{result} / {}", word(trial, "predicted")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn system(fates: &[&str]) -> Value {
+        let attempts: Vec<_> = fates.iter().map(|fate| json!({"result": fate})).collect();
+        let trial =
+            json!({"drill": "X1", "result": fates[0], "predicted": "lost", "attempts": attempts});
+        json!({"drills": [trial], "unfinished": []})
+    }
+
+    #[test]
+    fn the_table_and_the_stored_file_have_each_system() {
+        let kept = &["kept"][..];
+        let fates = [kept, &["not-set-up"], kept, kept, &["lost", "kept", "lost"], &["lost"; 3]];
+        let mut systems = fates.map(system);
+        let values = read(&systems).unwrap();
+        let row = "| `X1` | kept / lost | – / lost | kept / lost | kept / lost \
+                   | **lost** in 2 of 3 / lost | **lost** / lost |";
+        assert_eq!(FIGURE.full(&values).lines().last(), Some(row));
+        let header = klog_drill::catalogue::OBSERVED.lines().next().unwrap();
+        assert_eq!(
+            observed(&values).unwrap(),
+            format!("{header}\nX1,kept,–,kept,kept,lost,lost\n")
+        );
+
+        systems[5]["unfinished"] = json!(["X1-read"]);
+        assert!(read(&systems).is_err());
+    }
+}

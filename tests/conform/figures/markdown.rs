@@ -1,0 +1,108 @@
+//! Writes a figure's values as a sentence and a table.
+
+use klog_search::text::thousands;
+use serde_json::{Value, json};
+
+use super::Figure;
+
+const VERBATIM: &str = "markdown";
+
+/// A value that is written as it is. A plain string is a name, and is written as code.
+pub fn verbatim(text: &str) -> Value {
+    json!({VERBATIM: text})
+}
+
+/// One row for each entry of a JSON array.
+#[derive(Debug)]
+pub struct Table {
+    /// The JSON pointer of the array.
+    pub list: &'static str,
+    /// Each column's heading, and the JSON pointer of its value in an entry.
+    pub columns: &'static [(&'static str, &'static str)],
+    /// Whether to add a row of column sums.
+    pub sums: bool,
+}
+
+impl Figure {
+    /// The sentence and the table, separated by an empty line.
+    pub fn full(&self, values: &Value) -> String {
+        let sentence = (!self.sentence.is_empty()).then(|| self.fill(self.sentence, values) + "\n");
+        let table = self.table.as_ref().map(|table| table.render(values));
+        sentence.into_iter().chain(table).collect::<Vec<_>>().join("\n")
+    }
+
+    /// The form for a mark that asks for the total.
+    pub fn one_line(&self, values: &Value) -> String {
+        self.fill(if self.total.is_empty() { self.sentence } else { self.total }, values) + "\n"
+    }
+
+    /// Fills in a template. `{/0/steps}` is a JSON pointer into the figure's values; `{rows}`,
+    /// `{sum /steps}` and `{range /steps}` aggregate over the rows of the table.
+    pub(super) fn fill(&self, template: &str, values: &Value) -> String {
+        let entries = self.table.as_ref().map_or(&[][..], |table| table.entries(values));
+        let mut parts = template.split(['{', '}']);
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        while let (Some(placeholder), Some(rest)) = (parts.next(), parts.next()) {
+            text += &match placeholder.split_once(' ') {
+                Some(("sum", at)) => thousands(column(entries, at).sum()),
+                Some(("range", at)) => {
+                    let ends = [column(entries, at).min(), column(entries, at).max()];
+                    ends.map(|end| thousands(end.unwrap_or_default())).join(" to ")
+                }
+                None if placeholder == "rows" => entries.len().to_string(),
+                _ => format_value(values, placeholder),
+            };
+            text += rest;
+        }
+        text
+    }
+}
+
+impl Table {
+    fn entries<'a>(&self, values: &'a Value) -> &'a [Value] {
+        values.pointer(self.list).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    }
+
+    fn render(&self, values: &Value) -> String {
+        let entries = self.entries(values);
+        let is_name =
+            |at: &str| entries.iter().any(|e| !e.pointer(at).is_some_and(Value::is_number));
+        let sum = |at: &str| column(entries, at).sum();
+        let line = |cell: &dyn Fn(&str, &str) -> String| {
+            let cells = self.columns.iter().map(|(name, at)| cell(name, at));
+            format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
+        };
+        let mut lines = vec![
+            line(&|name, _| name.to_owned()),
+            line(&|_, at| if is_name(at) { "---" } else { "--:" }.to_owned()),
+        ];
+        lines.extend(entries.iter().map(|entry| line(&|_, at| format_value(entry, at))));
+        if self.sums {
+            let all = |at: &str| if is_name(at) { "all".to_owned() } else { thousands(sum(at)) };
+            lines.push(line(&|_, at| all(at)));
+        }
+        lines.concat()
+    }
+}
+
+fn column(entries: &[Value], pointer: &str) -> impl Iterator<Item = u64> {
+    entries.iter().map(move |entry| {
+        let count = entry.pointer(pointer).and_then(Value::as_u64);
+        count.unwrap_or_else(|| panic!("no count at {pointer} of the command's output"))
+    })
+}
+
+/// The value at a JSON pointer, formatted for Markdown.
+fn format_value(document: &Value, pointer: &str) -> String {
+    match document.pointer(pointer) {
+        Some(Value::String(name)) => format!("`{name}`"),
+        Some(Value::Object(text)) if text.contains_key(VERBATIM) => {
+            text[VERBATIM].as_str().unwrap_or_default().to_owned()
+        }
+        Some(Value::Number(number)) => match number.as_u64() {
+            Some(count) => thousands(count),
+            None => format!("{:.2}", number.as_f64().unwrap_or_default()),
+        },
+        other => panic!("unexpected {other:?} at {pointer} of the command's output"),
+    }
+}

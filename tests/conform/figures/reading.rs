@@ -1,0 +1,169 @@
+//! Takes the values of figures from what their commands print.
+
+use serde_json::{Value, json};
+
+use super::markdown::verbatim;
+
+/// Parses each output as JSON. An empty one is null.
+pub fn documents(outputs: &[String]) -> Result<Vec<Value>, String> {
+    let parse = |output: &String| match output.as_str() {
+        "" => Ok(Value::Null),
+        text => serde_json::from_str(text).map_err(|error| error.to_string()),
+    };
+    outputs.iter().map(parse).collect()
+}
+
+/// Finds the words of `pattern` in the text, and returns the number in place of each `#`.
+pub fn numbers(text: &str, pattern: &str) -> Result<Vec<u64>, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let wanted: Vec<&str> = pattern.split_whitespace().collect();
+    let read = |window: &[&str]| {
+        let mut found = Vec::new();
+        for (word, wanted) in window.iter().zip(&wanted) {
+            if *wanted == "#" {
+                found.push(word.replace(',', "").parse().ok()?);
+            } else if word != wanted {
+                return None;
+            }
+        }
+        Some(found)
+    };
+    let found = words.windows(wanted.len()).find_map(read);
+    found.ok_or_else(|| format!("the output lacks `{pattern}`"))
+}
+
+/// The entries of a list that must not be empty.
+pub fn entries<'a>(document: &'a Value, field: &str) -> Result<&'a [Value], String> {
+    let list = document[field].as_array().filter(|list| !list.is_empty());
+    list.map(Vec::as_slice).ok_or_else(|| format!("the output has no {field}"))
+}
+
+fn sum(runs: &[Value], pointer: &str) -> Result<u64, String> {
+    let total: Option<u64> = runs.iter().map(|run| run.pointer(pointer)?.as_u64()).sum();
+    total.ok_or_else(|| format!("a run has no count at {pointer}"))
+}
+
+/// One row for each command of `check`, with its first search and the states of all its searches.
+pub fn exhausted(documents: &[Value]) -> Result<Value, String> {
+    let row = |document| {
+        let runs = entries(document, "runs")?;
+        // The exit code of a loss outside the guarantee hides those of both these cases.
+        if runs.iter().any(|run| run["verdict"] != "exhausted") {
+            return Err("a search is bounded".to_owned());
+        }
+        if runs.iter().any(|run| entries(run, "unreached").is_ok()) {
+            return Err("a search is vacuous".to_owned());
+        }
+        Ok(json!({"first": runs[0], "states": sum(runs, "/unique")?}))
+    };
+    documents.iter().map(row).collect()
+}
+
+/// The totals of each command of `conform edges --failures`.
+pub fn distinct_steps(documents: &[Value]) -> Result<Value, String> {
+    let totals = |document| {
+        let runs = entries(document, "runs")?;
+        Ok(json!({
+            "steps": sum(runs, "/edges/executed")?,
+            "transitions": sum(runs, "/edges/total")?,
+            "differences": sum(runs, "/differences")?,
+        }))
+    };
+    documents.iter().map(totals).collect()
+}
+
+/// The scenarios, transitions and states of `check prove --tie`, and the transitions that it skips.
+pub fn tie(text: &str) -> Result<Value, String> {
+    let tied = "TIED in # scenarios: # edges of the model are steps of the proved system, and the \
+                invariant holds in their # states. # of the # kinds of step are taken.";
+    let has_more = !text.trim_end().ends_with("taken.");
+    let skipped = if has_more { numbers(text, "# edges are left out,")?[0] } else { 0 };
+    Ok(json!({"tied": numbers(text, tied)?, "skipped": skipped}))
+}
+
+/// The totals of `conform kafka replay` over all folders, and those of its second replay.
+pub fn kafka_replay(text: &str) -> Result<Value, String> {
+    const TOTALS: &str = "of # # agree, # differ, # not applicable,";
+    let split = |text, words: &str| {
+        str::split_once(text, words).ok_or_else(|| format!("the output lacks `{}`", words.trim()))
+    };
+    let (_, summary) = split(text, "On the classes of Apache Kafka ")?;
+    let (release, summary) = split(summary, ":\n")?;
+    let (folders, again) = split(summary, "differing traces")?;
+    let mut stored = [0; 4];
+    for folder in folders.lines() {
+        for (total, count) in stored.iter_mut().zip(numbers(folder, TOTALS)?) {
+            *total += count;
+        }
+    }
+    Ok(json!({"release": verbatim(release), "stored": stored, "again": numbers(again, TOTALS)?}))
+}
+
+/// The ratios of each workload in the table of `beside_kafka`, and its last line, the machine.
+pub fn throughput(text: &str) -> Result<Value, String> {
+    let ratio = |workload: &str, client: &str| {
+        let head = format!("| {workload}: {client}, records/s |");
+        let row = text.lines().find(|line| line.starts_with(&head));
+        let cell = row.and_then(|row| row.strip_suffix("× |")?.rsplit(' ').next());
+        let ratio = cell.and_then(|cell| cell.parse::<f64>().ok());
+        let shown = ratio.map(|ratio| verbatim(&format!("{ratio:.1}×")));
+        shown.ok_or_else(|| format!("the row `{head}` has no ratio"))
+    };
+    let heads = text.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(": produce,"));
+    let mut workloads = Vec::new();
+    for (workload, _) in heads {
+        workloads.push(json!({
+            "name": verbatim(workload),
+            "produce": ratio(workload, "produce")?,
+            "consume": ratio(workload, "consume")?,
+        }));
+    }
+    if workloads.is_empty() {
+        return Err("the output has no workload".into());
+    }
+    let machine = text.lines().last().unwrap_or_default();
+    Ok(json!({"workloads": workloads, "machine": verbatim(machine)}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_read_only_between_their_words() {
+        assert_eq!(numbers("in 7 steps, in 1,024\nstates.", "in # states."), Ok(vec![1024]));
+        assert!(numbers("in some states.", "in # states.").is_err());
+        assert!(numbers("in 7 steps.", "in # states.").is_err());
+    }
+
+    #[test]
+    fn a_bounded_or_vacuous_search_is_no_figure() {
+        let good = json!({"verdict": "exhausted", "unique": 4});
+        let with = |run: &Value| exhausted(&[json!({"runs": [good, run]})]);
+        assert_eq!(with(&good).unwrap()[0]["states"], 8);
+        assert!(with(&json!({"verdict": "bounded", "unique": 4})).is_err());
+        assert!(with(&json!({"verdict": "exhausted", "unique": 4, "unreached": ["a"]})).is_err());
+    }
+
+    #[test]
+    fn the_second_replay_on_kafka_is_counted_apart() {
+        let totals = "of 6, 3 agree, 2 differ, 1 not applicable, 0 unexplained; 9 steps agree";
+        let text = format!(
+            "On the classes of Apache Kafka 4.4.0:\na: {totals}\nb: {totals}\n\
+             differing traces, rerun under kafka-4.x: {totals}\n"
+        );
+        let values = kafka_replay(&text).unwrap();
+        assert_eq!(values["stored"], json!([12, 6, 4, 2]));
+        assert_eq!(values["again"], json!([6, 3, 2, 1]));
+    }
+
+    #[test]
+    fn a_workload_needs_both_ratios() {
+        let produce = "| 100 B: produce, records/s | 100 | 412 (400 to 420) | 4.12× |\n";
+        let consume = "| 100 B: consume, records/s | 100 | 78 | 0.78× |\n";
+        let values = throughput(&[produce, consume].concat()).unwrap();
+        assert_eq!(values["workloads"][0]["produce"], verbatim("4.1×"));
+        assert_eq!(values["workloads"][0]["consume"], verbatim("0.8×"));
+        assert!(throughput(produce).is_err() && throughput("").is_err());
+    }
+}

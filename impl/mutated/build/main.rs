@@ -1,5 +1,5 @@
-//! Copies the sources of `klog` and `klog-core` to `OUT_DIR` and weaves in the mutants, which are
-//! deliberate bugs that each sit behind a run-time switch.
+//! Copies the sources of `klog`, `klog-core` and `klog-quorum` to `OUT_DIR` and weaves in the
+//! mutants, which are deliberate bugs that each sit behind a run-time switch.
 //!
 //! `klog` itself is compiled from the unchanged files.
 
@@ -16,8 +16,11 @@ use std::path::{Path, PathBuf};
 
 /// The folder of each crate in `OUT_DIR`, of its sources in a checkout, and the variable that has
 /// that of a package. A relative path stays valid if the checkout is copied along with `target/`.
-const CRATES: [(&str, &str, &str); 2] =
-    [("core", "../core/src", "DEP_KLOG_CORE_SRC"), ("klog", "../src", "DEP_KLOG_SRC")];
+const CRATES: [(&str, &str, &str); 3] = [
+    ("klog_core", "../core/src", "DEP_KLOG_CORE_SRC"),
+    ("klog_quorum", "../quorum/src", "DEP_KLOG_QUORUM_SRC"),
+    ("klog", "../src", "DEP_KLOG_SRC"),
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build");
@@ -44,15 +47,22 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     for (owner, (name, text)) in owners.into_iter().zip(texts) {
-        // The two crates become one, in which the core is a module.
-        let root_of_core = if owner == "core" { "crate::" } else { "klog_core::" };
-        let text = text.replace(root_of_core, "crate::klog_core::");
+        let text = within_one_crate(owner, &text);
         let target = out.join(owner).join(&name);
         fs::create_dir_all(target.parent().unwrap_or(&out))?;
         fs::write(target, if name == "lib.rs" { without_crate_docs(&text) } else { text })?;
     }
     fs::write(out.join("names.rs"), format!("&{names:?}"))?;
     Ok(())
+}
+
+/// Rewrites the paths in a file of the crate `owner`. The other crates become modules of `klog`.
+fn within_one_crate(owner: &str, text: &str) -> String {
+    if owner != "klog" {
+        return text.replace("crate::", &format!("crate::{owner}::"));
+    }
+    text.replace("klog_core::", "crate::klog_core::")
+        .replace("klog_quorum::", "crate::klog_quorum::")
 }
 
 /// Weaves the mutants of `table.rs` into these files and returns their names.
@@ -62,7 +72,7 @@ fn mutate(texts: &mut [(String, String)]) -> Result<Vec<&'static str>, String> {
     let names = table::names(changes);
     for table::Change { mutant, file, .. } in changes {
         if !texts.iter().any(|(name, _)| name == file) {
-            return Err(format!("{mutant}: neither crate has src/{file}; name the file it is in"));
+            return Err(format!("{mutant}: no crate has src/{file}; name the file it is in"));
         }
     }
     for (file, text) in texts {

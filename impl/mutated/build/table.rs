@@ -26,7 +26,7 @@
 #[derive(Clone, Copy, Debug)]
 pub struct Change {
     pub mutant: &'static str,
-    /// The file to change, relative to `impl/core/src` or `impl/src`.
+    /// The file to change, relative to `impl/core/src`, `impl/quorum/src` or `impl/src`.
     pub file: &'static str,
     pub was: &'static str,
     pub becomes: &'static str,

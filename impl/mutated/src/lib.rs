@@ -21,7 +21,13 @@ pub mod mutant;
 mod klog_core {
     use crate::mutant;
 
-    include!(concat!(env!("OUT_DIR"), "/core/lib.rs"));
+    include!(concat!(env!("OUT_DIR"), "/klog_core/lib.rs"));
+}
+
+mod klog_quorum {
+    use crate::mutant;
+
+    include!(concat!(env!("OUT_DIR"), "/klog_quorum/lib.rs"));
 }
 
 include!(concat!(env!("OUT_DIR"), "/klog/lib.rs"));

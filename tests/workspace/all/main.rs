@@ -44,6 +44,7 @@ mod proof;
 mod protocol_files;
 mod reassignment;
 mod recovery;
+mod regressions;
 mod replicas;
 mod results;
 mod retries;

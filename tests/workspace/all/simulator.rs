@@ -9,6 +9,7 @@ use std::time::Duration;
 use klog_sim::simulator::{self, Plan};
 use serde_json::{Value, json};
 
+use crate::regressions::REGRESSIONS;
 use crate::support::{CommandResult, files, root, run};
 
 fn simulate(out: &Path, words: &str) -> CommandResult {
@@ -51,10 +52,19 @@ fn a_seed_repeats_after_another_and_from_its_file_and_the_model_accepts_its_logs
     assert_eq!(accepted.code, Some(0), "{}{}", accepted.out, accepted.err);
 }
 
-/// Each file is the plan of a seed that failed before the fault in its name was fixed.
 #[test]
 #[ignore = "slow"]
-fn the_seeds_that_found_a_fault_pass() {
+fn no_former_fault_is_back() {
+    for regression in REGRESSIONS {
+        regression.assert_passes();
+    }
+}
+
+/// Each file is the plan of a seed that failed before the fault in its name was fixed. It need not
+/// meet that fault with today's timing, and is never replaced.
+#[test]
+#[ignore = "slow"]
+fn the_plans_of_earlier_releases_are_read_and_pass() {
     let out = tempfile::tempdir().expect("a folder");
     let mut plans = files(".jsonl");
     plans.retain(|it| it.starts_with("tests/workspace/seeds/"));

@@ -1,0 +1,285 @@
+//! Scripts that meet the broker's former faults whatever its timing.
+//!
+//! A script either builds the state that a race leaves and drives one component, or simulates a
+//! condition that lasts until the run is judged. `simulator.rs` runs the scripts on the real code,
+//! and the test target `mutants` also runs each without its fix.
+
+use std::fs;
+use std::time::Duration;
+
+use klog::controller::{Controller, Elr};
+use klog::replica::io::{
+    BatchShape, FetchRequest, FetchResponse, LogShape, Notice, ReplicaEffect, ReplicaInput,
+    RequestId,
+};
+use klog::replica::{Config, Replica};
+use klog::storage::data::{LogDirs, Options};
+use klog::storage::log::batch::{self, NewRecord};
+use klog::types::{BrokerId, Epoch, Offset};
+use klog::wire::TopicId;
+use klog_sim::simulator::{self, Plan};
+use serde_json::{Value, json};
+
+/// The number of cases of each script. A simulation takes its case as the seed.
+pub const CASES: usize = 4;
+
+#[allow(dead_code, reason = "only the target `mutants` reads all fields")]
+pub struct Regression {
+    /// The mutant that removes the fix.
+    pub fault: &'static str,
+    /// Runs one case. An error says what went wrong.
+    pub script: fn(usize) -> Result<(), String>,
+    /// A part of that error if the fix is removed.
+    pub symptom: &'static str,
+    /// The seed that the search among random plans tries first. It only saves time.
+    pub likely_seed: u64,
+}
+
+pub const REGRESSIONS: &[Regression] = &[
+    Regression {
+        fault: "log-start-within-a-diverged-batch",
+        script: follow_a_leader_that_deleted_the_divergence,
+        symptom: "keeps its diverged batch",
+        likely_seed: 21,
+    },
+    Regression {
+        fault: "hole-in-unflushed-records",
+        script: open_a_log_with_an_unwritten_sector,
+        symptom: "a valid batch after it",
+        likely_seed: 65,
+    },
+    Regression {
+        fault: "fetch-over-its-limit",
+        script: fetch_little_from_several_shards,
+        symptom: "fetch-too-large",
+        likely_seed: 9,
+    },
+    Regression {
+        fault: "leader-behind-a-one-way-cut",
+        script: elect_a_broker_that_gets_no_metadata,
+        symptom: "not-served",
+        likely_seed: 257,
+    },
+    Regression {
+        fault: "controller-that-nobody-reaches",
+        script: cut_the_way_to_the_controller,
+        symptom: "not-served",
+        likely_seed: 11,
+    },
+    Regression {
+        fault: "no-election-on-slow-disks",
+        script: start_on_slow_disks,
+        symptom: "not-started",
+        likely_seed: 8,
+    },
+];
+
+impl Regression {
+    pub fn assert_passes(&self) {
+        for case in 0..CASES {
+            if let Err(seen) = (self.script)(case) {
+                panic!("{}, case {case}: {seen}", self.fault);
+            }
+        }
+    }
+}
+
+// ---- One component ----
+
+const LEADER: BrokerId = BrokerId(1);
+const FOLLOWER: BrokerId = BrokerId(2);
+
+/// The follower has one batch that was never committed. The leader has other records there, and has
+/// deleted those below offset 2. That is within or at the end of the follower's batch, and within
+/// or at the base of the leader's (rules T9, G1).
+fn follow_a_leader_that_deleted_the_divergence(case: usize) -> Result<(), String> {
+    let (diverged_end, committed_base) = [(3, 0), (3, 2), (2, 0), (2, 2)][case];
+    let diverged = BatchShape { base: Offset(0), next: Offset(diverged_end), epoch: Epoch(0) };
+    let committed = BatchShape { base: Offset(committed_base), next: Offset(4), epoch: Epoch(1) };
+    let mut effects = Vec::new();
+    let mut leader = replica(LEADER, Offset(2), committed, &mut Vec::new());
+    let mut follower = replica(FOLLOWER, Offset(0), diverged, &mut effects);
+    for _ in 0..3 {
+        let Some(ReplicaEffect::SendFetch { fetch, .. }) = effects.pop() else {
+            return Err("the follower does not fetch".to_owned());
+        };
+        let response = respond(&mut leader, fetch, committed);
+        follower.handle(ReplicaInput::fetch_answer(0, LEADER, fetch, response), &mut effects);
+    }
+    // Only a full truncation also drops what the batch says about its producer.
+    if !effects.iter().any(|effect| matches!(effect, ReplicaEffect::TruncateFully { .. })) {
+        return Err(format!("the follower keeps its diverged batch: {effects:?}"));
+    }
+    if effects.iter().any(|effect| matches!(effect, ReplicaEffect::Truncate { .. })) {
+        return Err(format!("the follower truncates within its batch: {effects:?}"));
+    }
+    if follower.leo() != leader.leo() {
+        return Err(format!("the follower stalls at offset {}", follower.leo()));
+    }
+    Ok(())
+}
+
+/// Starts a replica whose log is this batch from `start` on, and tells it who leads epoch 2.
+fn replica(
+    id: BrokerId,
+    start: Offset,
+    batch: BatchShape,
+    effects: &mut Vec<ReplicaEffect>,
+) -> Replica {
+    let mut image = Controller::new(vec![LEADER, FOLLOWER], 1, Elr::On).image();
+    image.partition.leader_epoch = Epoch(2);
+    image.partition.isr.remove(&FOLLOWER);
+    let log = LogShape { start, leo: batch.next, epochs: vec![(batch.epoch, start)] };
+    let mut replica = Replica::restore(id, Config::new(image.brokers[&id].epoch), log, None);
+    replica.handle(ReplicaInput::metadata(0, image, Notice::NONE), effects);
+    replica
+}
+
+/// Returns the response of a leader that has only this batch.
+fn respond(leader: &mut Replica, fetch: FetchRequest, batch: BatchShape) -> FetchResponse {
+    let mut effects = Vec::new();
+    leader.handle(ReplicaInput::fetch(0, RequestId(0), fetch), &mut effects);
+    for effect in effects {
+        if let ReplicaEffect::AnswerFetch { error, hw, log_start, diverging, read, .. } = effect {
+            let has_records = read.is_some_and(|range| range.from < range.upto);
+            let batches = if has_records { vec![batch] } else { Vec::new() };
+            return FetchResponse { error, hw, log_start, diverging, batches };
+        }
+    }
+    panic!("the leader does not respond to {fetch:?}");
+}
+
+/// A power loss has kept every sector of an unflushed segment but one. That is no damage, and the
+/// log must end before it.
+fn open_a_log_with_an_unwritten_sector(sector: usize) -> Result<(), String> {
+    const SECTOR_BYTES: usize = 512;
+    let folder = tempfile::tempdir().expect("a folder");
+    let options = Options { accept_power_loss: true, ..Options::default() };
+    let open = || LogDirs::open(&[folder.path().into()], &options);
+    let partition = ("orders".to_owned(), 0);
+
+    let (mut dirs, _) = open().expect("an empty folder");
+    let mut log = dirs.create(&partition, TopicId([7; 16])).expect("a log");
+    let record = NewRecord { value: Some(&[1; 100]), ..NewRecord::default() };
+    let mut batch = batch::build(&[record]).expect("a batch");
+    for offset in 0..30 {
+        batch::stamp(&mut batch, Offset(offset), Epoch(0));
+        log.append_follower(&batch).expect("room");
+    }
+    drop((dirs, log));
+
+    let segment = folder.path().join("orders-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).expect("a segment");
+    let hole = sector * SECTOR_BYTES;
+    bytes[hole..hole + SECTOR_BYTES].fill(0);
+    fs::write(&segment, bytes).expect("a segment");
+
+    let (_dirs, started) = open().map_err(|error| error.to_string())?;
+    let end = started.logs[&partition].log.leo();
+    let intact = Offset((hole / batch.len()) as u64);
+    if end != intact {
+        return Err(format!("the log ends at offset {end}, not at {intact}"));
+    }
+    Ok(())
+}
+
+// ---- Whole brokers ----
+
+/// Every broker leads partitions on both of its shards, and many fetches have less room than one
+/// batch of each needs.
+fn fetch_little_from_several_shards(seed: usize) -> Result<(), String> {
+    let mut header = quiet_cluster(seed);
+    header["ms"] = json!(4000);
+    header["settings"]["num.io.threads"] = json!(2);
+    let work = &mut header["work"];
+    work["topics"][0]["partitions"] = json!(9);
+    work["producers"][0]["habits"] = habits(50);
+    work["producers"][0]["value_bits"] = json!(12);
+    let consumer = json!({"habits": habits(100), "is_tight": true, "seeks": true});
+    work["consumers"] = json!(vec![consumer; 6]);
+    simulate(&plan(&[header]))
+}
+
+/// Broker 3 sends heartbeats, but gets no metadata. It must be fenced, or else it is given a
+/// partition in an epoch of which it never hears.
+fn elect_a_broker_that_gets_no_metadata(seed: usize) -> Result<(), String> {
+    let who = json!({"broker": 3});
+    // After ten election timeouts without it, broker 3 leads neither the quorum nor the partition.
+    let absence =
+        json!({"at_ms": 0, "what": "shut-down", "who": who, "partition": 0, "for_ms": 3000});
+    let mut header = quiet_cluster(seed);
+    header["ms"] = json!(3000);
+    // The second move delays the verdict until the first has taken effect.
+    header["lasting_cut"] = cut_quorum_port(&who, &[lead(3, 3000), lead(3, 5000)]);
+    simulate(&plan(&[header, absence]))
+}
+
+/// The controller reaches its followers, but gets none of their heartbeats. It must resign, or else
+/// they stay fenced. The move only delays the verdict by five session timeouts.
+fn cut_the_way_to_the_controller(seed: usize) -> Result<(), String> {
+    let mut header = quiet_cluster(seed);
+    header["lasting_cut"] = cut_quorum_port(&json!("controller"), &[lead(1, 5000)]);
+    simulate(&plan(&[header]))
+}
+
+/// Every vote takes at least half of the election timeout to flush. The candidate must wait for it.
+fn start_on_slow_disks(seed: usize) -> Result<(), String> {
+    let mut header = quiet_cluster(seed);
+    header["settings"]["broker.session.timeout.ms"] = json!(9000);
+    header["slow_disks"] = json!({"flush_ms": 200, "from_the_start": true});
+    simulate(&plan(&[header]))
+}
+
+/// Returns the header of a plan with three brokers, one partition, one producer and no failure.
+fn quiet_cluster(seed: usize) -> Value {
+    let settings = json!({
+        "num.io.threads": 1, "controller.quorum.election.timeout.ms": 300,
+        "broker.session.timeout.ms": 1000, "broker.heartbeat.interval.ms": 250,
+        "replica.lag.time.max.ms": 10_000, "replica.socket.timeout.ms": 2000,
+    });
+    let topic = json!({
+        "partitions": 1, "replicas": 3, "min_isr": 2, "segment_bytes": 1 << 20,
+        "retention": "forever",
+    });
+    let producer = json!({
+        "habits": habits(300), "mode": "acks-all", "pipeline": 1, "records": 3, "value_bits": 3,
+        "compresses": false,
+    });
+    let work = json!({
+        "topics": [topic], "producers": [producer], "consumers": [], "groups": [], "chores": [],
+        "offsets_partitions": 1, "upkeep_ms": 2000,
+    });
+    json!({
+        "format": "klog-simulation", "version": 1, "seed": seed, "brokers": 3, "ms": 1000,
+        "settings": settings, "has_quorum_disk": true, "work": work,
+    })
+}
+
+fn habits(pause_ms: u32) -> Value {
+    json!({"pause_ms": pause_ms, "timeout_ms": 1000, "stubbornness": 1, "is_bursty": false})
+}
+
+/// Returns a cut of the connections to a broker's quorum port. It begins once every broker is in
+/// sync. After the last step of `meanwhile`, the other brokers must serve despite it.
+fn cut_quorum_port(who: &Value, meanwhile: &[Value]) -> Value {
+    let links = json!({"peers": "all", "lanes": ["quorum"], "way": "incoming", "harm": "drop"});
+    json!({"who": who, "links": links, "meanwhile": meanwhile})
+}
+
+fn lead(broker: u8, at_ms: u32) -> Value {
+    json!({"at_ms": at_ms, "what": "lead", "who": {"broker": broker}, "partition": 0, "for_ms": 0})
+}
+
+fn plan(lines: &[Value]) -> Plan {
+    let lines: Vec<_> = lines.iter().map(Value::to_string).collect();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, lines.join("\n")).expect("a file");
+    Plan::read(file.path()).expect("a plan")
+}
+
+/// Runs a plan as `conform chaos` does. An error has the first finding, and what led to it.
+pub fn simulate(plan: &Plan) -> Result<(), String> {
+    let outcome = simulator::run(plan, Duration::from_secs(60)).expect("a run");
+    let Some(finding) = outcome.report.findings.first() else { return Ok(()) };
+    Err(format!("{}\n{}", finding.text, outcome.story()))
+}

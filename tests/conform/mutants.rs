@@ -14,7 +14,7 @@ pub mod syntax;
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 
-use klog::mutant::{self, NAMES, UNWATCHED};
+use klog::mutant::{self, FORMER_FAULTS, NAMES, UNWATCHED};
 use klog_protocol::fault::Fault;
 
 /// The faults that have a mutant, in the model's order.
@@ -39,13 +39,15 @@ pub fn activate(faults: &[Fault]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns one line per inconsistency. Every mutant needs a fault, and every fault needs either a
-/// mutant or an entry in [`reasons::NO_MUTANT`], but not both.
+/// Returns one line per inconsistency. Every mutant needs a fault of the model, unless it is a
+/// former fault of the broker. Every fault of the model needs either a mutant or an entry in
+/// [`reasons::NO_MUTANT`], but not both.
 pub fn inconsistencies() -> Vec<String> {
     let has_reason = |name: &str| reasons::NO_MUTANT.iter().any(|row| row.0 == name);
     let unknown = NAMES
         .iter()
-        .filter(|name| **name != UNWATCHED && klog_check::names::described(name).is_none());
+        .filter(|name| **name != UNWATCHED && !FORMER_FAULTS.contains(name))
+        .filter(|name| klog_check::names::described(name).is_none());
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
     let faults = Fault::ALL.iter().map(|fault| fault.info().name);
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));

@@ -1,16 +1,39 @@
 //! Mutation tests of the implementation. They are a separate binary because they need the feature
 //! `mutants`.
 
+extern crate klog_mutated as klog;
+
+#[path = "all/regressions.rs"]
+mod regressions;
+
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use klog::mutant::{self, FORMER_FAULTS};
 use klog_drill::drill::Drill;
 use klog_harness::mutants::bugs::bugs;
 use klog_harness::mutants::kill::Corpus;
 use klog_harness::mutants::{inconsistencies, mutants, reasons};
 use klog_protocol::fault::Fault;
+use klog_sim::simulator::Plan;
 use klog_terms::property::Property;
 use serde_json::Value;
+
+use regressions::{CASES, REGRESSIONS, Regression, simulate};
+
+/// Reserves the switches, which the whole process shares, and turns them off. A test that runs klog
+/// needs either this or a child process.
+fn reserve_switches() -> MutexGuard<'static, ()> {
+    static SWITCHES: Mutex<()> = Mutex::new(());
+    let reservation = SWITCHES.lock().unwrap_or_else(PoisonError::into_inner);
+    mutant::enable(&[]);
+    reservation
+}
+
+fn remove_fix(fault: &str) {
+    assert!(mutant::enable(&[fault]).is_empty(), "{fault} has no row in the mutants' table");
+}
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace")
@@ -48,9 +71,43 @@ fn every_mutant_is_killed_or_has_a_reason() {
     }
 }
 
-/// This test enables mutants for its whole process. The other tests therefore use child processes.
+#[test]
+fn every_former_fault_has_a_regression() {
+    let faults: Vec<_> = REGRESSIONS.iter().map(|regression| regression.fault).collect();
+    assert_eq!(faults, FORMER_FAULTS);
+}
+
+#[test]
+fn every_case_of_a_regression_fails_only_without_its_fix() {
+    let _switches = reserve_switches();
+    for regression @ Regression { fault, script, symptom, .. } in REGRESSIONS {
+        mutant::without(|| regression.assert_passes());
+        remove_fix(fault);
+        for case in 0..CASES {
+            let Err(seen) = script(case) else { panic!("case {case} misses {fault}") };
+            assert!(seen.contains(symptom), "{fault}, case {case}: not `{symptom}`, but {seen}");
+        }
+    }
+}
+
+/// This tests the simulator: its random plans are tailored to no bug, and must still find these.
+#[test]
+#[ignore = "slow"]
+fn random_plans_find_every_former_fault() {
+    let _switches = reserve_switches();
+    let passes = |seed| simulate(&Plan::of_seed(seed, &[]).expect("a plan")).is_ok();
+    for Regression { fault, likely_seed, .. } in REGRESSIONS {
+        remove_fix(fault);
+        let mut seeds = [*likely_seed].into_iter().chain(0..1000);
+        let found = seeds.find(|&seed| !passes(seed) && mutant::without(|| passes(seed)));
+        let Some(seed) = found else { panic!("no seed finds {fault}") };
+        println!("{fault}: seed {seed}");
+    }
+}
+
 #[test]
 fn known_bugs_lose_records_as_their_traces_say() {
+    let _switches = reserve_switches();
     let bugs = bugs(&Corpus::load(root()).expect("the committed traces").committed);
     for bug in &bugs {
         assert!(bug.parted.is_ok(), "the unmutated code must diverge as predicted: {bug:?}");

@@ -1,5 +1,5 @@
-//! The mutants of `klog`. Each reproduces a fault of the model as a text substitution in the real
-//! code.
+//! The mutants of `klog`. Each reproduces a fault of the model, or a former fault of the broker, as
+//! a text substitution in the real code.
 //!
 //! # Adding a mutant
 //!
@@ -12,6 +12,7 @@
 //!
 //! * The name is that of the model's fault. Write the bug from the fault's description
 //!   (`check list faults`), not from the model's code. A mutant may have several rows.
+//! * A former fault has a name of its own, which is listed in `mutant::FORMER_FAULTS`.
 //! * The original text must occur exactly once in the file, whitespace included. The texts of two
 //!   rows may nest, but not overlap partly.
 //! * A plain replacement is compiled as `if enabled { replacement } else { original }`, so both
@@ -753,4 +754,28 @@ rows! {
     "unknown-partition-before-metadata" "replica/leader.rs"
         "let local = self.registration.as_ref().map(|partition| partition.leader_epoch);" =>
         "$was if $on && local.is_none() { return Some(ErrorCode::UnknownTopicOrPartition); }";
+
+    // ---- Former faults of the broker: each row removes a fix ----
+
+    "log-start-within-a-diverged-batch" "replica/follower.rs"
+        "leader_start == Some(end)" => "false";
+    "log-start-within-a-diverged-batch" "replica/follower.rs"
+        "leader_start == Some(log.leo)" => "false";
+
+    "hole-in-unflushed-records" "storage/data/folder.rs"
+        "|| survey.is_hole" => "$was && !$on";
+
+    "fetch-over-its-limit" "server/steps/exchange.rs"
+        "fn fit(&mut self) {" => "$was if $on { return; }";
+
+    "leader-behind-a-one-way-cut" "sessions.rs"
+        "committed } = progress;" => "$was if $on { return Ok(()); }";
+
+    "controller-that-nobody-reaches" "election.rs"
+        "unreached >= UNREACHED" => "false";
+
+    "no-election-on-slow-disks" "network.rs"
+        "self.patience.max(truce::LONGEST)" => "self.network.election_timeout * 3 / 10";
+    "no-election-on-slow-disks" "truce.rs"
+        "flush: Duration) {" => "$was if $on { return; }";
 }

@@ -9,6 +9,17 @@ pub const NAMES: &[&str] = include!(concat!(env!("OUT_DIR"), "/names.rs"));
 /// observed instead of a panic.
 pub const UNWATCHED: &str = "unwatched";
 
+/// The mutants that bring back a fixed bug of the broker. The model has no such faults, so each has
+/// a script in `tests/workspace/all/regressions.rs` instead of a trace.
+pub const FORMER_FAULTS: &[&str] = &[
+    "log-start-within-a-diverged-batch",
+    "hole-in-unflushed-records",
+    "fetch-over-its-limit",
+    "leader-behind-a-one-way-cut",
+    "controller-that-nobody-reaches",
+    "no-election-on-slow-disks",
+];
+
 const WORDS: usize = NAMES.len().div_ceil(64);
 
 /// One bit per mutant. Process-wide, because the code may run on any thread.

@@ -6,6 +6,7 @@
 
 #![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
 
+pub(crate) mod former;
 pub mod mutants;
 pub mod network;
 mod partition;

@@ -11,6 +11,7 @@ use klog_terms::witness::Witness::{
     UncleanLeavesElr, UnknownEpoch, WaitedFor,
 };
 
+pub use crate::compat::former::wrong_disks_of;
 use crate::system::scope::Scope;
 
 /// Named bounds that target one kind of failure.
@@ -27,6 +28,8 @@ pub struct Scenario {
     pub witnesses: Vec<Witness>,
     /// The smallest suite that includes the scenario.
     pub suite: Suite,
+    /// See [`Scope::wrong_disks`].
+    pub(crate) wrong_disks: Option<u8>,
 }
 
 /// The scenario in which `klog` violates `no-stale-truncation` (docs/recovery.md).
@@ -52,15 +55,25 @@ const PLAIN: Bounds = {
     bounds
 };
 
+/// What a scenario has unless it says otherwise: a place in the standard suite, and sound disks.
+const STANDARD: Scenario = Scenario {
+    name: "",
+    sentence: "",
+    bounds: PLAIN,
+    witnesses: Vec::new(),
+    suite: Suite::Ci,
+    wrong_disks: None,
+};
+
 impl Scenario {
     /// A scenario that no suite runs, and that expects no witness.
     pub fn new(name: &'static str, sentence: &'static str, bounds: Bounds) -> Self {
-        Self { name, sentence, bounds, witnesses: Vec::new(), suite: Suite::None }
+        Self { name, sentence, bounds, suite: Suite::None, ..STANDARD }
     }
 
     /// What a search of the scenario covers: its bounds, and its wrong disks.
     pub fn scope(&self) -> Scope {
-        Scope::from(self.bounds.clone()).with_wrong_disks(wrong_disks_of(self.name))
+        Scope::from(self.bounds.clone()).with_wrong_disks(self.wrong_disks)
     }
 }
 
@@ -122,6 +135,7 @@ pub fn by_name(name: &str) -> Option<Scenario> {
 pub fn with_wrong_disks() -> Vec<Scenario> {
     let scenario = |name, sentence, bounds| Scenario {
         witnesses: vec![Acknowledged, ReadToTheEnd],
+        wrong_disks: Some(1),
         ..Scenario::new(name, sentence, Bounds { acks: vec![Acks::All], crashes: 1, ..bounds })
     };
     vec![
@@ -138,11 +152,6 @@ pub fn with_wrong_disks() -> Vec<Scenario> {
     ]
 }
 
-/// The budget of wrong disks in the scenario with this name.
-pub fn wrong_disks_of(name: &str) -> Option<u8> {
-    with_wrong_disks().iter().any(|scenario| scenario.name == name).then_some(1)
-}
-
 /// Two brokers: crashes, power losses, expired sessions, leader changes.
 #[expect(clippy::too_many_lines, reason = "a table: one row after another")]
 fn broker_failures() -> Vec<Scenario> {
@@ -153,7 +162,7 @@ fn broker_failures() -> Vec<Scenario> {
             sentence: "a broker crashes and the leadership moves once: KIP-101, scenario 1",
             bounds: Bounds { acks: all(), moves: 1, crashes: 1, ..PLAIN },
             witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, LastMemberStands]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "both-lose-power",
@@ -172,7 +181,7 @@ fn broker_failures() -> Vec<Scenario> {
                     AnsweredByAppend,
                 ],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "power-loss",
@@ -183,7 +192,7 @@ fn broker_failures() -> Vec<Scenario> {
                 &[UNDER_MIN, &[SameReElected, UncleanLeavesElr, RecordsLost, LastMemberStands]]
                     .concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "last-replica",
@@ -200,21 +209,21 @@ fn broker_failures() -> Vec<Scenario> {
                 &[],
                 &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "fast-failover",
             sentence: "the leadership moves away and back before anyone notices: KIP-279",
             bounds: Bounds { acks: all(), moves: 2, ..PLAIN },
             witnesses: shows(&[IsrShrunk, IsrExpanded], &[TwoRounds, SameReElected, Coalesced]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "fenced",
             sentence: "a running broker is fenced, and the leadership moves",
             bounds: Bounds { acks: all(), fences: 1, moves: 1, ..PLAIN },
             witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "shutdown",
@@ -232,7 +241,7 @@ fn broker_failures() -> Vec<Scenario> {
                 &[UNDER_MIN, &[ElrElection, UncleanLeavesElr, RecordsLost, LastMemberStands]]
                     .concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "no-elr",
@@ -247,7 +256,7 @@ fn broker_failures() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[UNDER_MIN, &[SameReElected, LastMemberStands]].concat()),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "unclean",
@@ -265,21 +274,21 @@ fn broker_failures() -> Vec<Scenario> {
                 &[],
                 &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "checkpoint",
             sentence: "a power loss leaves the high watermark checkpoint past the log end",
             bounds: Bounds { acks: all(), power_losses: 1, checkpoints: 1, ..PLAIN },
             witnesses: shows(&[], &[RecordsLost, LastMemberStands]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-records",
             sentence: "a broker crashes after overwriting part of what it had truncated",
             bounds: Bounds { records: 3, acks: all(), moves: 1, crashes: 1, ..PLAIN },
             witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, LastMemberStands]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "fenced-power",
@@ -301,6 +310,7 @@ fn broker_failures() -> Vec<Scenario> {
                 .concat(),
             ),
             suite: Suite::None,
+            ..STANDARD
         },
     ]
 }
@@ -316,7 +326,7 @@ fn isr_changes() -> Vec<Scenario> {
             sentence: "followers lag, leave the ISR and rejoin it; min ISR 2",
             bounds: Bounds { min_isr: 2, acks: both(), lag_checks: 1, moves: 1, ..PLAIN },
             witnesses: shows(&[], &[Error19, Error20, FrozenUnderMinIsr, AnsweredByAppend]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "under-min-isr",
@@ -333,14 +343,14 @@ fn isr_changes() -> Vec<Scenario> {
                     AnsweredByAppend,
                 ],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "deletion",
             sentence: "a leader deletes committed records that a lagging follower has not fetched",
             bounds: Bounds { acks: all(), lag_checks: 1, moves: 1, deletions: 1, ..PLAIN },
             witnesses: shows(&[], &[BegunAnew]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario::new(
             "unclean-deletion",
@@ -366,7 +376,7 @@ fn isr_changes() -> Vec<Scenario> {
                 ]
                 .concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "isr-race",
@@ -381,7 +391,7 @@ fn isr_changes() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, ElrElection]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "old-controller",
@@ -399,7 +409,7 @@ fn isr_changes() -> Vec<Scenario> {
                 &[],
                 &[TwoRounds, SameReElected, Coalesced, ElrElection, NotController],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "min-isr",
@@ -424,7 +434,7 @@ fn isr_changes() -> Vec<Scenario> {
                     ElrElection,
                 ],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "min-isr-of-two",
@@ -442,7 +452,7 @@ fn isr_changes() -> Vec<Scenario> {
                 &[],
                 &[Error19, Error20, FrozenUnderMinIsr, SameReElected, Coalesced, ElrElection],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "reset",
@@ -456,7 +466,7 @@ fn isr_changes() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[TwoRounds, UncleanLeavesElr, RecordsLost, LastMemberStands]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "elr",
@@ -466,7 +476,7 @@ fn isr_changes() -> Vec<Scenario> {
                 &[],
                 &[UNDER_MIN, &[SameReElected, ElrElection, LastMemberStands]].concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "exact-clock",
@@ -483,7 +493,7 @@ fn isr_changes() -> Vec<Scenario> {
                 &[],
                 &[TwoRounds, SameReElected, Coalesced, ElrElection, LastMemberStands, WaitedFor],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "clock-jump",
@@ -498,7 +508,7 @@ fn isr_changes() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[Coalesced, LastMemberStands, ElrElection, WaitedFor]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "round-behind",
@@ -508,7 +518,7 @@ fn isr_changes() -> Vec<Scenario> {
                 &[Truncation, Diverging, Fenced, UnknownEpoch],
                 &[RoundBehind, WaitedFor],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "timeout",
@@ -518,7 +528,7 @@ fn isr_changes() -> Vec<Scenario> {
                 &[Truncation, Diverging, Fenced, UnknownEpoch],
                 &[Error19, Error20, TimedOut, FrozenUnderMinIsr],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
     ]
 }
@@ -533,21 +543,21 @@ fn three_brokers() -> Vec<Scenario> {
             sentence: "three brokers; a fetch from an old leader epoch is still in flight",
             bounds: Bounds { brokers: 3, acks: all(), moves: 2, ..PLAIN },
             witnesses: shows(&[IsrShrunk, IsrExpanded], &[TwoRounds, SameReElected, Coalesced]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "stale-fetch",
             sentence: "three brokers; a fetch stays in flight across three leader changes",
             bounds: Bounds { brokers: 3, records: 1, acks: all(), moves: 3, ..PLAIN },
             witnesses: shows(&[IsrShrunk, IsrExpanded], &[TwoRounds, SameReElected, Coalesced]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-brokers",
             sentence: "three brokers, two records, three leader epochs, one crash, min ISR 2",
             bounds: Bounds { brokers: 3, min_isr: 2, acks: all(), moves: 1, crashes: 1, ..PLAIN },
             witnesses: shows(&[], &[BelowEpochStart, TwoRounds, SameReElected, Coalesced]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "re-elected",
@@ -562,7 +572,7 @@ fn three_brokers() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[BelowEpochStart, TwoRounds, SameReElected, Coalesced]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-lag",
@@ -576,7 +586,7 @@ fn three_brokers() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[BelowEpochStart]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-reset",
@@ -590,7 +600,7 @@ fn three_brokers() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[Truncation, Diverging, Fenced, UnknownEpoch], &[]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-old-controller",
@@ -605,7 +615,7 @@ fn three_brokers() -> Vec<Scenario> {
                 ..PLAIN
             },
             witnesses: shows(&[], &[TwoRounds, NotController]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-under-min",
@@ -630,7 +640,7 @@ fn three_brokers() -> Vec<Scenario> {
                     AnsweredByAppend,
                 ],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "three-power",
@@ -648,7 +658,7 @@ fn three_brokers() -> Vec<Scenario> {
                 &[],
                 &[UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
     ]
 }
@@ -664,7 +674,7 @@ fn retries() -> Vec<Scenario> {
             sentence: "an idempotent producer retries, across two changes of leader and a timeout",
             bounds: moves.clone(),
             witnesses: seen.clone(),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "retry-power",
@@ -681,7 +691,7 @@ fn retries() -> Vec<Scenario> {
                     RecordsLost,
                 ],
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "retry-deletion",
@@ -696,7 +706,7 @@ fn retries() -> Vec<Scenario> {
                 ..sends
             },
             witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, BegunAnew]),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "deep-retry",
@@ -704,6 +714,7 @@ fn retries() -> Vec<Scenario> {
             bounds: Bounds { brokers: 3, ..moves },
             witnesses: seen,
             suite: Suite::Deep,
+            ..STANDARD
         },
     ]
 }
@@ -723,7 +734,7 @@ fn reassignments() -> Vec<Scenario> {
                 &[moved, &[Error19, Error20, BelowEpochStart, FrozenUnderMinIsr, TargetAwaited]]
                     .concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "put-back",
@@ -733,7 +744,7 @@ fn reassignments() -> Vec<Scenario> {
                 &[],
                 &[moved, UNDER_MIN, &[UncleanLeavesElr, RecordsLost, LastMemberStands]].concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario {
             name: "reassign-twice",
@@ -743,7 +754,7 @@ fn reassignments() -> Vec<Scenario> {
                 &[Acknowledged, ReadToTheEnd, LagOfOneRound, Truncation, Diverging],
                 &[moved, &[Coalesced]].concat(),
             ),
-            suite: Suite::Ci,
+            ..STANDARD
         },
         Scenario::new(
             "reassign-power",
@@ -760,6 +771,7 @@ fn reassignments() -> Vec<Scenario> {
                     .concat(),
             ),
             suite: Suite::None,
+            ..STANDARD
         },
     ]
 }
@@ -779,7 +791,7 @@ fn deep(
 ) -> Scenario {
     bounds.acks = vec![Acks::All];
     let witnesses = shows(&[], &more.concat());
-    Scenario { name, sentence, bounds, witnesses, suite: Suite::Deep }
+    Scenario { name, sentence, bounds, witnesses, suite: Suite::Deep, ..STANDARD }
 }
 
 fn deep_two_brokers() -> Vec<Scenario> {
@@ -960,6 +972,7 @@ fn two_crashes() -> Scenario {
         },
         witnesses: shows(&[], &[UNDER_MIN, &[LastMemberStands]].concat()),
         suite: Suite::None,
+        ..STANDARD
     }
 }
 
@@ -971,6 +984,7 @@ fn outages() -> Vec<Scenario> {
         bounds: Bounds { acks: vec![Acks::All], ..bounds },
         witnesses: vec![Acknowledged, ReadToTheEnd, UncleanLeavesElr, RecordsLost],
         suite: Suite::None,
+        ..STANDARD
     };
     vec![
         outage(
@@ -989,4 +1003,16 @@ fn outages() -> Vec<Scenario> {
             Bounds { brokers: 3, records: 1, crashes: 2, power_losses: 1, ..PLAIN },
         ),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wrong_disks_do_not_depend_on_the_name() {
+        let renamed = Scenario { name: "mine", ..by_name("wrong-disk").unwrap() };
+        assert_eq!(renamed.scope().wrong_disks, Some(1));
+        assert_eq!(Scenario::new("wrong-disk", "", PLAIN).scope().wrong_disks, None);
+    }
 }

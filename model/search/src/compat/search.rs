@@ -319,6 +319,8 @@ pub mod scenario {
             bounds: Bounds,
             witnesses: Vec<Witness> as open,
             suite: Suite,
+        } else {
+            wrong_disks: None,
         }
     }
 

@@ -84,6 +84,7 @@ pub mod catalogue {
     use klog_terms::compat::bounds::Bounds;
     use klog_terms::compat::{Action, Released as _, Trace, released};
 
+    use crate::compat::former::wrong_disks_of;
     use crate::compat::protocol::Protocol;
     use crate::compat::record::under;
     use crate::studies::catalogue as today;
@@ -97,6 +98,8 @@ pub mod catalogue {
             path: PathSource as open,
             protocol: Protocol as open,
             row: &'static str,
+        } else {
+            wrong_disks: None,
         }
     }
 
@@ -120,7 +123,7 @@ pub mod catalogue {
     pub fn catalogue() -> Vec<Entry> {
         let mut entries = today::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
-        entries.retain(|entry| crate::scenario::wrong_disks_of(entry.scenario).is_none());
+        entries.retain(|entry| wrong_disks_of(entry.scenario).is_none());
         entries.retain(|entry| entry.scenario != crate::studies::scripts::OUTAGE);
         // The released trace of this name loses a committed record on two brokers.
         for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {
@@ -140,7 +143,8 @@ pub mod catalogue {
     impl Entry {
         #[inline]
         pub fn record(&self) -> Option<Vec<TraceFile>> {
-            let entry = self.to_open();
+            let wrong_disks = wrong_disks_of(self.scenario);
+            let entry = today::Entry { wrong_disks, ..self.to_open() };
             let mut files: Vec<TraceFile> = released(&entry.record()?);
             for file in &mut files {
                 if file.trace.header.faults == entry.protocol.without_former_rules().fault_names() {

@@ -34,6 +34,8 @@ pub struct Entry {
     pub protocol: Protocol,
     /// The property to violate, or the witness to show.
     pub row: &'static str,
+    /// A script's budget of wrong disks. A search has that of its scenario.
+    pub(crate) wrong_disks: Option<u8>,
 }
 
 /// A recorded trace with its file name.
@@ -118,19 +120,20 @@ pub fn catalogue() -> Vec<Entry> {
     let mut entries = Vec::new();
     for (name, scenario, protocol, goal) in searched() {
         let (name, row) = (name.to_owned(), goal.row().0);
-        entries.push(Entry { name, scenario, path: PathSource::Search, protocol, row });
+        let path = PathSource::Search;
+        entries.push(Entry { name, scenario, path, protocol, row, wrong_disks: None });
     }
-    for (name, protocol, row, bounds, script) in [scripts::scripts(), scripts::corners()].concat() {
-        let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
-        entries.push(Entry { name, scenario: "script", path, protocol, row });
+    for (scenario, wrong_disks, scripts) in [
+        ("script", None, scripts::scripts()),
+        ("script", None, scripts::corners()),
+        ("wrong-disk", Some(1), scripts::wrong_disks()),
+        (scripts::OUTAGE, None, vec![scripts::min_isr_lowered_without_leader()]),
+    ] {
+        for (name, protocol, row, bounds, script) in scripts {
+            let path = PathSource::Script(bounds, script);
+            entries.push(Entry { name: name.into(), scenario, path, protocol, row, wrong_disks });
+        }
     }
-    for (name, protocol, row, bounds, script) in scripts::wrong_disks() {
-        let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
-        entries.push(Entry { name, scenario: "wrong-disk", path, protocol, row });
-    }
-    let (name, protocol, row, bounds, script) = scripts::min_isr_lowered_without_leader();
-    let (name, path) = (name.to_owned(), PathSource::Script(bounds, script));
-    entries.push(Entry { name, scenario: scripts::OUTAGE, path, protocol, row });
     let mut recorded: BTreeMap<Witness, usize> = BTreeMap::new();
     let is_small = |scenario: &Scenario| scenario.suite == Suite::Ci;
     let (small, large): (Vec<_>, Vec<_>) = scenario::scenarios().into_iter().partition(is_small);
@@ -149,6 +152,7 @@ pub fn catalogue() -> Vec<Entry> {
                 path: PathSource::Search,
                 protocol: Protocol::klog(),
                 row: witness.id(),
+                wrong_disks: None,
             });
         }
     }
@@ -198,8 +202,7 @@ impl Entry {
     pub fn record(&self) -> Option<Vec<TraceFile>> {
         let (scope, path) = match &self.path {
             PathSource::Script(bounds, script) => {
-                let wrong_disks = scenario::wrong_disks_of(self.scenario);
-                (Scope::from(bounds.clone()).with_wrong_disks(wrong_disks), script.clone())
+                (Scope::from(bounds.clone()).with_wrong_disks(self.wrong_disks), script.clone())
             }
             PathSource::Search => {
                 let scope = scenario::by_name(self.scenario)?.scope();

@@ -26,6 +26,7 @@ pub mod compat;
 use std::fmt;
 use std::sync::Arc;
 
+use klog_terms::MetadataVersion::{self, V1, V2, V3};
 use klog_terms::Trace;
 use klog_terms::bounds::Bounds;
 use klog_terms::view::Policy;
@@ -271,15 +272,29 @@ impl Protocol {
         self.with_faults(FORMER_RULES)
     }
 
-    /// Whether the protocol is based on a version that has the [`FORMER_RULES`].
-    pub fn has_former_rules(&self) -> bool {
-        FORMER_RULES.iter().all(|fault| self.faults.contains(fault) && self.inherits(*fault))
+    /// The metadata version whose rules the protocol has, apart from its other faults.
+    #[doc(hidden)]
+    pub fn metadata_version(&self) -> MetadataVersion {
+        let has = |fault: &Fault| self.faults.contains(fault);
+        if !FORMER_RULES.iter().all(|fault| has(fault) && self.inherits(*fault)) {
+            return V3;
+        }
+        if KAFKA_RECOVERY.iter().all(has) { V1 } else { V2 }
+    }
+
+    fn klog_at(version: MetadataVersion) -> Self {
+        match version {
+            V1 => Self::klog_with(KAFKA_RECOVERY).with_former_rules(),
+            V2 => Self::klog().with_former_rules(),
+            _ => Self::klog(),
+        }
     }
 
     /// Returns the protocol without the [`FORMER_RULES`] of the version that it is based on.
     #[must_use]
     pub fn without_former_rules(&self) -> Self {
-        self.keeping(|fault| !self.has_former_rules() || !FORMER_RULES.contains(fault))
+        let version = self.metadata_version();
+        self.keeping(|fault| version >= V3 || !FORMER_RULES.contains(fault))
     }
 
     fn inherits(&self, fault: Fault) -> bool {
@@ -289,21 +304,19 @@ impl Protocol {
     /// The version of `klog` whose code replays this protocol's traces.
     #[must_use]
     pub fn corrected(&self) -> Self {
-        if self.has_former_rules() { Self::klog().with_former_rules() } else { Self::klog() }
+        // Kafka's recovery counts among the faults to correct.
+        Self::klog_at(self.metadata_version().max(V2))
     }
 
     /// `klog` at metadata version 1, which recovers as Kafka does.
     pub fn former_klog() -> Self {
-        Self::klog_with(KAFKA_RECOVERY).with_former_rules()
+        Self::klog_at(V1)
     }
 
     /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
     /// header applies to that version.
     pub fn klog_for(trace: &Trace) -> Self {
-        if trace.has_former_rules() {
-            return Self::former_klog();
-        }
-        if trace.lacks_latest_rules() { Self::klog().with_former_rules() } else { Self::klog() }
+        Self::klog_at(MetadataVersion::of(trace))
     }
 
     /// Returns the faults that a trace was recorded with, but that its header may not list. Older
@@ -312,7 +325,7 @@ impl Protocol {
     pub fn implied_by(trace: &Trace) -> &'static [Fault] {
         let version = Self::by_name(&trace.header.protocol);
         let is_release = version.is_some_and(|version| !version.is_correct());
-        if is_release || trace.has_former_rules() { KAFKA_RECOVERY } else { &[] }
+        if is_release || MetadataVersion::of(trace) == V1 { KAFKA_RECOVERY } else { &[] }
     }
 
     /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
@@ -321,7 +334,7 @@ impl Protocol {
         let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
         let faults = listed.collect::<Option<_>>()?;
         let version = Self::by_name(name).unwrap_or_else(|| Self::klog().named(name));
-        let is_former = version.has_former_rules() || trace.lacks_latest_rules();
+        let is_former = version.metadata_version() < V3 || trace.lacks_latest_rules();
         let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
         Some(if is_former { protocol.with_former_rules() } else { protocol })
     }

@@ -10,7 +10,8 @@ use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
 use klog_terms::view::Session;
 use klog_terms::{
-    Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, ProcessState, Role,
+    Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, MetadataVersion,
+    ProcessState, Role,
 };
 use serde::Serialize;
 
@@ -55,7 +56,7 @@ impl Simulation {
 
     fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
-        let cluster = Cluster::at_version(&bounds, 1)?;
+        let cluster = Cluster::within(&bounds, None, MetadataVersion::V1)?;
         let recorder = Recorder::for_cluster(&cluster, run, &bounds)?;
         let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
         let size = usize::from(bounds.brokers) + 1;

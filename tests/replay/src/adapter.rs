@@ -40,7 +40,7 @@ use klog::wire::TopicId;
 use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::bounds::{self, Bounds, Interleaving};
 use klog_terms::message::Kind;
-use klog_terms::{Action, ClientResponse, Connection, Envelope, Step, Trace};
+use klog_terms::{Action, ClientResponse, Connection, Envelope, MetadataVersion, Step, Trace};
 
 use broker::{Broker, BrokerCache, BrokerInput, Process};
 use clients::Clients;
@@ -68,7 +68,7 @@ pub struct Cluster<D: Storage> {
     old_controller: Option<Shared<ControllerNode, ControllerCache>>,
     budget: Budget,
     interleaving: Interleaving,
-    metadata_version: u32,
+    metadata_version: MetadataVersion,
     /// How many more disks may go wrong, or `None` if the model's bounds have no wrong disks.
     wrong_disks: Option<u8>,
     network: Network,
@@ -116,32 +116,22 @@ impl<D: Storage> Cluster<D> {
     ///
     /// The bounds must have at least one broker and a min ISR of at least 1.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Self::at_version(bounds, 3)
+        Self::within(bounds, None, MetadataVersion::V3)
     }
 
     /// Creates the cluster for replaying a trace. A trace in format version 1 may depend on Kafka's
     /// recovery rules. For such a trace, klog runs at metadata version 1, and brokers cannot
     /// distinguish a crash from a power loss. A trace before format 4 may need metadata version 2.
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
-        let version = match (trace.has_former_rules(), trace.lacks_latest_rules()) {
-            (true, _) => 1,
-            (false, true) => 2,
-            (false, false) => 3,
-        };
-        Self::within(&trace.header.bounds, trace.header.wrong_disks, version)
+        Self::within(&trace.header.bounds, trace.header.wrong_disks, MetadataVersion::of(trace))
     }
 
-    /// Like [`Self::new`], with the rules of this metadata version.
-    #[doc(hidden)]
-    pub fn at_version(bounds: &Bounds, metadata_version: u32) -> Result<Self, AdapterError> {
-        Self::within(bounds, None, metadata_version)
-    }
-
+    /// Like [`Self::new`], with wrong disks and the rules of this metadata version.
     #[doc(hidden)]
     pub fn within(
         bounds: &Bounds,
         wrong_disks: Option<u8>,
-        metadata_version: u32,
+        metadata_version: MetadataVersion,
     ) -> Result<Self, AdapterError> {
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
         let storage_root = D::home()?;
@@ -156,10 +146,10 @@ impl<D: Storage> Cluster<D> {
         };
         let mut controller =
             Controller::new(ids, min_isr.into(), elr).with_unclean_election(unclean);
-        if metadata_version >= 2 {
+        if metadata_version >= MetadataVersion::V2 {
             controller = controller.with_recovery_by_logs();
         }
-        if metadata_version >= 3 {
+        if metadata_version >= MetadataVersion::V3 {
             controller = controller.with_safeguards();
         }
         if wrong_disks.is_some() {
@@ -330,9 +320,9 @@ impl<D: Storage> Cluster<D> {
 fn open_node<D: Disk>(
     disk: D,
     config: NodeConfig,
-    metadata_version: u32,
+    metadata_version: MetadataVersion,
 ) -> Result<Node<D>, AdapterError> {
-    if metadata_version >= 3 {
+    if metadata_version >= MetadataVersion::V3 {
         return Ok(Node::open(disk, config)?.0);
     }
     let hw = Offset(observe::hw_checkpoint(&disk)?.into());

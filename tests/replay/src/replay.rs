@@ -15,7 +15,8 @@ use klog_terms::property::violations;
 use klog_terms::trace::LAST_KNOWN_ELR_VERSION;
 use klog_terms::trace::{CommittedRecord, Divergence};
 use klog_terms::{
-    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Step, Trace, TraceError,
+    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, MetadataVersion, Step,
+    Trace, TraceError,
 };
 use serde::Serialize;
 
@@ -306,7 +307,7 @@ impl<'t, D: Storage> Run<'t, D> {
         let is_claimed = || {
             self.observed.policy.elr == Elr::On
                 && !self.observed.ghost.disks.is_altered
-                && !self.trace.has_former_rules()
+                && MetadataVersion::of(self.trace) > MetadataVersion::V1
                 && self.trace.header.property != Property::NoStaleTruncation.id()
         };
         let last_copy = Property::OneCopySuffices.check(&self.observed).filter(|_| is_claimed());

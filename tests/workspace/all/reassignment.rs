@@ -13,7 +13,7 @@ use klog_search::{scenario, text};
 use klog_sim::rng::XorShift;
 use klog_terms::bounds::{Bounds, Budget, Elr, Interleaving};
 use klog_terms::property::violations;
-use klog_terms::{Acks, Action, Connection, Trace};
+use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 use serde_json::Value;
 
 use crate::support::{read, run};
@@ -103,7 +103,7 @@ fn a_trace_of_the_former_rules_drops_at_once_and_still_replays() {
         replayed(&System::new(Protocol::klog().with_former_rules(), bounds), &[reassign(&[2])]);
     assert_eq!((trace.header.version, trace.header.faults.len()), (1, 0));
     assert_eq!(trace.steps[0].controller.as_ref().unwrap().image.replica_count(), 1);
-    assert!(Protocol::of_trace(&trace).unwrap().has_former_rules());
+    assert_eq!(Protocol::of_trace(&trace).unwrap().metadata_version(), MetadataVersion::V2);
 }
 
 /// Returns a random walk with few failures, and the number of reassignments in it that completed in

@@ -20,7 +20,7 @@ use klog_sim::rng::XorShift;
 use klog_terms::bounds::{Bounds, Budget};
 use klog_terms::property::Kind;
 use klog_terms::property::Property::{self, OneCopySuffices};
-use klog_terms::{Acks, Action, ClusterView, Trace};
+use klog_terms::{Acks, Action, ClusterView, MetadataVersion, Trace};
 use serde_json::{Value, json};
 
 use crate::reassignment::replayed;
@@ -66,7 +66,7 @@ fn on_each_trace_of_the_former_rules(program: &str, command: &str) {
         files(".jsonl").into_iter().filter(|it| it.contains("former-traces")).collect();
     assert_eq!(names.len(), 5);
     for name in &names {
-        assert!(trace(name).has_former_rules(), "{name}");
+        assert_eq!(MetadataVersion::of(&trace(name)), MetadataVersion::V1, "{name}");
         let result = run(program, &[command, name]);
         assert_eq!(result.code, Some(0), "{name}: {}{}", result.out, result.err);
     }

@@ -20,6 +20,7 @@ pub mod progress;
 pub mod property;
 pub mod trace;
 pub mod usage;
+mod version;
 pub mod view;
 pub mod witness;
 
@@ -30,6 +31,7 @@ pub use action::{Acks, Action, Connection};
 pub use ghost::Ghost;
 pub use message::{ClientResponse, Envelope, Image, Message};
 pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};
+pub use version::MetadataVersion;
 pub use view::{
     BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Record, Role, World,
 };

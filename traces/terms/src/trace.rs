@@ -378,12 +378,6 @@ impl Trace {
         later.chain([&self.start.controller]).any(|view| !view.last_known_elr.is_empty())
     }
 
-    /// Whether this is a version 1 trace that depends on the recovery rules. In such a trace, klog
-    /// recovers as Kafka does.
-    pub fn has_former_rules(&self) -> bool {
-        self.header.version == VERSION && self.needed_version() == RECOVERY_VERSION
-    }
-
     /// Checks that the trace has steps, and that its initial state and actions name exactly the
     /// brokers of its bounds.
     pub fn check_shape(&self) -> Result<(), TraceError> {

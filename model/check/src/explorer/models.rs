@@ -13,7 +13,7 @@ use klog_search::system::scope::Scope;
 use klog_search::text::any_failures;
 use klog_terms::bounds::Bounds;
 use klog_terms::trace::{Header, Start};
-use klog_terms::{Action, Connection, Envelope, Step, Trace};
+use klog_terms::{Action, Connection, Envelope, MetadataVersion, Step, Trace};
 
 use super::free;
 use super::library::{Item, Library, NavigatorCache, Story};
@@ -243,7 +243,7 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let version = names::protocol(&header.protocol)?;
-    let is_former = version.has_former_rules() || trace.lacks_latest_rules();
+    let is_former = version.metadata_version() < MetadataVersion::V3 || trace.lacks_latest_rules();
     let implied =
         Protocol::implied_by(trace).iter().chain(FORMER_RULES.iter().filter(|_| is_former));
     let implied = implied.map(|fault| fault.info().name.to_owned());

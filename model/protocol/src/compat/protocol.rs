@@ -6,6 +6,7 @@ use std::fmt;
 use std::hint::black_box;
 use std::sync::Arc;
 
+use klog_terms::MetadataVersion;
 use klog_terms::compat::{Released, Trace, all_open};
 
 use super::fault::Fault;
@@ -88,6 +89,13 @@ pub const KAFKA_ALONE: &[Fault] = &[
     Fault::UnknownPartitionBeforeMetadata,
     Fault::ClockRegressionCountsAsFresh,
 ];
+
+impl today::Protocol {
+    /// Whether the protocol is based on a version that has the [`today::FORMER_RULES`].
+    pub fn has_former_rules(&self) -> bool {
+        self.metadata_version() < MetadataVersion::V3
+    }
+}
 
 impl Released for Protocol {
     type Open = today::Protocol;

@@ -15,7 +15,7 @@ use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::assignment::BrokerSet;
 use klog_terms::bounds::{self, Bounds, Clock};
 use klog_terms::message::Kind;
-use klog_terms::{Acks, Action, BrokerView, Connection, ProcessState};
+use klog_terms::{Acks, Action, BrokerView, Connection, MetadataVersion, ProcessState};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
@@ -185,7 +185,8 @@ impl<D: Storage> Cluster<D> {
         let marker = disk.with_copy(|mut copy| Ok(take_clean_shutdown(&mut copy)?))?;
         // Rule Y1: the log is intact if only the process crashed. A real broker detects that by
         // comparing boot ids; here the adapter decides.
-        let is_same_boot = view.life == ProcessState::Crashed && self.metadata_version >= 2;
+        let is_same_boot =
+            view.life == ProcessState::Crashed && self.metadata_version >= MetadataVersion::V2;
         let clean_shutdown =
             marker.or(is_same_boot.then_some(BrokerEpoch(view.broker_epoch.into())));
         let register = ControllerInput::Register { broker, clean_shutdown };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use klog::disk::MemDisk;
+use klog_terms::MetadataVersion;
 use klog_terms::compat::action::Node;
 use klog_terms::compat::trace::{Bounds, DiscardedMessage};
 use klog_terms::compat::{
@@ -48,7 +49,7 @@ where
 impl<D: Storage> Cluster<D> {
     /// The closed actions cannot complete a reassignment, so the rules are those of the release.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Open::at_version(bounds, 2).map(Self)
+        Open::within(bounds, None, MetadataVersion::V2).map(Self)
     }
 
     klog_terms::delegate! {

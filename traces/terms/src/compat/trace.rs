@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::action::Node;
 use super::{Action, BrokerView, ClientResponse, ControllerView, Envelope, Released, released};
+use crate::MetadataVersion;
 pub use crate::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 use crate::trace as today;
 pub use crate::trace::{
@@ -150,6 +151,13 @@ impl Trace {
 
     pub fn to_text(&self) -> String {
         self.to_open().to_text()
+    }
+}
+
+impl today::Trace {
+    /// Whether the trace shows klog at metadata version 1, which recovers as Kafka does.
+    pub fn has_former_rules(&self) -> bool {
+        MetadataVersion::of(self) == MetadataVersion::V1
     }
 }
 

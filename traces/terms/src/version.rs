@@ -1,0 +1,26 @@
+//! Which of klog's rules a cluster, a protocol or a trace has.
+
+use crate::trace::{RECOVERY_VERSION, Trace, VERSION};
+
+/// A metadata version of klog. This is not the format version of a trace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum MetadataVersion {
+    /// A partition recovers as in Kafka.
+    V1,
+    /// Adds the recovery rules: a crash is no power loss, and the controller compares logs.
+    V2,
+    /// Adds rules D8, J11, J12, T11, W1 to W7, Y9 and Z7.
+    V3,
+}
+
+impl MetadataVersion {
+    /// The version at which to replay a trace. That is the newest, unless the trace depends on
+    /// rules that it was recorded without.
+    pub fn of(trace: &Trace) -> Self {
+        if trace.header.version == VERSION && trace.needed_version() == RECOVERY_VERSION {
+            return Self::V1;
+        }
+        if trace.lacks_latest_rules() { Self::V2 } else { Self::V3 }
+    }
+}

@@ -23,8 +23,8 @@ use klog_terms::property::Property::OneCopySuffices;
 use crate::account::cause::gap;
 use crate::names;
 use crate::parallel::parallel_map;
-use crate::rule::Line;
 use crate::rule::forms::Form;
+use crate::rule::{Line, with_implied};
 use crate::sweep::new_loss;
 
 /// The proof specification with klog's rules.
@@ -67,7 +67,7 @@ pub fn changes(protocol: &Protocol) -> Vec<Change> {
     for name in protocol.fault_names().into_iter().rev() {
         let (name, lines) = match (Fault::by_name(&name), names::line_of(&name)) {
             (Some(fault), _) => (label(fault), lines_of(fault)),
-            (None, Some(line)) => (format!("`{line}`"), vec![line.to_owned()]),
+            (None, Some(line)) => (format!("`{line}`"), with_implied(line)),
             // A rule in Rust has no line, so it fails to parse below.
             (None, None) => (name, vec![String::new()]),
         };

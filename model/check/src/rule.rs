@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use klog_proof::line as proof;
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
-use klog_protocol::rules::ControllerFacts;
+use klog_protocol::rules::{BrokerFacts, ControllerFacts};
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
 use klog_terms::EpochStart;
@@ -26,6 +26,10 @@ use facts::{ERRORS, Fact, Gives};
 use forms::Form;
 
 const MAX_BYTES: usize = 1_000;
+
+/// A custom version of this rule also sets [`IMPLIED`]; see `model/protocol/src/implied.rs`.
+const IMPLYING: &str = "reached_log_start";
+const IMPLIED: &str = "drops_uncomparable_log";
 
 /// The start of the panic message when a one-line rule evaluates to an invalid result.
 pub(crate) const FAILED: &str = "the rule `";
@@ -109,8 +113,14 @@ impl Line {
         let inherited = protocol.inherited.clone();
         names::remove_line(&mut protocol, name, &inherited);
         let added = protocol.added();
-        if added.iter().filter_map(|part| names::line_of(part)).any(|line| replaces(line, name)) {
+        let is_given = |rule| {
+            added.iter().filter_map(|part| names::line_of(part)).any(|line| replaces(line, rule))
+        };
+        if is_given(name) {
             return Err(format!("the rule `{name}` is given twice; keep one"));
+        }
+        if name == IMPLYING && is_given(IMPLIED) {
+            return Err(format!("the rule `{name}` also sets `{IMPLIED}`; give `{name}` first"));
         }
         if !self.keeps_rejecting() {
             return Err(format!(
@@ -248,6 +258,16 @@ fn small(value: &Value) -> Option<u8> {
 /// Whether `line` replaces the rule called `name`.
 pub fn replaces(line: &str, name: &str) -> bool {
     line.split_once(':').is_some_and(|(typed, _)| names::rule(typed) == Ok(name))
+}
+
+/// Returns a user's line, and any line that it implies in a search. The proof must read both.
+pub(crate) fn with_implied(text: &str) -> Vec<String> {
+    let line = Line::parse(text).ok().filter(|line| line.rule() == IMPLYING);
+    let protocol = line.and_then(|line| line.add_to(Protocol::klog()).ok());
+    let implied = protocol.map(|protocol| {
+        format!("{IMPLIED}: {}", protocol.rules().drops_uncomparable_log(BrokerFacts::default()))
+    });
+    [text.to_owned()].into_iter().chain(implied).collect()
 }
 
 /// Whether a one-line rule has the same expression as the correct rule.

@@ -257,7 +257,6 @@ action take_response
   let n = r_to(r)
   let asked_in = r_epoch(r)
   require in-flight: response(r) and follows(n)
-  let minds_log_start = not rule reached_log_start(follower_start: 0, leader_start: 1)
   require current: if r_kind(r) = 'diverging'
     then rule diverging_is_current(asked: asked_in, offset: r_offset(r), epoch: epoch(n), leo: leo(n))
     else rule response_is_current(asked: asked_in, offset: r_offset(r), epoch: epoch(n), leo: leo(n))
@@ -296,7 +295,8 @@ step truncate "A follower truncates its log after a response with a diverging ep
     leo: leo(n), end_epoch: asked, end_offset: r_end(r),
     own_epoch: (if floor = no_epoch then asked else number(floor)) when is_cached,
     own_end: (if asked < latest(n) then next_start else leo(n)) when is_cached)
-  do cut(n, if minds_log_start and is_emptied(n) and latest(n) != no_epoch then leo(n) else to)
+  let keeps_leo = rule drops_uncomparable_log() and is_emptied(n) and latest(n) != no_epoch
+  do cut(n, if keeps_leo then leo(n) else to)
   do set_log(n, kept, epoch(n))
   set latest(n) := last_cached(n, kept)
 

@@ -311,7 +311,8 @@ faults! {
     JoinBeforeForgetting "join-isr-before-forgetting" "X7, Kafka as shipped" "E1"
         "a follower joins the ISR with divergent records below the leader's log start"
         By("deletion", Violate(CandidatesComplete), 12);
-        reached_log_start "true" = |_, _, _| true;
+        reached_log_start "true" = |_, _, _| true,
+        drops_uncomparable_log "false" = |_| false;
     StaleBrokerEpochRejoins "stale-broker-epoch-rejoins" "KIP-903 (B47, B62)" "E1, 18.13"
         "a restarted broker joins the ISR through a proposal with its old broker epoch"
         By("reset", Violate(CandidatesComplete), 13);

@@ -11,6 +11,7 @@ pub mod broker;
 pub mod controller;
 pub mod fault;
 pub mod goal;
+mod implied;
 pub mod mutants;
 pub mod node;
 #[doc(hidden)]
@@ -233,7 +234,7 @@ impl Protocol {
     ) -> Self {
         let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
         assert!(!name.is_empty() && name.bytes().all(fits), "`{name}`: use a-z, 0-9 and -");
-        self.with_custom(format!("own:{name}"), replace)
+        self.with_custom(format!("own:{name}"), move |rules| implied::apply(rules, &replace))
     }
 
     /// Like [`Self::with_own`], but identifies the rule by its source text: `own:(TEXT)`.
@@ -243,7 +244,7 @@ impl Protocol {
         text: &str,
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
-        self.with_custom(format!("own:({text})"), replace)
+        self.with_custom(format!("own:({text})"), move |rules| implied::apply(rules, &replace))
     }
 
     pub(crate) fn with_custom(

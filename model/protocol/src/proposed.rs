@@ -37,11 +37,8 @@ impl ProposedFix {
                 });
             }
             Self::JoinAtLogStart => {
-                rules.reached_log_start = Arc::new(move |follower_start, leader_start, at| {
-                    if at.is_leader {
-                        return isr::reached_log_start(follower_start, leader_start);
-                    }
-                    kafka.reached_log_start(follower_start, leader_start, at)
+                rules.reached_log_start = Arc::new(|follower_start, leader_start, _| {
+                    isr::reached_log_start(follower_start, leader_start)
                 });
             }
         }

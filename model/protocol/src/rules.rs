@@ -320,6 +320,8 @@ rules! {
     full_truncation_offset alias begins_anew:
         fn(leo: u8, leader_start: u8; at: BrokerFacts) -> Option<u8> =
         follower::full_truncation_offset,
+    /// Rules T9, T10, gap X7: whether a follower drops a log that its leader cannot compare.
+    drops_uncomparable_log: fn(; at: BrokerFacts) -> bool = follower::drops_uncomparable_log,
 
     /// Rule C1: whether a follower is caught up, given its LEO, the leader's, and its recent
     /// fetches.

@@ -40,6 +40,7 @@ const REPLACEABLE: &[&str] = &[
     "records_to_append",
     "follower_hw",
     "full_truncation_offset",
+    "drops_uncomparable_log",
     "joins",
     "reached_log_start",
     "is_clean",

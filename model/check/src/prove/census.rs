@@ -17,6 +17,7 @@ use klog_search::{Checks, Files, Limits};
 use super::*;
 use crate::parallel::threads;
 use crate::rule::tests::decides_like;
+use crate::rule::with_implied;
 use crate::sweep::{Sweep, hits};
 
 fn is_proved(lines: &[String]) -> bool {
@@ -121,9 +122,8 @@ fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync,
     count(&all, |mutant| {
         let rules = mutant.rules();
         let protocol = Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules));
-        let line = line_of(mutant).map(|it| [it]);
-        let lines = line.as_ref().map(|it| &it[..]);
-        (mutant.name.clone(), verdict(&protocol, lines, scenarios(&protocol), states))
+        let lines = line_of(mutant).map(|line| with_implied(&line));
+        (mutant.name.clone(), verdict(&protocol, lines.as_deref(), scenarios(&protocol), states))
     });
 }
 

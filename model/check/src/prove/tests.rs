@@ -1,6 +1,7 @@
 //! Checks the proof's one-line rules against the model's functions.
 
 use klog_protocol::fault::Fault;
+use klog_protocol::rules::BrokerFacts;
 
 use super::*;
 use crate::rule::tests::decides_like;
@@ -60,4 +61,23 @@ fn every_obligation_is_decidable_and_has_a_name_of_its_own() {
 fn a_line_that_would_grow_without_end_is_refused() {
     let line = format!("raised: max(hw{})", ", candidate".repeat(80));
     assert!(spec(&[line]).unwrap_err().contains("too deeply nested"));
+}
+
+#[test]
+fn the_search_and_the_proof_agree_on_what_a_line_implies() {
+    let off = "drops_uncomparable_log: false".to_owned();
+    for (typed, drops) in [
+        ("kafka-4.x", false),
+        ("kafka-4.x+(has_forgotten: follower_start >= leader_start)", true),
+        ("klog+(reached_log_start: true)", false),
+        ("klog+(reached_log_start: true)+(drops_uncomparable_log: true)", true),
+        ("klog+(drops_uncomparable_log: false)", false),
+    ] {
+        let protocol = names::protocol(typed).unwrap();
+        let searched = protocol.rules().drops_uncomparable_log(BrokerFacts::default());
+        let proved = !changes(&protocol).iter().any(|change| change.lines.contains(&off));
+        assert_eq!([searched, proved], [drops; 2], "{typed}");
+    }
+    let overridden = "klog+(drops_uncomparable_log: true)+(reached_log_start: true)";
+    assert!(names::protocol(overridden).unwrap_err().contains("give `reached_log_start` first"));
 }

@@ -361,6 +361,9 @@ static FORMS: &[Form] = forms! { |line|
                 &it.is_eligible(known), &known.state, &it.broker_epoch, &known.epoch])
         };
         "leo >= hw and leo >= epoch_start and eligible" "leo >= hw and eligible";
+    drops_uncomparable_log(; at: BrokerFacts) -> bool, Truth,
+        "" => line.truth(&[]);
+        "true" "false";
     reached_log_start(follower: u8, leader: u8; at: BrokerFacts) -> bool, Truth,
         "follower_start leader_start" => line.truth(&[&follower, &leader]);
         "follower_start >= leader_start" "true";

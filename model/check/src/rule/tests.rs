@@ -185,7 +185,8 @@ fn an_alias_means_its_rule() {
         let stored = [field, name].map(|it| format!("own:({it}: {})", form.example));
         for text in &stored {
             let protocol = names::protocol(&format!("klog+{text}")).expect(text);
-            assert_eq!(protocol.replaced_rules(), [name]);
+            let expected = if name == IMPLYING { vec![IMPLIED, name] } else { vec![name] };
+            assert_eq!(protocol.replaced_rules(), expected);
             assert_eq!(protocol.fault_names(), [text.as_str()]);
         }
         let both = names::protocol(&format!("klog+{}", stored.join("+")));

@@ -158,7 +158,7 @@ fn restart_offset(
     response: &FetchResponse<'_>,
 ) -> Option<u8> {
     let last = broker.epochs.last().filter(|_| response.error == 0)?;
-    if !minds_log_start(actor, broker) {
+    if !actor.rules.drops_uncomparable_log(BrokerFacts::of(broker)) {
         return None;
     }
     let end = if let Some(end) = response.diverging {
@@ -190,13 +190,7 @@ fn restart_out_of_range(actor: &NodeActor, broker: &BrokerView, leader_start: u8
         return Some(start);
     }
     let is_ahead = is_empty(broker) && leader_start < leo(broker);
-    (is_ahead && minds_log_start(actor, broker)).then_some(leader_start)
-}
-
-/// Whether rules T9 and T10 apply. They are part of the fix for gap X7, so they are off in a
-/// protocol that, like Kafka, lets a follower join the ISR with any log start.
-fn minds_log_start(actor: &NodeActor, broker: &BrokerView) -> bool {
-    !actor.rules.reached_log_start(0, 1, BrokerFacts::of(broker))
+    (is_ahead && actor.rules.drops_uncomparable_log(at)).then_some(leader_start)
 }
 
 fn is_empty(broker: &BrokerView) -> bool {

@@ -203,12 +203,14 @@ macro_rules! rules {
             #[inline]
             pub(super) fn install(&self, before: &Self, open: &mut today::Rules) {
                 let epoch_end = self.epoch_end;
-                $(if !fn_addr_eq(self.$field, before.$field) {
-                    let rule = self.$field;
-                    open.$name = Arc::new(move |$($arg,)* $($(argument!(ignored $fact)),+)?| {
-                        rule($(argument!(closed epoch_end $arg $($log)?)),*)
-                    });
-                })*
+                crate::implied::apply(open, |open| {
+                    $(if !fn_addr_eq(self.$field, before.$field) {
+                        let rule = self.$field;
+                        open.$name = Arc::new(move |$($arg,)* $($(argument!(ignored $fact)),+)?| {
+                            rule($(argument!(closed epoch_end $arg $($log)?)),*)
+                        });
+                    })*
+                });
             }
         }
     };

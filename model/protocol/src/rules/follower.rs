@@ -122,6 +122,12 @@ pub fn full_truncation_offset(leo: u8, leader_start: u8) -> Option<u8> {
     (leo < leader_start).then_some(leader_start)
 }
 
+/// Rules T9, T10: a follower drops a log that its leader cannot compare with its own. Kafka's
+/// follower keeps it, and with it the producer state of records that were never committed (gap X7).
+pub(crate) fn drops_uncomparable_log() -> bool {
+    true
+}
+
 /// Rule T9: whether a follower must discard its log and continue at the leader's log start.
 ///
 /// If the follower's last epoch ends exactly at that offset, the leader has no records to compare

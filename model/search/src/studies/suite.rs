@@ -177,7 +177,12 @@ fn ladder() -> Vec<SuiteRun> {
 
 /// Returns the faults that replace this rule and no other.
 pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
-    let replaces = |fault: &Fault| matches!(fault.info().lines, [(only, _)] if *only == rule);
+    let replaces = |fault: &Fault| match fault.info().lines {
+        [(only, _)] => *only == rule,
+        // A custom rule that replaces the first of these also sets the second.
+        [(first, _), ("drops_uncomparable_log", _)] => *first == rule,
+        _ => false,
+    };
     Fault::ALL.iter().copied().filter(replaces).collect()
 }
 

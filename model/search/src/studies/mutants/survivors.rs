@@ -320,6 +320,11 @@ pub const SURVIVORS: &[Row] = &[
         "the faults stale-checkpoint and elect-past-emptied-log need four failures",
     ),
     (
+        &["drops_uncomparable_log/result/not", "drops_uncomparable_log/result/false"],
+        Weak,
+        "only the scenario retry-deletion has both a deletion and a producer that retries",
+    ),
+    (
         &["replicas_object/result/not", "replicas_object/result/false"],
         Weak,
         "the fault obey-any-leader needs a wrong disk",

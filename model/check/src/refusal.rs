@@ -7,6 +7,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::OnceLock;
 
 use klog_protocol::Protocol;
+use klog_protocol::epoch::OVERFLOW;
 use klog_search::report::{Job, Report};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
@@ -22,9 +23,6 @@ use crate::rule;
 pub const ENDLESS: &str = "the search would be endless: under these rules an epoch grows without \
                            bound; `check run` searches a part with --max-depth or --max-states";
 
-/// Part of the model's panic message when an epoch exceeds 255.
-pub(crate) const OVERFLOW: &str = "the state space is infinite";
-
 /// How many states [`is_endless`] expands.
 const PROBED_STATES: usize = 10_000;
 
@@ -35,21 +33,41 @@ const ENDLESS_STATES: u64 = 200_000;
 /// main thread with a different message.
 static FIRST: OnceLock<String> = OnceLock::new();
 
+/// Why the model could not take a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Abort {
+    /// An epoch has no successor. The search is bounded, and what it has found is valid.
+    EpochOverflow,
+    /// A one-line rule gave a result that its rule cannot have.
+    InvalidResult,
+    /// An assertion of the model failed.
+    Assertion,
+}
+
+impl Abort {
+    /// Decodes a panic's message. The engines' released results carry nothing else from a worker,
+    /// which may be another process.
+    pub(crate) fn of(message: &str) -> Self {
+        match message {
+            OVERFLOW => Self::EpochOverflow,
+            _ if message.starts_with(rule::FAILED) => Self::InvalidResult,
+            _ => Self::Assertion,
+        }
+    }
+}
+
 /// Returns the error message for a panic, or `None` if the panic is an internal bug.
 pub fn sentence(message: &str) -> Option<String> {
-    if message.contains(OVERFLOW) {
-        return Some(ENDLESS.to_owned());
-    }
-    if message.starts_with(rule::FAILED) {
-        return Some(message.to_owned());
-    }
-    rule::any_was_used().then(|| {
-        format!(
+    match Abort::of(message) {
+        Abort::EpochOverflow => Some(ENDLESS.to_owned()),
+        Abort::InvalidResult => Some(message.to_owned()),
+        Abort::Assertion if rule::any_was_used() => Some(format!(
             "the model cannot continue under a rule of your own ({}); keep its offsets within the \
              log, and report this if they are",
             message.replace('\n', " ")
-        )
-    })
+        )),
+        Abort::Assertion => None,
+    }
 }
 
 /// Runs a command, and silences the panics that [`sentence`] attributes to a user's rule or to an
@@ -107,7 +125,7 @@ pub fn is_endless(protocol: &Protocol, scope: &Scope) -> bool {
     // keep applying it, so try both.
     [3, u8::MAX].into_iter().any(|partition_epoch| {
         let ended = panic::catch_unwind(AssertUnwindSafe(|| climb(partition_epoch)));
-        ended.is_err_and(|panic| panic_message(panic.as_ref()).contains(OVERFLOW))
+        ended.is_err_and(|panic| Abort::of(&panic_message(panic.as_ref())) == Abort::EpochOverflow)
     })
 }
 

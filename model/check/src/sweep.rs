@@ -289,7 +289,7 @@ impl Sweep {
 
     fn ends_with(&self, run: &Report) -> bool {
         let cannot_go_on = match &run.panic {
-            Some(panic) => refusal::sentence(&panic.message).as_deref() != Some(refusal::ENDLESS),
+            Some(panic) => refusal::Abort::of(&panic.message) != refusal::Abort::EpochOverflow,
             None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
         };
         let goal = self.only.unwrap_or(CommittedSurvives.id());

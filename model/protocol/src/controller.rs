@@ -13,6 +13,7 @@ use klog_terms::message::Member;
 use klog_terms::view::{BrokerState, Session};
 use klog_terms::{ControllerView, Image, Message};
 
+use crate::epoch::bump;
 use crate::node::{Event, LogReport, NodeActor, Outbox, id};
 use crate::rules::recovery::may_diverge_unseen;
 use crate::rules::recovery::{self, Holding, Standing};
@@ -389,11 +390,6 @@ fn change_min_isr(actor: &NodeActor, controller: &mut ControllerView, to: u8) {
     if actor.rules.min_isr_change_bumps_epoch() || clears {
         bump(&mut controller.image.partition_epoch);
     }
-}
-
-/// Increments an epoch, which is a `u8` here and must not wrap around.
-fn bump(epoch: &mut u8) {
-    *epoch = epoch.checked_add(1).expect("an epoch overflowed: the state space is infinite");
 }
 
 fn without(set: &[Node], broker: Node) -> Vec<Node> {

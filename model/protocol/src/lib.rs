@@ -9,6 +9,7 @@
 pub mod actor_model;
 pub mod broker;
 pub mod controller;
+pub mod epoch;
 pub mod fault;
 pub mod goal;
 mod implied;

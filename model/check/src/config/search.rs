@@ -13,7 +13,7 @@ use super::finding::{Finding, Path};
 use super::proof;
 use super::settings::Settings;
 use super::trial::Trial;
-use crate::refusal::OVERFLOW;
+use crate::refusal::Abort;
 
 /// Searches for `goal`, with `states` as the state limit. Skips the search if the proof already
 /// rules out a loss.
@@ -32,7 +32,8 @@ pub(super) fn interleavings(trial: &Trial, goal: Property, limits: &Limits) -> F
     let system = make(protocol.clone(), bounds.clone(), 0);
     let (outcome, script) = search_confined(&system, trial, goal, limits);
     // Under an old protocol an epoch can overflow. The search then counts as bounded, not failed.
-    let failure = outcome.panic.iter().find(|it| !it.message.contains(OVERFLOW));
+    let failure =
+        outcome.panic.iter().find(|panic| Abort::of(&panic.message) != Abort::EpochOverflow);
     assert!(failure.is_none(), "{failure:?}");
     let path = script.map(|it| Path::of(trial, &it).expect("the search and the path agree"));
     let complete = path.is_some() || outcome.verdict == Verdict::Exhausted;

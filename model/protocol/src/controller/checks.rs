@@ -6,7 +6,7 @@ use klog_terms::bounds::Elr;
 use klog_terms::checks::{Checks, Dispute, Grounds};
 use klog_terms::{ControllerView, Image};
 
-use super::bump;
+use crate::epoch::bump;
 use crate::node::{LogReport, NodeActor};
 use crate::rules::dispute::{Case, Exhibit};
 use crate::rules::recovery::Holding;

@@ -10,9 +10,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use clap::Parser;
-
-#[path = "../tests/kafka/maven.rs"]
-mod maven;
+use klog_launch::kafka;
 
 /// Benchmarks klog against Apache Kafka, and prints a Markdown table.
 #[derive(Parser)]
@@ -76,17 +74,18 @@ fn main() -> ExitCode {
         eprintln!("{}: no such file; give the whole path of a binary", missing.display());
         return ExitCode::FAILURE;
     }
-    if let Some(why) = maven::missing() {
-        eprintln!("{why}");
-        return ExitCode::FAILURE;
-    }
-    let mut java = Command::new("java");
-    java.args(["-Xms512m", "-Xmx512m", "-XX:+UseParallelGC", "-Dfile.encoding=UTF-8"]);
-    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
+    let options = ["-Xms512m", "-Xmx512m", "-XX:+UseParallelGC", "-Dfile.encoding=UTF-8"];
+    let mut java = match kafka::java(&options, Some(kafka::LATEST), Some("tools")) {
+        Ok(java) => java,
+        Err(why) => {
+            eprintln!("{why}");
+            return ExitCode::FAILURE;
+        }
+    };
     java.arg(format!("-Djava.io.tmpdir={}", env!("CARGO_TARGET_TMPDIR")));
-    java.arg("-cp").arg(maven::class_path(maven::LATEST));
     if instead.mirror {
-        java.arg("klog.bench.Mirror").arg(klog).arg(maven::class_path_with("mirror", MIRROR_MAKER));
+        let mirror_maker = kafka::class_path(Some(MIRROR_MAKER), Some("mirror")).unwrap();
+        java.arg("klog.bench.Mirror").arg(klog).arg(mirror_maker);
     } else if instead.starts {
         java.arg("klog.bench.Starts").arg(klog).arg(systems.join(","));
     } else if instead.outage {
@@ -99,7 +98,7 @@ fn main() -> ExitCode {
     if !java.status().is_ok_and(|it| it.success()) {
         return ExitCode::FAILURE;
     }
-    println!("\nKafka {} on {}.", maven::LATEST, machine());
+    println!("\nKafka {} on {}.", kafka::LATEST, machine());
     ExitCode::SUCCESS
 }
 

@@ -17,7 +17,6 @@
 //! A driver's consumer is in a group with the topic's name, and commits what it has read. If
 //! `KLOG_CA` names the certificate of a CA, the client logs in over TLS as `app`.
 
-use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -28,11 +27,11 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
+use klog_launch::kafka;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::maven;
 use crate::wait::retry;
 
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -117,14 +116,9 @@ pub fn start(client: &str, servers: &str, authority: Option<&Path>) -> Process {
 }
 
 fn java() -> Command {
-    static CLASS_PATH: LazyLock<OsString> = LazyLock::new(|| {
-        assert_eq!(maven::missing(), None);
-        maven::class_path(maven::LATEST)
-    });
-    let mut java = Command::new("java");
-    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]);
-    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error");
-    java.arg("-cp").arg(&*CLASS_PATH).arg("klog.clients.Driver");
+    let mut java = kafka::java(kafka::SHORT_RUN, Some(kafka::LATEST), Some("tools")).unwrap();
+    java.args(["-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]);
+    java.arg("klog.clients.Driver");
     java
 }
 
@@ -161,7 +155,7 @@ pub fn python(script: &str) -> Command {
 /// Returns the folder `target/clients/{name}`. Runs `install` first, unless the folder already has
 /// these `versions`.
 fn installed(name: &str, versions: &str, install: impl Fn(&Path)) -> PathBuf {
-    let folder = maven::build_dir().with_file_name("clients").join(name);
+    let folder = kafka::build_dir().with_file_name("clients").join(name);
     if fs::read_to_string(folder.join("versions")).ok().as_deref() != Some(versions) {
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).unwrap();

@@ -5,8 +5,6 @@
 
 mod client;
 mod driver;
-#[path = "../kafka/maven.rs"]
-mod maven;
 mod secured;
 mod tools;
 #[path = "../server/wait.rs"]

@@ -3,13 +3,13 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 
+use klog_launch::kafka::{self, SHORT_RUN};
+pub use klog_launch::kafka::{LATEST, build_dir};
 use serde_json::{Value, json};
 
 use crate::files;
-pub use crate::maven::{LATEST, build_dir};
-use crate::maven::{class_path, missing};
 
 /// One release of Kafka. Its brokers exit when this is dropped, or when the test is killed.
 pub struct Kafka {
@@ -22,13 +22,9 @@ pub struct Kafka {
 impl Kafka {
     /// Panics if Java or Maven is missing.
     pub fn start(test: &str, release: &str) -> Self {
-        assert_eq!(missing(), None);
-        let class_path = class_path(release);
+        let mut java = kafka::java(SHORT_RUN, Some(release), Some("tools")).unwrap();
         let folder = files::emptied(build_dir().join("beside").join(test));
-        let mut java = Command::new("java");
-        java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]);
-        java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
-        java.arg("-cp").arg(class_path).arg("klog.beside.Beside").arg(&folder);
+        java.args(["-Xmx512m", "klog.beside.Beside"]).arg(&folder);
         let mut process = java.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let answers = BufReader::new(process.stdout.take().unwrap());
         let mut kafka = Self { folder, process, answers };

@@ -13,7 +13,6 @@ mod folders;
 #[path = "../folders/injury.rs"]
 mod injury;
 mod java;
-mod maven;
 mod server;
 mod settings;
 #[path = "../server/support.rs"]

@@ -5,8 +5,9 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
+use klog_launch::maven;
 use klog_terms::usage::print_error;
 
 /// Returns the `java` of `JAVA_HOME`, or else of `PATH`, if the system runs on it.
@@ -41,9 +42,8 @@ pub fn cache(name: &str) -> Result<(PathBuf, File), String> {
     let root = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
     let root = root.ok_or("there is no folder for downloads; set XDG_CACHE_HOME")?;
     let folder = root.join("kaen-log").join(name);
-    let lock = fs::create_dir_all(&folder).and_then(|()| File::create(folder.join("lock")));
-    let lock = lock.and_then(|lock| lock.lock().map(|()| lock));
-    Ok((folder.clone(), lock.map_err(|error| unwritable(&folder, &error))?))
+    let lock = maven::lock(&folder).map_err(|error| unwritable(&folder, &error))?;
+    Ok((folder, lock))
 }
 
 pub fn unwritable(folder: &Path, error: &io::Error) -> String {
@@ -72,23 +72,14 @@ pub fn fetch(name: &str, artifacts: &[[&str; 3]]) -> Result<PathBuf, String> {
          <dependencies>{dependencies}</dependencies></project>\n"
     );
     fs::write(folder.join("pom.xml"), pom).map_err(|error| unwritable(&folder, &error))?;
-    let mut maven = Command::new("mvn");
+    let mut copy = maven::command(&folder, "dependency:copy-dependencies");
+    copy.arg("-DoutputDirectory=partial");
     // An old JDK in `JAVA_HOME` may be too old for Maven, or for a repository's certificate.
     if version(Path::new("java")).is_some() {
-        maven.env_remove("JAVA_HOME");
+        copy.env_remove("JAVA_HOME");
     }
-    maven.args(["--batch-mode", "dependency:copy-dependencies", "-DoutputDirectory=partial"]);
-    let output = maven.current_dir(&folder).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("`mvn` does not start: {error}; install Maven"))?;
-    if !output.status.success() {
-        let log = folder.join("maven.log");
-        let _ = fs::write(&log, [output.stdout, output.stderr].concat());
-        return Err(format!(
-            "Maven could not fetch {name} (see {}); check the release, and that Maven Central is \
-             reachable",
-            log.display()
-        ));
-    }
+    let remedy = "check the release, and that Maven Central is reachable";
+    maven::run(copy, &folder, &format!("fetch {name}"), remedy)?;
     fs::rename(folder.join("partial"), &jars).map_err(|error| unwritable(&folder, &error))?;
     Ok(jars)
 }

@@ -1,13 +1,12 @@
 //! Builds the Java project and drives Kafka's classes through a trace, in a child process.
 
-use std::ffi::OsString;
-use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+use klog_launch::kafka;
 use klog_terms::message::Kind;
-use klog_terms::trace::{CommittedRecord, DiscardedMessage, fnv1a};
+use klog_terms::trace::{CommittedRecord, DiscardedMessage};
 use klog_terms::usage::print_error;
 use klog_terms::{
     BrokerView, ClientResponse, ClusterView, Connection, ControllerView, Envelope, Step, Trace,
@@ -15,11 +14,6 @@ use klog_terms::{
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-
-const JAVA_PROJECT: &str = "tests/java";
-
-const INSTALL: &str = "install a JDK, 17 or newer, and Maven \
-                       (Debian, Ubuntu: apt install default-jdk-headless maven)";
 
 /// The most brokers and records on which properties can be evaluated.
 const MAX_SIZE: (u8, usize) = (8, 31);
@@ -239,17 +233,17 @@ impl Drop for Kafka {
 /// The checkout that this binary was built from, which holds the Java sources and Kafka's traces.
 /// Returns a one-line error if it is gone.
 pub fn checkout() -> Result<&'static Path, String> {
-    require_checkout(Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a workspace"))
+    require_checkout(kafka::checkout())
 }
 
 fn require_checkout(root: &Path) -> Result<&Path, String> {
-    if root.join(JAVA_PROJECT).join("pom.xml").is_file() {
+    if root.join(kafka::PROJECT).join("pom.xml").is_file() {
         return Ok(root);
     }
     Err(format!(
         "`conform kafka` needs the checkout it was built from, but {} is gone; clone the \
          repository and run `cargo run --bin conform -- kafka ...` there",
-        root.join(JAVA_PROJECT).display()
+        root.join(kafka::PROJECT).display()
     ))
 }
 
@@ -257,74 +251,9 @@ fn require_checkout(root: &Path) -> Result<&Path, String> {
 /// the one in `pom.xml`. Rebuilds the project if its sources changed. An error is a one-line
 /// message.
 pub fn java_command(class: &str, release: Option<&str>) -> Result<Command, String> {
-    let java = Command::new("java").arg("-version").output();
-    if !java.is_ok_and(|output| output.status.success()) {
-        return Err(format!("Kafka needs Java, but `java` does not start; {INSTALL}"));
-    }
-    let mut java = Command::new("java");
-    // These runs are short: the optimising compiler would cost more than it saves.
-    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
-    java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=off");
-    java.arg("-cp").arg(class_path(release)?).arg(class);
+    let mut java = kafka::java(kafka::SHORT_RUN, release, None)?;
+    java.arg(class);
     Ok(java)
-}
-
-fn class_path(release: Option<&str>) -> Result<OsString, String> {
-    let root = checkout()?;
-    let (project, build_dir) = (root.join(JAVA_PROJECT), root.join("target/kafka"));
-    let sources = concat_files(&project.join("src"))
-        .and_then(|java| Ok(java + &fs::read_to_string(project.join("pom.xml"))?))
-        .map_err(|e| format!("{}: {e}; run this with cargo, in a checkout", project.display()))?;
-    let unwritable = |e: io::Error| format!("{}: {e}; make it writable", build_dir.display());
-    fs::create_dir_all(&build_dir).map_err(unwritable)?;
-    let lock = File::create(build_dir.join("lock")).map_err(unwritable)?;
-    lock.lock().map_err(unwritable)?;
-
-    let (stamp, fingerprint) = (build_dir.join("sources"), fnv1a(&sources).to_string());
-    let is_built = fs::read_to_string(&stamp).is_ok_and(|stored| stored == fingerprint);
-    if !is_built {
-        print_error("Building tests/java with Maven; the first build downloads Kafka.");
-        let remedy = format!("check that Maven Central is reachable, and {INSTALL}");
-        maven(&project, &build_dir, &["compile"], &remedy)?;
-        fs::write(&stamp, fingerprint).map_err(unwritable)?;
-    }
-
-    let list = build_dir.join(format!("jars-{}", release.unwrap_or("default")));
-    let jars = || -> Option<Vec<PathBuf>> {
-        let jars = std::env::split_paths(&fs::read_to_string(&list).ok()?).collect::<Vec<_>>();
-        jars.iter().all(|jar| jar.is_file()).then_some(jars)
-    };
-    if !is_built || jars().is_none() {
-        let to = format!("-Dmdep.outputFile={}", list.display());
-        let version = release.map(|release| format!("-Dkafka.version={release}"));
-        let mut args = vec!["dependency:build-classpath", "-P-internals", &to];
-        args.extend(version.as_deref());
-        maven(&project, &build_dir, &args, "name a release of Kafka that Maven Central has")?;
-    }
-    let jars = jars().ok_or_else(|| format!("{}: no list of jars; remove it", list.display()))?;
-    std::env::join_paths([build_dir.join("classes")].into_iter().chain(jars))
-        .map_err(|e| format!("{}: {e}; move the checkout", build_dir.display()))
-}
-
-/// The contents of all files below a folder, concatenated in order of name.
-fn concat_files(folder: &Path) -> io::Result<String> {
-    let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
-    let mut paths = paths.collect::<io::Result<Vec<PathBuf>>>()?;
-    paths.sort();
-    let read = |path: &PathBuf| Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned());
-    paths.iter().map(|path| if path.is_dir() { concat_files(path) } else { read(path) }).collect()
-}
-
-fn maven(project: &Path, build_dir: &Path, args: &[&str], remedy: &str) -> Result<(), String> {
-    let mut maven = Command::new("mvn");
-    maven.args(["--batch-mode", "--quiet"]).args(args).current_dir(project).stdin(Stdio::null());
-    let output = maven.output().map_err(|e| format!("`mvn` does not start: {e}; {INSTALL}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let log = build_dir.join("maven.log");
-    let _ = fs::write(&log, [output.stdout, output.stderr].concat());
-    Err(format!("`mvn {}` failed (see {}); {remedy}", args[0], log.display()))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::support::{files, metadata, read, root};
 /// Only the crates in tests/ depend on both the model and the implementation.
 const ALLOWED: &[(&str, Kind, &[&str])] = &[
     ("klog", Kind::Normal, &["klog-core", "klog-host", "klog-quorum"]),
+    ("klog", Kind::Dev, &["klog-launch"]),
     ("klog-core", Kind::Normal, &[]),
     ("klog-host", Kind::Normal, &[]),
     ("klog-mutated", Kind::Normal, &["klog", "klog-core", "klog-host", "klog-quorum"]),
@@ -61,6 +62,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-check",
             "klog-drill",
             "klog-host",
+            "klog-launch",
             "klog-proof",
             "klog-protocol",
             "klog-search",
@@ -78,6 +80,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-check",
             "klog-drill",
             "klog-host",
+            "klog-launch",
             "klog-mutated",
             "klog-protocol",
             "klog-replay",
@@ -86,6 +89,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-terms",
         ],
     ),
+    ("klog-launch", Kind::Normal, &[]),
     ("klog-replay", Kind::Normal, &["klog", "klog-mutated", "klog-protocol", "klog-terms"]),
     (
         "klog-sim",
@@ -93,6 +97,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
         &[
             "klog",
             "klog-host",
+            "klog-launch",
             "klog-mutated",
             "klog-protocol",
             "klog-quorum",

@@ -5,7 +5,6 @@
 //! | `cluster.rs` | serves the driver protocol for any system that speaks Kafka's |
 //! | `klog.rs`, `kafka.rs` | how those two systems are configured and started |
 //! | `wire.rs`, `zookeeper.rs` | the few requests that a drill needs, for releases since 0.10.2 |
-//! | `process.rs` | starts, signals and ends a server, here and in `conform chaos` |
 //! | `java.rs` | finds a JDK, and fetches jars with Maven |
 //! | `fluss.rs` | unpacks the driver in tests/drivers/fluss |
 

@@ -6,12 +6,12 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use klog_launch::process::Supervised;
 use serde::de::DeserializeOwned;
 
 const MOST_LINE_BYTES: usize = 1 << 20;
@@ -33,8 +33,8 @@ pub struct Pipe {
     name: &'static str,
     /// The page of the manual that describes the program's protocol.
     manual: &'static str,
-    child: Child,
-    watchdog: Child,
+    child: Supervised,
+    _watchdog: Supervised,
     requests: Option<Sender<String>>,
     responses: Receiver<Vec<u8>>,
     has_failed: bool,
@@ -56,11 +56,11 @@ impl Pipe {
     ) -> Result<Self, String> {
         let refusal = |error| format!("{name} does not start: {error}; check its command");
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().map_err(refusal)?;
+        let mut child = Supervised::spawn(&mut command).map_err(refusal)?;
         let mut watchdog = shell(WATCHDOG);
         watchdog.arg("watchdog").arg(child.id().to_string()).args(scratch).process_group(0);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let watchdog = watchdog.spawn().inspect_err(|_| drop(child.kill())).map_err(refusal)?;
+        let watchdog = Supervised::spawn(&mut watchdog).map_err(refusal)?;
 
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (requests, unwritten) = mpsc::channel();
@@ -68,7 +68,15 @@ impl Pipe {
         thread::spawn(move || write_lines(&unwritten, stdin?));
         thread::spawn(move || read_lines(stdout?, &unread));
         let requests = Some(requests);
-        Ok(Self { name, manual, child, watchdog, requests, responses, has_failed: false })
+        Ok(Self {
+            name,
+            manual,
+            child,
+            _watchdog: watchdog,
+            requests,
+            responses,
+            has_failed: false,
+        })
     }
 
     /// Sends a line, and waits for the response. An error is one line for the user.
@@ -139,10 +147,7 @@ impl Drop for Pipe {
     fn drop(&mut self) {
         self.requests = None;
         self.exit_within(if self.has_failed { GRACE / 10 } else { GRACE });
-        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
-        let _ = self.child.wait();
-        let _ = self.watchdog.kill();
-        let _ = self.watchdog.wait();
+        self.child.kill_group();
     }
 }
 

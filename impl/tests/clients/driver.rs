@@ -18,17 +18,17 @@
 //! `KLOG_CA` names the certificate of a CA, the client logs in over TLS as `app`.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::LazyLock;
-use std::sync::mpsc::{self, Receiver};
-use std::thread;
+use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use klog_launch::kafka;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use klog_launch::process::Supervised;
+use rustix::process::Signal;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -42,18 +42,15 @@ const KAFKAJS: &str = "kafkajs@2.2.4";
 /// process gets SIGTERM if it has no group of its own.
 pub struct Process {
     name: String,
-    child: Child,
+    child: Supervised,
     lines: Receiver<String>,
 }
 
 impl Process {
     pub fn start(name: &str, command: &mut Command) -> Self {
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let child = Supervised::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let mut child = child.unwrap_or_else(|e| panic!("{name} does not start: {e}"));
-        let (out, (sender, lines)) = (child.stdout.take().unwrap(), mpsc::channel());
-        thread::spawn(move || {
-            BufReader::new(out).lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
-        });
+        let lines = child.take_lines();
         Self { name: name.to_owned(), child, lines }
     }
 
@@ -98,8 +95,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
-        let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
+        self.child.kill_group();
+        let _ = self.child.signal(Signal::TERM);
         let _ = self.child.wait();
     }
 }

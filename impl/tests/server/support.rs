@@ -2,11 +2,11 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, Receiver};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::Receiver;
 
 use klog::client::Connection;
 use klog::server::Broker;
@@ -16,6 +16,7 @@ use klog::storage::log::batch::{self, NewRecord};
 use klog::types::{BrokerId, ErrorCode, Offset};
 use klog::wire::{self, CorrelationId, TopicId};
 use klog_host::os::ReservedPort;
+use klog_launch::process::Supervised;
 use rustix::process::{Pid, Signal, kill_process};
 
 pub use crate::wait::PATIENCE;
@@ -74,7 +75,7 @@ pub fn broker(dir: &Path, more: &str, sync: fn(&Path) -> io::Result<()>) -> (Bro
 
 /// A `klog` process that is killed on drop, together with any brokers that it has started.
 pub struct Process {
-    pub child: Child,
+    pub child: Supervised,
     lines: Receiver<String>,
     is_cluster: bool,
 }
@@ -91,11 +92,8 @@ impl Process {
     pub fn of(program: &Path, dir: &Path, arguments: &[&str], stderr: Stdio) -> Self {
         let mut command = Command::new(program);
         command.args(arguments).current_dir(dir).stdout(Stdio::piped()).stderr(stderr);
-        let mut child = command.spawn().unwrap();
-        let (stdout, (sender, lines)) = (child.stdout.take().unwrap(), mpsc::channel());
-        std::thread::spawn(move || {
-            BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
-        });
+        let mut child = Supervised::spawn(&mut command).unwrap();
+        let lines = child.take_lines();
         Self { child, lines, is_cluster: arguments[0] == "cluster" }
     }
 
@@ -134,13 +132,12 @@ impl Drop for Process {
         if self.is_cluster && matches!(self.child.try_wait(), Ok(None)) {
             kill_children(&self.child);
         }
-        self.child.kill().and_then(|()| self.child.wait()).ok();
     }
 }
 
 /// Pauses `parent`, so that it neither starts nor reaps a child meanwhile, and kills its children.
-fn kill_children(parent: &Child) {
-    kill_process(Pid::from_child(parent), Signal::STOP).ok();
+fn kill_children(parent: &Supervised) {
+    parent.signal(Signal::STOP).ok();
     let Ok(ps) = Command::new("ps").args(["-A", "-o", "pid=", "-o", "ppid="]).output() else {
         return;
     };

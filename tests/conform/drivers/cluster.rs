@@ -294,7 +294,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn signal(&mut self, node: Node, signal: Signal) -> io::Result<()> {
-        self.running(node)?.signal(signal)
+        self.running(node)?.child.signal(signal)
     }
 
     fn running(&mut self, node: Node) -> io::Result<&Process> {

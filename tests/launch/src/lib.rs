@@ -5,3 +5,4 @@
 
 pub mod kafka;
 pub mod maven;
+pub mod process;

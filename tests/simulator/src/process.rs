@@ -3,15 +3,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::process::{Command, ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use klog_launch::process::Supervised;
 
 /// A child, which is killed when this is dropped.
 #[derive(Debug)]
 pub struct Process {
-    pub child: Child,
+    pub child: Supervised,
     log: PathBuf,
 }
 
@@ -21,14 +20,6 @@ pub struct Ending {
     log: String,
 }
 
-/// Prevents child processes from being spawned. Hold this lock while binding a port again: until a
-/// child calls `exec`, it has copies of all our sockets, which keeps their ports in use even after
-/// we close them.
-pub fn no_spawns() -> MutexGuard<'static, ()> {
-    static SPAWNING: Mutex<()> = Mutex::new(());
-    SPAWNING.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Process {
     /// Starts a server, and appends its standard error to `log`. So is its standard output, unless
     /// `stdout` is given.
@@ -36,12 +27,7 @@ impl Process {
         let file = File::options().create(true).append(true).open(&log)?;
         let stdout = stdout.unwrap_or(file.try_clone()?.into());
         command.stdin(Stdio::piped()).stdout(stdout).stderr(file);
-        let _alone = no_spawns();
-        Ok(Self { child: command.spawn()?, log })
-    }
-
-    pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+        Ok(Self { child: Supervised::spawn(&mut command)?, log })
     }
 
     /// Returns `None` while the process runs.
@@ -49,13 +35,6 @@ impl Process {
         let Some(status) = self.child.try_wait()? else { return Ok(None) };
         let log = String::from_utf8_lossy(&fs::read(&self.log)?).into_owned();
         Ok(Some(Ending { status, log }))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+use klog_launch::process::Supervised;
 
 /// The timeout of a wait. It is long enough for a slow machine, so only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -24,23 +26,17 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
 }
 
 /// A child process that is killed on drop.
-pub struct Process(pub Child);
+pub struct Process(pub Supervised);
 
 impl Process {
     /// Starts `command` with its standard output piped.
     pub fn spawn(command: &mut Command) -> Self {
-        Self(command.stdout(Stdio::piped()).spawn().expect("the program starts"))
+        Self(Supervised::spawn(command.stdout(Stdio::piped())).expect("the program starts"))
     }
 
     /// Returns the lines of standard output. Dropping the iterator discards what it has buffered.
     pub fn lines(&mut self) -> impl Iterator<Item = String> {
         BufReader::new(self.0.stdout.as_mut().expect("a pipe")).lines().map_while(Result::ok)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.0.kill().and_then(|()| self.0.wait()).ok();
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
+use klog_launch::process::Supervised;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -95,9 +96,8 @@ fn a_file_reads_like_the_clean_one_however_it_was_saved() {
 fn a_long_command_says_how_far_it_is() {
     let mut command = Command::new(binary("conform"));
     command.args(["edges", "--all", "--threads=1"]).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("it starts");
+    let mut child = Supervised::spawn(&mut command).expect("it starts");
     let line = BufReader::new(child.stderr.take().expect("piped")).lines().next();
-    child.kill().and_then(|()| child.wait()).expect("it ends");
     let line = line.expect("a line").expect("text");
     assert!(line.starts_with("conform: so far: 2 s, ") && line.ends_with(" edges"), "{line}");
 }

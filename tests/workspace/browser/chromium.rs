@@ -4,8 +4,9 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 
+use klog_launch::process::Supervised;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -25,7 +26,8 @@ const ARGS: [&str; 8] = [
 
 /// A running browser, killed on drop. Commands go to the most recently opened tab.
 pub struct Chromium {
-    process: Child,
+    /// Comes before `folder`, so that the browser has exited when that is removed.
+    _process: Supervised,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
     commands: u64,
@@ -39,17 +41,17 @@ pub struct Chromium {
 impl Chromium {
     pub fn start() -> Self {
         let folder = TempDir::new().expect("a folder");
-        let mut process = Command::new("sh")
+        let mut shell = Command::new("sh");
+        shell
             .args(["-c", PIPES, "chromium"])
             .args(ARGS)
             .arg(format!("--user-data-dir={}", folder.path().join("profile").display()))
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("a shell");
+            .stdout(Stdio::piped());
+        let mut process = Supervised::spawn(&mut shell).expect("a shell");
         let to = process.stdin.take().expect("it is piped");
         let from = BufReader::new(process.stdout.take().expect("it is piped"));
-        Self { process, to, from, commands: 0, tab: None, events: Vec::new(), folder }
+        Self { _process: process, to, from, commands: 0, tab: None, events: Vec::new(), folder }
     }
 
     /// Returns the next message. Panics if the page opens a dialog, which would block the page.
@@ -230,14 +232,5 @@ impl Chromium {
             }
         };
         self.events.iter().filter(is_violation).map(Value::to_string).collect()
-    }
-}
-
-impl Drop for Chromium {
-    fn drop(&mut self) {
-        // `kill` may fail if the browser has exited already. Wait for the exit, so that the
-        // browser's folder can be removed.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

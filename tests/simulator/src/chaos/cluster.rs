@@ -252,7 +252,7 @@ impl Cluster {
     pub fn pause(&mut self, broker: Node, pause: bool) -> io::Result<()> {
         if let Some(running) = self.running(broker).as_mut().filter(|it| it.is_paused != pause) {
             running.is_paused = pause;
-            running.process.signal(if pause { Signal::STOP } else { Signal::CONT })?;
+            running.process.child.signal(if pause { Signal::STOP } else { Signal::CONT })?;
             self.counts.pauses += u64::from(pause);
         }
         Ok(())

@@ -225,7 +225,7 @@ impl Entrance {
             return Ok(());
         }
         let listener = {
-            let _alone = crate::process::no_spawns();
+            let _alone = klog_launch::process::no_spawns();
             TcpListener::bind(self.port.address)?
         };
         let (network, route) = (network.clone(), self.route);

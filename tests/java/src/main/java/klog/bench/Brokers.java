@@ -1,9 +1,6 @@
 package klog.bench;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.io.IOException;
-import java.io.PrintStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
@@ -12,8 +9,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.stream.Collectors;
-import kafka.tools.StorageTool;
 import klog.lose.Janitor;
+import klog.lose.Launcher;
 import klog.lose.ReservedPort;
 import klog.lose.Wire;
 import org.apache.kafka.common.Uuid;
@@ -61,7 +58,7 @@ final class Brokers {
   final String name;
   private final List<Integer> members;
   private final Janitor janitor;
-  private final List<String> command;
+  private final Launcher launcher;
   private final Path folder;
   private final Uuid cluster = Uuid.randomUuid();
   private final Map<Integer, String> addresses = new TreeMap<>();
@@ -69,12 +66,12 @@ final class Brokers {
   private final List<ReservedPort> reservations = new ArrayList<>();
 
   private Brokers(
-      String name, Janitor janitor, List<Integer> members, List<String> command, String more)
+      String name, Janitor janitor, List<Integer> members, Launcher launcher, String more)
       throws IOException {
     this.name = name;
     this.members = members;
     this.janitor = janitor;
-    this.command = command;
+    this.launcher = launcher;
     folder = Files.createTempDirectory(janitor.folder(), name);
     Map<Integer, String> controllers = new TreeMap<>();
     for (int id : members) {
@@ -96,7 +93,8 @@ final class Brokers {
 
   static Brokers klog(String name, Janitor janitor, String binary, List<Integer> members)
       throws IOException {
-    return new Brokers(name, janitor, members, List.of(binary, "serve", "--config"), "");
+    Launcher launcher = new Launcher(List.of(binary, "serve", "--config"));
+    return new Brokers(name, janitor, members, launcher, "");
   }
 
   static Brokers kafka(Janitor janitor) throws IOException {
@@ -104,14 +102,10 @@ final class Brokers {
   }
 
   static Brokers kafka(Janitor janitor, List<Integer> members) throws IOException {
-    List<String> command = new ArrayList<>();
-    command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
-    command.addAll(List.of(JVM_OPTIONS.split(" ")));
-    command.add("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
-    command.addAll(List.of("-cp", System.getProperty("java.class.path"), "kafka.Kafka"));
+    var launcher = Launcher.kafka(List.of(JVM_OPTIONS.split(" ")), List.of("defaultLogLevel=warn"));
     // By default the files of a deleted topic would stay for a minute.
     Brokers kafka =
-        new Brokers("Kafka", janitor, members, command, "log.segment.delete.delay.ms=0\n");
+        new Brokers("Kafka", janitor, members, launcher, "log.segment.delete.delay.ms=0\n");
     for (int id : members) {
       kafka.format(id);
     }
@@ -119,9 +113,8 @@ final class Brokers {
   }
 
   private void format(int id) throws IOException {
-    String[] format = {"format", "--cluster-id=" + cluster, "--config=" + file(id, ".properties")};
-    try (PrintStream log = new PrintStream(file(id, ".formatted").toFile(), UTF_8)) {
-      StorageTool.execute(format, log);
+    if (!Launcher.format(cluster.toString(), file(id, ".properties"), file(id, ".formatted"))) {
+      throw new IOException("the storage of broker " + id + " could not be formatted");
     }
   }
 
@@ -180,19 +173,13 @@ final class Brokers {
 
   void start(List<Integer> ids) throws Exception {
     for (int id : ids) {
-      ProcessBuilder builder = new ProcessBuilder(new ArrayList<>(command));
-      builder.command().add(file(id, ".properties").toString());
-      builder.redirectOutput(ProcessBuilder.Redirect.appendTo(log().toFile()));
-      processes.put(id, janitor.start(builder.redirectErrorStream(true)));
+      processes.put(id, launcher.start(janitor, file(id, ".properties"), log()));
     }
   }
 
   /** Sends a signal, named without "SIG". */
   void signal(int id, String signal) throws Exception {
-    String kill = "kill -s " + signal + " " + processes.get(id).pid();
-    if (new ProcessBuilder("sh", "-c", kill).start().waitFor() != 0) {
-      throw new IllegalStateException("`" + kill + "` failed");
-    }
+    Launcher.signal("broker " + id + " of " + name, processes.get(id), signal);
     if (signal.equals("KILL") || signal.equals("TERM")) {
       processes.remove(id).waitFor();
     }

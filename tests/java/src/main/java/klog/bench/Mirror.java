@@ -12,6 +12,7 @@ import java.util.Optional;
 import java.util.TreeMap;
 import klog.lose.Await;
 import klog.lose.Janitor;
+import klog.lose.Launcher;
 import org.apache.kafka.clients.admin.ConfigEntry.ConfigSource;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -78,15 +79,12 @@ public final class Mirror {
     Files.writeString(
         file, SETTINGS.formatted(kafka.brokers().servers(), klog.brokers().servers()));
     var mirror =
-        new ProcessBuilder(
-            "java",
-            "-XX:TieredStopAtLevel=1",
-            "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-            "-cp",
+        Launcher.java(
             arguments[1],
             "org.apache.kafka.connect.mirror.MirrorMaker",
-            file.toString());
-    janitor.start(mirror.inheritIO());
+            List.of("-XX:TieredStopAtLevel=1"),
+            List.of("defaultLogLevel=error"));
+    janitor.start(mirror.builder(file).inheritIO());
     for (int n = 0; n < TOPICS.size(); n++) {
       String copy = "a.t" + n;
       Await.until("the records of " + copy, () -> read(klog, copy).size() >= RECORDS);

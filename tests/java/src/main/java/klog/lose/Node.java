@@ -1,22 +1,18 @@
 package klog.lose;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
-import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
-import java.io.PrintStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.regex.MatchResult;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import kafka.tools.StorageTool;
 
 /** One stock Kafka process, broker or controller: its files, its signals, and what it logs. */
 public final class Node {
@@ -100,39 +96,20 @@ public final class Node {
 
   /** Formats the configured storage, as {@code kafka-storage.sh} does. */
   public void format(String clusterId) throws Exception {
-    if (janitor.guard(() -> runStorageTool(clusterId)) != 0) {
+    if (!janitor.guard(() -> Launcher.format(clusterId, file(".properties"), file(".log")))) {
       throw new NotSetUp("the storage of " + this + " could not be formatted");
     }
   }
 
-  private int runStorageTool(String clusterId) throws IOException {
-    String[] arguments = {"format", "--cluster-id=" + clusterId, "--config=" + file(".properties")};
-    try (PrintStream log = new PrintStream(file(".log").toFile(), UTF_8)) {
-      return StorageTool.execute(arguments, log);
-    }
-  }
-
   public void start() throws Exception {
-    List<String> command = new ArrayList<>();
-    command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
-    command.addAll(JVM_OPTIONS);
-    LOG_OPTIONS.forEach(option -> command.add("-Dorg.slf4j.simpleLogger." + option));
-    command.addAll(List.of("-cp", System.getProperty("java.class.path")));
-    command.addAll(List.of("kafka.Kafka", file(".properties").toString()));
     skipLog();
-    process =
-        janitor.start(
-            new ProcessBuilder(command)
-                .redirectErrorStream(true)
-                .redirectOutput(ProcessBuilder.Redirect.appendTo(file(".log").toFile())));
+    Launcher launcher = Launcher.kafka(JVM_OPTIONS, LOG_OPTIONS);
+    process = launcher.start(janitor, file(".properties"), file(".log"));
   }
 
-  /** Sends a signal, named without "SIG". Java itself has no way to send STOP and CONT. */
+  /** Sends a signal, named without "SIG". */
   public void signal(String name) throws Exception {
-    ProcessBuilder kill = new ProcessBuilder("sh", "-c", "kill -s " + name + " " + process.pid());
-    if (!process.isAlive() || kill.start().waitFor() != 0) {
-      throw new NotSetUp(this + " exited before it could be sent SIG" + name);
-    }
+    Launcher.signal(toString(), process, name);
     paused = name.equals("STOP");
   }
 

@@ -23,16 +23,15 @@ jobs:
           - workflow rustdoc api released packages
           - brokers clients upgrade browser tutorial
           - engine slow-config slow-model slow-code guides audit simulator results kafka
-          - mutants
-          - former-faults
+          - mutants former-faults
           - counts million
           - census
     steps:
       - uses: actions/checkout@v4
         with:
-          # The stages `api`, `released` and `upgrade` build earlier releases.
+          # The stages `released` and `upgrade` build earlier releases.
           fetch-depth: 0
           persist-credentials: false
-      # cargo-semver-checks reads only some versions of rustdoc's JSON.
+      # .ci/api reads only one version of rustdoc's JSON.
       - run: rustup default 1.95.0
       - run: .ci/run ${{ matrix.stages }}

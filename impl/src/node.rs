@@ -20,6 +20,7 @@ mod shell;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
 pub use crate::compat::node::*;
 pub use controller::{ControllerNode, ControllerOutput, Leadership};
 pub use error::NodeError;

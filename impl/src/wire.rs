@@ -22,6 +22,7 @@ mod schema;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
 pub use crate::compat::wire::*;
 pub(crate) use codec::Codec;
 pub use codec::{EpochEnd, IsolationLevel, LeaderRecoveryState, TopicId};

@@ -13,6 +13,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
 pub use crate::compat::demo::*;
 pub use report::{
     AcksAll, AcksOne, EpochLookup, EpochTruncation, Epochs, FetchStep, HwTruncation, Kip101,

@@ -8,6 +8,7 @@ pub(crate) mod rows;
 mod stream;
 pub(crate) mod transactions;
 
+#[doc(hidden)]
 pub use crate::compat::dump::*;
 pub use stream::Printer;
 

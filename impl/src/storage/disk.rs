@@ -17,6 +17,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+#[doc(hidden)]
 pub use crate::compat::disk::*;
 pub use faulty::{AfterFault, Fault, FaultOn, FaultyDisk};
 pub(crate) use fs::named_twice;

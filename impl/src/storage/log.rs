@@ -25,6 +25,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
 pub use crate::compat::log::*;
 pub use checkpoint::{Checkpoints, EpochStart, Intent};
 pub(crate) use files::aborted;

@@ -13,6 +13,7 @@ mod totals;
 mod transport;
 
 pub use cluster::{Cluster, ClusterConfig, ConnectError};
+#[doc(hidden)]
 pub use compat::*;
 pub use hosts::{Hosts, HostsError};
 pub use portable::{Portable, UnpackError};

@@ -32,6 +32,7 @@ use crate::search::{Progress, run};
 use crate::space::{Goal, GoalKind, Sink, Space};
 use record::Recorder;
 
+#[doc(hidden)]
 pub use crate::compat::graph::*;
 pub use check::{Answer, Fairness, Lasso, Run, StuckStates, Unexplored};
 

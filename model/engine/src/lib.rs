@@ -27,6 +27,7 @@ mod visited;
 
 pub use checker::{CheckResult, check};
 pub use checkpoint::{Checkpoint, ResumeError};
+#[doc(hidden)]
 pub use compat::root::*;
 pub use disk::DiskError;
 pub use graph::{Answer, Graph, explore_graph};

@@ -22,6 +22,7 @@ use crate::system::{
 };
 use mirror::StateMirror;
 
+#[doc(hidden)]
 pub use crate::compat::stateright_actors::*;
 
 /// An actor model as a [`System`]. [`Actors`] turns it into a space.

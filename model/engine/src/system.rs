@@ -24,6 +24,7 @@ use memo::{SharedMemo, StepMemo};
 use step::MemoTables;
 use transitions::{Expander, Visit};
 
+#[doc(hidden)]
 pub use crate::compat::system::*;
 pub use footprints::{CanonicalForm, Component, Footprint, Summary};
 pub use state::{MessageRef, RowView, State, Store};

@@ -16,12 +16,12 @@
 ///   [`cover`](open::cover) in the fewest steps.
 /// - [`core_set`](open::core_set) finds traces that cover every class of step;
 ///   [`corrupt`](open::corrupt) checks that altered traces are rejected.
-/// - [`explore`](open::explore) shows the implementation in the browser.
+/// - [`explore`] shows the implementation in the browser.
 /// - [`own`](open::own) runs a third-party broker instead of `klog`; [`kafka`](open::kafka) runs
 ///   Apache Kafka.
 ///
 /// From the implementation to the model, [`log_validation`](open::log_validation) checks that the
-/// model allows what a simulated cluster did, and [`judge`](open::judge) what real processes
+/// model allows what a simulated cluster did, and [`judge`] what real processes
 /// did.
 /// [`anomalies`](open::anomalies) checks the client histories of both directions.
 pub mod open {

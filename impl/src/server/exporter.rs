@@ -132,6 +132,7 @@ fn of_waiting(shared: &Shared, all: &mut Registry) {
                 }
             }
             Awaited::Operator => _ = operator.inc(),
+            _ => unreachable!("a new variant needs an arm here"),
         }
     }
     all.register("waiting_partitions", "Leaderless partitions, by what they wait for", family);

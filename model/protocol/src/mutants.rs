@@ -20,6 +20,7 @@ pub struct Mutant {
 
 /// What is installed in place of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Mode {
     /// The mutated rule.
     Mutant,

@@ -29,7 +29,7 @@ const PLACES: [[Node; NODES]; ORDERS] = {
     all
 };
 
-/// An election order, as an index into [`PLACES`]. The default is by ascending broker id.
+/// An election order, as an index into `PLACES`. The default is by ascending broker id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Order(pub u8);
 

@@ -186,7 +186,8 @@ fn validate_one(
     tally.fingerprint = tally.fingerprint.wrapping_add(fingerprint(&logs));
     let timer = CpuTimer::start();
     let run = parse_run(&run_name(seed), &logs).map_err(AdapterError::Internal)?;
-    let mut reach = Reach { has_acknowledged: run.has_acknowledged(), ..Reach::default() };
+    let mut reach = Reach::default();
+    reach.has_acknowledged = run.has_acknowledged();
     let verdict = validator.validate(&run, &mut |_, action, _| {
         reach.tried.extend(Budget::spent_by(action).map(Budget::label));
     });

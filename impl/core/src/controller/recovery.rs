@@ -45,6 +45,7 @@ pub enum RecoveryInput {
 /// What a partition without a leader waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
+#[non_exhaustive]
 pub enum Awaited {
     /// Any one of these eligible replicas.
     AnyOf(Vec<BrokerId>),

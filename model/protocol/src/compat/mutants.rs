@@ -9,6 +9,7 @@ use crate::mutants::operators::{Mutate, Selector};
 use crate::rules::LeaderLog as Open;
 
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Mutant {
     pub rule: &'static str,
     pub name: String,

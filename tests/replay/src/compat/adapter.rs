@@ -35,6 +35,7 @@ klog_terms::delegate! {
     fn recover(disk: MemDisk, id: Node) -> Result<Recovery, AdapterError> as open;
 }
 
+#[non_exhaustive]
 pub struct Cluster<D: Storage>(#[doc(hidden)] pub Open<D>);
 
 impl<D: Storage> Clone for Cluster<D>

@@ -15,8 +15,8 @@ use klog_terms::property::violations;
 use klog_terms::trace::LAST_KNOWN_ELR_VERSION;
 use klog_terms::trace::{CommittedRecord, Divergence};
 use klog_terms::{
-    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, MetadataVersion, Step,
-    Trace, TraceError,
+    Action, BrokerView, ClusterView, ControllerView, Envelope, Expect, Ghost, MetadataVersion,
+    Step, Trace, TraceError,
 };
 use serde::Serialize;
 
@@ -112,6 +112,12 @@ pub fn follow<D: Storage>(
     let mut run = Run::<D>::start(&trace)?;
     enable_bugs();
     run.is_mutated = true;
+    // This property is checked only on request, which a trace about it makes.
+    let requested = Property::by_id(&trace.header.property)
+        .filter(|property| *property == Property::AcknowledgedSurvives);
+    if requested.is_some() {
+        run.observed.ghost = Ghost::with_acknowledgements();
+    }
     let mut broken: Vec<(&'static str, usize)> = Vec::new();
     for step in &trace.steps {
         let before = run.observed.clone();
@@ -119,7 +125,9 @@ pub fn follow<D: Storage>(
         check_divergence(&trace, step, &run.compare(step, &output))?;
         let committed = run.advance_ghost(step, &output, &before);
         run.compare_committed(step, &committed)?;
-        let new = run.violations().map(|(property, _)| (property, step.step));
+        let lost = requested.filter(|property| property.check(&run.observed).is_some());
+        let violated = run.violations().map(|(id, _)| id).chain(lost.map(Property::id));
+        let new = violated.map(|id| (id, step.step));
         let new: Vec<_> = new.filter(|(id, _)| broken.iter().all(|(old, _)| old != id)).collect();
         broken.extend(new);
         let discarded = run.cluster.discard(&step.discarded);

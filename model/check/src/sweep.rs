@@ -151,6 +151,8 @@ impl Sweep {
         let has_producer = scope.bounds.sends == 0 || scope.bounds.acks.contains(&Acks::All);
         has_producer
             && subject::validate(scope).is_ok()
+            // `validate` does not ask this of any N failures, but a stage is a single search.
+            && scope.bounds.never_spent().next().is_none()
             && !Failure::allowed_in(scope).is_empty()
             && subject::missing_flag(self.only, scope).is_none()
     }

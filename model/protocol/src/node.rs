@@ -197,8 +197,8 @@ impl NodeActor {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum NodeState {
-    Controller(ControllerView),
-    Broker(BrokerView),
+    Controller(#[serde(deserialize_with = "klog_terms::json::parse")] ControllerView),
+    Broker(#[serde(deserialize_with = "klog_terms::json::parse")] BrokerView),
     Client(Client),
 }
 

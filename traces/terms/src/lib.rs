@@ -15,6 +15,7 @@ pub mod diff;
 #[cfg(test)]
 mod fixture;
 pub mod ghost;
+pub mod json;
 pub mod message;
 pub mod progress;
 pub mod property;

@@ -23,6 +23,7 @@ pub struct InFlight {
     /// bug.
     pub is_out: bool,
     /// The message with its sender and receiver, as in traces.
+    #[serde(deserialize_with = "klog_terms::json::parse")]
     pub envelope: Envelope,
 }
 
@@ -33,7 +34,7 @@ pub enum QueueItem {
     /// A message between nodes.
     Message(InFlight),
     /// A metadata record that this broker has not applied.
-    Record(Node, Arc<Image>),
+    Record(Node, #[serde(deserialize_with = "klog_terms::json::parse")] Arc<Image>),
     /// The last metadata image that this broker applied. The item is present only if a rule depends
     /// on that image, and the image differs from the initial one.
     Applied(Node, LastImage),

@@ -1,0 +1,34 @@
+//! Parsers that are compiled here, and not in the optimised crate that uses them.
+//!
+//! A derived `Deserialize` is generic, so its caller compiles it. A search on several machines
+//! parses each part of a state only once, and every build would wait for that to be optimised.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, de};
+use serde_json::Value;
+
+use crate::{BrokerView, ControllerView, Envelope, Image};
+
+/// A type with such a parser.
+pub trait FromJson: Sized {
+    /// Parses the value as `Deserialize` does.
+    fn from_json(value: Value) -> serde_json::Result<Self>;
+}
+
+macro_rules! from_json {
+    ($($type:ty),*) => {$(
+        impl FromJson for $type {
+            fn from_json(value: Value) -> serde_json::Result<Self> {
+                serde_json::from_value(value)
+            }
+        }
+    )*};
+}
+
+from_json!(Arc<Image>, BrokerView, ControllerView, Envelope);
+
+/// For `deserialize_with`.
+pub fn parse<'de, D: Deserializer<'de>, T: FromJson>(input: D) -> Result<T, D::Error> {
+    T::from_json(Value::deserialize(input)?).map_err(de::Error::custom)
+}

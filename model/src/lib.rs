@@ -1,7 +1,7 @@
 //! A model of Kafka-style log replication for one partition. It shares no logic with `klog`.
 //!
 //! Import from [`open`], whose types can grow. The paths of the releases up to 0.2 still work, but
-//! are not shown here. The code is in `model/protocol` and `model/search`.
+//! are not shown here. The code is in `model/protocol`, `model/search` and `model/studies`.
 
 /// The model: brokers, a controller and clients as stateright actors, with messages in flight,
 /// stale leaders, crashes and power losses.
@@ -17,7 +17,13 @@
 /// | [`studies`](open::studies) | the suite, bug reports, mutants, and a TLA+ port |
 pub mod open {
     #[doc(inline)]
-    pub use klog_search::{studies, system};
+    pub use klog_search::system;
+
+    /// The suites, the recorded traces, bug reports, mutants, benchmarks and a TLA+ port.
+    pub mod studies {
+        #[doc(inline)]
+        pub use klog_studies::{bench, cases, catalogue, mutants, scripts, suite, twin};
+    }
 
     /// The rules, the brokers and the controller that apply them, and the faults.
     pub mod protocol {
@@ -34,10 +40,12 @@ pub mod open {
         pub use klog_search::{
             CheckpointConfig, Checks, Confinement, Engine, Files, Goal, Identity, Limits,
             ModelPanic, Observer, SearchResult, Statistics, across, bfs, by_stateright, distinct,
-            record, report, scenario, search, search_confined, search_with, text,
+            record, scenario, search, search_confined, search_with,
         };
+        #[doc(inline)]
+        pub use klog_studies::{report, text};
     }
 }
 
 #[doc(hidden)]
-pub use klog_search::compat::*;
+pub use klog_studies::compat::*;

@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use klog_protocol::Protocol;
 use klog_search::system::System;
-use klog_search::text::thousands;
 use klog_search::{Limits, search};
+use klog_studies::text::thousands;
 use klog_terms::action::Node;
 use klog_terms::bounds::Bounds;
 use klog_terms::{Acks, BrokerView, ClientResponse, Envelope, Image, Message};

@@ -16,7 +16,7 @@ use klog_proof::spec::Spec;
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::Rules;
-use klog_search::report::{Report, Row};
+use klog_studies::report::{Report, Row};
 use klog_terms::property::Property::CommittedSurvives;
 use klog_terms::property::Property::OneCopySuffices;
 

@@ -8,11 +8,11 @@ use std::sync::OnceLock;
 
 use klog_protocol::Protocol;
 use klog_protocol::epoch::OVERFLOW;
-use klog_search::report::{Job, Report};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
 use klog_search::{Limits, ModelPanic};
+use klog_studies::report::{Job, Report};
 use klog_terms::Action;
 use klog_terms::bounds::Budget;
 use klog_terms::usage::print_error;

@@ -2,10 +2,10 @@
 //!
 //! Properties hold trivially in a search that did not, so such a search is *vacuous*.
 
-use klog_search::report::{self, Job, Outcome, Report};
 use klog_search::system::scope::Scope;
-use klog_search::text::{self, counted};
 use klog_search::{Engine, Files, Limits, Observer, scenario};
+use klog_studies::report::{self, Job, Outcome, Report};
+use klog_studies::text::{self, counted};
 use klog_terms::Acks;
 use klog_terms::bounds::{Bounds, Budget, Clock};
 use klog_terms::property::Property::{self, DataLoss, ReadDataLoss};

@@ -14,11 +14,11 @@
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::{RuleInfo, Rules};
-use klog_search::report::{self, Job, Outcome, Report, Row};
 use klog_search::scenario::{self, Scenario};
-use klog_search::studies::suite::{self, SuiteRun};
 use klog_search::system::scope::Scope;
 use klog_search::{Checks, Files, Goal, Limits, Observer};
+use klog_studies::report::{self, Job, Outcome, Report, Row};
+use klog_studies::suite::{self, SuiteRun};
 use klog_terms::Acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::Kind;

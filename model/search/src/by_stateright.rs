@@ -129,7 +129,7 @@ impl Search {
             rounds: Vec::new(),
             open: Vec::new(),
             outside_claim,
-            exempt: super::report::Counts::new(),
+            exempt: super::Counts::new(),
             figures,
         }
     }

@@ -7,19 +7,15 @@
 #![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
 
 pub(crate) mod former;
-pub mod mutants;
+pub mod job;
 pub mod network;
 mod partition;
-pub mod report;
 pub mod search;
 pub mod state;
-mod studies;
 pub mod system;
 
 pub use klog_protocol::compat::{broker, controller, fault, node, protocol, recovery, rules};
-pub use report::text;
 pub use search::{record, scenario};
-pub use studies::{bench, cases, catalogue, scripts, suite, twin};
 
 pub use crate::bfs;
 pub use klog_protocol::proposed;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use levelwise::ResumeError;
 
-use crate::report::Subject;
+use crate::job::Subject;
 
 /// Name-value pairs: every parameter that affects the result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl fmt::Display for Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::RunBounds;
+    use crate::job::RunBounds;
     use crate::scenario;
 
     fn identity() -> Identity {

@@ -2,7 +2,6 @@
 //!
 //! A search explores every interleaving of `klog-protocol`'s actors within the budgets of a
 //! [`scenario`]. [`system`] has the global state, the network and the steps between states.
-//! [`studies`] has the suite, bug reports, mutants, and a TLA+ port.
 //!
 //! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
 
@@ -13,14 +12,11 @@ pub mod distinct;
 #[cfg(test)]
 pub(crate) mod exact;
 mod identity;
-pub(crate) mod memory;
+pub mod job;
 pub mod record;
 mod reduced;
-pub mod report;
 pub mod scenario;
-pub mod studies;
 pub mod system;
-pub mod text;
 mod undecided;
 
 #[doc(hidden)]
@@ -279,6 +275,9 @@ pub struct ModelPanic {
     pub path: Vec<String>,
 }
 
+/// Counts by action kind or guard name.
+pub type Counts = std::collections::BTreeMap<&'static str, u64>;
+
 /// What one search found.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -297,7 +296,7 @@ pub struct SearchResult {
     pub outside_claim: u64,
     /// The number of states after each [exemption](Partition::exemptions), by its id. It is empty
     /// if the engine does not count them.
-    pub exempt: report::Counts,
+    pub exempt: Counts,
     /// How much was explored.
     pub figures: Statistics,
 }
@@ -452,7 +451,7 @@ fn result_of(
     }
 }
 
-fn exempt(tallies: &[u64]) -> report::Counts {
+fn exempt(tallies: &[u64]) -> Counts {
     let count = |number: usize| tallies.get(number).copied().unwrap_or(0);
     Partition::exemptions().map(|(number, reason)| (reason.id(), count(number))).collect()
 }

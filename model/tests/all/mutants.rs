@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 use klog_protocol::Protocol;
 use klog_protocol::rules::Rules;
 use klog_search::scenario::by_name;
-use klog_search::studies::mutants::evaluate::{
-    Kill, Outcome, SCENARIOS, STATES, Verdict, evaluate,
-};
-use klog_search::studies::mutants::survivors::SURVIVORS;
-use klog_search::studies::mutants::{Mutant, page};
 use klog_search::system::System;
 use klog_search::{Goal, Limits, search};
+use klog_studies::mutants::evaluate::{Kill, Outcome, SCENARIOS, STATES, Verdict, evaluate};
+use klog_studies::mutants::survivors::SURVIVORS;
+use klog_studies::mutants::{Mutant, page};
 
 /// The two smallest scenarios. `check mutants` runs the larger ones too.
 const QUICK: &[&str] = SCENARIOS.split_at(2).0;

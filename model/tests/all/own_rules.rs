@@ -7,11 +7,12 @@ use klog_protocol::fault::Fault;
 use klog_protocol::rules::isr::{Join, joins};
 use klog_protocol::rules::{BrokerFacts, Rules};
 use klog_search::record::{Purpose, record};
-use klog_search::report::{Job, run};
-use klog_search::studies::suite;
+use klog_search::scenario;
 use klog_search::system::System;
 use klog_search::{Files, Goal, Limits};
-use klog_search::{scenario, text};
+use klog_studies::report::{Job, run};
+use klog_studies::suite;
+use klog_studies::text;
 use klog_terms::property::Property::CommittedSurvives;
 use klog_terms::trace::Expect;
 

@@ -2,10 +2,10 @@
 
 use klog_protocol::Protocol;
 use klog_search::record::split_enabled;
-use klog_search::report::{Audit, Job, Report, run, run_twice};
-use klog_search::studies::suite::suite;
 use klog_search::system::System;
 use klog_search::{Checks, Files, Limits, search};
+use klog_studies::report::{Audit, Job, Report, run, run_twice};
+use klog_studies::suite::suite;
 use klog_terms::Acks;
 use klog_terms::bounds::Bounds;
 

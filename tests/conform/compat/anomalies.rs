@@ -15,7 +15,7 @@ pub mod checker {
 }
 
 pub mod clients {
-    use klog_search::compat::system::{Outcome, System};
+    use klog_studies::compat::system::{Outcome, System};
     use klog_terms::compat::action::Node;
     use klog_terms::compat::trace::Bounds;
     use klog_terms::compat::{Action, ClientResponse, Released as _, Trace, World, open_world};
@@ -116,8 +116,8 @@ pub mod clients {
 }
 
 pub mod faults {
-    use klog_search::compat::fault::Fault;
-    use klog_search::compat::system::System;
+    use klog_studies::compat::fault::Fault;
+    use klog_studies::compat::system::System;
     use klog_terms::compat::{Action, Released as _, Trace};
 
     use super::checker::Class;

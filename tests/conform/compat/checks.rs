@@ -22,7 +22,7 @@ pub mod corrupt {
 pub mod cover {
     use std::time::Duration;
 
-    use klog_search::compat::system::System;
+    use klog_studies::compat::system::System;
     use klog_terms::compat::Action;
 
     use super::lockstep::Difference;
@@ -75,7 +75,7 @@ pub mod exempt {
 pub mod lockstep {
     use std::collections::BTreeMap;
 
-    use klog_search::compat::system::System;
+    use klog_studies::compat::system::System;
     use klog_terms::compat::Trace;
 
     use crate::compat::convert::recorded;

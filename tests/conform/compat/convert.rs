@@ -4,7 +4,7 @@
 /// A list of faults, without the newer ones and those of recovery.
 pub mod known_faults {
     use klog_protocol::fault as today;
-    use klog_search::compat::fault::Fault;
+    use klog_studies::compat::fault::Fault;
     pub use klog_terms::compat::all_open as to_open;
 
     #[inline]
@@ -16,7 +16,7 @@ pub mod known_faults {
 /// A trace that a check recorded. The release did not list the faults of recovery that a version
 /// of Kafka implies.
 pub mod recorded {
-    use klog_search::compat::protocol::Protocol;
+    use klog_studies::compat::protocol::Protocol;
     use klog_terms as today;
     use klog_terms::compat::{Released as _, Trace, released};
 

@@ -85,7 +85,7 @@ pub mod driver {
 pub mod findings {
     use std::collections::BTreeMap;
 
-    use klog_search::compat::fault::Fault;
+    use klog_studies::compat::fault::Fault;
     use klog_terms::compat::property::Property;
     use klog_terms::compat::{Released as _, Trace, released};
 
@@ -130,7 +130,7 @@ pub mod findings {
 }
 
 pub mod limits {
-    use klog_search::compat::state::State;
+    use klog_studies::compat::state::State;
     use klog_terms::compat::{Action, Released as _, Trace};
 
     use super::driver::Run;
@@ -157,7 +157,7 @@ pub mod limits {
 }
 
 pub mod replay {
-    use klog_search::compat::fault::Fault;
+    use klog_studies::compat::fault::Fault;
     use klog_terms::compat::{Action, Released, Trace, released};
 
     use super::driver::{Driver, Run};
@@ -233,7 +233,7 @@ pub mod replay {
 pub mod traces {
     use std::collections::BTreeMap;
 
-    use klog_search::compat::system::System;
+    use klog_studies::compat::system::System;
     use klog_terms::compat::trace::Bounds;
     use klog_terms::compat::{Action, Trace};
 

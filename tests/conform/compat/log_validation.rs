@@ -130,7 +130,7 @@ pub mod simulator {
 pub mod validator {
     use std::panic::{RefUnwindSafe, UnwindSafe};
 
-    use klog_search::compat::system::{System, Walk, WalkOutput};
+    use klog_studies::compat::system::{System, Walk, WalkOutput};
     use klog_terms::compat::action::Node;
     use klog_terms::compat::trace::Bounds;
     use klog_terms::compat::{Action, released};

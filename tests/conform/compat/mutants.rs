@@ -1,6 +1,6 @@
 //! The mutants of the closed faults.
 
-use klog_search::compat::fault::Fault;
+use klog_studies::compat::fault::Fault;
 
 use super::convert::known_faults;
 use crate::mutants as today;
@@ -64,7 +64,7 @@ pub mod kill {
     use std::path::Path;
     use std::sync::Arc;
 
-    use klog_search::compat::system::System;
+    use klog_studies::compat::system::System;
     use klog_terms::compat::{Released as _, Trace, all_open, released};
 
     use super::{Fault, graphs};
@@ -139,7 +139,7 @@ pub mod kill {
 mod graphs {
     use std::sync::Arc;
 
-    use klog_search::compat::system::System;
+    use klog_studies::compat::system::System;
 
     use super::kill::Graph;
     use crate::mutants::kill as today;

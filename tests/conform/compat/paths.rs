@@ -1,9 +1,9 @@
 //! The closed traces and graphs that the checks follow, and the classes of their steps.
 
 pub mod class {
-    use klog_search::compat::network;
-    use klog_search::compat::state::{State, StateExt as _};
-    use klog_search::compat::system::Outcome;
+    use klog_studies::compat::network;
+    use klog_studies::compat::state::{State, StateExt as _};
+    use klog_studies::compat::system::Outcome;
     use klog_terms::compat::action::Node;
     use klog_terms::compat::{Action, Released, released};
     use klog_terms::{self as today, BrokerView, Image, Message};
@@ -80,8 +80,8 @@ pub mod core_set {
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::Path;
 
-    use klog_search::compat::catalogue::catalogue;
-    use klog_search::compat::scenario::Scenario;
+    use klog_studies::compat::catalogue::catalogue;
+    use klog_studies::compat::scenario::Scenario;
     use klog_terms::compat::trace::Bounds;
     use klog_terms::compat::{Action, Trace, all_open, released};
 
@@ -172,8 +172,8 @@ pub mod files {
 pub mod graph {
     use std::ops::Range;
 
-    use klog_search::compat::state::State;
-    use klog_search::compat::system::{Outcome, System};
+    use klog_studies::compat::state::State;
+    use klog_studies::compat::system::{Outcome, System};
     use klog_terms::compat::{Action, released};
 
     use crate::graph::Graph as Open;
@@ -227,8 +227,8 @@ pub mod graph {
 }
 
 pub mod script {
-    use klog_search::compat::state::State;
-    use klog_search::compat::system::{Outcome, System};
+    use klog_studies::compat::state::State;
+    use klog_studies::compat::system::{Outcome, System};
     use klog_terms::compat::{Action, Released as _, Trace, released};
 
     use crate::compat::convert::recorded;

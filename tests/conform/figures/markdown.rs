@@ -1,6 +1,6 @@
 //! Writes a figure's values as a sentence and a table.
 
-use klog_search::text::thousands;
+use klog_studies::text::thousands;
 use serde_json::{Value, json};
 
 use super::Figure;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use klog_protocol::fault::{Detection, Fault};
-use klog_search::studies::cases::{self, Case, Coverage, cases};
-use klog_search::studies::scripts::scripts;
+use klog_studies::cases::{self, Case, Coverage, cases};
+use klog_studies::scripts::scripts;
 
 use crate::support::{edited, files, read, root};
 

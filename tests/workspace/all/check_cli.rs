@@ -507,7 +507,7 @@ fn the_lists_name_what_there_is() {
     for (what, count) in [
         ("faults", Fault::ALL.len()),
         ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
-        ("cases", klog_search::studies::cases::cases().count()),
+        ("cases", klog_studies::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
         ("actions", klog_terms::Action::KINDS.len()),
         ("traces", recorded().len()),

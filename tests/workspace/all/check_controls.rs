@@ -164,7 +164,7 @@ fn a_pass_names_the_failures_that_were_tried() {
         let flag = kind.label().to_lowercase().replace(' ', "-");
         let clock = if flag.starts_with("clock") { "exact" } else { "slow" };
         let ran = check(&format!("run --records 1 --min-isr 2 --clock {clock} --{flag} 1"));
-        let singular = klog_search::text::counted(1, kind.label());
+        let singular = klog_studies::text::counted(1, kind.label());
         assert_says(&ran, 0, &format!("no record can be lost with up to {singular}."));
     }
     for (flags, failures) in [

@@ -60,12 +60,13 @@ const HARMLESS: [&str; 6] = [
 ];
 
 /// The folders that are checked.
-const SWEPT: [&str; 7] = [
+const SWEPT: [&str; 8] = [
     "impl/core/src/",
     "impl/src/",
     "model/check/src/",
     "model/protocol/src/",
     "model/search/src/",
+    "model/studies/src/",
     "model/show/src/",
     "traces/terms/src/",
 ];
@@ -128,11 +129,11 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
         Impurity::Thread,
         "expands a level on threads, and visits it in order",
     ),
-    ("model/search/src/studies/twin/run.rs", Impurity::Clock, "measures how long a run took"),
-    ("model/search/src/studies/bench.rs", Impurity::Clock, "measures how long a run took"),
-    ("model/search/src/report.rs", Impurity::Clock, "measures how long a run took"),
-    ("model/search/src/compat/report.rs", Impurity::Clock, "passes on when a run started"),
-    ("model/search/src/memory.rs", Impurity::File, "reads how much memory the process used"),
+    ("model/studies/src/twin/run.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/studies/src/bench.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/studies/src/report.rs", Impurity::Clock, "measures how long a run took"),
+    ("model/studies/src/compat/report.rs", Impurity::Clock, "passes on when a run started"),
+    ("model/studies/src/memory.rs", Impurity::File, "reads how much memory the process used"),
     ("model/check/src/", Impurity::Clock, "turns --max-seconds into a deadline"),
     (
         "model/check/src/",

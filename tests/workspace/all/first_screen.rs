@@ -66,7 +66,7 @@ fn the_verbose_table_has_every_search_and_fits() {
     assert!(out.lines().all(|line| line.chars().count() <= WIDTH), "{out}");
     assert_eq!(
         out.matches("not finished:").count(),
-        klog_search::studies::suite::standard().len(),
+        klog_studies::suite::standard().len(),
         "{out}"
     );
 }

@@ -149,11 +149,11 @@ fn a_silly_rule_gets_a_sentence() {
 
 #[test]
 fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
-    let mut job = klog_search::studies::suite::suite()[0].job();
+    let mut job = klog_studies::suite::suite()[0].job();
     job.protocol = job.protocol.with_own("bug", |rules| {
         rules.waits = Arc::new(|_, _| panic!("a bug"));
     });
-    let report = klog_search::report::run(&job, &Limits::default(), &Files::default());
+    let report = klog_studies::report::run(&job, &Limits::default(), &Files::default());
     let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
     let results = Results {
         runs: &runs,

@@ -3,8 +3,9 @@
 use klog_check::sweep::{DEFAULT_SCENARIO, Sweep, hits, size};
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
+use klog_search::scenario;
 use klog_search::{Checks, Files, Limits};
-use klog_search::{report, scenario};
+use klog_studies::report;
 use serde_json::Value;
 use tempfile::tempdir;
 

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use klog_search::report::{Outcome, Report, Row, RunBounds};
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_search::text::{self, counted};
+use klog_studies::report::{Outcome, Report, Row, RunBounds};
+use klog_studies::text::{self, counted};
 use klog_terms::acks::{Loss, weak_acks};
 use klog_terms::ghost::Exemption;
 use klog_terms::progress::PROGRESS;

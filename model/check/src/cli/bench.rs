@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use klog_protocol::Protocol;
-use klog_search::studies::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
 use klog_search::system::System;
 use klog_search::{Limits, search};
+use klog_studies::bench::{BENCHES, Case, Measurement, Reference, Searcher, partition};
 use klog_terms::usage::{print_error, spelled};
 use serde::Serialize;
 

@@ -1,7 +1,7 @@
 //! `check list models`: the other public models of Kafka's ISR replication, compared with this one.
 //!
 //! Each statement about a model is based on the commit that its entry names. The TLC figures come
-//! from our own runs on two cores. The tests of `klog_search::studies::twin` assert the first
+//! from our own runs on two cores. The tests of `klog_studies::twin` assert the first
 //! model's figures.
 
 pub struct PublicModel {

@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use klog_search::report::{Outcome, Report, Row};
+use klog_search::scenario;
 use klog_search::system::scope::Scope;
-use klog_search::{scenario, text};
 use klog_show::gist::gist;
+use klog_studies::report::{Outcome, Report, Row};
+use klog_studies::text;
 use klog_terms::acks::losses;
 use klog_terms::property::{Reason, violations};
 use klog_terms::{Action, ClusterView, Step};

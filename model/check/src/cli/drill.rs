@@ -9,7 +9,7 @@ use klog_drill::find::{Findings, find};
 use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS, catalogue};
 use klog_protocol::fault::Fault;
 use klog_protocol::{LADDER, Protocol};
-use klog_search::text::{align, counted};
+use klog_studies::text::{align, counted};
 use serde::Serialize;
 
 use super::args::BenchFormat as Format;

@@ -11,8 +11,8 @@ use std::fmt;
 use std::io::IsTerminal;
 
 use clap::builder::styling::{AnsiColor, Style};
-use klog_search::report::{Outcome, Report, Row};
-use klog_search::text;
+use klog_studies::report::{Outcome, Report, Row};
+use klog_studies::text;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -300,9 +300,9 @@ pub(super) fn verdict(row: &Row) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_search::report::{Job, run};
     use klog_search::scenario;
     use klog_search::{Files, Limits};
+    use klog_studies::report::{Job, run};
 
     use super::*;
 

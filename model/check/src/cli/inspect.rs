@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_search::text::{self, excluded};
 use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
 use klog_show::predicate::Predicate;
 use klog_show::sequence;
+use klog_studies::text::{self, excluded};
 use klog_terms::bounds::Bounds;
 use klog_terms::usage::print_error;
 use klog_terms::{ClusterView, Step, Trace};

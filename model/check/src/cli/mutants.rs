@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use klog_search::Limits;
-use klog_search::studies::mutants::evaluate::{Outcome, SCENARIOS, STATES, Verdict, evaluate};
-use klog_search::studies::mutants::survivors::reason;
-use klog_search::studies::mutants::{Mutant, page};
+use klog_studies::mutants::evaluate::{Outcome, SCENARIOS, STATES, Verdict, evaluate};
+use klog_studies::mutants::survivors::reason;
+use klog_studies::mutants::{Mutant, page};
 use serde_json::json;
 
 use super::args::{MutantFormat, Mutants};

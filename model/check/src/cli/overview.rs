@@ -9,13 +9,13 @@ use klog_protocol::Protocol;
 use klog_protocol::actor_model::{self, Answer};
 use klog_protocol::fault::Fault;
 use klog_search::record::{Purpose, record};
-use klog_search::report::{Job, Report, run};
 use klog_search::scenario;
 use klog_search::system::System;
-use klog_search::text::{self, thousands};
 use klog_search::{Files, Limits};
 use klog_show::account::LOST;
 use klog_show::table::table;
+use klog_studies::report::{Job, Report, run};
+use klog_studies::text::{self, thousands};
 
 use super::answer::answer;
 use super::formats::{suite, title, verdict};
@@ -208,7 +208,7 @@ fn next(programs: &Invocation) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klog_search::studies::suite::suite;
+    use klog_studies::suite::suite;
 
     use super::*;
     use crate::cli::traces::read_trace;

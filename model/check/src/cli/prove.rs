@@ -10,9 +10,9 @@ use klog_proof::obligation::Obligation;
 use klog_proof::solver::{Answer, Solver};
 use klog_proof::spec::{Claim, Spec};
 use klog_protocol::Protocol;
-use klog_search::report::{Report, run};
-use klog_search::text::counted;
 use klog_search::{Checks, Files, Limits};
+use klog_studies::report::{Report, run};
+use klog_studies::text::counted;
 
 use super::args::ShowProgress;
 use super::counterexample::{counterexample, follow_up_commands};

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::fs;
 
-use klog_search::studies::catalogue::{Entry, TraceFile, catalogue};
+use klog_studies::catalogue::{Entry, TraceFile, catalogue};
 use klog_terms::Trace;
 
 use super::args::Record;

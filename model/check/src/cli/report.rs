@@ -1,9 +1,9 @@
 //! Adds to a trace what its readers need: a title, the account with its cause, and its source.
 
 use klog_search::system::System;
-use klog_search::text::within;
 use klog_show::export::html::AnnotatedTrace;
 use klog_show::sequence;
+use klog_studies::text::within;
 use klog_terms::{Action, Step, Trace};
 
 use crate::account::blame::Blame;

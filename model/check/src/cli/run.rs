@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use klog_protocol::Protocol;
 use klog_search::across::Peers;
-use klog_search::report::{Job, Report, run, run_twice};
-use klog_search::studies::suite;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
+use klog_studies::report::{Job, Report, run, run_twice};
+use klog_studies::suite;
 use klog_terms::property::{Kind, Property};
 use klog_terms::usage::print_error;
 use levelwise::ResumeError;

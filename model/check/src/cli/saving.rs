@@ -7,9 +7,9 @@ use std::path::Path;
 
 use klog_protocol::Protocol;
 use klog_search::record::{Purpose, record};
-use klog_search::report::Report;
 use klog_search::system::System;
-use klog_search::text;
+use klog_studies::report::Report;
+use klog_studies::text;
 use klog_terms::property::Kind;
 use klog_terms::trace::{check_header, fnv1a};
 use klog_terms::usage::print_error;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory as _, Parser};
-use klog_search::report::{Job, Outcome, Report, run, run_twice};
-use klog_search::studies::suite;
 use klog_search::system::scope::Scope;
-use klog_search::text;
 use klog_search::{Files, Limits};
+use klog_studies::report::{Job, Outcome, Report, run, run_twice};
+use klog_studies::suite;
+use klog_studies::text;
 use klog_terms::property::Kind;
 use klog_terms::usage::{one_line, print_error, spelled};
 use schemars::JsonSchema;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use klog_search::studies::twin::async_isr::{self, AsyncIsr};
-use klog_search::studies::twin::run::{Job, Spec, run, run_twice};
-use klog_search::studies::twin::{Constants, MODULES, Module, Property, Twin};
+use klog_studies::twin::async_isr::{self, AsyncIsr};
+use klog_studies::twin::run::{Job, Spec, run, run_twice};
+use klog_studies::twin::{Constants, MODULES, Module, Property, Twin};
 use klog_terms::usage::spelled;
 
 use super::args::{self, Engine};

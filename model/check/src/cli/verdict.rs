@@ -4,8 +4,8 @@
 //! A *witness* is a situation that the search is expected to reach. It does not count as missing if
 //! the search stopped at a limit.
 
-use klog_search::report::{Audit, Outcome, Report, Row, RunBounds};
 use klog_search::scenario;
+use klog_studies::report::{Audit, Outcome, Report, Row, RunBounds};
 use klog_terms::property::Kind;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -165,9 +165,9 @@ pub fn is_named_scenario(run: &Report) -> bool {
 #[cfg(test)]
 mod tests {
     use klog_protocol::Protocol;
-    use klog_search::report::{Expectation, Job, run};
     use klog_search::scenario;
     use klog_search::{Files, Limits};
+    use klog_studies::report::{Expectation, Job, run};
     use klog_terms::witness::Witness;
 
     use super::*;

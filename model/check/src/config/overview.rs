@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
-use klog_search::text::thousands;
+use klog_studies::text::thousands;
 use klog_terms::Acks;
 
 use super::advice::{Need, falls_short};

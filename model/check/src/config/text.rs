@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use klog_search::text::{align, thousands};
+use klog_studies::text::{align, thousands};
 use klog_terms::Acks;
 
 use super::failures::{FAILURES, Failure};

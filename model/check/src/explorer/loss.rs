@@ -4,11 +4,11 @@
 use std::sync::{Arc, OnceLock};
 
 use klog_protocol::Protocol;
-use klog_search::report::{Job, Report, run};
 use klog_search::scenario::by_name;
 use klog_search::system::System;
-use klog_search::text::thousands;
 use klog_search::{Checks, Files, Limits, ModelPanic};
+use klog_studies::report::{Job, Report, run};
+use klog_studies::text::thousands;
 use klog_terms::Action;
 use klog_terms::property::Property::CommittedSurvives;
 

@@ -10,7 +10,7 @@ use klog_search::scenario::scenarios;
 use klog_search::system::System;
 use klog_search::system::network;
 use klog_search::system::scope::Scope;
-use klog_search::text::any_failures;
+use klog_studies::text::any_failures;
 use klog_terms::bounds::Bounds;
 use klog_terms::trace::{Header, Start};
 use klog_terms::{Action, Connection, Envelope, MetadataVersion, Step, Trace};

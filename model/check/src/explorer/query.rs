@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use klog_search::text::thousands;
 use klog_show::harm::Harm;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
+use klog_studies::text::thousands;
 use klog_terms::World as _;
 use klog_terms::action::Node;
 use klog_terms::property::violations;

@@ -191,7 +191,7 @@ impl fmt::Display for Recoverability {
                  stopping wherever a record's last copy is lost)",
                 at + 1,
                 recovery.len(),
-                klog_search::text::counted(*explored as u64, "states")
+                klog_studies::text::counted(*explored as u64, "states")
             ),
             Self::Never => write!(f, "within these bounds the partition can never {goal}"),
             Self::Unknown { at, explored } => write!(

@@ -162,8 +162,8 @@ impl Model for StockModel {
 
 #[cfg(test)]
 mod tests {
-    use klog_search::report::{Job, run};
     use klog_search::{Checks, Files, Limits};
+    use klog_studies::report::{Job, run};
     use klog_terms::Acks;
     use klog_terms::bounds::Bounds;
     use stateright::Checker as _;

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_protocol::fault::{Detection, Fault};
-use klog_search::report::run;
 use klog_search::scenario::{Scenario, by_name};
-use klog_search::studies::mutants::Mutant;
-use klog_search::studies::mutants::evaluate::SCENARIOS;
-use klog_search::studies::mutants::survivors::reason;
 use klog_search::{Checks, Files, Limits};
+use klog_studies::mutants::Mutant;
+use klog_studies::mutants::evaluate::SCENARIOS;
+use klog_studies::mutants::survivors::reason;
+use klog_studies::report::run;
 
 use super::*;
 use crate::parallel::threads;

@@ -10,9 +10,9 @@ use klog_terms::compat::view::{ProcessState, Session};
 use klog_terms::compat::{Action, Released, all_open, released};
 use levelwise::{Outcome, ResumeError};
 
-use super::report::Subject;
+pub use super::bfs;
+use super::job::{Subject, closed_pairs};
 use super::system::System;
-pub use super::{bfs, report, text};
 use crate as today;
 pub use crate::{
     CheckpointConfig, Checks, Engine, Files, Identity, Limits, ModelPanic, Observer, Statistics,
@@ -24,17 +24,6 @@ pub use {
 
 pub mod across {
     pub use crate::across::{Peers as Met, *};
-}
-
-/// Pairs open goals with the values of closed ones.
-#[inline]
-pub(super) fn open_pairs(pairs: &[(Goal, usize)]) -> Vec<(today::Goal, usize)> {
-    pairs.iter().map(|(goal, value)| (goal.to_open(), *value)).collect()
-}
-
-/// Keeps the pairs whose goal is closed.
-pub(super) fn closed_pairs<T: Clone>(pairs: &[(today::Goal, T)]) -> Vec<(Goal, T)> {
-    pairs.iter().filter_map(|(goal, value)| Some((Goal::closed(*goal)?, value.clone()))).collect()
 }
 
 impl Identity {
@@ -248,7 +237,7 @@ pub mod record {
     use klog_terms::compat::trace::Start;
     use klog_terms::compat::{Action, Divergence, Released as _, Step, Trace, all_open, released};
 
-    use crate::compat::protocol::Protocol;
+    use crate::compat::job::under;
     use crate::compat::state::State;
     use crate::compat::system::{Outcome, System};
     use crate::record as today;
@@ -263,14 +252,6 @@ pub mod record {
     #[inline]
     pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
         released(&today::record_corrected(&system.open, &all_open(path), purpose))
-    }
-
-    /// Lists the faults as the closed protocol names them.
-    #[inline]
-    pub(in crate::compat) fn under(protocol: &Protocol, mut trace: Trace) -> Trace {
-        trace.header.faults = protocol.fault_names();
-        trace.header.fingerprint = trace.fingerprint();
-        trace
     }
 
     #[inline]

@@ -237,13 +237,13 @@ mod tests {
 
     use hashbrown::HashTable;
     use klog_protocol::Protocol;
+    use klog_studies::suite;
     use klog_terms::bounds::{Bounds, Interleaving};
     use levelwise::system::System as _;
     use levelwise::{Sink, Space};
 
     use super::*;
     use crate::scenario;
-    use crate::studies::suite;
     use crate::system::System;
 
     /// Everything that a visit to one state emits. The test does not compare `rows`, the encoded

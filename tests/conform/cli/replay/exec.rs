@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use klog_check::screen::wrap;
-use klog_search::text::counted;
 use klog_sim::reach::named;
+use klog_studies::text::counted;
 use klog_terms::Trace;
 use serde_json::{Value, json};
 

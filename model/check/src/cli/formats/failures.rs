@@ -1,8 +1,8 @@
 //! Formats the searches of `check run --failures` as plain text.
 
-use klog_search::report::{Outcome, Report, Row};
 use klog_search::system::scope::Scope;
-use klog_search::text::{self, thousands};
+use klog_studies::report::{Outcome, Report, Row};
+use klog_studies::text::{self, thousands};
 use klog_terms::bounds::{Budget, Clock};
 use klog_terms::property::Kind;
 

@@ -1,8 +1,8 @@
 //! JUnit XML for Jenkins, GitLab and others: a test suite per run, with a test case per property
 //! and one for the search itself.
 
-use klog_search::report::{Outcome, Report, Row};
-use klog_search::text;
+use klog_studies::report::{Outcome, Report, Row};
+use klog_studies::text;
 use klog_terms::property::{Kind, Property};
 use maud::{Markup, PreEscaped, html};
 

@@ -5,9 +5,9 @@
 use std::fmt::Write as _;
 
 use klog_protocol::fault::{Detection, Fault};
-use klog_search::report::{Outcome, Report, Row, RunBounds};
-use klog_search::studies::suite;
-use klog_search::text::{self, counted};
+use klog_studies::report::{Outcome, Report, Row, RunBounds};
+use klog_studies::suite;
+use klog_studies::text::{self, counted};
 use klog_terms::property::Kind;
 use klog_terms::property::Property::CommittedSurvives;
 

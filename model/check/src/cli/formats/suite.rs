@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use klog_search::report::Report;
-use klog_search::text::{self, align, thousands};
+use klog_studies::report::Report;
+use klog_studies::text::{self, align, thousands};
 use klog_terms::property::Property::CommittedSurvives;
 
 use super::title;

@@ -10,10 +10,10 @@ use klog_protocol::FORMER_RULES;
 use klog_protocol::Protocol;
 use klog_protocol::rules::Rules;
 use klog_search::Limits;
-use klog_search::report::{Report, Row};
 use klog_search::scenario::{Scenario, Suite, scenarios};
 use klog_search::system::System;
-use klog_search::text::{counted, thousands};
+use klog_studies::report::{Report, Row};
+use klog_studies::text::{counted, thousands};
 
 use super::obstacles;
 use crate::cli::counterexample::counterexample;

@@ -1,8 +1,8 @@
 //! Lists the enabled steps of a state, and the preconditions of the disabled ones.
 
 use klog_search::system::scope::Scope;
-use klog_search::text::any_failures;
 use klog_show::gist::gist;
+use klog_studies::text::any_failures;
 use klog_terms::Action;
 use klog_terms::bounds::Budget;
 use maud::{Markup, html};

@@ -1,10 +1,10 @@
 //! The top of the home page, which shows the same steps with and without epoch-based truncation.
 
-use klog_search::text::thousands;
 use klog_show::account::LOST;
 use klog_show::history::History;
 use klog_show::lanes::svg;
 use klog_show::scene::Scene;
+use klog_studies::text::thousands;
 use maud::{Markup, PreEscaped, html};
 
 use crate::account::tell;

@@ -12,13 +12,13 @@ use klog_terms::property::{Kind, Property};
 use klog_terms::witness::Witness;
 use klog_terms::{Action, Trace};
 
-use crate::bfs::Bfs;
-use crate::record::{Purpose, diverges_at, record, record_corrected};
-use crate::scenario::{self, Scenario, Suite};
-use crate::studies::scripts;
-use crate::system::System;
-use crate::system::scope::Scope;
-use crate::{Goal, Limits, search};
+use crate::scripts;
+use klog_search::bfs::Bfs;
+use klog_search::record::{Purpose, diverges_at, record, record_corrected};
+use klog_search::scenario::{self, Scenario, Suite};
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::{Goal, Limits, search};
 
 /// A path to record. A counterexample yields two traces: one under the faulty rules, and one with
 /// the same actions under the correct rules.
@@ -115,7 +115,6 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
 const TRACES_PER_WITNESS: usize = 3;
 
 /// Lists every path that is recorded in the repository.
-#[inline]
 pub fn catalogue() -> Vec<Entry> {
     let mut entries = Vec::new();
     for (name, scenario, protocol, goal) in searched() {
@@ -198,7 +197,6 @@ fn shortest_path(system: &Arc<System>, row: &str) -> Option<Vec<Action>> {
 
 impl Entry {
     /// Finds the path and records its traces. Returns `None` if there is no such path.
-    #[inline]
     pub fn record(&self) -> Option<Vec<TraceFile>> {
         let (scope, path) = match &self.path {
             PathSource::Script(bounds, script) => {

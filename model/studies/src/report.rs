@@ -1,169 +1,21 @@
 //! One run and its report: every property and witness of a scenario under a protocol.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use klog_protocol::Protocol;
 use klog_terms::Action;
 use klog_terms::acks::weak_acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::{Kind, Property};
-use klog_terms::witness::Witness;
 use levelwise::{Bound, ResumeError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::memory::peak_rss_bytes;
-use crate::system::scope::Scope;
-use crate::system::{Partition, System};
-use crate::{
-    Checks, Engine, Files, Goal, Identity, Limits, ModelPanic, Reductions, SearchResult,
-    Statistics, Target, search_for,
-};
-
-/// What to run.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct Job {
-    /// The scenario's name, for the report.
-    pub scenario: String,
-    pub protocol: Protocol,
-    pub bounds: Bounds,
-    /// See [`Scope::failures`].
-    pub failures: Option<u8>,
-    /// See [`Scope::wrong_disks`].
-    pub wrong_disks: Option<u8>,
-    /// Search only for the goal with this id, and stop at it; `None` checks all goals everywhere.
-    pub only: Option<&'static str>,
-    /// Whether to check progress too; ignored if `only` is set.
-    pub asked: Checks,
-    /// Whether to apply symmetry reduction.
-    pub symmetry: bool,
-    /// The expected results, if there are any.
-    pub expected: Option<Expectation>,
-    /// For some invariants, the number of states at which the search ends once that invariant is
-    /// violated. Such a search is bounded by `violation`.
-    pub limits_after: Vec<(Goal, u64)>,
-}
-
-impl Job {
-    /// A search for every safety property and witness, without reductions or expectations.
-    pub fn new(scenario: impl Into<String>, protocol: Protocol, scope: impl Into<Scope>) -> Self {
-        let Scope { bounds, failures, wrong_disks } = scope.into();
-        Self {
-            scenario: scenario.into(),
-            protocol,
-            bounds,
-            failures,
-            wrong_disks,
-            only: None,
-            asked: Checks::Safety,
-            symmetry: false,
-            expected: None,
-            limits_after: Vec::new(),
-        }
-    }
-
-    /// Sets the only goal.
-    #[must_use]
-    pub fn only(self, only: Option<&'static str>) -> Self {
-        Self { only, ..self }
-    }
-
-    /// Sets whether progress is checked.
-    #[must_use]
-    pub fn asked(self, asked: Checks) -> Self {
-        Self { asked, ..self }
-    }
-
-    /// Sets whether symmetry reduction applies.
-    #[must_use]
-    pub fn symmetry(self, symmetry: bool) -> Self {
-        Self { symmetry, ..self }
-    }
-
-    /// Sets the expected results.
-    #[must_use]
-    pub fn expected(self, expected: Option<Expectation>) -> Self {
-        Self { expected, ..self }
-    }
-
-    /// What the search covers.
-    pub fn scope(&self) -> Scope {
-        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
-    }
-
-    fn subject(&self) -> Subject {
-        Subject {
-            scenario: self.scenario.clone(),
-            protocol: self.protocol.name.clone(),
-            faults: self.protocol.fault_names(),
-            added: self.protocol.added(),
-            bounds: RunBounds::Scenario(self.bounds.clone()),
-            failures: self.failures,
-            wrong_disks: self.wrong_disks,
-        }
-    }
-
-    fn target(&self) -> Target {
-        self.only.and_then(Goal::of).map_or(Target::All(self.asked), Target::One)
-    }
-
-    /// Whether [`Self::symmetry`] would treat the followers as interchangeable, in a search by
-    /// [`Engine::Levelwise`] without a checkpoint. If so, the reduction is sound even with a
-    /// [`Protocol::asymmetric_rule`].
-    pub fn can_rename_brokers(&self) -> bool {
-        self.reductions(self.target()).is_some()
-    }
-
-    /// The reductions are not known to be sound if the replicas check each other.
-    fn reductions(&self, target: Target) -> Option<Reductions> {
-        Reductions::of(&self.protocol, &self.bounds, target).filter(|_| self.wrong_disks.is_none())
-    }
-
-    /// Identifies the search, so that checkpoints and peers of a different one are rejected.
-    pub fn identity(&self) -> Identity {
-        Identity::of(&self.subject(), self.only, self.symmetry)
-    }
-}
-
-/// What a run must show. By default, every property holds.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Expectation {
-    /// The properties that must be violated, each with the length of its shortest counterexample.
-    pub violated: Vec<(Goal, usize)>,
-    /// The run's only goal, if it has one. Nothing is then expected of other properties.
-    pub only: Option<Goal>,
-    /// Witnesses that must be found.
-    pub witnesses: Vec<Witness>,
-}
-
-impl Expectation {
-    /// What a row must show, and in how many steps; `None` if nothing is expected of it.
-    fn of(&self, goal: Goal) -> Option<(Outcome, Option<usize>)> {
-        let is_listed = self.violated.iter().any(|(violated, _)| *violated == goal);
-        match goal {
-            Goal::Violate(property) if property.kind() == Kind::Witness => None,
-            // A violation elsewhere may entail this one.
-            Goal::Violate(property)
-                if !property.is_invariant() && !is_listed && !self.violated.is_empty() =>
-            {
-                None
-            }
-            Goal::Violate(_) | Goal::Lose(_) if self.only.is_some_and(|only| only != goal) => None,
-            Goal::Violate(_) | Goal::Lose(_) => {
-                let steps = self.violated.iter().find(|v| v.0 == goal).map(|v| v.1);
-                Some((if steps.is_some() { Outcome::Violated } else { Outcome::Holds }, steps))
-            }
-            Goal::Witness(witness) => {
-                self.witnesses.contains(&witness).then_some((Outcome::Witnessed, None))
-            }
-            _ => unreachable!("a new variant needs an arm here"),
-        }
-    }
-}
+pub use klog_search::Counts;
+pub use klog_search::job::{Expectation, Job, RunBounds, Subject};
+use klog_search::system::Partition;
+use klog_search::system::scope::Scope;
+use klog_search::{Files, Goal, Limits, ModelPanic, SearchResult, Statistics, job};
 
 /// The result for one property or witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -234,36 +86,6 @@ impl Row {
             self.steps.is_none() || self.expected_steps.is_none_or(|s| Some(s) == self.steps);
         self.expected.is_none_or(|e| e == self.result) && length
     }
-}
-
-/// Counts by action kind or guard name.
-pub type Counts = std::collections::BTreeMap<&'static str, u64>;
-
-/// The bounds of a run.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(untagged)]
-#[schemars(rename = "Within")]
-pub enum RunBounds {
-    /// The bounds of a scenario.
-    Scenario(Bounds),
-    /// The constants of a ported TLA+ module, by name.
-    Twin(std::collections::BTreeMap<&'static str, u8>),
-}
-
-/// What a run checks.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "the names say it")]
-pub struct Subject {
-    pub scenario: String,
-    pub protocol: String,
-    /// The names of the faults, then those of custom rules as `own:NAME`.
-    pub faults: Vec<String>,
-    /// Those of `faults` that the protocol's name does not stand for.
-    pub added: Vec<String>,
-    pub bounds: RunBounds,
-    pub failures: Option<u8>,
-    pub wrong_disks: Option<u8>,
 }
 
 /// The report of one run. Repeating the run gives the same report, except for `seconds`,
@@ -359,7 +181,8 @@ impl Report {
         properties: Vec<Row>,
         started: Instant,
     ) -> Self {
-        let Subject { scenario, protocol, faults, added, bounds, failures, wrong_disks } = subject;
+        let Subject { scenario, protocol, faults, added, bounds, failures, wrong_disks, .. } =
+            subject;
         let counts = |names: &[&'static str], counts: &[u64]| -> Counts {
             names.iter().copied().zip(counts.iter().copied()).collect()
         };
@@ -499,41 +322,12 @@ fn run_once(
     is_audit: bool,
 ) -> Result<Report, ResumeError> {
     let started = Instant::now();
-    let is_erased = job.protocol.asymmetric_rule().is_none() || !job.can_rename_brokers();
-    let make = if job.symmetry && is_erased { System::up_to_symmetry } else { System::with_seed };
-    let system = make(job.protocol.clone(), job.scope(), is_audit.into());
-    let target = job.target();
-    let keeps_produces = job.symmetry && !target.reads_completed_produces();
-    let system = if keeps_produces { system.keeping_produces() } else { system };
-    // Asked for alone, `one-copy-suffices` includes the stale truncation.
-    let is_alone = matches!(target, Target::One(Goal::Violate(Property::OneCopySuffices)));
-    let system = if is_alone { system } else { system.naming_stale_truncation() };
-    let system = system.with_limits_after(&job.limits_after);
-    let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
-    let mut goals = target.goals(&system);
-    let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
-    let search = |target, files: &Files| {
-        let reductions = job.reductions(target).filter(|_| reduces);
-        search_for(&system, (target, reductions), limits, files)
-    };
-    let mut found = search(target, files)?;
-    // A lost record must be reported even if the one requested property holds. Look for the loss in
-    // a second search, because a combined search would continue after finding a violation.
-    let may_lose = found.outside_claim > 0 || weak_acks(&job.bounds.acks).is_some();
-    if may_hide_a_loss(target) && may_lose && found.figures.bound.is_none() {
-        let files = Files { kept: None, ..files.clone() };
-        let second = search(Target::One(DATA_LOSS), &files)?;
-        if second.length(DATA_LOSS).is_some() {
-            goals.push(DATA_LOSS);
-        }
-        found.figures.bound = second.figures.bound.filter(|bound| *bound != Bound::Goal);
-        found.paths.extend(second.paths);
-        found.unled.extend(second.unled);
-    }
+    let (goals, found) = job::search(job, limits, files, is_audit)?;
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
     let names = (Action::KINDS, &Partition::guard_names()[..]);
-    let ended_at_violation = target.goal().is_none() && found.figures.bound == Some(Bound::Goal);
-    let mut report = Report::new(job.subject(), found.figures, names, properties, started);
+    let ended_at_violation =
+        job.only.and_then(Goal::of).is_none() && found.figures.bound == Some(Bound::Goal);
+    let mut report = Report::new(job::subject(job), found.figures, names, properties, started);
     if ended_at_violation {
         report.bounded_by = Some("violation");
     }
@@ -541,22 +335,14 @@ fn run_once(
     Ok(Report { outside_claim, exempt, symmetry: job.symmetry, ..report })
 }
 
-const DATA_LOSS: Goal = Goal::Violate(Property::DataLoss);
-
-/// Whether the target is a single property that can hold although a record is lost.
-fn may_hide_a_loss(target: Target) -> bool {
-    let Target::One(Goal::Violate(property)) = target else { return false };
-    property.kind() == Kind::Always && property != Property::OneCopySuffices
-}
-
 fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
     let (id, kind) = goal.row();
     let steps = found.length(goal);
     let is_settled = found.figures.bound.is_none() && !found.open.contains(&goal);
-    let expected = job.expected.as_ref().and_then(|expectation| expectation.of(goal));
+    let expected = job.expected.as_ref().and_then(|expectation| expected(expectation, goal));
     let cycle = found.rounds.iter().find(|(lost, _)| *lost == goal);
     let mut path = found.path(goal).cloned();
-    if let (DATA_LOSS, Some(path)) = (goal, &mut path) {
+    if let (Goal::Violate(Property::DataLoss), Some(path)) = (goal, &mut path) {
         weaken_acks(path, &job.bounds);
     }
     Row {
@@ -570,6 +356,31 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
         trace: None,
         told: path.as_ref().map(|path| path.iter().map(ToString::to_string).collect()),
         path,
+    }
+}
+
+/// What a row must show, and in how many steps; `None` if nothing is expected of it.
+fn expected(expectation: &Expectation, goal: Goal) -> Option<(Outcome, Option<usize>)> {
+    let is_listed = expectation.violated.iter().any(|(violated, _)| *violated == goal);
+    match goal {
+        Goal::Violate(property) if property.kind() == Kind::Witness => None,
+        // A violation elsewhere may entail this one.
+        Goal::Violate(property)
+            if !property.is_invariant() && !is_listed && !expectation.violated.is_empty() =>
+        {
+            None
+        }
+        Goal::Violate(_) | Goal::Lose(_) if expectation.only.is_some_and(|only| only != goal) => {
+            None
+        }
+        Goal::Violate(_) | Goal::Lose(_) => {
+            let steps = expectation.violated.iter().find(|v| v.0 == goal).map(|v| v.1);
+            Some((if steps.is_some() { Outcome::Violated } else { Outcome::Holds }, steps))
+        }
+        Goal::Witness(witness) => {
+            expectation.witnesses.contains(&witness).then_some((Outcome::Witnessed, None))
+        }
+        _ => unreachable!("a new variant needs an arm here"),
     }
 }
 

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use stateright::{Checker, Model};
 
 use crate::memory::peak_rss_bytes;
-use crate::scenario;
-use crate::studies::twin::{Constants, Module, Twin};
-use crate::system::System;
-use crate::{Engine, Limits, search};
+use crate::twin::{Constants, Module, Twin};
+use klog_search::scenario;
+use klog_search::system::System;
+use klog_search::{Engine, Limits, search};
 use packed_log::PackedLog;
 
 /// A model and the checker that searches it.
@@ -173,7 +173,6 @@ impl Case {
     }
 
     /// Runs the search to exhaustion in this process.
-    #[inline]
     pub fn run(self) -> Measurement {
         match self {
             Self::Election(searcher) => {

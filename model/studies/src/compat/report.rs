@@ -2,93 +2,16 @@
 
 use std::time::Instant;
 
-use klog_terms::compat::bounds::Bounds;
-use klog_terms::compat::witness::Witness;
 use klog_terms::compat::{Action, Released, released};
 use levelwise::ResumeError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::protocol::Protocol;
-use super::search::{
-    Checks, Files, Goal, Identity, Limits, ModelPanic, Statistics, closed_pairs, open_pairs,
-};
+use super::search::{Files, Limits, ModelPanic, Statistics};
 use crate::report as today;
 pub use crate::report::{Audit, Counts, Outcome, RunBounds, RunBounds as Within};
-
-klog_terms::closed! {
-    #[derive(Clone, Debug)]
-    pub struct Job for today::Job {
-        scenario: String,
-        protocol: Protocol as open,
-        bounds: Bounds,
-        only: Option<&'static str>,
-        asked: Checks,
-        symmetry: bool,
-        expected: Option<Expectation> as open,
-    } else {
-        limits_after: Vec::new(),
-        failures: None,
-        wrong_disks: None,
-    }
-}
-
-impl Job {
-    #[inline]
-    pub fn can_rename_brokers(&self) -> bool {
-        self.to_open().can_rename_brokers()
-    }
-
-    #[inline]
-    pub fn identity(&self) -> Identity {
-        let subject = Subject {
-            scenario: self.scenario.clone(),
-            protocol: self.protocol.name.clone(),
-            faults: self.protocol.fault_names(),
-            bounds: RunBounds::Scenario(self.bounds.clone()),
-        };
-        Identity::new(&subject, self.only, self.symmetry)
-    }
-
-    #[inline]
-    fn report(&self, open: &today::Report) -> Report {
-        let mut report: Report = released(open);
-        report.faults = self.protocol.fault_names();
-        if let Some(elections) = report.actions.remove(Action::RECOVER.to_open().kind()) {
-            *report.actions.entry(Action::RECOVER.kind()).or_default() += elections;
-        }
-        report
-    }
-}
-
-#[derive(Clone, Debug)]
-pub struct Expectation {
-    pub violated: Vec<(Goal, usize)>,
-    pub only: Option<Goal>,
-    pub witnesses: Vec<Witness>,
-}
-
-impl Released for Expectation {
-    type Open = today::Expectation;
-
-    #[inline]
-    fn to_open(&self) -> Self::Open {
-        Self::Open {
-            violated: open_pairs(&self.violated),
-            only: self.only.to_open(),
-            witnesses: self.witnesses.to_open(),
-        }
-    }
-
-    #[inline]
-    fn from_open(open: &Self::Open) -> Self {
-        Self {
-            violated: closed_pairs(&open.violated),
-            only: released(&open.only),
-            witnesses: released(&open.witnesses),
-        }
-    }
-}
+pub use klog_search::compat::job::{Expectation, Job, Subject};
 
 klog_terms::closed! {
     #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -117,20 +40,6 @@ impl Row {
     #[inline]
     pub fn as_expected(&self) -> bool {
         self.to_open().as_expected()
-    }
-}
-
-klog_terms::closed! {
-    #[derive(Clone, Debug)]
-    pub struct Subject for today::Subject {
-        scenario: String,
-        protocol: String,
-        faults: Vec<String>,
-        bounds: RunBounds,
-    } else {
-        added: Vec::new(),
-        failures: None,
-        wrong_disks: None,
     }
 }
 
@@ -237,12 +146,22 @@ impl Report {
 
 #[inline]
 pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
-    Ok(job.report(&today::run(&job.to_open(), limits, files)?))
+    Ok(report(job, &today::run(&job.to_open(), limits, files)?))
 }
 
 #[inline]
 pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
-    Ok(job.report(&today::run_twice(&job.to_open(), limits, files)?))
+    Ok(report(job, &today::run_twice(&job.to_open(), limits, files)?))
+}
+
+#[inline]
+fn report(job: &Job, open: &today::Report) -> Report {
+    let mut report: Report = released(open);
+    report.faults = job.protocol.fault_names();
+    if let Some(elections) = report.actions.remove(Action::RECOVER.to_open().kind()) {
+        *report.actions.entry(Action::RECOVER.kind()).or_default() += elections;
+    }
+    report
 }
 
 pub mod text {

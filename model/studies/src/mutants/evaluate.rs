@@ -12,9 +12,9 @@ use klog_terms::witness::Witness;
 use levelwise::Bound;
 
 use super::survivors::reason;
-use crate::scenario::{Scenario, by_name};
-use crate::system::System;
-use crate::{Checks, Files, Goal, Limits, SearchResult, search_with};
+use klog_search::scenario::{Scenario, by_name};
+use klog_search::system::System;
+use klog_search::{Checks, Files, Goal, Limits, SearchResult, search_with};
 
 /// The standard scenarios without [`LEFT_OUT`], ordered by state count under the correct rules, and
 /// then [`LARGE`]. The last three entries exercise rules that no other scenario does.

@@ -9,8 +9,8 @@ use levelwise::{Hit, Outcome, PackedSpace, ReducedSpace, ResumeError, Symmetric,
 
 use super::async_isr::AsyncIsr;
 use super::{Action, OutOfRange, Twin, async_isr};
-use crate::report::{self, Report, Row, RunBounds, Subject};
-use crate::{Engine, Files, Identity, Limits, Statistics, across};
+use crate::report::{self, Report, Row, Subject};
+use klog_search::{Engine, Files, Identity, Limits, Statistics, across};
 
 /// A TLA+ module with its constants, optionally with one guard removed.
 #[derive(Clone, Copy, Debug)]
@@ -86,15 +86,7 @@ impl Spec {
 
     fn subject(&self) -> Subject {
         let faults = Vec::from_iter(self.without().map(|guard| format!("without-{guard}")));
-        Subject {
-            failures: None,
-            wrong_disks: None,
-            scenario: "twin".to_owned(),
-            protocol: self.name().to_owned(),
-            added: faults.clone(),
-            faults,
-            bounds: RunBounds::Twin(self.constants()),
-        }
+        klog_search::job::twin_subject(self.name(), faults, self.constants())
     }
 }
 
@@ -106,19 +98,16 @@ impl Job {
 }
 
 /// Runs a module. Fails if the search cannot start.
-#[inline]
 pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     run_with_seed(job, limits, files, 0)
 }
 
 /// Runs a module twice with different fingerprint seeds, and reports whether the results agree.
-#[inline]
 pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
     let first = run(job, limits, files)?;
     Ok(first.audited_by(&run_with_seed(job, limits, files, 1)?))
 }
 
-#[inline]
 fn run_with_seed(
     job: &Job,
     limits: &Limits,

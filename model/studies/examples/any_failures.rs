@@ -9,11 +9,11 @@ use std::process::ExitCode;
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
-use klog_search::report::{Job, Report, run};
-use klog_search::studies::mutants::{Mutant, survivors};
-use klog_search::studies::suite::ANY_FAILURES;
 use klog_search::system::scope::Scope;
 use klog_search::{Checks, Files, Limits};
+use klog_studies::mutants::{Mutant, survivors};
+use klog_studies::report::{Job, Report, run};
+use klog_studies::suite::ANY_FAILURES;
 use rayon::prelude::*;
 
 /// The limit for one search, since a broken rule can make the states infinite. No search under the

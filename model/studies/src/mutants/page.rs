@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use super::evaluate::{ALSO_LEFT_OUT, Kill, LARGE, LEFT_OUT, Outcome, STATES, Verdict};
 use super::survivors::{Assessment, reason};
-use crate::Goal;
 use crate::text::thousands;
+use klog_search::Goal;
 
 const HEAD: &str = "\
 # Mutants of the specification
@@ -21,7 +21,7 @@ covered* if no scenario calls the rule with an input on which it differs.
 
 A survivor is assessed as *no difference* (another rule compensates, or the case cannot occur),
 *safe* (it breaks no guarantee of the protocol) or *WEAK* (a gap: the suite should kill it). The
-reasons are in `model/search/src/studies/mutants/survivors.rs::SURVIVORS`.
+reasons are in `model/studies/src/mutants/survivors.rs::SURVIVORS`.
 ";
 
 fn describe(verdict: &Verdict) -> (String, &'static str) {
@@ -42,7 +42,6 @@ fn describe(verdict: &Verdict) -> (String, &'static str) {
 }
 
 /// The totals, in one sentence.
-#[inline]
 pub fn summary(verdicts: &[Verdict]) -> String {
     let count =
         |selected: fn(&Outcome) -> bool| verdicts.iter().filter(|v| selected(&v.fate)).count();
@@ -96,7 +95,6 @@ fn unexpected(verdicts: &[Verdict]) -> impl Iterator<Item = String> {
 }
 
 /// A plain-text table, with the survivors last.
-#[inline]
 pub fn human(verdicts: &[Verdict]) -> String {
     let mut text = String::new();
     let survives = |v: &&Verdict| matches!(v.fate, Outcome::Survives { .. });
@@ -117,7 +115,6 @@ pub fn human(verdicts: &[Verdict]) -> String {
 }
 
 /// A Markdown page, with one table per outcome.
-#[inline]
 pub fn markdown(verdicts: &[Verdict]) -> String {
     let mut text = format!("{HEAD}\n{}\n\n**{}.**\n", scope(), summary(verdicts));
     let mut section = |title: &str, columns: &[&str], selected: fn(&Outcome) -> bool| {

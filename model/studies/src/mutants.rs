@@ -14,7 +14,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::evaluate::{ALSO_LEFT_OUT, LARGE, LEFT_OUT, SCENARIOS};
-    use crate::scenario::{Scenario, Suite, scenarios};
+    use klog_search::scenario::{Scenario, Suite, scenarios};
 
     #[test]
     fn every_standard_scenario_is_run_or_explicitly_left_out() {

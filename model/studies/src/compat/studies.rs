@@ -2,13 +2,13 @@
 //! express them.
 
 pub mod bench {
-    pub use crate::studies::bench::{Measurement as Measured, *};
+    pub use crate::bench::{Measurement as Measured, *};
 }
 
 pub mod cases {
+    use crate::cases as today;
+    pub use crate::cases::{LEGEND, markdown};
     use crate::compat::fault::Fault;
-    use crate::studies::cases as today;
-    pub use crate::studies::cases::{LEGEND, markdown};
     pub use {CATEGORIES as PARTS, Category as Part, Coverage as How};
 
     klog_terms::closed! {
@@ -84,10 +84,10 @@ pub mod catalogue {
     use klog_terms::compat::bounds::Bounds;
     use klog_terms::compat::{Action, Released as _, Trace, released};
 
-    use crate::compat::former::wrong_disks_of;
+    use crate::catalogue as today;
     use crate::compat::protocol::Protocol;
-    use crate::compat::record::under;
-    use crate::studies::catalogue as today;
+    use klog_search::compat::job::under;
+    use klog_search::scenario::wrong_disks_of;
     pub use {Entry as Wanted, PathSource as PathOf, TraceFile as Recorded};
 
     klog_terms::closed! {
@@ -124,7 +124,7 @@ pub mod catalogue {
         let mut entries = today::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
         entries.retain(|entry| wrong_disks_of(entry.scenario).is_none());
-        entries.retain(|entry| entry.scenario != crate::studies::scripts::OUTAGE);
+        entries.retain(|entry| entry.scenario != crate::scripts::OUTAGE);
         // The released trace of this name loses a committed record on two brokers.
         for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {
             entry.scenario = "shutdown";
@@ -161,7 +161,7 @@ pub mod scripts {
     use klog_terms::compat::{Action, released};
 
     use crate::compat::protocol::Protocol;
-    use crate::studies::scripts as today;
+    use crate::scripts as today;
 
     pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);
 
@@ -182,10 +182,11 @@ pub mod suite {
     use crate::compat::fault::{Detection, Fault};
     use crate::compat::protocol::Protocol;
     use crate::compat::report::{Expectation, Job};
-    use crate::compat::search::{Checks, Goal, closed_pairs, open_pairs};
-    use crate::studies::suite as today;
+    use crate::compat::search::{Checks, Goal};
+    use crate::suite as today;
     pub use SuiteRun as Expected;
     use klog_protocol::rules::Rules;
+    use klog_search::compat::job::{closed_pairs, open_pairs};
 
     #[derive(Clone, Debug)]
     pub struct SuiteRun {
@@ -277,13 +278,13 @@ pub mod suite {
 }
 
 pub mod twin {
-    use crate::studies::twin as today;
-    pub use crate::studies::twin::{
+    use crate::twin as today;
+    pub use crate::twin::{
         ActionName as Published, Arguments as Who, LeaderAndIsr as Said, Permutation as Order, *,
     };
 
     pub mod async_isr {
-        pub use crate::studies::twin::async_isr::{VersionedIsr as Versioned, *};
+        pub use crate::twin::async_isr::{VersionedIsr as Versioned, *};
     }
 
     pub mod run {
@@ -291,9 +292,9 @@ pub mod twin {
         use levelwise::ResumeError;
 
         use crate::compat::report::Report;
-        use crate::studies::twin::run as today;
-        pub use crate::studies::twin::run::{Job, Spec, Spec as Published};
-        use crate::{Files, Limits};
+        use crate::twin::run as today;
+        pub use crate::twin::run::{Job, Spec, Spec as Published};
+        use klog_search::{Files, Limits};
 
         #[inline]
         pub fn run(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {

@@ -8,9 +8,9 @@ use klog_terms::property::Property;
 use klog_terms::witness::Witness;
 
 use crate::report::{Expectation, Job};
-use crate::scenario::{self, Scenario, Suite, by_name};
-use crate::system::scope::Scope;
-use crate::{Checks, Goal};
+use klog_search::scenario::{self, Scenario, Suite, by_name};
+use klog_search::system::scope::Scope;
+use klog_search::{Checks, Goal};
 
 /// One run of a suite, with its expected violations. Every other property that the run checks must
 /// hold in the whole state space, or up to the depth limit if `levels` is set.
@@ -36,24 +36,25 @@ impl SuiteRun {
     /// The job to run, with its expectation.
     pub fn job(&self) -> Job {
         let scenario = by_name(self.scenario).expect("the suite names scenarios that exist");
-        let klog = self.protocol.is_correct();
-        Job {
-            scenario: self.scenario.into(),
-            protocol: self.protocol.clone(),
-            wrong_disks: scenario.scope().wrong_disks,
-            bounds: scenario.bounds,
-            failures: None,
-            limits_after: Vec::new(),
-            only: self.only.map(|goal| goal.row().0),
-            asked: self.asked,
-            symmetry: self.symmetry,
-            expected: Some(Expectation {
-                violated: self.violated.clone(),
-                only: self.only,
-                witnesses: if klog { scenario.witnesses } else { Vec::new() },
-            }),
-        }
+        let job = Job::new(self.scenario, self.protocol.clone(), scenario.scope());
+        let witnesses = if self.protocol.is_correct() { scenario.witnesses } else { Vec::new() };
+        job.only(self.only.map(|goal| goal.row().0))
+            .asked(self.asked)
+            .symmetry(self.symmetry)
+            .expected(Some(expecting(self.violated.clone(), self.only, witnesses)))
     }
+}
+
+fn expecting(
+    violated: Vec<(Goal, usize)>,
+    only: Option<Goal>,
+    witnesses: Vec<Witness>,
+) -> Expectation {
+    let mut expected = Expectation::default();
+    expected.violated = violated;
+    expected.only = only;
+    expected.witnesses = witnesses;
+    expected
 }
 
 /// Returns the result that the suite expects of this run. If the suite lacks the run and the rules
@@ -68,7 +69,7 @@ pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<E
     let row = suite().iter().find(|row| same(row)).and_then(|row| row.job().expected);
     let klog = protocol.is_correct();
     let witnesses = scenario.witnesses.clone();
-    let holds = || Expectation { violated: Vec::new(), only: None, witnesses };
+    let holds = || expecting(Vec::new(), None, witnesses);
     row.or_else(|| klog.then(holds))
 }
 
@@ -104,8 +105,7 @@ pub fn standard() -> Vec<Job> {
 /// Lists the searches for every combination of failures in a cluster, under `klog`.
 pub fn any_failures((brokers, records, failures): (Node, u8, u8)) -> Vec<Job> {
     let job = |scope: Scope| {
-        let expected =
-            Expectation { witnesses: vec![Witness::Acknowledged], ..Expectation::default() };
+        let expected = expecting(Vec::new(), None, vec![Witness::Acknowledged]);
         Job::new(scope.name(), Protocol::klog(), scope).symmetry(true).expected(Some(expected))
     };
     Scope::usual(brokers, records, failures).into_iter().map(job).collect()
@@ -114,8 +114,7 @@ pub fn any_failures((brokers, records, failures): (Node, u8, u8)) -> Vec<Job> {
 fn stale_truncation() -> Job {
     let scenario = by_name(scenario::STALE_TRUNCATION).expect("it exists");
     let goal = Goal::Violate(Property::NoStaleTruncation);
-    let expected =
-        Expectation { violated: vec![(goal, 14)], only: Some(goal), witnesses: Vec::new() };
+    let expected = expecting(vec![(goal, 14)], Some(goal), Vec::new());
     let job = Job::new(scenario.name, Protocol::klog(), scenario.bounds);
     job.only(Some(goal.row().0)).symmetry(true).expected(Some(expected))
 }

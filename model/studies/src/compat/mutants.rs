@@ -10,8 +10,8 @@ pub mod evaluate {
 
     use super::Mutant;
     use crate::compat::search::{Goal, Limits};
-    use crate::studies::mutants::evaluate as today;
-    pub use crate::studies::mutants::evaluate::{LARGE, LEFT_OUT, SCENARIOS, STATES};
+    use crate::mutants::evaluate as today;
+    pub use crate::mutants::evaluate::{LARGE, LEFT_OUT, SCENARIOS, STATES};
 
     klog_terms::closed! {
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub mod page {
     use klog_terms::compat::all_open;
 
     use super::evaluate::Verdict;
-    use crate::studies::mutants::page as today;
+    use crate::mutants::page as today;
     pub use summary as figures;
 
     #[inline]
@@ -105,8 +105,8 @@ pub mod page {
 }
 
 pub mod survivors {
-    pub use crate::studies::mutants::survivors::{Assessment as Worth, *};
+    pub use crate::mutants::survivors::{Assessment as Worth, *};
 
     /// The rows of the release. Later rows are about rules that it does not have.
-    pub const SURVIVORS: &[Row] = crate::studies::mutants::survivors::SURVIVORS.split_at(37).0;
+    pub const SURVIVORS: &[Row] = crate::mutants::survivors::SURVIVORS.split_at(37).0;
 }

@@ -6,7 +6,7 @@ use klog_terms::Acks;
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
 use crate::report::{Audit, Outcome, Report, Row, RunBounds};
-use crate::system::scope::{Scope, never_together};
+use klog_search::system::scope::{Scope, never_together};
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {

@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 
 use klog_protocol::fault::{Detection, Fault};
 
-use crate::studies::scripts::scripts;
-use crate::studies::suite::{SuiteRun, suite};
+use crate::scripts::scripts;
+use crate::suite::{SuiteRun, suite};
 
 /// A bug that a replicated log had, or may have.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ pub struct Case {
 pub enum Coverage {
     /// This fault of the model reproduces it.
     Fault(Fault),
-    /// The script with this name replays its steps ([`crate::studies::scripts`]).
+    /// The script with this name replays its steps ([`crate::scripts`]).
     Script(&'static str),
     /// A test shows that the real code handles it: `impl/src/...rs::function`.
     Test(&'static str),
@@ -82,7 +82,6 @@ pub fn cases() -> impl Iterator<Item = &'static Case> {
 
 impl Case {
     /// Formats the case as one line.
-    #[inline]
     pub fn line(&self) -> String {
         let Self { code, title, report, how } = self;
         format!("{code:<5} {title} ({report}): {}", how.describe(str::to_owned))
@@ -159,7 +158,6 @@ Bugs reported in replicated logs, and a few that this project derived (`check li
 ";
 
 /// A Markdown page: the legend, the totals, and one table per category.
-#[inline]
 pub fn markdown() -> String {
     let count = |is: fn(&Coverage) -> bool| cases().filter(|case| is(&case.how)).count();
     let faults = count(|how| matches!(how, Coverage::Fault(_)));

@@ -1,0 +1,106 @@
+//! The closed jobs.
+
+use klog_terms::compat::bounds::Bounds;
+use klog_terms::compat::witness::Witness;
+use klog_terms::compat::{Released, Trace, released};
+
+use super::protocol::Protocol;
+use super::search::{Checks, Goal, Identity};
+use crate::job::{self as today, RunBounds};
+
+/// Pairs open goals with the values of closed ones.
+#[inline]
+pub fn open_pairs(pairs: &[(Goal, usize)]) -> Vec<(crate::Goal, usize)> {
+    pairs.iter().map(|(goal, value)| (goal.to_open(), *value)).collect()
+}
+
+/// Keeps the pairs whose goal is closed.
+pub fn closed_pairs<T: Clone>(pairs: &[(crate::Goal, T)]) -> Vec<(Goal, T)> {
+    pairs.iter().filter_map(|(goal, value)| Some((Goal::closed(*goal)?, value.clone()))).collect()
+}
+
+/// Lists the faults as the closed protocol names them.
+#[inline]
+pub fn under(protocol: &Protocol, mut trace: Trace) -> Trace {
+    trace.header.faults = protocol.fault_names();
+    trace.header.fingerprint = trace.fingerprint();
+    trace
+}
+
+klog_terms::closed! {
+    #[derive(Clone, Debug)]
+    pub struct Job for today::Job {
+        scenario: String,
+        protocol: Protocol as open,
+        bounds: Bounds,
+        only: Option<&'static str>,
+        asked: Checks,
+        symmetry: bool,
+        expected: Option<Expectation> as open,
+    } else {
+        limits_after: Vec::new(),
+        failures: None,
+        wrong_disks: None,
+    }
+}
+
+impl Job {
+    #[inline]
+    pub fn can_rename_brokers(&self) -> bool {
+        self.to_open().can_rename_brokers()
+    }
+
+    #[inline]
+    pub fn identity(&self) -> Identity {
+        let subject = Subject {
+            scenario: self.scenario.clone(),
+            protocol: self.protocol.name.clone(),
+            faults: self.protocol.fault_names(),
+            bounds: RunBounds::Scenario(self.bounds.clone()),
+        };
+        Identity::new(&subject, self.only, self.symmetry)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Expectation {
+    pub violated: Vec<(Goal, usize)>,
+    pub only: Option<Goal>,
+    pub witnesses: Vec<Witness>,
+}
+
+impl Released for Expectation {
+    type Open = today::Expectation;
+
+    #[inline]
+    fn to_open(&self) -> Self::Open {
+        Self::Open {
+            violated: open_pairs(&self.violated),
+            only: self.only.to_open(),
+            witnesses: self.witnesses.to_open(),
+        }
+    }
+
+    #[inline]
+    fn from_open(open: &Self::Open) -> Self {
+        Self {
+            violated: closed_pairs(&open.violated),
+            only: released(&open.only),
+            witnesses: released(&open.witnesses),
+        }
+    }
+}
+
+klog_terms::closed! {
+    #[derive(Clone, Debug)]
+    pub struct Subject for today::Subject {
+        scenario: String,
+        protocol: String,
+        faults: Vec<String>,
+        bounds: RunBounds,
+    } else {
+        added: Vec::new(),
+        failures: None,
+        wrong_disks: None,
+    }
+}

@@ -1,0 +1,20 @@
+//! The paths of the releases up to 0.2: those of `klog_search::compat`, and this crate's.
+
+#![allow(deprecated, missing_docs, reason = "the open items have the documentation")]
+
+pub mod mutants;
+pub mod report;
+mod studies;
+
+pub use klog_search::compat::{
+    bfs, broker, client, controller, fault, network, node, proposed, protocol, record, recovery,
+    row, rules, scenario, state, system,
+};
+pub use report::text;
+pub use studies::{bench, cases, catalogue, scripts, suite, twin};
+
+pub mod search {
+    pub use klog_search::compat::search::*;
+
+    pub use super::{report, text};
+}

@@ -1,0 +1,20 @@
+//! What uses the search: its reports, the suites, the recorded traces, public bug reports, mutation
+//! testing, benchmarks, and a port of Kafka's TLA+ modules.
+//!
+//! Plain `check` spends no time here, so the default build does not optimise this crate.
+//!
+//! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
+
+pub mod bench;
+pub mod cases;
+pub mod catalogue;
+mod memory;
+pub mod mutants;
+pub mod report;
+pub mod scripts;
+pub mod suite;
+pub mod text;
+pub mod twin;
+
+#[doc(hidden)]
+pub mod compat;

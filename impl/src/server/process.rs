@@ -120,8 +120,8 @@ impl Process {
         }
         dirs.identify(&identity)?;
         let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
-        let is_backup = registered.is_some_and(|registered| started.is_backup(registered.epoch));
-        let Started { mut logs, mut damaged, .. } = started;
+        let is_copy = started.is_copy();
+        let Started { mut logs, mut damaged, clean_shutdown, .. } = started;
         inventory::drop_unknown(shared, &mut dirs, &mut logs)?;
         inventory::doubt_starts(shared, &mut logs, &mut damaged);
         let damage = Arc::<Damage>::default();
@@ -134,6 +134,7 @@ impl Process {
         // The logs may have gone back together with the quorum's folder.
         let was_restored = shared.quorum.was_restored();
         let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
+        let is_backup = clean_shutdown.map_or(is_copy || was_restored, is_older);
         let intact = if was_restored {
             &intact.withdrawn("the quorum's folder was restored")
         } else if intact.epoch.is_some_and(is_older) {
@@ -143,7 +144,7 @@ impl Process {
         };
         let not_intact = inventory::not_intact(shared, intact, &logs);
         let epoch = session::register(shared, intact.epoch, not_intact).await?;
-        if is_backup {
+        if is_backup && registered.is_some() {
             for report in recovery::checks::reports_of_backup(shared, epoch) {
                 session::insist(shared, &report).await?.ok();
             }

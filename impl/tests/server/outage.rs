@@ -94,6 +94,59 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
 }
 
 #[test]
+fn a_backup_that_ends_in_a_truncated_record_does_not_replace_the_good_logs() {
+    let mut fleet = Fleet::new(CURRENT);
+    fleet.voters = vec![4];
+    fleet.more = "replica.high.watermark.checkpoint.interval.ms=900000";
+    let (dir, voter) = (fleet.dir.path().to_owned(), fleet.addresses[&4][0].clone());
+    let shell = |script: &str| {
+        let status = Command::new("sh").args(["-ec", script]).current_dir(&dir).status();
+        assert!(status.unwrap().success(), "{script}");
+    };
+    let write = |value: &str| Client::to(&voter).pipe("produce orders", value);
+    let await_isr = |fleet: &Fleet, isr: &[u64]| {
+        eventually(&format!("the ISR is {isr:?}"), || {
+            (fleet.json("describe partitions orders")["partitions"][0]["isr"] == json!(isr))
+                .then_some(())
+        });
+    };
+    fleet.start(&[1, 2, 3, 4]);
+    fleet.succeed("topic create orders --partitions 1");
+    fleet.succeed("topic reassign orders --partition 0 --replicas 1,2,3");
+    await_isr(&fleet, &[1, 2, 3]);
+    write("early");
+
+    // The backup of broker 1 has a record that nobody has fetched, and that it truncates later.
+    fleet.shut_down(3);
+    fleet.shut_down(2);
+    await_isr(&fleet, &[1]);
+    let mut client = Client::to(&fleet.addresses[&1][0]);
+    eventually("broker 1 leads", || {
+        client.send_produce(1, 30_000, &[0], "uncommitted");
+        client.produced()[0].ok()
+    });
+    fleet.running.remove(&1);
+    await_isr(&fleet, &[]);
+    shell("cp -a data-1 backup");
+    fleet.start(&[2, 3]);
+    await_isr(&fleet, &[2, 3]);
+    fleet.start(&[1]);
+    await_isr(&fleet, &[1, 2, 3]);
+    write("late");
+
+    // All three lose power, and broker 1 is the last leader.
+    for (id, isr) in [(3, &[1, 2][..]), (2, &[1]), (1, &[])] {
+        fleet.running.remove(&id);
+        await_isr(&fleet, isr);
+    }
+    shell("rm -r data-1; cp -a backup data-1; rm data-[123]/.klog_acknowledged");
+    fleet.start(&[1, 2, 3]);
+    await_isr(&fleet, &[1, 2, 3]);
+    write("last");
+    assert_eq!(fleet.succeed("consume orders"), "early\nlate\nlast\n");
+}
+
+#[test]
 fn the_forced_elections_of_one_request_are_committed_together() {
     const PARTITIONS: usize = 60;
     let mut fleet = Fleet::new(CURRENT);

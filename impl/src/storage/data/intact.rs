@@ -59,9 +59,9 @@ impl Evidence {
 }
 
 impl Started {
-    /// Whether the folders are a backup. `registered` is the epoch of the broker's last run.
-    pub(crate) fn is_backup(&self, registered: BrokerEpoch) -> bool {
-        self.clean_shutdown.map_or(self.evidence.is_copy, |epoch| epoch < registered)
+    /// Whether `.klog_acknowledged` exists, and is a copy.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.evidence.is_copy
     }
 }
 

@@ -118,6 +118,7 @@ fn of_cluster(shared: &Shared, metadata: &Metadata, reports: &[Report]) -> [Read
 
 /// Registers the gauge `waiting_partitions`. As with `offline_partitions`, it is zero on every
 /// broker except the active controller.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn of_waiting(shared: &Shared, all: &mut Registry) {
     let (metadata, is_active) = (shared.metadata(), shared.quorum.heard().is_some());
     let family = Family::<[(&str, String); 1], Gauge>::default();

@@ -76,13 +76,17 @@ impl Target {
     }
 
     /// The goals, in the order of a report.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn goals(self, system: &System) -> Vec<Goal> {
-        let is_wanted = |goal: &Goal| match (self, *goal) {
-            (Self::One(only), goal) => goal == only,
-            (Self::All(_), Goal::Violate(property)) => system.checks(property),
-            (Self::All(_), Goal::Witness(_)) => true,
-            (Self::All(checks), Goal::Lose(_)) => checks == Checks::Progress,
-            (Target::All(_), _) => unreachable!("a new variant needs an arm here"),
+        let checks = match self {
+            Self::One(only) => return Goal::all().filter(|goal| *goal == only).collect(),
+            Self::All(checks) => checks,
+        };
+        let is_wanted = |goal: &Goal| match *goal {
+            Goal::Violate(property) => system.checks(property),
+            Goal::Witness(_) => true,
+            Goal::Lose(_) => checks == Checks::Progress,
+            _ => unreachable!("a new variant needs an arm here"),
         };
         Goal::all().filter(is_wanted).collect()
     }

@@ -96,6 +96,7 @@ impl Case {
 
 impl Coverage {
     /// A short description, with each name formatted by `quote`.
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn describe(self, quote: impl Fn(&str) -> String) -> String {
         let fault = |fault: Fault| quote(fault.info().name);
         match self {

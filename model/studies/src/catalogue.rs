@@ -60,6 +60,7 @@ pub enum PathSource {
 
 /// Lists the counterexamples to search for, as (name, scenario, protocol, goal). There is one for
 /// each detected fault, a few for public reports, and the one that plain `check` prints.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     let of_fault = |fault: &Fault| {
         if !fault.shows_in_traces() {

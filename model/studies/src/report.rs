@@ -360,6 +360,7 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
 }
 
 /// What a row must show, and in how many steps; `None` if nothing is expected of it.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn expected(expectation: &Expectation, goal: Goal) -> Option<(Outcome, Option<usize>)> {
     let is_listed = expectation.violated.iter().any(|(violated, _)| *violated == goal);
     match goal {

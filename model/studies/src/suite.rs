@@ -186,6 +186,7 @@ pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
 }
 
 /// The runs that verify a fault's [`Detection`].
+#[deny(clippy::wildcard_enum_match_arm)]
 pub fn of_fault(fault: Fault) -> Vec<SuiteRun> {
     let row = |scenario, faults: &[Fault], violated: Option<(Goal, usize)>| SuiteRun {
         scenario,

@@ -84,6 +84,7 @@ async fn propose(shared: &Shared, pending: &Pending) -> bool {
 }
 
 /// Logs an objection, unless it came from metadata that was behind.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn tell(shared: &Shared, (topic, index): PartitionId, objection: Objection) {
     let metadata = shared.metadata();
     let Some(topic) = metadata.topic(topic) else { return };

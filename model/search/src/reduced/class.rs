@@ -176,6 +176,7 @@ impl Classes {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn standing(me: Node, node: &NodeState) -> Standing {
     match node {
         NodeState::Controller(it) => Standing { leader: it.image.leader, is_up: true },

@@ -84,6 +84,7 @@ impl Traits {
         self.rest(&image);
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub fn node(&mut self, me: Node, node: &NodeState) {
         match node {
             NodeState::Controller(controller) => {

@@ -117,6 +117,7 @@ impl Partition {
         numbers.fold(mix(pack(action)), |hash, number| mix(hash ^ u64::from(number)))
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn summary_of(&self, node: &NodeState) -> Summary {
         match node {
             NodeState::Controller(ControllerView { image, old, last_known_elr, .. }) => {
@@ -160,6 +161,7 @@ impl Partition {
 
 /// Hashes a node's state for the cache of property results. Omits the fields that matter only to
 /// progress properties, and to witnesses that are evaluated on steps.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(super) fn judged(mut node: NodeState) -> u64 {
     match &mut node {
         NodeState::Controller(controller) => {

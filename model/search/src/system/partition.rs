@@ -144,6 +144,7 @@ impl Partition {
     }
 
     /// Like [`Self::new`], with the scope's total and its wrong disks.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
         let &Scope { ref bounds, failures, wrong_disks } = scope;
         let &Bounds { brokers, min_isr, .. } = bounds;
@@ -200,6 +201,7 @@ impl Partition {
 
     /// Adds a goal that a search can look for.
     #[must_use]
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn with_goal(mut self, goal: Goal) -> Self {
         self.goals.push(goal);
         let number = Self::TALLIES + self.goals.len() - 1;
@@ -593,6 +595,7 @@ impl System for Partition {
     }
 
     #[inline]
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn judge(&self, (): &mut (), state: &State<'_>, open: u64) -> u64 {
         let view = self.view(state);
         let hits = self.hits(open, |goal| match goal {

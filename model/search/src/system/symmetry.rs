@@ -97,6 +97,7 @@ impl Partition {
         }
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn flags_of_node(&self, me: Node, node: &NodeState) -> u64 {
         match node {
             NodeState::Controller(controller) => {
@@ -246,6 +247,7 @@ fn oldest_partition_epoch(state: &State<'_>) -> u8 {
     held.chain(sent).min().expect("the controller has one")
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn oldest_held(node: &NodeState) -> Option<u8> {
     match node {
         NodeState::Controller(ControllerView { image, old, .. }) => {

@@ -40,6 +40,7 @@ impl Renaming {
     }
 
     /// Returns a node's canonical state.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn node(self, me: Node, local: &NodeState) -> NodeState {
         let mut local = local.clone();
         broker_epochs_of_node(me, &mut local, &|n, epoch| epoch - u8::from(n == self.registered));
@@ -108,6 +109,7 @@ pub(super) fn reads_partition_epoch(broker: &BrokerView) -> bool {
 type Renumber<'a> = &'a dyn Fn(Node, u8) -> u8;
 
 /// Renumbers every broker epoch in a node's state.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(super) fn broker_epochs_of_node(me: Node, local: &mut NodeState, renumber: Renumber<'_>) {
     match local {
         NodeState::Controller(ControllerView { image, old, .. }) => {

@@ -112,6 +112,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-terms",
         ],
     ),
+    ("klog-programs", Kind::Normal, &["klog", "klog-check", "klog-conform"]),
     ("klog-launch", Kind::Normal, &[]),
     ("klog-replay", Kind::Normal, &["klog", "klog-mutated", "klog-protocol", "klog-terms"]),
     (

@@ -9,8 +9,6 @@ pub mod across;
 pub mod bfs;
 pub mod by_stateright;
 pub mod distinct;
-#[cfg(test)]
-pub(crate) mod exact;
 mod identity;
 pub mod job;
 pub mod record;

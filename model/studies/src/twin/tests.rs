@@ -10,7 +10,7 @@ use levelwise::{Hit, Options, Outcome, PackedSpace, ReducedSpace, search as by_e
 
 use super::async_isr::AsyncIsr;
 use super::*;
-use klog_search::exact::{self, Counts};
+use crate::exact::{self, Counts};
 
 /// Replicas, log size, records, largest leader epoch.
 type Size = (u8, u8, u8, u8);

@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use klog_core::controller::{Controller, ControllerInput, Elr};
+use klog_core::controller::{
+    CheckInput, Controller, ControllerInput, Elr, FlushReport, LogReport, RecoveryInput,
+};
 use klog_core::replica::io::{
     BatchShape, FetchRequest, FetchResponse, LogShape, ReplicaEffect, ReplicaInput, RequestId,
 };
@@ -95,6 +97,7 @@ impl Cluster {
             let notice = self.controller.notice(id);
             broker.handle(ReplicaInput::metadata(NOW_MS, self.controller.image(), notice), &[]);
         }
+        self.report();
     }
 
     fn fetch(&mut self, follower: BrokerId) {
@@ -104,6 +107,27 @@ impl Cluster {
         let fetched = self.broker(leader).handle(request, &[]).expect("a response");
         let response = ReplicaInput::fetch_answer(NOW_MS, leader, fetch, fetched.response);
         self.broker(follower).handle(response, &fetched.records);
+        self.report();
+    }
+
+    /// Reports are not effects: ask each replica for them, until the controller needs no more.
+    fn report(&mut self) {
+        let (controller, effects) = (&mut self.controller, &mut Vec::new());
+        let mut has_changed = false;
+        for Broker { replica, .. } in self.running.values() {
+            if let Some(input) = CheckInput::of(replica) {
+                has_changed |= controller.check(input, effects);
+            }
+            if let Some(log) = LogReport::of(replica) {
+                has_changed |= controller.recover(RecoveryInput::Report(log), effects);
+            }
+            if let Some(flush) = FlushReport::of(replica) {
+                has_changed |= controller.confirm_flush(flush, effects);
+            }
+        }
+        if has_changed {
+            self.publish_metadata();
+        }
     }
 }
 

@@ -63,13 +63,17 @@ pub fn run(args: &Args) -> u8 {
 fn update(args: &Args) -> Result<u8, String> {
     let path = args.page.display();
     let in_page = |error: String| format!("{path}: {error}");
-    let mut page = fs::read_to_string(&args.page)
-        .map_err(|e| format!("{path}: {e}; name the page, or go to the root of the project"))?;
+    let read = || {
+        fs::read_to_string(&args.page)
+            .map_err(|e| format!("{path}: {e}; name the page, or go to the root of the project"))
+    };
     let mut exit = 0;
-    for figure in select(args, &marks(&page).map_err(in_page)?)? {
+    for figure in select(args, &marks(&read()?).map_err(in_page)?)? {
         let note = commit(&args.page).map(|commit| note(figure, &commit)).unwrap_or_default();
         let values = measure(figure)?;
-        let mut places = marks(&page)?;
+        // The page may have been edited meanwhile.
+        let mut page = read()?;
+        let mut places = marks(&page).map_err(in_page)?;
         places.retain(|mark| mark.name == figure.name);
         if places.is_empty() {
             exit = exit_after_output(print_text(&figure.full(&values)), exit);
@@ -137,9 +141,8 @@ fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
         Kind::Clusters => args.long && !args.check,
     });
     if figures.is_empty() {
-        print_error(
-            "nothing was measured: slow figures need --long, and --check skips timings and drills",
-        );
+        let reason = "slow figures need --long, and --check skips timings and drills";
+        return Err(format!("nothing was measured: {reason}"));
     }
     Ok(figures)
 }

@@ -88,9 +88,26 @@ fn a_failed_measurement_leaves_the_page_alone() {
 }
 
 #[test]
-fn a_figure_that_has_left_the_page_can_still_be_named() {
-    let (ran, _) = results("# Results\n", &["--check", "--only", "edges --threads 1"]);
-    assert_eq!(ran.code, Some(0), "{}", ran.err);
+fn a_check_that_compares_nothing_does_not_pass() {
+    for flags in [&["--check"][..], &["--check", "--only", "edges --threads 1"]] {
+        let (ran, _) = results("<!-- conform proof -->\nWrong.\n<!-- end -->\n", flags);
+        assert_eq!(ran.code, Some(2), "{}", ran.err);
+        assert!(ran.err.contains("nothing was measured"), "{}", ran.err);
+    }
+}
+
+#[test]
+fn an_edit_during_a_measurement_is_kept() {
+    let project = project("<!-- conform corrupt -->\n<!-- end -->\n");
+    // `conform results` asks git for the commit before each figure, and this git edits the page.
+    let git = project.path().join("git");
+    fs::write(&git, "#!/bin/sh\necho Edited. >>docs/results.md\nexit 1\n").unwrap();
+    assert!(Command::new("chmod").arg("+x").arg(&git).status().unwrap().success());
+    let mut conform = Command::new(binary("conform"));
+    conform.arg("results").env("PATH", project.path()).current_dir(&project);
+    assert!(conform.output().unwrap().status.success());
+    let page = fs::read_to_string(project.path().join("docs/results.md")).unwrap();
+    assert!(page.contains('%') && page.ends_with("Edited.\n"), "{page}");
 }
 
 #[test]

@@ -84,6 +84,8 @@ fn a_change_runs_the_stages_that_it_can_affect() {
         ("impl/core/src/replica.rs", "mutants", "kafka"),
         ("model/protocol/src/rules.rs", "kafka", "brokers"),
         ("traces/terms/src/compat.rs", "released", "engine"),
+        ("model/engine/README.md", "rustdoc", "clippy"),
+        ("impl/src/main.rs", "packages", "released"),
         ("docs/checking.md", "guides", "clippy"),
     ] {
         let ran = after_an_edit_of(path);

@@ -303,11 +303,11 @@ fn tests_and_binaries_share_one_build_of_every_dependency() {
 /// Each mutant patches a line of `impl/src`, and fails to build if that line is edited. Such a
 /// failure must not break the default build.
 #[test]
-fn plain_cargo_commands_build_every_member_but_the_mutants() {
+fn plain_cargo_commands_build_every_member_but_the_mutants_and_the_installer() {
     let built = resolved("normal,build,dev");
     let is_built = |name: &String| built.iter().any(|it| it.starts_with(&format!("{name} v")));
     let left_out: Vec<_> = members(&metadata()).into_iter().filter(|it| !is_built(it)).collect();
-    assert_eq!(left_out, ["klog-mutated"]);
+    assert_eq!(left_out, ["klog-mutated", "klog-programs"]);
 }
 
 #[test]

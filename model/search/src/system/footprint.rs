@@ -239,7 +239,7 @@ mod tests {
 
     use hashbrown::HashTable;
     use klog_protocol::Protocol;
-    use klog_studies::suite;
+    use klog_suite::suite;
     use klog_terms::bounds::{Bounds, Interleaving};
     use levelwise::system::System as _;
     use levelwise::{Sink, Space};

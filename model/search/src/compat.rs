@@ -13,6 +13,7 @@ mod partition;
 pub mod search;
 pub mod state;
 pub mod system;
+mod twin;
 
 pub use klog_protocol::compat::{broker, controller, fault, node, protocol, recovery, rules};
 pub use search::{record, scenario};

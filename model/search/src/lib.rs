@@ -9,12 +9,15 @@ pub mod across;
 pub mod bfs;
 pub mod by_stateright;
 pub mod distinct;
+#[cfg(test)]
+mod exact;
 mod identity;
 pub mod job;
 pub mod record;
 mod reduced;
 pub mod scenario;
 pub mod system;
+pub mod twin;
 mod undecided;
 
 #[doc(hidden)]

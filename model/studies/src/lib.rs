@@ -8,8 +8,6 @@
 pub mod bench;
 pub mod cases;
 pub mod catalogue;
-#[cfg(test)]
-mod exact;
 mod memory;
 pub mod mutants;
 pub mod report;

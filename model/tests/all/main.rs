@@ -1,7 +1,7 @@
 //! The tests of the model's public API, in one binary so that it links once.
 
 mod across;
-#[path = "../../studies/src/exact.rs"]
+#[path = "../../search/src/exact.rs"]
 mod exact;
 mod failures;
 mod mutants;

@@ -278,7 +278,6 @@ pub mod suite {
 }
 
 pub mod twin {
-    use crate::twin as today;
     pub use crate::twin::{
         ActionName as Published, Arguments as Who, LeaderAndIsr as Said, Permutation as Order, *,
     };
@@ -305,39 +304,5 @@ pub mod twin {
         pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, ResumeError> {
             Ok(released(&today::run_twice(job, limits, files)?))
         }
-    }
-
-    impl Log {
-        #[deprecated(note = "renamed to `CAPACITY`")]
-        pub const ROOM: u8 = Self::CAPACITY;
-
-        #[deprecated(note = "renamed to `MAX_RECORDS`")]
-        pub const MOST_RECORDS: u8 = Self::MAX_RECORDS;
-    }
-
-    impl Requests {
-        #[deprecated(note = "renamed to `CAPACITY`")]
-        pub const ROOM: u8 = Self::CAPACITY;
-    }
-
-    impl State {
-        #[deprecated(note = "renamed to `MAX_REPLICAS`")]
-        pub const MOST_REPLICAS: u8 = Self::MAX_REPLICAS;
-    }
-
-    impl today::async_isr::State {
-        #[deprecated(note = "renamed to `MAX_REPLICAS`")]
-        pub const MOST_REPLICAS: u8 = Self::MAX_REPLICAS;
-
-        #[deprecated(note = "renamed to `MAX_OFFSET`")]
-        pub const MOST_OFFSET: u8 = Self::MAX_OFFSET;
-
-        #[deprecated(note = "renamed to `MAX_VERSION`")]
-        pub const MOST_VERSION: u8 = Self::MAX_VERSION;
-    }
-
-    impl today::async_isr::AsyncIsr {
-        #[deprecated(note = "renamed to `BLOCKING_GUARD`")]
-        pub const REFUSES: today::async_isr::Guard = Self::BLOCKING_GUARD;
     }
 }

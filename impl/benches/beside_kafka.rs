@@ -22,7 +22,7 @@ struct Options {
     #[arg(long, value_name = "FILE")]
     before: Option<PathBuf>,
     /// What to measure in addition to startup.
-    #[arg(long, value_delimiter = ',', value_parser = PARTS, default_values = PARTS)]
+    #[arg(long, value_delimiter = ',', value_parser = PARTS, default_values = &PARTS[..3])]
     parts: Vec<String>,
     /// The systems to measure.
     #[arg(long, value_delimiter = ',', value_parser = SYSTEMS, default_values = SYSTEMS)]
@@ -62,7 +62,7 @@ struct Instead {
 }
 
 const MIRROR_MAKER: &str = "4.1.0";
-const PARTS: [&str; 3] = ["throughput", "latency", "failover"];
+const PARTS: [&str; 4] = ["throughput", "latency", "failover", "partitions"];
 const SYSTEMS: [&str; 2] = ["klog", "kafka"];
 
 fn main() -> ExitCode {

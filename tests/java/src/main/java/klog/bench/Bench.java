@@ -8,6 +8,8 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.TreeMap;
+import java.util.concurrent.Future;
 import klog.clients.Tool;
 import klog.lose.Janitor;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -125,6 +127,12 @@ public final class Bench {
         for (Brokers brokers : systems) {
           load(brokers, workload, parts, round < 0 ? new Table() : table);
         }
+      }
+      Collections.reverse(systems);
+    }
+    for (int round = 0; round < rounds && parts.contains("partitions"); round++) {
+      for (Brokers brokers : systems) {
+        table.add("failover of 1,000 partitions under load, s", brokers, wideFailover(brokers));
       }
       Collections.reverse(systems);
     }
@@ -269,6 +277,44 @@ public final class Bench {
     // Wait for the old leader to rejoin the ISR. It must have left the ISR, because a record was
     // acknowledged after the signal.
     clients.awaitInSync(topic);
+    return seconds;
+  }
+
+  /** Kills the leader of 1,000 busy partitions, and times a further write to each of them. */
+  private double wideFailover(Brokers brokers) throws Exception {
+    Clients clients = new Clients(brokers);
+    List<Integer> replicas = new ArrayList<>(Brokers.IDS);
+    Collections.rotate(replicas, -1 - replicas.indexOf(clients.activeController()));
+    Map<Integer, List<Integer>> assignment = new TreeMap<>();
+    for (int partition = 0; partition < 1000; partition++) {
+      assignment.put(partition, replicas);
+    }
+    String topic = "wide-" + ++topics;
+    clients.create(new NewTopic(topic, assignment));
+    long start = 0;
+    double seconds;
+    try (var producer = clients.eagerProducer(1000)) {
+      List<Future<?>> sent = new ArrayList<>();
+      for (int sweep = 0; sweep <= 20; sweep++) {
+        if (sweep == 20) {
+          start = System.nanoTime();
+          brokers.signal(replicas.get(0), "KILL");
+        } else {
+          producer.flush();
+        }
+        for (int partition : assignment.keySet()) {
+          sent.add(producer.send(new ProducerRecord<>(topic, partition, null, new byte[100])));
+        }
+      }
+      for (Future<?> acknowledgement : sent) {
+        acknowledgement.get();
+      }
+      seconds = (System.nanoTime() - start) / 1e9;
+    }
+    brokers.start(List.of(replicas.get(0)));
+    clients.awaitInSync(topic);
+    clients.delete(topic);
+    awaitIdle();
     return seconds;
   }
 

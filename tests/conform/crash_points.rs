@@ -93,7 +93,7 @@ pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
         let after = system.step(&before, step.action).row;
         run.cluster.apply(step, IdleSource::AsTold).map_err(at(step.step))?;
         run.cluster.discard(&step.discarded).map_err(at(step.step))?;
-        if let Action::AlterDisk { broker, .. } = step.action {
+        if let Action::AlterDisk { broker, .. } | Action::RollBack { broker, .. } = step.action {
             // The broker is down, so these writes are not its own and it cannot crash in them.
             run.cluster.take_snapshots(broker);
         }

@@ -155,6 +155,11 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Returns the current boot, or `None` if the system does not report it.
     fn boot(&self) -> Option<Boot>;
 
+    /// Returns a private directory in memory, whose files outlive the process but not the boot.
+    fn memory(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// Returns the total and the usable bytes of the disk that holds `directory`.
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]>;
 

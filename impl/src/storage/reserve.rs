@@ -223,6 +223,10 @@ impl Files for Protected {
         self.inner.boot()
     }
 
+    fn memory(&self) -> Option<PathBuf> {
+        self.inner.memory()
+    }
+
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
         self.inner.space(directory)
     }

@@ -81,13 +81,12 @@ impl Scene {
         assert!(shell.status().unwrap().success(), "{script}");
     }
 
-    /// Kills the broker, and overwrites `.klog_acknowledged` with a modified copy of the file
-    /// `notes`. The copy has one bit flipped at position `byte`. The affected block gets a new
-    /// timestamp and checksum, as if the broker had just written the block.
+    /// Kills the broker, and flips a bit at position `byte` of the file `notes`. The affected block
+    /// gets a new timestamp and checksum, as if the broker had just written the block.
     fn kill_with(&mut self, notes: &str, byte: usize) {
         self.process = None;
-        let (files, path) = (OsFiles::shared(), self.folder.path().join(NOTES));
-        let mut bytes = fs::read(self.folder.path().join(notes)).unwrap();
+        let (files, path) = (OsFiles::shared(), self.folder.path().join(notes));
+        let mut bytes = fs::read(&path).unwrap();
         bytes[byte] ^= 1;
         eventually("a quick write", || {
             let (time, block) = (files.time(), &mut bytes[byte / 128 * 128..][..128]);
@@ -100,8 +99,16 @@ impl Scene {
     }
 
     /// Simulates a reboot by changing the boot id in `.klog_acknowledged`.
-    fn reboot(&mut self, notes: &str) {
-        self.kill_with(notes, 16);
+    fn reboot(&mut self) {
+        self.kill_with(NOTES, 16);
+    }
+
+    /// The file in memory that says how far each log was acknowledged.
+    fn entries(&self) -> String {
+        let files = OsFiles::shared();
+        let data = files.stamp(&self.folder.path().join("data")).unwrap();
+        let memory = files.memory().unwrap();
+        format!("{}/acknowledged-{}-{}", memory.display(), data.mount.unwrap()[0], data.inode)
     }
 }
 
@@ -114,10 +121,10 @@ fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
     assert_eq!(scene.start(), [0, 1]);
     scene.write();
     assert_eq!(scene.start(), [0, 1]);
-    // Simulate a remount by changing the mount id in the first entry of `.klog_acknowledged`.
-    scene.kill_with(NOTES, 128 + 40);
+    // Simulate a remount by changing the mount id in the first entry.
+    scene.kill_with(&scene.entries(), 128 + 40);
     assert_eq!(scene.start(), [1]);
-    scene.reboot(NOTES);
+    scene.reboot();
     assert_eq!(scene.start(), [0; 0]);
     assert_eq!(scene.start(), [0, 1]);
 }
@@ -139,18 +146,13 @@ fn a_copy_from_the_same_incarnation_is_not_intact_however_it_is_restored() {
         ("truncate -r copy/$LOG data/$LOG", &[1]),
         ("rm -r data/orders-0", &[1]),
     ];
-    for ((restore, intact), reboots) in restores.iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (restore, intact) in restores {
         let mut scene = Scene::new("log.flush.interval.messages=1");
         scene.shell("cp -a data copy");
         scene.write();
         scene.process = None;
-        if reboots {
-            // Simulate a reboot that loses the last write to `.klog_acknowledged`.
-            scene.reboot("copy/.klog_acknowledged");
-            scene.shell("cp -p data/.klog_acknowledged copy");
-        }
         scene.shell(restore);
-        assert_eq!(scene.start(), *intact, "{restore}, after a reboot: {reboots}");
+        assert_eq!(scene.start(), intact, "{restore}");
     }
 }
 
@@ -179,30 +181,26 @@ fn a_log_without_its_first_segment_is_not_intact() {
 }
 
 #[test]
-fn after_a_reboot_a_log_is_intact_only_if_all_was_flushed_before_it_was_acknowledged() {
-    let mut scene = Scene::new("");
-    scene.klog("topic alter orders --config flush.messages=1");
-    scene.write();
-    scene.reboot(NOTES);
-    assert_eq!(scene.start(), [0, 1]);
-    scene.klog("topic alter orders --config flush.messages=2");
-    scene.write();
-    scene.reboot(NOTES);
+fn after_a_reboot_even_a_flushed_log_is_not_intact_because_its_disk_may_have_gone_back() {
+    let mut scene = Scene::new("log.flush.interval.messages=1");
+    scene.reboot();
     assert_eq!(scene.start(), [0; 0]);
 }
 
 #[test]
-fn after_a_reboot_a_log_with_an_invalid_last_batch_is_not_intact() {
-    let flips = "sed s/valuable/valuabIe/ data/$LOG > rotten; cat rotten > data/$LOG";
-    for (damage, intact) in [("true", &[0, 1][..]), (flips, &[1])] {
-        let mut scene = Scene::new("log.flush.interval.messages=1");
-        scene.shell("cp data/.klog_acknowledged older");
-        Client::to(&scene.broker.0).produce(0, "valuable").unwrap();
-        scene.process = None;
-        scene.shell(damage);
-        scene.reboot("older");
-        assert_eq!(scene.start(), intact, "{damage}");
+fn what_was_acknowledged_is_kept_off_the_disk_until_a_clean_shutdown() {
+    if skips_without_crash_detection() {
+        return;
     }
+    let mut scene = Scene::new("");
+    scene.shell("cp data/.klog_acknowledged before");
+    scene.write();
+    scene.shell("cmp data/.klog_acknowledged before");
+    scene.process = None;
+    fs::remove_file(scene.entries()).unwrap();
+    assert_eq!(scene.start(), [0; 0]);
+    assert_eq!(scene.process.take().unwrap().interrupt(), Some(0));
+    assert!(!fs::exists(scene.entries()).unwrap());
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! Only Linux reports these ids.
 
 use std::fs;
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::Boot;
@@ -13,6 +14,15 @@ pub fn current() -> Option<Boot> {
     let statistics = fs::read_to_string("/proc/stat").ok()?;
     let began = statistics.lines().find_map(|it| it.strip_prefix("btime "))?.parse().ok()?;
     Some(Boot { id, began: Duration::from_secs(began) })
+}
+
+/// Returns this user's directory in shared memory, unless another user could write to it.
+pub fn memory() -> Option<PathBuf> {
+    let user = rustix::process::geteuid().as_raw();
+    let path = PathBuf::from(format!("/dev/shm/klog-{user}"));
+    fs::DirBuilder::new().mode(0o700).create(&path).ok();
+    let found = fs::symlink_metadata(&path).ok()?;
+    (found.is_dir() && found.uid() == user && found.mode() & 0o022 == 0).then_some(path)
 }
 
 /// Returns the unique id of the mount at `path`. Returns `None` on Linux versions before 6.8,

@@ -155,6 +155,10 @@ impl Files for OsFiles {
         boot::current()
     }
 
+    fn memory(&self) -> Option<PathBuf> {
+        boot::memory()
+    }
+
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
         let it = rustix::fs::statvfs(directory)?;
         Ok([it.f_blocks, it.f_bavail].map(|blocks| blocks * it.f_frsize))

@@ -1,13 +1,11 @@
-//! The file in which a running broker records how far it has acknowledged each log. The next
-//! startup uses it to decide which logs are intact, meaning that they still have every acknowledged
-//! record.
+//! How far a running broker has acknowledged each log. The next startup uses this to decide which
+//! logs are intact, meaning that they still have every acknowledged record (rule Y1).
 //!
-//! A log's entry is updated before the acknowledgement is sent. Normally neither the entry nor the
-//! records are flushed, but both survive a process crash. An entry can also promise that the log is
-//! flushed before every acknowledgement. The file is flushed when that promise is made or
-//! withdrawn.
+//! A log's entry is updated before the acknowledgement is sent. The entries are in a file in
+//! memory, which survives a crash, and which does not go back when the disk does. On the disk,
+//! `.klog_acknowledged` only has the same header, which names the broker's run.
 //!
-//! This module writes the file, `acknowledged/former.rs` evaluates it at startup, and
+//! This module writes the files, `acknowledged/former.rs` evaluates them at startup, and
 //! `acknowledged/format.rs` defines the format.
 
 mod format;
@@ -17,7 +15,7 @@ pub(super) use format::Entry;
 pub(super) use former::{CHANGED, Former};
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -33,11 +31,13 @@ use format::{BLOCK, Header, Place, Words};
 /// to the file's change time.
 const WRITE_TIME: Duration = Duration::from_millis(5);
 
-/// The open file, which all shards write to.
+/// The open files, which all shards write to.
 #[derive(Debug)]
 pub struct Acknowledged {
     root: FsDisk,
     file: Arc<dyn File>,
+    /// Without this file, no log is intact after a crash.
+    entries: Option<Arc<dyn File>>,
     blocks: Mutex<Blocks>,
 }
 
@@ -62,6 +62,13 @@ pub struct Slot {
     is_settled: bool,
 }
 
+/// Where the entries of the broker with this first data folder are.
+pub(super) fn entries_path(root: &FsDisk) -> Option<PathBuf> {
+    let folder = root.system().stamp(root.root()).ok()?;
+    let [device, _] = folder.mount?;
+    Some(root.system().memory()?.join(format!("acknowledged-{device}-{}", folder.inode)))
+}
+
 impl Acknowledged {
     /// Creates the file. `intact` has an entry for each log that still has every record that the
     /// `former` incarnation acknowledged. These entries are written at once, so that the next
@@ -72,9 +79,12 @@ impl Acknowledged {
         intact: BTreeMap<TopicPartition, Entry>,
     ) -> Result<Arc<Self>, DiskError> {
         let (system, path) = (root.system(), root.path(ACKNOWLEDGED_FILE));
-        let file = system.open(&path, Open::Create).and_then(|_| system.open(&path, Open::InPlace));
-        let file = file.map_err(|error| DiskError::new(DiskOp::Create, path, error))?;
-        let this = Self { root: root.clone(), file, blocks: Mutex::default() };
+        let create = |path: &Path| {
+            system.open(path, Open::Create).and_then(|_| system.open(path, Open::InPlace))
+        };
+        let file = create(&path).map_err(|error| DiskError::new(DiskOp::Create, path, error))?;
+        let entries = entries_path(root).and_then(|path| create(&path).ok());
+        let this = Self { root: root.clone(), file, entries, blocks: Mutex::default() };
         root.clone().sync_dir()?;
         for (block, (name, entry)) in (1..).zip(intact) {
             this.write(block, entry.words())?;
@@ -89,8 +99,10 @@ impl Acknowledged {
     /// Writes the header, which attributes all entries to the incarnation `epoch`.
     pub fn begin(&self, epoch: BrokerEpoch) -> Result<(), DiskError> {
         let boot = self.root.system().boot().map(|it| it.id);
-        self.write(0, Header { epoch, boot }.words())?;
-        self.flush()
+        let header = Header { epoch, boot }.words();
+        self.write(0, header)?;
+        self.write_header(header)?;
+        self.file.sync().map_err(|error| DiskError::new(DiskOp::SyncFile, self.path(), error))
     }
 
     pub fn slot(
@@ -105,29 +117,32 @@ impl Acknowledged {
         Ok(Slot { of: self.clone(), block, place, written, is_settled: false })
     }
 
-    pub fn flush(&self) -> Result<(), DiskError> {
-        self.file.sync().map_err(|error| DiskError::new(DiskOp::SyncFile, self.path(), error))
-    }
-
     /// Invalidates the file, so that the next startup assumes that every log may have lost records.
     /// After a failed write or flush, the page cache may hold data that will never reach the disk.
-    /// The header is zeroed and the file is removed: a failing disk may reject either step, and one
-    /// is enough.
+    /// Any one of the three steps is enough.
     pub fn revoke(&self) {
+        self.entries.iter().for_each(|entries| _ = entries.truncate(0));
         self.file.write_at(&[0; BLOCK], 0).and_then(|()| self.file.sync()).ok();
         let system = self.root.system();
         system.remove(&self.path()).and_then(|()| system.sync_directory(self.root.root())).ok();
     }
 
-    /// Writes a block with the current time. A slow write is repeated, up to three attempts in all,
-    /// because the stored time must be close to the file's change time. If every attempt is slow
-    /// and the broker crashes before its next write, startup mistakes the folder for a restored
-    /// backup.
+    /// Writes a block in memory. If there is no room, it drops the header, and so all entries.
     fn write(&self, block: u64, words: Words) -> Result<(), DiskError> {
+        let Some(entries) = &self.entries else { return Ok(()) };
+        entries
+            .write_at(&format::encode(words, Duration::ZERO), block * BLOCK as u64)
+            .or_else(|_| entries.truncate(0))
+            .map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))
+    }
+
+    /// Writes the header on disk with the current time. A slow write is repeated, because startup
+    /// takes the file for a copy unless that time is close to its change time.
+    fn write_header(&self, words: Words) -> Result<(), DiskError> {
         let system = self.root.system();
         for _ in 0..3 {
             let time = system.time();
-            let written = self.file.write_at(&format::encode(words, time), block * BLOCK as u64);
+            let written = self.file.write_at(&format::encode(words, time), 0);
             written.map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))?;
             if system.time() <= time + WRITE_TIME {
                 break;
@@ -146,29 +161,16 @@ impl Acknowledged {
 }
 
 impl Slot {
-    /// Whether the entry promises that the log is flushed before every acknowledgement. Such a log
-    /// is trusted to have all acknowledged records even after a power loss.
-    pub fn promises_flushes(&self) -> bool {
-        self.written.is_some_and(|it| it.is_flushed)
-    }
-
-    /// Records the log's current state. Returns whether the file must be flushed before any record
-    /// of this log is acknowledged.
-    pub fn note(&mut self, log: &mut Log<FsDisk>, always_flushes: bool) -> Result<bool, LogError> {
-        let entry = Entry::of(self.place, log, always_flushes && log.flushed() == log.leo());
-        if entry.is_flushed && !std::mem::replace(&mut self.is_settled, true) {
+    /// Records the log's current state.
+    pub fn note(&mut self, log: &mut Log<FsDisk>, always_flushes: bool) -> Result<(), LogError> {
+        if always_flushes && !std::mem::replace(&mut self.is_settled, true) {
             log.flush_inherited()?;
         }
-        if self.written == Some(entry) {
-            return Ok(false);
+        let entry = Entry::of(self.place, log);
+        if self.written.replace(entry) != Some(entry) {
+            self.of.write(self.block, entry.words())?;
         }
-        let was_promised = self.promises_flushes();
-        self.of.write(self.block, entry.words())?;
-        // An entry that promises flushes is trusted after a power loss. If the log has shrunk, such
-        // an entry must be replaced durably, or it would make truncated or expired records look
-        // lost.
-        let has_shrunk = self.written.replace(entry).is_some_and(|it| !it.is_in(log));
-        Ok(entry.is_flushed != was_promised || was_promised && has_shrunk)
+        Ok(())
     }
 }
 

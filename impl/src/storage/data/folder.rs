@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-use super::acknowledged::Former;
+use super::acknowledged::{Former, entries_path};
 use super::layout::{self, Directory, Identity, Purpose, TopicPartition, parse_directory};
 use super::{Damaged, DataError, Opened, Options, Started, Starter, trust};
 use crate::storage::disk::{Disk as _, FsDisk, Lock};
@@ -221,6 +221,9 @@ impl Folder {
     }
 
     pub fn remove_acknowledged(&mut self) -> Result<(), LogError> {
+        if let Some(entries) = entries_path(&self.root) {
+            self.root.system().remove(&entries).ok();
+        }
         if checkpoint::remove_if_there(&mut self.root, layout::ACKNOWLEDGED_FILE)? {
             self.root.sync_dir()?;
         }

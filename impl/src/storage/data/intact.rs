@@ -45,10 +45,6 @@ impl Evidence {
         let entry = |name, it: &Surveyed| {
             let former = former.as_ref().map_err(|doubt| *doubt)?;
             let entry = former.entry(name, &it.disk)?;
-            // A reboot may lose the newest entry, and a damaged last batch looks like a torn one.
-            if former.has_rebooted() && it.survey.torn.is_some() {
-                return Err("the machine has restarted, and the last batch is invalid");
-            }
             if it.survey.losses.is_empty() { Ok(entry) } else { Err(SHORTER) }
         };
         let logs = surveyed.iter().map(|(name, it)| (name.clone(), entry(name, it))).collect();

@@ -64,6 +64,10 @@ pub struct Disk {
     pub good_flushes: Option<u32>,
     /// Whether that failure drops the file's unflushed pages.
     pub drops_pages: bool,
+    /// Whether the disk confirms the flushes of segments without doing them, until it loses power.
+    pub fakes_flushes: bool,
+    /// The numbers of the files that were opened as segments.
+    segments: BTreeSet<usize>,
     /// The free space in bytes, if it is limited.
     pub room: Option<u64>,
     /// Whether the next power loss may keep later pages of a file without earlier ones.
@@ -85,6 +89,8 @@ impl Disk {
             fuse: None,
             good_flushes: None,
             drops_pages: false,
+            fakes_flushes: false,
+            segments: BTreeSet::new(),
             room: None,
             makes_holes: false,
             suffered: BTreeSet::new(),
@@ -93,6 +99,7 @@ impl Disk {
 
     pub fn lose_power(&mut self) {
         (self.boots, self.booted) = (self.boots + 1, None);
+        self.fakes_flushes = false;
         self.suffered.insert(if self.makes_holes { "holes" } else { "power-loss" });
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
     }
@@ -157,6 +164,9 @@ impl Mount {
     }
 
     fn flush_file(&self, file: usize) -> io::Result<()> {
+        if self.disk().is_ok_and(|disk| disk.fakes_flushes && disk.segments.contains(&file)) {
+            return Ok(());
+        }
         let flushed = self.flush_by(|store| {
             store.files[file].flush();
             Ok(())
@@ -206,6 +216,9 @@ impl Files for Mount {
             })?,
             Open::Read | Open::Append | Open::InPlace => self.disk()?.store.file(path)?,
         };
+        if path.extension().is_some_and(|extension| extension == "log") {
+            self.disk()?.segments.insert(file);
+        }
         Ok(Arc::new(Handle { mount: self.clone(), file, how }))
     }
 
@@ -310,6 +323,13 @@ impl Files for Mount {
         let mut disk = self.disk().ok()?;
         let began = *disk.booted.get_or_insert(self.executor.now());
         Some(Boot { id: disk.boots, began: Duration::from_nanos(began) })
+    }
+
+    /// No tampering touches this directory. The boot id shows when its files are from another boot.
+    fn memory(&self) -> Option<PathBuf> {
+        let path = PathBuf::from("/memory");
+        self.disk().ok()?.store.create_directory(&path).ok();
+        Some(path)
     }
 
     fn space(&self, _directory: &Path) -> io::Result<[u64; 2]> {

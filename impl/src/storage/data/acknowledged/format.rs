@@ -1,4 +1,4 @@
-//! The format of `.klog_acknowledged`: a header block, and one block for each log.
+//! The format of what a broker has acknowledged: a header block, and one block for each log.
 //!
 //! A block has 16 big-endian 64-bit numbers: its content, the time of its write, and a checksum. It
 //! lies within one sector, so it reaches the disk whole or not at all.
@@ -81,20 +81,17 @@ pub struct Entry {
     epoch: u64,
     /// The total size of all segments, which reveals a missing segment before the last one.
     pub(super) bytes: u64,
-    /// Whether these records are flushed, and all later ones will be flushed before they are
-    /// acknowledged.
-    pub(super) is_flushed: bool,
 }
 
 impl Entry {
-    pub(super) fn of(place: Place, log: &Log<FsDisk>, is_flushed: bool) -> Self {
+    pub(super) fn of(place: Place, log: &Log<FsDisk>) -> Self {
         let (end, bytes) = (log.leo(), log.bytes());
-        Self { place, end, epoch: epoch_below(log, end), bytes, is_flushed }
+        Self { place, end, epoch: epoch_below(log, end), bytes }
     }
 
     /// The entry for a log after a clean shutdown.
     pub fn whole(name: &TopicPartition, log: &Log<FsDisk>) -> Option<Self> {
-        Some(Self::of(Place::of(name, log.disk()).ok()?, log, false))
+        Some(Self::of(Place::of(name, log.disk()).ok()?, log))
     }
 
     /// Whether `log` contains all the records that this entry describes.
@@ -104,17 +101,17 @@ impl Entry {
     }
 
     pub(super) fn words(&self) -> Words {
-        let Self { place, end, epoch, bytes, is_flushed } = *self;
+        let Self { place, end, epoch, bytes } = *self;
         let [topic, index, inode, changed] = place.directory;
-        let ([device, mount], flushed) = (place.mount.unwrap_or_default(), is_flushed.into());
-        padded(&[topic, index, inode, changed, device, mount, end.0, epoch, bytes, flushed])
+        let [device, mount] = place.mount.unwrap_or_default();
+        padded(&[topic, index, inode, changed, device, mount, end.0, epoch, bytes])
     }
 
     pub(super) fn from_words(words: Words) -> Self {
-        let [topic, index, inode, changed, device, mount, end, epoch, bytes, flushed, ..] = words;
+        let [topic, index, inode, changed, device, mount, end, epoch, bytes, ..] = words;
         let mount = Some([device, mount]).filter(|it| *it != [0; 2]);
         let place = Place { directory: [topic, index, inode, changed], mount };
-        Self { place, end: Offset(end), epoch, bytes, is_flushed: flushed == 1 }
+        Self { place, end: Offset(end), epoch, bytes }
     }
 }
 

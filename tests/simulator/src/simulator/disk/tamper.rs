@@ -14,7 +14,59 @@ pub enum Backup {
     Directory(BTreeMap<String, Backup>),
 }
 
+/// Files and directories by their numbers, which a rollback keeps.
+#[derive(Default)]
+pub struct Snapshot {
+    folders: Vec<(PathBuf, Option<Node>)>,
+    files: Vec<(usize, Content)>,
+    directories: Vec<(usize, BTreeMap<String, Node>)>,
+}
+
 impl Disk {
+    /// Takes a snapshot of these folders, apart from what is at `spared`.
+    pub fn snapshot(&self, folders: &[PathBuf], spared: &Path) -> Snapshot {
+        let mut snapshot = Snapshot::default();
+        for folder in folders {
+            snapshot.folders.push((folder.clone(), self.store.find(folder)));
+            self.add_to_snapshot(folder, spared, &mut snapshot);
+        }
+        snapshot
+    }
+
+    /// Whether no folder was replaced since the snapshot.
+    pub fn has_folders_of(&self, snapshot: &Snapshot) -> bool {
+        snapshot.folders.iter().all(|(path, node)| self.store.find(path) == *node)
+    }
+
+    fn add_to_snapshot(&self, path: &Path, spared: &Path, snapshot: &mut Snapshot) {
+        match self.store.find(path).filter(|_| path != spared) {
+            Some(Node::File(file)) => snapshot.files.push((file, self.store.files[file].clone())),
+            Some(Node::Directory(directory)) => {
+                let names = self.store.directories[directory].names.clone();
+                for name in names.keys() {
+                    self.add_to_snapshot(&path.join(name), spared, snapshot);
+                }
+                snapshot.directories.push((directory, names));
+            }
+            None => {}
+        }
+    }
+
+    /// Goes back to a snapshot, with the same inodes and change times. No process may be running.
+    pub fn roll_back(&mut self, snapshot: Snapshot, spared: &Path) {
+        let kept = self.store.find(spared);
+        for (file, content) in snapshot.files {
+            self.store.files[file] = content.restored(None);
+        }
+        for (number, names) in snapshot.directories {
+            let directory = &mut self.store.directories[number];
+            *directory = Directory::default();
+            directory.change(names.into_iter().map(|(name, node)| (name, Some(node))).collect());
+            directory.flush();
+        }
+        self.link(spared, kept);
+    }
+
     /// Returns the sorted names in a directory, or none if it does not exist.
     pub fn names(&self, directory: &Path) -> Vec<String> {
         let Some(Node::Directory(number)) = self.store.find(directory) else { return Vec::new() };

@@ -293,6 +293,11 @@ impl Watch<'_> {
         self.record(Event::Safeguarded((self.partition, index)));
     }
 
+    /// Records that the command at `index` enabled the rules of metadata version 4.
+    pub(crate) fn records_starts(self, index: u64) {
+        self.record(Event::RecordsStarts((self.partition, index)));
+    }
+
     /// Records that the controller accepted the report in the command at `index`.
     pub fn flush_confirmed(
         self,

@@ -4,8 +4,7 @@ use klog_search::record::{Purpose, record, step_of};
 use klog_search::system::state::State;
 use klog_search::system::{Outcome, System};
 use klog_terms::property::Property;
-use klog_terms::trace::LATEST_VERSION;
-use klog_terms::{Action, MetadataVersion, Trace};
+use klog_terms::{Action, Trace};
 
 /// Builds any number of traces of one scenario.
 pub struct TraceBuilder<'a> {
@@ -39,9 +38,7 @@ impl<'a> TraceBuilder<'a> {
             row = outcome.row;
         }
         trace.header.steps = trace.steps.len();
-        if self.system.protocol.metadata_version() >= MetadataVersion::V3 {
-            trace.header.version = LATEST_VERSION;
-        }
+        trace.header.version = self.system.protocol.metadata_version().trace_format();
         trace.header.version = trace.needed_version();
         trace
     }

@@ -136,6 +136,7 @@ fn main() {
     let controller = Controller::new(ids.into(), MIN_ISR, Elr::On)
         .with_recovery_by_logs()
         .with_safeguards()
+        .with_epoch_starts()
         .with_nothing_deleted();
     let running = ids.map(|id| (id, Broker::start(id, &controller))).into();
     let mut cluster = Cluster { controller, running };

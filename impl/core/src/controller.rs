@@ -4,14 +4,17 @@
 //! keeps no metadata log. Instead it publishes an image, a snapshot of the metadata, after each
 //! change. The partition epoch counts the change records (rule K1). The controller learns of
 //! possible data loss only from what a broker reports when it registers (rules BR1, BR2). If every
-//! replica may have lost data, `controller/recovery.rs` elects a leader by comparing their logs.
+//! replica may have lost data, `controller/election.rs` elects a leader by comparing their logs.
 //! It also learns of a loss from a replica that objects to its leader (`controller/checks.rs`).
 
 mod checks;
 mod dispute;
+mod election;
+mod former;
 mod reassignment;
 mod recovery;
 mod registry;
+mod starts;
 
 pub use checks::{CheckInput, Objection};
 pub use dispute::{Accusation, Accused, Dispute};
@@ -19,6 +22,9 @@ pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
 #[doc(hidden)]
 pub use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};
+#[doc(hidden)]
+pub use starts::EpochStarts;
+pub use starts::LogEnd;
 
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState, MetadataImage, Notice,

@@ -57,8 +57,8 @@ impl Config {
 /// A replica's current role, with the state that belongs to it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// No metadata has arrived yet, this broker is not in the assignment, or it refuses to lead
-    /// (rule W3).
+    /// No metadata has arrived yet, this broker is not in the assignment, or it is elected and may
+    /// not lead (rules EP1, W3).
     Idle,
     /// Fetches from the leader, or waits until one is elected.
     Follower,
@@ -85,9 +85,19 @@ pub struct Replica {
     objection: Option<(Epoch, Grounds)>,
 }
 
-/// A borrowed view of a [`Replica`], for code that must inspect the whole state. It lacks only
-/// [`Replica::is_relied_on`], [`Replica::doubts_log_start`], [`Replica::checks`] and
-/// [`Replica::objection`].
+/// Every field of a [`Replica`]. The replay destructures this, so a new field breaks its build.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct Whole<'a> {
+    pub parts: Parts<'a>,
+    pub is_relied_on: bool,
+    pub doubts_log_start: bool,
+    pub checks: Option<Checks>,
+    pub objection: Option<(Epoch, Grounds)>,
+}
+
+/// A borrowed view of a [`Replica`]. It lacks only [`Replica::is_relied_on`],
+/// [`Replica::doubts_log_start`], [`Replica::checks`] and [`Replica::objection`].
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Parts<'a> {
@@ -211,30 +221,29 @@ impl Replica {
         }
     }
 
-    /// Borrows all fields at once.
+    /// Borrows most fields at once.
     pub fn parts(&self) -> Parts<'_> {
+        self.whole().parts
+    }
+
+    #[doc(hidden)]
+    pub fn whole(&self) -> Whole<'_> {
         let Self {
-            is_relied_on: _,
-            doubts_log_start: _,
-            checks: _,
-            objection: _,
             id,
-            config,
-            log,
-            registration,
-            brokers,
-            role,
-            in_flight,
-        } = self;
-        Parts {
-            id: *id,
-            config,
-            log,
-            registration: registration.as_ref(),
-            brokers,
-            role,
-            in_flight: in_flight.as_ref(),
-        }
+            ref config,
+            ref log,
+            ref registration,
+            ref brokers,
+            ref role,
+            ref in_flight,
+            is_relied_on,
+            doubts_log_start,
+            checks,
+            objection,
+        } = *self;
+        let (registration, in_flight) = (registration.as_ref(), in_flight.as_ref());
+        let parts = Parts { id, config, log, registration, brokers, role, in_flight };
+        Whole { parts, is_relied_on, doubts_log_start, checks, objection }
     }
 
     /// The broker that hosts this replica.

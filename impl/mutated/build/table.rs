@@ -85,6 +85,9 @@ rows! {
     "obey-any-leader" "controller/recovery.rs"
         "is_empty && self.had_records()" => "$was && !$on";
 
+    "unrecorded-epoch-start" "controller/starts.rs"
+        "if let Some(history) = self.history_mut()" => "$was.filter(|_| !$on)";
+
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>
         "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {
@@ -152,7 +155,7 @@ rows! {
     "stale-checkpoint" "storage/log.rs"
         "if to < self.checkpointed_end" => "$was && !$on";
 
-    "elect-past-emptied-log" "controller/recovery.rs"
+    "elect-past-emptied-log" "controller/former.rs"
         "let doubts_longer = self.safeguards.is_some()" => "$was && !$on";
 
     "flush-result-without-epoch" "storage/log.rs"
@@ -503,11 +506,11 @@ rows! {
     // Only a leader stores delayed produces, so the next three mutants need a place for them while
     // the replica has another role. It is empty unless one of them is enabled.
     "waiters-survive-lost-leadership" "replica.rs"
-        "doubts_log_start: bool," => "$was pub(crate) kept: leader::DelayedProduces,";
+        "pub struct Replica {" => "$was pub(crate) kept: leader::DelayedProduces,";
     "waiters-survive-lost-leadership" "replica.rs"
         "doubts_log_start: false," => "$was kept: BTreeMap::new(),";
     "waiters-survive-lost-leadership" "replica.rs"
-        "doubts_log_start: _," => "$was kept: _,";
+        "ref in_flight," => "$was kept: _,";
     "waiters-survive-lost-leadership" "replica/metadata.rs"
         "Leader::new(self.log.leo, isr)" =>
         "Leader { waiting: std::mem::take(&mut self.kept), ..$was }";
@@ -653,7 +656,7 @@ rows! {
         "self.unreported().is_empty()" =>
         "self.recovery.iter().all(|it| it.members.iter().all(|id| it.reports.contains_key(id)))";
 
-    "elect-highest-epoch" "controller/recovery.rs"
+    "elect-highest-epoch" "controller/former.rs"
         "let last_leader =" =>
         "if $on {
             let newest = self.reported().min_by_key(|log| Reverse((log.last_epoch(), log.leo)))?;
@@ -661,12 +664,12 @@ rows! {
         }
         $was";
 
-    "elect-longest-log" "controller/recovery.rs"
+    "elect-longest-log" "controller/former.rs"
         "let (known, mut longer)" =>
         "if $on { return Some((self.reported().min_by_key(|log| Reverse(log.leo))?.broker, true)); }
         $was";
 
-    "elect-within-last-known-elr" "controller/recovery.rs"
+    "elect-within-last-known-elr" "controller/former.rs"
         "it.leo > base.leo" => "false";
 
     "elr-kept-on-min-isr-change" "controller.rs"
@@ -761,6 +764,9 @@ rows! {
         "leader_start == Some(end)" => "false";
     "log-start-within-a-diverged-batch" "replica/follower.rs"
         "leader_start == Some(log.leo)" => "false";
+
+    "acknowledged-on-own-disk" "storage/data/acknowledged.rs"
+        "root.system().memory()?" => "(if $on { root.root().to_owned() } else { $was })";
 
     "hole-in-unflushed-records" "storage/data/folder.rs"
         "|| survey.is_hole" => "$was && !$on";

@@ -18,6 +18,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "leader-behind-a-one-way-cut",
     "controller-that-nobody-reaches",
     "no-election-on-slow-disks",
+    "acknowledged-on-own-disk",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

@@ -7,7 +7,7 @@ use klog_host::race;
 use serde_json::json;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, CommandV3, LATEST_VERSION};
+use super::metadata::{Command, CommandV2, CommandV3, CommandV4, LATEST_VERSION};
 use super::session::{TICK, check_quorum, foreign, insist, random, start_leaders_duties};
 use super::shared::Shared;
 use crate::storage::data::layout::Identity;
@@ -47,6 +47,9 @@ pub async fn join_cluster(
     }
     if (shared.metadata().version() + 1..=supported).contains(&3) {
         insist(shared, &CommandV3::Begin).await?.ok();
+    }
+    if (shared.metadata().version() + 1..=supported).contains(&4) {
+        insist(shared, &CommandV4::Begin).await?.ok();
     }
     if shared.metadata().version() < LATEST_VERSION {
         shared.spawn("upgrade", upgrade(shared.clone()))?;
@@ -102,6 +105,7 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
         match shared.metadata().version() {
             1 if supported >= 2 => _ = shared.propose(&CommandV2::Begin).await,
             2 if supported >= 3 => _ = shared.propose(&CommandV3::Begin).await,
+            3 if supported >= 4 => _ = shared.propose(&CommandV4::Begin).await,
             _ => {}
         }
     }

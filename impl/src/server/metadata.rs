@@ -8,6 +8,7 @@ mod configs;
 mod tombstones;
 mod v2;
 mod v3;
+mod v4;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,6 +21,7 @@ pub(crate) use self::configs::{Edit, Edits, Profile};
 pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::{CheckInputs, CommandV3};
+pub(crate) use self::v4::CommandV4;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
@@ -572,6 +574,7 @@ impl Metadata {
         let ids: Vec<_> = self.topics[&topic].partition_ids().skip(first).collect();
         self.recover_by_logs(ids.clone(), witness);
         self.safeguard(ids.clone(), witness);
+        self.record_starts(ids.clone(), witness);
         ids
     }
 

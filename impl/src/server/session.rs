@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, Refusal, Reply, Versioned};
+use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Versioned};
 use super::shared::{Mail, Shared};
 use super::worker::Proposals;
 use crate::replica::io::{AlterPartitionResponse, BrokerState};
@@ -147,6 +147,12 @@ pub async fn await_active(shared: &Shared, epoch: BrokerEpoch) -> Result<(), Ser
     while !shared.await_metadata(TICK, |metadata| metadata.is(broker, epoch, active)).await {
         shared.failure().map_or(Ok(()), Err)?;
     }
+    // A client that connects at once should find the broker leading (rule EP1).
+    let leads = |metadata: &Metadata| {
+        let mut partitions = metadata.topics().flat_map(|topic| &topic.partitions);
+        !partitions.any(|one| one.partition().leader == Some(broker) && one.awaits_start())
+    };
+    shared.await_metadata(shared.settings.election_timeout, leads).await;
     Ok(())
 }
 

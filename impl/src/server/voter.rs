@@ -111,7 +111,7 @@ impl StateMachine for Applier {
         for &(index, command) in commands {
             draft.apply_entry(index, command, witness)?.ok();
         }
-        // The first two have no effect at the latest version. The third needs that version.
+        // The first two have no effect from version 3 on, which the third needs.
         let opening =
             [CommandV2::Begin.to_entry(), CommandV3::Begin.to_entry(), OPENING.to_entry()];
         for (index, command) in (index - 2..).zip(opening) {

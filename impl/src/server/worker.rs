@@ -370,26 +370,22 @@ impl Worker {
 
     /// Whether the high watermark covers unflushed records although the log is configured to flush
     /// every write. That happens when the leader is alone in the ISR. Followers must not learn that
-    /// high watermark before the flush, because such a log is trusted to have every committed
-    /// record after a power loss.
+    /// high watermark before the flush, because with that setting no power loss may take a
+    /// committed record.
     fn commits_unflushed(&self, id: PartitionId) -> bool {
-        self.slots.get(&id).is_some_and(Slot::promises_flushes)
-            && self.shard.get(id).is_some_and(|it| it.replica().hw() > it.log().flushed())
+        let Some(hosted) = self.shard.get(id) else { return false };
+        hosted.always_flushes() && hosted.replica().hw() > hosted.log().flushed()
     }
 
-    /// Writes these partitions' LEOs to `.klog_acknowledged`, so that the next startup can tell
+    /// Writes these partitions' LEOs to [`Acknowledged`], so that the next startup can tell
     /// whether acknowledged records are missing. This must happen before a leader's responses and a
     /// follower's next fetches are sent.
     fn note_acknowledged(&mut self, touched: &[PartitionId]) -> Result<(), ServerError> {
-        let mut must_flush = false;
         for id in touched {
             if let Some((slot, hosted)) = self.slots.get_mut(id).zip(self.shard.touch(*id)) {
                 let always_flushes = hosted.always_flushes();
-                must_flush |= slot.note(&mut hosted.partition.log, always_flushes)?;
+                slot.note(&mut hosted.partition.log, always_flushes)?;
             }
-        }
-        if must_flush {
-            self.common.acknowledged.flush().map_err(|it| ServerError::disk(&it))?;
         }
         Ok(())
     }

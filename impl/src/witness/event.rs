@@ -16,9 +16,9 @@ use crate::replica::io::{Checks, ReplicaEffect, ReplicaInput};
 use crate::types::{BrokerId, Offset};
 
 /// The `version` that a broker writes.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 
-/// Creates the header line of a version 3 process log.
+/// Creates the header line of a process log.
 pub fn header(broker: BrokerId, incarnation: u32) -> Header {
     Header { version: VERSION, ..Header::new(broker, incarnation) }
 }
@@ -61,6 +61,8 @@ pub enum Event {
     Notified((PartitionId, Option<Checks>)),
     /// The metadata may lack changes from before this metadata log index.
     Distrusted((PartitionId, u64)),
+    /// The rules of metadata version 4 are enabled for the partition as of this metadata log index.
+    RecordsStarts((PartitionId, u64)),
     /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
@@ -165,6 +167,7 @@ impl Event {
             | Self::RecoversByLogs((of, _))
             | Self::Recovering(Recovering { of, .. })
             | Self::Safeguarded((of, _))
+            | Self::RecordsStarts((of, _))
             | Self::FlushConfirmed(FlushConfirmed { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
@@ -186,6 +189,7 @@ impl Event {
             | Self::RecoversByLogs((_, index))
             | Self::Recovering(Recovering { index, .. })
             | Self::Safeguarded((_, index))
+            | Self::RecordsStarts((_, index))
             | Self::FlushConfirmed(FlushConfirmed { index, .. })
             | Self::Compactable(Compactable { index, .. })
             | Self::Checked(Checked { index, .. })
@@ -224,6 +228,7 @@ impl<'de> Visitor<'de> for ByKind {
             "recovers-by-logs" => content.newtype_variant().map(Event::RecoversByLogs),
             "recovering" => content.newtype_variant().map(Event::Recovering),
             "safeguarded" => content.newtype_variant().map(Event::Safeguarded),
+            "records-starts" => content.newtype_variant().map(Event::RecordsStarts),
             "flush-confirmed" => content.newtype_variant().map(Event::FlushConfirmed),
             "compactable" => content.newtype_variant().map(Event::Compactable),
             "compacted" => content.newtype_variant().map(Event::Compacted),

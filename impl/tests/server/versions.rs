@@ -31,7 +31,17 @@ fn release(commit: &str) -> String {
 #[test]
 #[ignore = "it builds a release from git's history"]
 fn a_cluster_at_version_2_is_upgraded_one_broker_at_a_time() {
-    let old = &*release("0f2bed2");
+    upgrade_one_broker_at_a_time("0f2bed2", "metadata version 3");
+}
+
+#[test]
+#[ignore = "it builds a release from git's history"]
+fn a_cluster_at_version_3_is_upgraded_one_broker_at_a_time() {
+    upgrade_one_broker_at_a_time("a0cc7f3", "metadata version 4");
+}
+
+fn upgrade_one_broker_at_a_time(commit: &str, refusal: &str) {
+    let old = &*release(commit);
     let mut fleet = Fleet::started(old);
     let load = Load::on(&fleet);
     for (id, program) in [(1, CURRENT), (2, CURRENT), (2, old), (3, CURRENT), (2, CURRENT)] {
@@ -45,7 +55,7 @@ fn a_cluster_at_version_2_is_upgraded_one_broker_at_a_time() {
     fleet.stop(3);
     let mut serve = Command::new(old);
     let ended = serve.args(["serve", "--config", "3.properties"]).current_dir(&fleet.dir).output();
-    assert!(String::from_utf8_lossy(&ended.unwrap().stderr).contains("metadata version 3"));
+    assert!(String::from_utf8_lossy(&ended.unwrap().stderr).contains(refusal));
     fleet.start(&[3]);
     load.verify(&fleet);
 }
@@ -118,7 +128,7 @@ impl StateMachine for Later {
     }
 
     fn version(&self) -> u32 {
-        3
+        4
     }
 
     fn fork(&self, _: &[(u64, &[u8])], _: u64) -> io::Result<Vec<u8>> {
@@ -134,7 +144,7 @@ impl StateMachine for Later {
     }
 }
 
-const OF_VERSION_4: &str = r#"{"metadata-version-4":"begin"}"#;
+const OF_VERSION_5: &str = r#"{"metadata-version-5":"begin"}"#;
 
 fn later_release(fleet: &Fleet, id: u64) -> Quorum {
     let address = |id: u64| fleet.addresses[&id][1].clone();
@@ -142,7 +152,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
         id,
         voters: fleet.voters.iter().map(|&id| (id, address(id))).collect(),
         cluster: None,
-        version: 4,
+        version: 5,
         listen: address(id),
         address: address(id),
         folder: fleet.dir.path().join("later"),
@@ -156,7 +166,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
 fn a_command_that_cannot_be_applied_is_not_appended() {
     let fleet = Fleet::started(CURRENT);
     let observer = later_release(&fleet, 4);
-    for command in [OF_VERSION_4, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
+    for command in [OF_VERSION_5, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
         let why = block_on(observer.propose(command.into(), PATIENCE)).unwrap_err().0;
         assert!(why.contains("has refused the command"), "{why}");
     }
@@ -168,8 +178,8 @@ fn a_broker_that_meets_a_later_version_stops_alone() {
     let mut fleet = Fleet::new(CURRENT);
     fleet.voters = vec![1];
     let voter = later_release(&fleet, 1);
-    block_on(voter.propose(OF_VERSION_4.into(), PATIENCE)).unwrap();
+    block_on(voter.propose(OF_VERSION_5.into(), PATIENCE)).unwrap();
     let (code, _, error) = klog(fleet.dir.path(), &["serve", "--config", &fleet.configure(2)]);
-    assert!(code == 2 && error.contains("applies up to 3; upgrade this broker"), "{error}");
-    block_on(voter.propose(OF_VERSION_4.into(), PATIENCE)).unwrap();
+    assert!(code == 2 && error.contains("applies up to 4; upgrade this broker"), "{error}");
+    block_on(voter.propose(OF_VERSION_5.into(), PATIENCE)).unwrap();
 }

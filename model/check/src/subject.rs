@@ -37,7 +37,7 @@ impl Failure {
 
     /// The name of the action in a report.
     fn action(self) -> &'static str {
-        let Self::Budgeted(budget) = self else { return "alter-disk" };
+        let Self::Budgeted(budget) = self else { return "roll-back" };
         match budget {
             Budget::Moves => "move",
             Budget::Crashes => "crash",
@@ -98,10 +98,6 @@ pub fn validate(scope: &Scope) -> Result<(), String> {
     // Any N failures take several searches, each of which has the kinds that fit it.
     if scope.failures.is_some() {
         return Ok(());
-    }
-    if bounds.sends > 0 && scope.wrong_disks > Some(0) {
-        let remedy = "use --sends 0 or --wrong-disks 0";
-        return Err(format!("the model has no wrong disks with an idempotent producer; {remedy}"));
     }
     validate_clock(bounds)
 }

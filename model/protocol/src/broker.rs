@@ -10,8 +10,9 @@ use crate::controller::{self, reassignment};
 use crate::node::{Event, LastImage, LogReport, NodeActor, Outbox, id};
 use crate::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
+mod checks;
 #[doc(hidden)]
-pub mod checks;
+pub mod disk;
 pub mod follower;
 pub mod isr;
 pub mod leader;
@@ -78,7 +79,9 @@ pub fn on_event(
         Event::Disconnected { from } => disconnected(actor, broker, from, out),
         Event::Truncate => follower::reconcile(actor, broker, out),
         Event::DeleteRecords { to } => leader::delete_records(actor, broker, to),
-        Event::AlterDisk { start, end } => checks::alter_disk(actor, broker, start, end),
+        Event::AlterDisk { start, end } => disk::alter_disk(actor, broker, start, end),
+        Event::Snapshot => disk::take_snapshot(broker),
+        Event::RollBack { end } => disk::roll_back(actor, broker, end),
         _ => unreachable!("the system sends a broker no {event:?}"),
     }
 }
@@ -191,13 +194,20 @@ fn apply_metadata(
     changed: Option<bool>,
     out: &mut Outbox,
 ) {
-    let newer = broker.role.epoch().is_none_or(|mine| image.leader_epoch > mine);
+    // Rule EP1: an elected broker enters its epoch again with each image, until it may lead.
+    let newer =
+        broker.role.epoch().is_none_or(|mine| image.leader_epoch > mine) || awaits_start(broker);
     if newer && !(image.leader == Some(me) && leader::continues(actor, broker)) {
         leader::resign(actor, broker, out);
     }
     broker.checks = checks_of(image, me);
     if newer {
         broker.objection = None;
+        broker.doubts_log_start = false;
+        let start = broker.checks.and_then(|checks| checks.epoch_start);
+        if let Some(start) = start.filter(|start| *start < leo(broker)) {
+            truncate(actor, broker, start); // Rule EP2
+        }
     }
     let at = BrokerFacts::of(broker);
     let overwrites = actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, at)
@@ -211,6 +221,9 @@ fn apply_metadata(
         broker.objection = Some(Grounds::EmptyLog);
     } else if broker.objection == Some(Grounds::EmptyLog) {
         // The broker has no role until the next leader epoch.
+    } else if awaits_start(broker) {
+        leader::resign(actor, broker, out);
+        broker.role = Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false };
     } else if image.leader == Some(me) {
         if newer {
             leader::become_leader(actor, me, broker, image);
@@ -236,6 +249,18 @@ fn apply_metadata(
     } else if brokers_changed {
         isr::maybe_advance_hw(actor, me, broker, Trigger::Brokers);
     }
+}
+
+fn awaits_start(broker: &BrokerView) -> bool {
+    broker.objection.is_none() && broker.checks.is_some_and(|checks| checks.awaits_start)
+}
+
+/// What an elected broker tells the controller, until it learns its epoch's start (rule EP1).
+#[doc(hidden)]
+pub fn start_request(broker: &BrokerView) -> Option<Event> {
+    let epoch = broker.role.epoch().filter(|_| awaits_start(broker))?;
+    let last_epoch = broker.records().last().map(|(_, record)| record.epoch);
+    Some(Event::BeginEpoch { epoch, last_epoch, leo: leo(broker), hw: broker.hw })
 }
 
 /// Whether a reassignment is adding this replica. Such a replica starts to fetch without waiting

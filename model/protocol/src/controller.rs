@@ -2,6 +2,7 @@
 
 pub mod checks;
 pub mod reassignment;
+mod starts;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::epoch::bump;
 use crate::node::{Event, LogReport, NodeActor, Outbox, id};
 use crate::rules::recovery::may_diverge_unseen;
 use crate::rules::recovery::{self, Holding, Standing};
+use crate::rules::starts::Tail;
 use crate::rules::{
     Candidate, ControllerFacts, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
 };
@@ -88,7 +90,17 @@ fn dispatch(
             publish(controller, out);
         }
         Event::Move { to } => elect(actor, controller, to, out),
-        Event::ElectByLogs(reports) => elect_by_logs(actor, controller, &reports, out),
+        Event::ElectByLogs(mut reports) => {
+            for report in &mut reports {
+                starts::cut(&controller.image, report);
+            }
+            elect_by_logs(actor, controller, &reports, out);
+        }
+        Event::BeginEpoch { epoch, last_epoch, leo, hw } => {
+            if starts::record(&mut controller.image, epoch, Tail { last_epoch, leo, hw }) {
+                publish(controller, out);
+            }
+        }
         Event::ChangeMinIsr { to } => {
             change_min_isr(actor, controller, to);
             publish(controller, out);
@@ -128,7 +140,7 @@ fn elect(actor: &NodeActor, controller: &mut ControllerView, leader: Node, out: 
     publish(controller, out);
 }
 
-/// Elects a leader from the reported logs, if they determine one (rules Y5 to Y7, Y9, W3, W6, W7).
+/// Elects a leader from the reported logs, if they determine one (rules EP3, W3, W6, W7).
 fn elect_by_logs(
     actor: &NodeActor,
     controller: &mut ControllerView,
@@ -137,9 +149,10 @@ fn elect_by_logs(
 ) {
     let Some(logs) = awaited_logs(actor, controller, reports) else { return };
     let image = &controller.image;
-    let leader = match controller.dispute {
-        Some(dispute) => checks::winner((image, dispute), &logs, reports),
-        None => leader_by_logs(actor, image, &logs),
+    let leader = if starts::are_recorded(actor) || controller.dispute.is_some() {
+        checks::winner(actor, controller, &logs, reports)
+    } else {
+        leader_by_logs(actor, image, &logs)
     };
     let Some(leader) = leader else { return };
     if checks::has_lost_all(actor, image, reports, leader) {
@@ -149,6 +162,7 @@ fn elect_by_logs(
     elect(actor, controller, leader, out);
 }
 
+/// The election without epoch starts (rules Y5 to Y7, Y9).
 fn leader_by_logs(actor: &NodeActor, image: &Image, logs: &[Holding]) -> Option<Node> {
     let leader = actor.rules.leader_by_logs(logs, ControllerFacts::of(image))?;
     let is_in_doubt = actor.rules.doubts_emptied_logs() && may_diverge_unseen(logs, leader);
@@ -287,6 +301,9 @@ fn change_to(
         controller.image.leader = leader;
     } else if !dropped.is_empty() && actor.rules.removal_bumps_epoch() {
         bump(&mut controller.image.leader_epoch);
+    }
+    if controller.image.leader_epoch != before.leader_epoch {
+        starts::await_start(actor, &mut controller.image);
     }
     if controller.image != before {
         bump(&mut controller.image.partition_epoch);

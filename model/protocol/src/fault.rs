@@ -629,8 +629,18 @@ faults! {
     // Wrong disks.
     ObeyAnyLeader "obey-any-leader" "Kafka 4.4, klog 0.2" "W1 to W3"
         "a follower gives up committed records because its leader's disk is wrong"
-        By("wrong-disk", Violate(KnownCommittedKept), 15);
+        By("rollback", Violate(KnownCommittedKept), 17);
         replicas_object "false" = || false;
+    TrustOwnDisk "trust-own-disk" "derived, klog 0.3" "Y1"
+        "a crashed broker whose disk has gone back registers as intact, and is elected"
+        By("rollback", Violate(OneCopySuffices), 14);
+        notices_rollback "false" = || false;
+    UnrecordedEpochStart "unrecorded-epoch-start" "derived, klog 0.3" "EP1 to EP3"
+        "a broker leads at once, so a record that it makes others truncate can return"
+        Never(&["rollback"],
+            "a loss takes millions of states to find, in the scenario old-tail; see \
+             traces/diverge/unrecorded-epoch-start.jsonl");
+        records_epoch_starts "false" = || false;
 }
 
 impl Fault {

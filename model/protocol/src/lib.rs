@@ -28,7 +28,7 @@ pub mod compat;
 use std::fmt;
 use std::sync::Arc;
 
-use klog_terms::MetadataVersion::{self, V1, V2, V3};
+use klog_terms::MetadataVersion::{self, V1, V2, V3, V4};
 use klog_terms::Trace;
 use klog_terms::bounds::Bounds;
 use klog_terms::view::Policy;
@@ -143,6 +143,9 @@ pub const FORMER_RULES: &[Fault] = &[
     Fault::ObeyAnyLeader,
     Fault::ElrClearedWithoutLeader,
 ];
+
+/// The same for klog at metadata version 3.
+const VERSION_3_RULES: &[Fault] = &[Fault::UnrecordedEpochStart];
 
 impl Protocol {
     /// Returns the version of [`LADDER`] with this name.
@@ -265,21 +268,27 @@ impl Protocol {
 
     /// Returns the same protocol, but based on a version that has the [`FORMER_RULES`].
     #[must_use]
-    pub fn with_former_rules(mut self) -> Self {
-        for &fault in FORMER_RULES {
+    pub fn with_former_rules(self) -> Self {
+        self.inheriting(FORMER_RULES)
+    }
+
+    fn inheriting(mut self, faults: &[Fault]) -> Self {
+        for &fault in faults {
             if !self.inherits(fault) {
                 self.inherited.push(fault.info().name.to_owned());
             }
         }
-        self.with_faults(FORMER_RULES)
+        self.with_faults(faults)
     }
 
     /// The metadata version whose rules the protocol has, apart from its other faults.
     #[doc(hidden)]
     pub fn metadata_version(&self) -> MetadataVersion {
         let has = |fault: &Fault| self.faults.contains(fault);
-        if !FORMER_RULES.iter().all(|fault| has(fault) && self.inherits(*fault)) {
-            return V3;
+        let is_based_on =
+            |faults: &[Fault]| faults.iter().all(|fault| has(fault) && self.inherits(*fault));
+        if !is_based_on(FORMER_RULES) {
+            return if is_based_on(VERSION_3_RULES) { V3 } else { V4 };
         }
         if KAFKA_RECOVERY.iter().all(has) { V1 } else { V2 }
     }
@@ -288,6 +297,7 @@ impl Protocol {
         match version {
             V1 => Self::klog_with(KAFKA_RECOVERY).with_former_rules(),
             V2 => Self::klog().with_former_rules(),
+            V3 => Self::klog().inheriting(VERSION_3_RULES),
             _ => Self::klog(),
         }
     }
@@ -295,8 +305,12 @@ impl Protocol {
     /// Returns the protocol without the [`FORMER_RULES`] of the version that it is based on.
     #[must_use]
     pub fn without_former_rules(&self) -> Self {
-        let version = self.metadata_version();
-        self.keeping(|fault| version >= V3 || !FORMER_RULES.contains(fault))
+        let former = match self.metadata_version() {
+            V1 | V2 => FORMER_RULES,
+            V3 => VERSION_3_RULES,
+            _ => &[],
+        };
+        self.keeping(|fault| !former.contains(fault))
     }
 
     fn inherits(&self, fault: Fault) -> bool {
@@ -338,7 +352,11 @@ impl Protocol {
         let version = Self::by_name(name).unwrap_or_else(|| Self::klog().named(name));
         let is_former = version.metadata_version() < V3 || trace.lacks_latest_rules();
         let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
-        Some(if is_former { protocol.with_former_rules() } else { protocol })
+        Some(match MetadataVersion::of(trace) {
+            _ if is_former => protocol.with_former_rules(),
+            V3 => protocol.inheriting(VERSION_3_RULES),
+            _ => protocol,
+        })
     }
 
     /// The policy by which the properties judge this protocol (rule BR7).

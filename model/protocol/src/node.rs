@@ -104,6 +104,12 @@ pub enum Event {
     AllowDeletion { below: u8 },
     /// Controller: the leader has committed records.
     HasRecords,
+    /// Controller: the broker that was elected in `epoch` has a log that ends like this.
+    BeginEpoch { epoch: u8, last_epoch: Option<u8>, leo: u8, hw: u8 },
+    /// Broker: a snapshot of its disk is taken.
+    Snapshot,
+    /// Broker: while it is down, its disk goes back to its snapshot, if any, cut to `end`.
+    RollBack { end: u8 },
 }
 
 /// What a broker that knows of no leader tells the controller about its log (rule Y4).
@@ -116,7 +122,7 @@ pub struct LogReport {
     pub leader_epoch: u8,
     /// The leader epoch of the record at each offset, or `None` below the log start.
     pub epochs: Vec<Option<i32>>,
-    /// The high watermark, which only a dispute needs.
+    /// The high watermark.
     pub hw: u8,
 }
 

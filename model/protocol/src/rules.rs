@@ -12,6 +12,8 @@ pub mod follower;
 pub mod isr;
 pub mod leader;
 pub mod recovery;
+#[doc(hidden)]
+pub mod starts;
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -469,6 +471,11 @@ rules! {
     /// Rules W1 to W3: whether a replica objects to a leader that lacks committed records, and an
     /// empty log is kept from leading a partition that has had records.
     replicas_object: fn() -> bool = dispute::replicas_object,
+    /// Rules EP1 to EP3: whether a broker leads only once the controller has recorded where its
+    /// epoch starts, and an election by logs goes by those starts.
+    records_epoch_starts: fn() -> bool = starts::records_epoch_starts,
+    /// Rule Y1: whether a broker notices after a crash that its disk has gone back.
+    notices_rollback: fn() -> bool = recovery::notices_rollback,
 }
 
 #[cfg(test)]

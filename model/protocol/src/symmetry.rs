@@ -56,6 +56,8 @@ const REPLACEABLE: &[&str] = &[
     "lowers_checkpoint",
     "doubts_emptied_logs",
     "replicas_object",
+    "records_epoch_starts",
+    "notices_rollback",
     "keeps_elr_without_leader",
 ];
 

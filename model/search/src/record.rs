@@ -4,8 +4,8 @@
 
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::diff::{Difference, diff};
-use klog_terms::trace::{DiscardedMessage, Divergence, Expect, Header, LATEST_VERSION, Start};
-use klog_terms::{Action, MetadataVersion, Step, Trace};
+use klog_terms::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
+use klog_terms::{Action, Step, Trace};
 
 use crate::system::network;
 use crate::system::state::{State, StateExt as _};
@@ -80,9 +80,7 @@ fn assemble(
     header.wrong_disks = system.scope().wrong_disks;
     header.protocol.clone_from(&system.protocol.name);
     header.faults = system.protocol.without_former_rules().fault_names();
-    if system.protocol.metadata_version() >= MetadataVersion::V3 {
-        header.version = LATEST_VERSION;
-    }
+    header.version = system.protocol.metadata_version().trace_format();
     header.property = purpose.property.into();
     header.verdict = purpose.verdict.into();
     header.expect = expect;

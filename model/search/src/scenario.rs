@@ -149,6 +149,16 @@ pub fn with_wrong_disks() -> Vec<Scenario> {
             "a broker crashes, its disk goes wrong unnoticed, the leader moves and deletes records",
             Bounds { moves: 1, deletions: 1, ..PLAIN },
         ),
+        scenario(
+            "rollback",
+            "like wrong-disk, with one record",
+            Bounds { min_isr: 2, records: 1, fences: 1, ..PLAIN },
+        ),
+        scenario(
+            "old-tail",
+            "a broker truncates a record, and its disk goes back to a state that still has it",
+            Bounds { moves: 1, fences: 1, ..PLAIN },
+        ),
     ]
 }
 

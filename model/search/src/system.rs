@@ -138,7 +138,7 @@ impl System {
         if self.space.system().number(goal).is_some() {
             return Arc::clone(self);
         }
-        let partition = self.space.system().clone().with_goal(goal);
+        let partition = self.space.system().clone().with_single_goal(goal);
         Arc::new(Self::of(self.protocol.clone(), partition, self.space.seed()))
     }
 

@@ -95,7 +95,7 @@ pub(crate) fn min_isr_lowered_without_leader() -> Script {
     ("min-isr-lowered-without-leader", Protocol::klog(), Witness::ElrElection.id(), bounds, steps)
 }
 
-/// Scripts in which a disk goes wrong, and `klog` keeps the committed record.
+/// Scripts in which a disk goes wrong.
 pub(crate) fn wrong_disks() -> Vec<Script> {
     let bounds = Bounds {
         records: 2,
@@ -109,6 +109,7 @@ pub(crate) fn wrong_disks() -> Vec<Script> {
         (name, Protocol::klog(), Witness::ReadToTheEnd.id(), bounds.clone(), steps)
     };
     let deleting = Bounds { deletions: 1, ..bounds.clone() };
+    let merged = Bounds { fences: 1, interleaving: Interleaving::Merged, ..bounds.clone() };
     let alone = Bounds { brokers: 1, ..bounds.clone() };
     let acks = vec![Acks::Leader, Acks::All];
     let fencing = Bounds { acks, fences: 1, ..bounds.clone() };
@@ -118,7 +119,38 @@ pub(crate) fn wrong_disks() -> Vec<Script> {
         script("wrong-disk-raised-start", &bounds, raised_start()),
         script("wrong-disk-only-copy", &alone, empty_only_copy()),
         script("wrong-disk-allowed-deletion", &deleting, allowed_deletion()),
+        script("wrong-disk-old-tail", &merged, old_tail(&[begin(2), apply(2, 1)])),
+        (
+            "unrecorded-epoch-start",
+            Protocol::klog_with(&[Fault::UnrecordedEpochStart]),
+            Property::OneCopySuffices.id(),
+            merged,
+            old_tail(&[]),
+        ),
     ]
+}
+
+/// Rule EP3: broker 1 truncates a record, and another is committed in its place. Its disk then goes
+/// back to the first, which must not win the election.
+fn old_tail(broker_2_begins: &[Action]) -> Vec<Action> {
+    let mut steps = vec![produce(1, Acks::All), Action::Move { to: 2 }, apply(1, 1), apply(2, 1)];
+    steps.extend(broker_2_begins);
+    steps.extend([Action::Snapshot { broker: 1 }, produce(2, Acks::All)]);
+    steps.extend([fetch(1, 2), response(2, 1)].repeat(3));
+    steps.extend([
+        Action::FenceRunning { broker: 2 },
+        Action::Unfence { broker: 2 },
+        Action::Crash { broker: 1 },
+        Action::Fence { broker: 1 },
+        Action::RollBack { broker: 1, end: 1 },
+        Action::Restart { broker: 1 },
+        apply(1, 1),
+        apply(2, 2),
+        Action::Unfence { broker: 1 },
+        Action::ElectByLogs,
+        apply(1, 1),
+    ]);
+    steps
 }
 
 /// Broker 1 commits a record, and broker 2 learns of that.
@@ -146,8 +178,12 @@ fn broker_2_objects() -> [Action; 6] {
     [fetch(2, 1), response(1, 2), object, apply(1, 1), apply(2, 1), Action::ElectByLogs]
 }
 
-fn broker_1_follows() -> [Action; 4] {
-    [apply(1, 1), apply(2, 1), fetch(1, 2), response(2, 1)]
+fn broker_1_follows() -> [Action; 6] {
+    [apply(1, 1), apply(2, 1), begin(2), apply(2, 1), fetch(1, 2), response(2, 1)]
+}
+
+fn begin(broker: u8) -> Action {
+    Action::BeginEpoch { broker }
 }
 
 /// Rule W6: with min ISR 2, the wrong leader of [`two_histories`] has not committed its record. So
@@ -170,7 +206,9 @@ fn two_histories() -> Vec<Action> {
         Action::Unfence { broker: 1 },
         Action::Unfence { broker: 2 },
         apply(1, 2),
-        apply(2, 5),
+        begin(1),
+        apply(1, 1),
+        apply(2, 6),
         produce(1, Acks::Leader),
     ]);
     steps.extend(broker_2_objects());
@@ -182,11 +220,15 @@ fn raised_start() -> Vec<Action> {
     let mut steps = returns_with(1, 1);
     steps.extend([
         apply(2, 3),
+        begin(2),
+        apply(2, 1),
         fetch(1, 2),
         Action::DeliverAlterPartition { from: 2, connection: Connection::Open },
         Action::Move { to: 1 },
-        apply(1, 3),
-        apply(2, 2),
+        apply(1, 4),
+        begin(1),
+        apply(1, 1),
+        apply(2, 3),
     ]);
     steps.extend(broker_2_objects());
     steps.extend(broker_1_follows());

@@ -203,6 +203,8 @@ pub fn rules_of(action: Action) -> &'static str {
         A::ElectByLogs => "Y2 to Y7",
         A::CompleteReassignment => "J12",
         A::AlterDisk { .. } | A::Object { .. } | A::ReportRecords { .. } => "W1 to W5",
+        A::BeginEpoch { .. } => "EP1",
+        A::Snapshot { .. } | A::RollBack { .. } => "Y1",
         A::LagCheck { .. } | A::Tick { .. } => "S1 to S3, C1",
         A::ClockJump | A::ClockSetback => "C1",
         A::DeliverAlterPartition { .. } | A::AskOldController { .. } => "18, K1, Z1, Z2",

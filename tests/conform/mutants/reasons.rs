@@ -21,6 +21,7 @@ pub const NO_MUTANT: &[(&str, &str)] = &[
         "a replay does not run the code that compares boot ids; its adapter decides whether a \
          crashed broker is intact",
     ),
+    ("trust-own-disk", "as for `crash-counts-as-power-loss`; the simulator runs that code"),
 ];
 
 /// Mutants that survive the edges of the scenarios. Each is equivalent, or a stored trace kills it.
@@ -65,6 +66,7 @@ const NOT_REPRODUCED: &[(&str, &str)] = &[
          comes in between",
     ),
     ("truncation-before-fetch", "the fault has no mutant"),
+    ("trust-own-disk", "the fault has no mutant"),
     (
         "truncation-not-durable",
         "the trace records what remains on disk past the log end, which the implementation does \

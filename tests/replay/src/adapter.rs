@@ -17,6 +17,7 @@
 
 mod broker;
 mod clients;
+mod disks;
 mod environment;
 mod network;
 mod observe;
@@ -116,7 +117,7 @@ impl<D: Storage> Cluster<D> {
     ///
     /// The bounds must have at least one broker and a min ISR of at least 1.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Self::within(bounds, None, MetadataVersion::V3)
+        Self::within(bounds, None, MetadataVersion::V4)
     }
 
     /// Creates the cluster for replaying a trace. A trace in format version 1 may depend on Kafka's
@@ -155,6 +156,9 @@ impl<D: Storage> Cluster<D> {
         if wrong_disks.is_some() {
             controller = controller.with_nothing_deleted();
         }
+        if wrong_disks.is_some() && metadata_version >= MetadataVersion::V4 {
+            controller = controller.with_epoch_starts();
+        }
         for spare in (1..=brokers).skip(bounds.replicas().into()) {
             let (broker, epoch) = (BrokerId(spare.into()), BrokerEpoch(spare.into()));
             let register = ControllerInput::Register { broker, clean_shutdown: None };
@@ -191,6 +195,7 @@ impl<D: Storage> Cluster<D> {
                 applied: None,
                 flush: None,
                 flushed: 0,
+                snapshot: None,
             }));
         }
         for id in 1..=brokers {
@@ -295,7 +300,11 @@ impl<D: Storage> Cluster<D> {
             Action::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
             Action::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
             Action::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
-            Action::Object { broker } | Action::ReportRecords { broker } => self.check(broker),
+            Action::Snapshot { broker } => self.take_snapshot(broker),
+            Action::RollBack { broker, end } => self.roll_back(broker, end),
+            Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker } => self.check(broker),
             _ => Err(AdapterError::Internal(format!("{action}: the adapter has no such step"))),
         }
     }

@@ -7,7 +7,7 @@ use klog::replica::io::{AlterPartitionRequest, BrokerImage};
 use klog::replica::isr::{IsrState, Membership, Progress};
 use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
-use klog::replica::{Config, Leader, Parts, Registration, Role};
+use klog::replica::{Config, Leader, Parts, Registration, Role, Whole};
 
 /// How the comparison treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +50,13 @@ macro_rules! treatments {
 }
 
 treatments! {
+    Whole<'_> as Whole {
+        parts: Compared("see Parts"),
+        is_relied_on: Compared("flushes_appends"),
+        doubts_log_start: Compared("doubts_log_start"),
+        checks: Compared("checks, with a budget of wrong disks"),
+        objection: Compared("objection"),
+    }
     Parts<'_> as Parts {
         id: Checked("equal to the leader's id in its ISR state"),
         config: Compared("see Config"),

@@ -314,7 +314,6 @@ impl<'t, D: Storage> Run<'t, D> {
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
         let is_claimed = || {
             self.observed.policy.elr == Elr::On
-                && !self.observed.ghost.disks.is_altered
                 && MetadataVersion::of(self.trace) > MetadataVersion::V1
                 && self.trace.header.property != Property::NoStaleTruncation.id()
         };

@@ -63,17 +63,17 @@ fn every_format_of_a_run_gives_the_same_verdict() {
 #[test]
 fn a_sweep_leaves_out_a_scenario_whose_failure_the_flags_rule_out_and_says_so() {
     let line = "run --fault obey-any-leader --max-states 5";
-    let searches_a_wrong_disk = |line: &str| {
-        document(line)["runs"].as_array().unwrap().iter().any(|run| run["scenario"] == "wrong-disk")
+    let searches_a_lag = |line: &str| {
+        document(line)["runs"].as_array().unwrap().iter().any(|run| run["scenario"] == "isr-race")
     };
-    assert!(searches_a_wrong_disk(line));
+    assert!(searches_a_lag(line));
     assert!(!check(line).out.contains("NOT tried"));
 
-    let line = format!("{line} --sends 2 --verbose");
-    assert!(!searches_a_wrong_disk(&line));
+    let line = format!("{line} --clock exact --verbose");
+    assert!(!searches_a_lag(&line));
     let text = unwrapped(&check(&line).out);
     let (_, left_out) = text.split_once("NOT tried with your sizes").expect(&text);
-    assert!(left_out.contains("wrong-disk"), "{text}");
+    assert!(left_out.contains("isr-race"), "{text}");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_requested_failure_must_happen() {
         assert_says(&check(&format!("run --records 1 {remedy}")), 0, "Within these bounds");
     }
     let ran = check("run --records 1 --crashes 1 --sends 2 --wrong-disks 1");
-    assert_says(&ran, 2, "no wrong disks with an idempotent producer");
+    assert_says(&ran, 0, "1 wrong disk");
     assert_says(&check("run --moves 1 --sends 2 --acks 1"), 2, "always has acks=all");
 }
 

@@ -161,8 +161,16 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
     let mut missing = Action::KINDS.to_vec();
     missing.retain(|kind| !taken.contains(kind));
-    let of_klog =
-        ["elect-by-logs", "complete-reassignment", "alter-disk", "object", "report-records"];
+    let of_klog = [
+        "elect-by-logs",
+        "complete-reassignment",
+        "alter-disk",
+        "object",
+        "report-records",
+        "begin-epoch",
+        "snapshot",
+        "roll-back",
+    ];
     assert_eq!(missing, [&["truncate", "reassign", "send"][..], &of_klog].concat());
 }
 

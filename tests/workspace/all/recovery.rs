@@ -33,7 +33,7 @@ fn trace(name: &str) -> Trace {
 #[test]
 fn the_suite_has_every_fault_of_recovery() {
     let faults = Fault::ALL.iter().filter(|fault| fault.is_of_recovery());
-    assert_eq!(faults.clone().count(), 7);
+    assert_eq!(faults.clone().count(), 8);
     let jobs: Vec<_> = suite().iter().map(SuiteRun::job).collect();
     for fault in faults {
         assert!(jobs.iter().any(|job| job.protocol.faults == [*fault]), "{fault:?}");

@@ -83,9 +83,9 @@ fn errors_name_the_line_and_the_remedy() {
     let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
     let message = error(&unknown);
     assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
-    let version = error(&text.replace("\"version\":1", "\"version\":5"));
+    let version = error(&text.replace("\"version\":1", "\"version\":6"));
     assert!(
-        version.starts_with("line 1: version 5, this program reads versions 1 to 4"),
+        version.starts_with("line 1: version 6, this program reads versions 1 to 5"),
         "{version}"
     );
     let format = error(&text.replace("klog-trace", "other"));
@@ -140,6 +140,9 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::AlterDisk { broker: 1, start: 0, end: 1 },
         Action::Object { broker: 1 },
         Action::ReportRecords { broker: 1 },
+        Action::BeginEpoch { broker: 1 },
+        Action::Snapshot { broker: 1 },
+        Action::RollBack { broker: 1, end: 0 },
     ];
     assert_eq!(samples.len(), Action::KINDS.len());
     for (index, action) in samples.iter().enumerate() {

@@ -1,13 +1,18 @@
 //! Tests the rules by which replicas check each other, in the model and on the real code.
 
+use klog::storage::disk::MemDisk;
 use klog_harness::lockstep;
 use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_replay::replay::{StaleCheck, replay};
+use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
 use klog_sim::rng::XorShift;
 use klog_terms::bounds::{Bounds, Budget, Unclean};
-use klog_terms::{Acks, Action, Trace};
+use klog_terms::property::Property;
+use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 
 use crate::reassignment::replayed;
 use crate::support::{read, run, unwrapped};
@@ -22,6 +27,55 @@ fn the_logs_settle_a_dispute_unless_none_is_complete() {
     };
     let names = ["lost-suffix", "raised-start", "two-histories", "only-copy"];
     assert_eq!(names.map(last_leader), [Some(2), Some(2), None, None]);
+}
+
+#[test]
+fn a_trace_of_format_4_is_replayed_without_epoch_starts() {
+    for name in ["wrong-disk-lost-suffix", "obey-any-leader"] {
+        let text = read(&format!("tests/workspace/format-4-traces/{name}.jsonl"));
+        let trace = Trace::parse(&text).unwrap();
+        assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V3, text));
+        assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok(), "{name}");
+        let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
+        let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);
+        assert_eq!(split_enabled(&system, &path).1, [], "{name}");
+    }
+}
+
+/// Broker 2 tells broker 1 to truncate a record, which broker 3 then commits. Both get new disks,
+/// so no flush could have helped, and only then does the response reach broker 1.
+#[test]
+fn a_late_response_truncates_a_last_copy_only_without_epoch_starts() {
+    let fetch = |from, to| Action::DeliverFetch { from, to, connection: Connection::Open };
+    let response = |from, to| Action::DeliverFetchAnswer { from, to };
+    let apply = |broker| Action::ApplyMetadata { broker, records: 1 };
+    let leads = |broker| [apply(broker), Action::BeginEpoch { broker }, apply(broker)];
+    let replaced = |broker| [Action::Crash { broker }, Action::RollBack { broker, end: 0 }];
+    let script = [
+        &[Action::Produce { broker: 1, acks: Acks::All }, fetch(3, 1), response(1, 3)][..],
+        &[Action::FenceRunning { broker: 1 }, apply(1), apply(3)],
+        &leads(2),
+        &[fetch(1, 2), Action::Move { to: 3 }, apply(2)],
+        &leads(3),
+        &[fetch(2, 3), response(3, 2)].repeat(3),
+        &replaced(2),
+        &replaced(3),
+        &[response(2, 1)],
+    ]
+    .concat();
+    let failures = Bounds { fences: 1, moves: 1, crashes: 2, ..Bounds::NOTHING };
+    let bounds = Bounds { brokers: 3, min_isr: 2, records: 1, acks: vec![Acks::All], ..failures };
+    let scope = Scope::from(bounds).with_wrong_disks(Some(2));
+    let is_given_up = |faults: &[Fault]| {
+        let system = System::new(Protocol::klog_with(faults), scope.clone());
+        let (path, _) = split_enabled(&system, &script);
+        assert_eq!(path.last(), script.last());
+        replayed(&system, &path);
+        let end = path.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
+        Property::OneCopySuffices.check(&system.view(&end)).is_some()
+    };
+    assert!(is_given_up(&[Fault::UnrecordedEpochStart]));
+    assert!(!is_given_up(&[]));
 }
 
 #[test]
@@ -43,18 +97,20 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
     let walked = lockstep::walk(&system, 1).expect("the code runs");
     assert!(walked.difference.is_none(), "{:?}", walked.difference);
-    assert_eq!(walked.edges, 86_410);
+    assert_eq!(walked.edges, 180_116);
 }
 
 /// Takes random steps. The weights make failures rare, and favour a leader with a wrong disk.
-fn walk(system: &System, rng: &mut XorShift) -> Vec<Action> {
+fn walk(system: &System, alters: bool, rng: &mut XorShift) -> Vec<Action> {
     let (mut state, mut path) = (system.initial(), Vec::new());
     for step in 0..200 {
         let mut enabled = Vec::new();
         system.enabled(&state, &mut enabled);
         let is_altered = state.ghost().disks.is_altered;
         let weight = |action| match action {
-            Action::AlterDisk { .. } => usize::from(step > 40) * 100,
+            Action::AlterDisk { .. } => usize::from(step > 40 && alters) * 100,
+            Action::Snapshot { .. } => usize::from(!alters) * 10,
+            Action::RollBack { .. } => usize::from(step > 40 && !alters) * 10,
             Action::Move { .. } if is_altered => 15,
             Action::Produce { .. } => 6,
             Action::Object { .. } | Action::ReportRecords { .. } => 4,
@@ -89,8 +145,8 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
         let cluster = Bounds { brokers, min_isr, unclean, ..operations.clone() };
         let bounds = Bounds { records: 12, acks: vec![Acks::Leader, Acks::All], ..cluster };
         let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-        for _ in 0..100 {
-            let path = walk(&system, &mut rng);
+        for alters in [true, false].repeat(100) {
+            let path = walk(&system, alters, &mut rng);
             objections += path.iter().filter(|step| matches!(step, Action::Object { .. })).count();
             replayed(&system, &path);
         }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::action::{Acks, Action, Node};
 use crate::bounds::Unclean;
+use crate::ghost::flushes_outlast_a_drop;
 use crate::trace::{Step, Trace};
 use crate::view::{ClusterView, World};
 
@@ -17,7 +18,7 @@ pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     promised.find(|&record| {
         let has = |n: Node| ghost.has_copy(world.broker(n), record);
         let is_settled = |n: Node| world.controller().image.is_settled_replica(n);
-        let is_kept = |n: Node| has(n) && (world.drops_after_flush() || is_settled(n));
+        let is_kept = |n: Node| has(n) && (flushes_outlast_a_drop(world) || is_settled(n));
         !world.nodes().any(has)
             || world.nodes().any(|n| world.leads_now(n) && !has(n)) && world.nodes().any(is_kept)
     })

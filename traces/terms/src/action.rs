@@ -170,12 +170,20 @@ pub enum Action {
     /// drops the others (rule J12).
     CompleteReassignment,
     /// The log of a crashed broker keeps only the records from `start` to `end`, flushed or not.
-    /// The broker does not notice, and registers as intact.
+    /// Whatever could show that is altered too, so the broker registers as intact.
     AlterDisk { broker: Node, start: u8, end: u8 },
     /// The broker's objection reaches the controller, which deposes the leader (rule W5).
     Object { broker: Node },
     /// The leader tells the controller that the partition has committed records (rule W3).
     ReportRecords { broker: Node },
+    /// The elected broker says where its log ends, and the controller records where its epoch
+    /// starts (rule EP1).
+    BeginEpoch { broker: Node },
+    /// The broker's log reaches its disk, which may later go back to this state.
+    Snapshot { broker: Node },
+    /// The disk of a broker that is down goes back to its snapshot, if it has one, and keeps only
+    /// the records below `end`. With an `end` of 0 it is as empty as a new disk.
+    RollBack { broker: Node, end: u8 },
 }
 
 impl Action {
@@ -219,6 +227,9 @@ impl Action {
         "alter-disk",
         "object",
         "report-records",
+        "begin-epoch",
+        "snapshot",
+        "roll-back",
     ];
 
     /// Index of this action's kind in [`Action::KINDS`].
@@ -263,6 +274,9 @@ impl Action {
             Self::AlterDisk { .. } => 35,
             Self::Object { .. } => 36,
             Self::ReportRecords { .. } => 37,
+            Self::BeginEpoch { .. } => 38,
+            Self::Snapshot { .. } => 39,
+            Self::RollBack { .. } => 40,
         }
     }
 
@@ -328,6 +342,9 @@ impl Action {
             | Self::AlterDisk { broker: one, .. }
             | Self::Object { broker: one }
             | Self::ReportRecords { broker: one }
+            | Self::BeginEpoch { broker: one }
+            | Self::Snapshot { broker: one }
+            | Self::RollBack { broker: one, .. }
             | Self::Flush { broker: one } => [Some(one), None],
         }
     }
@@ -422,6 +439,13 @@ impl fmt::Display for Action {
             }
             Self::Object { broker } => write!(f, "b{broker}'s objection reaches the controller"),
             Self::ReportRecords { broker } => write!(f, "b{broker} reports committed records"),
+            Self::BeginEpoch { broker } => {
+                write!(f, "the controller records where b{broker}'s epoch starts")
+            }
+            Self::Snapshot { broker } => write!(f, "a snapshot of b{broker}'s disk is taken"),
+            Self::RollBack { broker, end } => {
+                write!(f, "b{broker}'s disk goes back to a log that ends at {end}")
+            }
         }
     }
 }

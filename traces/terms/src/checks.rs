@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::action::Node;
-use crate::view::EpochStart;
+use crate::view::{BrokerView, EpochStart, Record};
 
 /// What the metadata says of the partition's past.
 #[derive(
@@ -33,6 +33,12 @@ pub struct History {
     pub deletable: Option<u8>,
     /// Whether a leader has reported committed records since the last unclean election.
     pub had_records: bool,
+    /// Whether the elected broker has yet to say where its log ends (rule EP1).
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub awaits_start: bool,
+    /// The offsets below this one were deleted, and then written again after a loss (rule EP3).
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub reused: u8,
 }
 
 /// What a broker has learned of the [`History`].
@@ -60,6 +66,12 @@ pub struct Checks {
     pub deletable: Option<u8>,
     /// Whether the partition has had committed records.
     pub had_records: bool,
+    /// Whether the broker is elected, and waits for the start of its epoch (rule EP1).
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub awaits_start: bool,
+    /// The recorded start of the epoch that the broker leads (rule EP2).
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub epoch_start: Option<u8>,
 }
 
 /// Why a replica refuses to follow, or to lead.
@@ -100,5 +112,28 @@ impl Dispute {
     #[inline]
     pub fn new(accused: Node, epoch: u8, lacks: Option<EpochStart>) -> Self {
         Self { accused, epoch, has_restarted: false, lacks }
+    }
+}
+
+/// An earlier state of a broker's disk. The fields are those of the broker.
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Snapshot {
+    /// The log, indexed by offset.
+    pub log: Vec<Record>,
+    /// The log start offset.
+    pub log_start: u8,
+    /// The checkpointed high watermark.
+    pub hw_checkpoint: u8,
+}
+
+impl Snapshot {
+    /// The present state of this broker's disk.
+    pub fn of(broker: &BrokerView) -> Self {
+        let BrokerView { ref log, log_start, hw_checkpoint, .. } = *broker;
+        Self { log: log.clone(), log_start, hw_checkpoint }
     }
 }

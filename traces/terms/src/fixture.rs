@@ -48,6 +48,7 @@ pub fn healthy() -> ClusterView {
         assignment: None,
         had_unclean_election: false,
         history: None,
+        epoch_starts: Vec::new(),
     };
     let controller = ControllerView::new(image, 2);
     let policy = Policy { elr: Elr::On, unclean: Unclean::Forbidden };

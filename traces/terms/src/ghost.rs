@@ -146,6 +146,7 @@ impl Ghost {
             !std::ptr::eq(old, new) && affects_ghost(old, new)
         };
         old.leader_epoch != new.leader_epoch
+            || matches!(action, Action::RollBack { .. })
             || shares_epoch(old, new)
             || acknowledges_or_rejects(action, responses)
             || after.nodes().any(affects)
@@ -403,12 +404,18 @@ fn excuse<W: World>(world: &W, action: Action, holder: Node) -> Option<Exemption
     let is_moving = !world.controller().image.is_settled_replica(holder);
     match action {
         Action::PowerLoss { .. } => Some(Exemption::LastCopyLostPower),
-        _ if is_moving && !world.drops_after_flush() => Some(Exemption::LastCopyReassigned),
+        Action::RollBack { .. } => Some(Exemption::LastCopyOnWrongDisk),
+        _ if is_moving && !flushes_outlast_a_drop(world) => Some(Exemption::LastCopyReassigned),
         Action::DeliverFetchAnswer { .. } if world.names_stale_truncation() => {
             Some(Exemption::StaleTruncation)
         }
         _ => None,
     }
+}
+
+/// Whether the replicas that remain after a reassignment have every committed record (rule J11).
+pub(crate) fn flushes_outlast_a_drop<W: World>(world: &W) -> bool {
+    world.drops_after_flush() && !world.ghost().disks.has_gone_back
 }
 
 #[inline]

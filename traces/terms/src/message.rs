@@ -172,6 +172,9 @@ pub struct Image {
     /// What explains that a leader lacks records (only in runs with a budget of wrong disks).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
+    /// Where the leader epochs start, ascending (rule EP1; only with a history).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub epoch_starts: Vec<EpochStart>,
 }
 
 impl Image {
@@ -192,6 +195,7 @@ impl Image {
             brokers,
             had_unclean_election: false,
             history: None,
+            epoch_starts: Vec::new(),
         }
     }
 

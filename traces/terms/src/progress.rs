@@ -53,7 +53,7 @@ pub enum Requirement {
 }
 
 /// Message deliveries and the brokers' background tasks.
-const DELIVERIES: [&str; 10] = [
+const DELIVERIES: [&str; 11] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -64,10 +64,11 @@ const DELIVERIES: [&str; 10] = [
     "tick",
     "elect-by-logs",
     "object",
+    "begin-epoch",
 ];
 
 /// [`DELIVERIES`] and the steps that recover from a disruption.
-const RECOVERY: [&str; 17] = [
+const RECOVERY: [&str; 18] = [
     "deliver-fetch",
     "deliver-fetch-answer",
     "deliver-alter-partition",
@@ -85,6 +86,7 @@ const RECOVERY: [&str; 17] = [
     "step-down",
     "complete-reassignment",
     "object",
+    "begin-epoch",
 ];
 
 impl Progress {

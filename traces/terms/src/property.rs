@@ -499,12 +499,12 @@ properties! {
     OneCopySuffices {
         id: "one-copy-suffices",
         sentence: "a committed record is in some log and in every current leader's, however many \
-            brokers fail, unless a power loss took its last copy, or an operator allowed an \
+            brokers fail, unless a failure took its last copy, or an operator allowed an \
             unclean election",
         checked: Checked::If(|bounds| bounds.elr == Elr::On),
         within_claim_only: false,
         check: |world| {
-            let (offset, value) = given_up(world)?;
+            let (offset, value) = given_up(world).filter(|_| !world.ghost().disks.is_altered)?;
             Some(Reason::GivenUp { offset, value })
         },
         reasons: {
@@ -601,7 +601,7 @@ properties! {
                 objection => objection.is_some(),
             };
             let broker = world.nodes().find(alarms)?;
-            (!world.ghost().disks.is_altered).then_some(Reason::FalseAlarm { broker })
+            (!world.ghost().disks.is_any_wrong()).then_some(Reason::FalseAlarm { broker })
         },
         reasons: {
             FalseAlarm { broker: Node } => "b{broker} objects, although no disk is wrong",
@@ -686,13 +686,16 @@ impl Property {
     }
 
     /// Whether a run with this budget of wrong disks must have the property, or `None` if the
-    /// budget does not decide that. A wrong disk can make a leader lack any record for a while, so
-    /// only the invariants that do not speak of committed records remain.
+    /// budget does not decide that. The guarantee in terms of min ISR counts only power losses, so
+    /// after a wrong disk `one-copy-suffices` takes its place.
     pub fn applies_with(self, wrong_disks: u8) -> Option<bool> {
         match self {
             Self::KnownCommittedKept => Some(true),
             Self::NoFalseAlarm => Some(wrong_disks == 0),
             Self::DisputeLosesNothing => Some(wrong_disks > 0),
+            Self::OneCopySuffices => None,
+            // `one-copy-suffices` includes it.
+            Self::NoStaleTruncation => Some(false),
             _ if wrong_disks == 0 => None,
             _ => Some(self.is_invariant() && !self.within_claim_only()),
         }
@@ -708,9 +711,9 @@ impl Property {
 /// Returns the id of each invariant that a state violates, with the reason. In a run with a budget
 /// of wrong disks, the invariants are those that [apply](Property::applies_with) so far.
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
-    let wrong_disks = world.controller().image.history.map(|_| world.ghost().disks.is_altered);
+    let wrong_disks = world.controller().image.history.map(|_| world.ghost().disks.is_any_wrong());
     let applies = move |property: &Property| {
-        let decided = wrong_disks.and_then(|is_altered| property.applies_with(is_altered.into()));
+        let decided = wrong_disks.and_then(|is_wrong| property.applies_with(is_wrong.into()));
         decided.unwrap_or(property.is_invariant())
     };
     Property::ALL

@@ -26,9 +26,10 @@ pub const VERSION: u32 = 1;
 pub const RECOVERY_VERSION: u32 = 2;
 /// The format version of a trace in which the controller has a last known ELR.
 pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
-/// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7, Y9 or Z7, and
-/// the newest version that this crate reads.
-pub const LATEST_VERSION: u32 = 4;
+/// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7, Y9 or Z7.
+pub(crate) const SAFEGUARDS_VERSION: u32 = 4;
+/// The format version of a trace with rules EP1 to EP3, and the newest that this crate reads.
+pub const LATEST_VERSION: u32 = 5;
 
 /// How formats 1 and 2 write [`Action::ElectByLogs`].
 const FORMER_ELECTION: Action = Action::Tick { broker: CONTROLLER };
@@ -68,9 +69,9 @@ pub enum Expect {
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
-    /// The format version. It is the highest that applies: 4 if the trace depends on the rules of
-    /// [`LATEST_VERSION`], 3 if the controller ever has a last known ELR, 2 if the trace depends on
-    /// klog's recovery rules, and otherwise 1.
+    /// The format version. It is the highest that applies: 5 if the trace depends on the rules of
+    /// metadata version 4, 4 if on those of metadata version 3, 3 if the controller ever has a last
+    /// known ELR, 2 if the trace depends on klog's recovery rules, and otherwise 1.
     pub version: u32,
     /// The protocol that the model ran, as in `check list protocols`.
     pub protocol: String,
@@ -309,8 +310,11 @@ impl Trace {
     /// The steps do not always show under which rules a reassignment was recorded, so the recorder
     /// asks for [`LATEST_VERSION`] in the header.
     pub fn needed_version(&self) -> u32 {
-        if self.header.version == LATEST_VERSION && self.meets_latest_rules() {
+        if self.header.version == LATEST_VERSION && self.header.wrong_disks.is_some() {
             return LATEST_VERSION;
+        }
+        if self.header.version >= SAFEGUARDS_VERSION && self.meets_latest_rules() {
+            return SAFEGUARDS_VERSION;
         }
         if self.has_last_known_elr() {
             return LAST_KNOWN_ELR_VERSION;
@@ -367,10 +371,10 @@ impl Trace {
         })
     }
 
-    /// Whether the trace would depend on the rules of [`LATEST_VERSION`], but was recorded without
+    /// Whether the trace would depend on the rules of format 4, but was recorded without
     /// them. It then shows klog at a metadata version below 3.
     pub fn lacks_latest_rules(&self) -> bool {
-        self.header.version < LATEST_VERSION && self.meets_latest_rules()
+        self.header.version < SAFEGUARDS_VERSION && self.meets_latest_rules()
     }
 
     fn has_last_known_elr(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Which of klog's rules a cluster, a protocol or a trace has.
 
-use crate::trace::{RECOVERY_VERSION, Trace, VERSION};
+use crate::trace::{LATEST_VERSION, RECOVERY_VERSION, SAFEGUARDS_VERSION, Trace, VERSION};
 
 /// A metadata version of klog. This is not the format version of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,6 +12,8 @@ pub enum MetadataVersion {
     V2,
     /// Adds rules D8, J11, J12, T11, W1 to W7, Y9 and Z7.
     V3,
+    /// Adds rules EP1 to EP3. Like W1 to W7, they act only in a run with a budget of wrong disks.
+    V4,
 }
 
 impl MetadataVersion {
@@ -21,6 +23,19 @@ impl MetadataVersion {
         if trace.header.version == VERSION && trace.needed_version() == RECOVERY_VERSION {
             return Self::V1;
         }
-        if trace.lacks_latest_rules() { Self::V2 } else { Self::V3 }
+        if trace.lacks_latest_rules() {
+            return Self::V2;
+        }
+        let is_older = trace.header.version < LATEST_VERSION;
+        if is_older && trace.header.wrong_disks.is_some() { Self::V3 } else { Self::V4 }
+    }
+
+    /// The format version to ask for when recording; see [`Trace::needed_version`].
+    pub fn trace_format(self) -> u32 {
+        match self {
+            Self::V1 | Self::V2 => VERSION,
+            Self::V3 => SAFEGUARDS_VERSION,
+            Self::V4 => LATEST_VERSION,
+        }
     }
 }

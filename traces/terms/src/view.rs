@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::{Acks, Action, Node};
 use crate::bounds::{Bounds, Elr, Unclean};
-use crate::checks::{Checks, Dispute, Grounds};
+use crate::checks::{Checks, Dispute, Grounds, Snapshot};
 use crate::ghost::Ghost;
 use crate::is_default;
 use crate::message::{ClientResponse, Image, Member};
@@ -74,6 +74,9 @@ pub struct BrokerView {
     /// Why the broker has ignored its leader's last response, or refuses to lead (rules W1 to W3).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objection: Option<Grounds>,
+    /// The state that the disk may go back to. No rule reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Box<Snapshot>>,
 }
 
 impl BrokerView {
@@ -100,6 +103,7 @@ impl BrokerView {
             doubts_log_start: false,
             checks: None,
             objection: None,
+            snapshot: None,
         }
     }
 

@@ -1,12 +1,12 @@
 //! What the controller keeps so that replicas can check each other, and how it handles their
-//! objections (rules W1 to W5, W9, W10). `dispute.rs` has the election that follows an objection.
+//! objections (rules W1 to W5, W9, W10). `election.rs` has the election that follows one.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::dispute::{Accusation, Dispute};
-use super::{Controller, ControllerEffect};
+use super::{Controller, ControllerEffect, EpochStarts, LogEnd};
 use crate::replica::io::{BrokerState, Checks};
 use crate::replica::{Grounds, Replica};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
@@ -48,6 +48,8 @@ pub enum CheckInput {
     HasRecords { leader_epoch: Epoch },
     /// A broker has found its log restored from a backup (rule W10).
     Restored { broker: BrokerId, broker_epoch: BrokerEpoch },
+    /// The elected broker asks where its epoch starts (rule EP1).
+    BeginEpoch { leader_epoch: Epoch, log: LogEnd },
 }
 
 /// What the controller knows of the partition's history.
@@ -62,6 +64,8 @@ pub(super) struct History {
     pub dispute: Option<Dispute>,
     /// A replica whose objection was refuted, and the leader epoch in which it must obey.
     pub overruled: Option<(BrokerId, Epoch)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts: Option<EpochStarts>,
 }
 
 impl CheckInput {
@@ -71,6 +75,10 @@ impl CheckInput {
         if let Some((leader_epoch, grounds)) = replica.objection() {
             let (broker, broker_epoch) = (replica.id(), replica.config().broker_epoch);
             return Some(Self::Object(Objection { broker, broker_epoch, leader_epoch, grounds }));
+        }
+        if let Some(partition) = replica.elected().filter(|_| checks.awaits_start) {
+            let log = LogEnd::of(replica);
+            return Some(Self::BeginEpoch { leader_epoch: partition.leader_epoch, log });
         }
         let (leader, partition) = replica.leader().zip(replica.registration())?;
         let leader_epoch = partition.leader_epoch;
@@ -125,6 +133,10 @@ impl Controller {
             CheckInput::AllowDeletion { below, .. } => history.deletable = Some(below),
             CheckInput::HasRecords { .. } => history.had_records = true,
             CheckInput::Restored { broker, .. } => self.note_restored(broker),
+            CheckInput::BeginEpoch { leader_epoch, log } => {
+                let starts = history.starts.as_mut().expect("a start is awaited");
+                starts.record(leader_epoch, log, history.deletable);
+            }
             CheckInput::Object(objection) => {
                 self.sustain(objection);
                 self.update_recovery();
@@ -148,6 +160,9 @@ impl Controller {
             }
             CheckInput::Restored { broker, broker_epoch } => {
                 self.is_current_epoch(broker, broker_epoch) && self.may_be_base(broker)
+            }
+            CheckInput::BeginEpoch { leader_epoch, .. } => {
+                self.is_led_in(leader_epoch) && self.awaits_start()
             }
             CheckInput::Object(objection) => self.is_valid(objection),
         }
@@ -198,6 +213,7 @@ impl Controller {
         let Some(history) = self.history_mut() else { return };
         history.dispute = Some(dispute);
         self.forget_logs();
+        self.forget_starts();
         let partition = &mut self.partition;
         partition.last_leader = partition.leader.take().or(partition.last_leader);
         partition.isr = BTreeSet::new();
@@ -215,6 +231,7 @@ impl Controller {
         self.partition.leader_epoch.0 = skip(known.0);
         self.partition.partition_epoch.0 = skip(self.partition.partition_epoch.0);
         self.forget_reports();
+        self.forget_starts();
     }
 
     /// Stops trusting this metadata, which may lack the latest changes (rule W9). Every broker is
@@ -244,10 +261,14 @@ impl Controller {
             self.partition.isr.contains(&broker) || self.partition.elr.contains(&broker);
         let from = if is_eligible { Epoch(0) } else { history.unclean_epoch };
         let is_overruled = history.overruled == Some((broker, self.partition.leader_epoch));
+        let is_leader = self.partition.leader == Some(broker);
+        let starts = history.starts.as_ref().filter(|_| is_leader);
         Some(Checks {
             defends_from: (!is_overruled).then_some(from),
             deletable: history.deletable,
             had_records: history.had_records,
+            awaits_start: is_leader && self.awaits_start(),
+            epoch_start: starts.and_then(|starts| starts.start_of(self.partition.leader_epoch)),
         })
     }
 

@@ -1,9 +1,4 @@
-//! The election that follows an objection or a loss of metadata (rules W6 to W8).
-//!
-//! Any one log may be wrong, so none serves as a base. The winner must have whatever any other log
-//! may have committed.
-
-use std::cmp::Reverse;
+//! What an election must know of the objection that led to it (rules W6, W8).
 
 use serde::{Deserialize, Serialize};
 
@@ -52,29 +47,31 @@ impl Dispute {
         Self { accused: Some(Accused { broker, broker_epoch, leader_epoch }), accusation }
     }
 
-    fn accuses(&self, log: &LogReport) -> bool {
+    pub(super) fn has_deposed(&self, log: &LogReport) -> bool {
         self.accused.is_some_and(|accused| accused.broker == log.broker)
     }
 
-    /// Whether this is the report of the accused leader's own process, which therefore knows
+    /// Whether this is the report of the deposed leader's own process, which therefore knows
     /// exactly what it has committed.
-    fn is_testimony(&self, log: &LogReport) -> bool {
+    pub(super) fn is_from_leading_process(&self, log: &LogReport) -> bool {
         self.accused.is_some_and(|accused| {
             (accused.broker, accused.broker_epoch) == (log.broker, log.broker_epoch)
         })
     }
 
-    /// Whether the log has the record that the accused leader is said to lack.
-    fn is_answered_by(&self, log: &LogReport) -> bool {
+    /// Whether the log has the record that the deposed leader is said to lack.
+    pub(super) fn has_missing_record(&self, log: &LogReport) -> bool {
         self.accusation.is_none_or(|accusation| log.reaches(accusation.hw, Some(accusation.epoch)))
     }
 
-    /// Cuts off the records that the accused leader has appended and not committed (rule W6).
-    fn trim(&self, log: &LogReport, testimony: Option<&LogReport>) -> LogReport {
-        let Some((accused, testimony)) = self.accused.zip(testimony) else { return log.clone() };
+    /// Cuts off the records that the deposed leader has appended and not committed (rule W6).
+    pub(super) fn trim(&self, log: &LogReport, leaders_log: Option<&LogReport>) -> LogReport {
+        let Some((accused, leaders_log)) = self.accused.zip(leaders_log) else {
+            return log.clone();
+        };
         match log.epochs.last() {
             Some(&(epoch, start)) if epoch == accused.leader_epoch => {
-                log.below(start.max(testimony.high_watermark()))
+                log.below(start.max(leaders_log.high_watermark()))
             }
             _ => log.clone(),
         }
@@ -87,60 +84,13 @@ impl Controller {
         self.history()?.dispute
     }
 
-    /// If the accused leader's report shows that it has the record in question, returns that leader
+    /// If the deposed leader's report shows that it has the record in question, returns that leader
     /// and the objector (rule W8). A fetch can miss this, because a leader does not know the epochs
     /// of the records that compaction removed before it copied its log.
     pub(super) fn refutation(&self) -> Option<(BrokerId, BrokerId)> {
         let dispute = self.dispute()?;
         let objector = dispute.accusation?.objector;
-        let testimony = self.reported().find(|log| dispute.is_testimony(log))?;
-        dispute.is_answered_by(testimony).then_some((testimony.broker, objector))
-    }
-
-    /// Returns the replica to elect in a dispute (rules W6, W7). The flag is false if that replica
-    /// might lack a committed record that another reported log has.
-    pub(super) fn best_disputed_log(&self) -> Option<(BrokerId, bool)> {
-        let dispute = self.dispute()?;
-        let testimony = self.reported().find(|log| dispute.is_testimony(log));
-        let logs: Vec<_> = self.reported().map(|log| dispute.trim(log, testimony)).collect();
-        let is_complete = |log: &&LogReport| {
-            dispute.is_answered_by(log) && logs.iter().all(|other| self.replaces(log, other))
-        };
-        let complete = logs.iter().filter(is_complete);
-        let longest = complete.min_by_key(|log| (Reverse(log.leo), dispute.accuses(log)));
-        if let Some(log) = longest {
-            return Some((log.broker, true));
-        }
-        let rank = |log: &&LogReport| {
-            let spares_all = logs.iter().all(|other| !self.has_lost_front(log, other));
-            Reverse((dispute.is_answered_by(log), spares_all, log.last_epoch(), log.leo))
-        };
-        Some((logs.iter().min_by_key(rank)?.broker, false))
-    }
-
-    /// Whether `other` has no record that `log` lacks and that must be kept (rule W7).
-    fn replaces(&self, log: &LogReport, other: &LogReport) -> bool {
-        if self.has_lost_front(log, other) {
-            return false;
-        }
-        let Some(last_epoch) = other.last_epoch() else { return log.continues(other) };
-        if log.epochs.is_empty() && self.has_forked() {
-            // The end of this log may date from before an unclean election (rule Y6).
-            return false;
-        }
-        if log.continues(other) {
-            return true;
-        }
-        if last_epoch < self.unclean_epoch() {
-            return Some(last_epoch) < log.last_epoch();
-        }
-        let is_superseded = Some(last_epoch) < log.committed().last_epoch();
-        is_superseded && log.continues(&other.committed())
-    }
-
-    /// Whether `other` has records below the start of `log` that no deletion explains.
-    fn has_lost_front(&self, log: &LogReport, other: &LogReport) -> bool {
-        let Some(deletable) = self.deletable() else { return false };
-        deletable.max(other.log_start()) < log.log_start().min(other.leo)
+        let leaders_log = self.reported().find(|log| dispute.is_from_leading_process(log))?;
+        dispute.has_missing_record(leaders_log).then_some((leaders_log.broker, objector))
     }
 }

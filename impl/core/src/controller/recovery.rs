@@ -1,7 +1,6 @@
-//! Election by log comparison, for when no replica is known to have all committed records (rules Y2
-//! to Y9).
+//! Collects the replicas' logs when none is known to have all committed records (rules Y2 to Y4,
+//! Y8). `election.rs` chooses among them.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -59,16 +58,16 @@ pub enum Awaited {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Recovery {
     /// Every replica that has been in the ISR since the ISR last had min ISR members (rule Y2).
-    members: BTreeSet<BrokerId>,
-    reports: BTreeMap<BrokerId, LogReport>,
+    pub members: BTreeSet<BrokerId>,
+    pub reports: BTreeMap<BrokerId, LogReport>,
     /// Set by an unclean election, and cleared once all replicas are in the ISR (rule Y6). While it
     /// is set, an empty log of a replica outside `members` does not count as longer than the
     /// members' logs, because its LEO may date from before the election.
-    has_forked: bool,
+    pub has_forked: bool,
     /// The replicas whose logs are backups, until they are in the ISR again (rule W10). Such a log
     /// may end in records that its replica had truncated.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    restored: BTreeSet<BrokerId>,
+    pub restored: BTreeSet<BrokerId>,
 }
 
 impl LogReport {
@@ -203,13 +202,16 @@ impl Controller {
             return None;
         }
         let (leader, is_sure) = self.choice()?;
-        let is_empty = self.report_of(leader)?.leo == Offset(0);
+        let is_empty = self.valid_part(self.report_of(leader)?).leo == Offset(0);
         let has_lost_all = is_empty && self.had_records(); // Rule W3
         (is_sure && !has_lost_all).then_some(leader)
     }
 
     fn choice(&self) -> Option<(BrokerId, bool)> {
-        if self.is_disputed() { self.best_disputed_log() } else { self.best_log() }
+        if self.epoch_starts().is_none() && !self.is_disputed() {
+            return self.best_log();
+        }
+        self.elect_by_logs()
     }
 
     /// Ends the dispute, if there is one, in favour of this replica. What lies below its log start
@@ -272,51 +274,6 @@ impl Controller {
     fn unreported(&self) -> Vec<BrokerId> {
         let Some(Recovery { reports, .. }) = &self.recovery else { return Vec::new() };
         self.partition.replicas.iter().copied().filter(|id| !reports.contains_key(id)).collect()
-    }
-
-    /// Returns the replica to elect (rules Y5 to Y7, Y9). The flag is false if that replica might
-    /// lack a committed record that another reported log has.
-    fn best_log(&self) -> Option<(BrokerId, bool)> {
-        let Recovery { members, reports, has_forked, restored } = self.recovery.as_ref()?;
-        let reported = self.partition.last_leader.and_then(|id| reports.get(&id));
-        // A backup shows nothing of the last leader's log.
-        let backup = reported.filter(|log| restored.contains(&log.broker));
-        let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
-        let last_leader = emptied.as_ref().or(reported);
-        let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
-        let (known, mut longer): (Vec<_>, Vec<_>) =
-            self.reported().partition(|log| is_known(&log.broker));
-        let known =
-            known.into_iter().filter(|it| last_leader.is_none_or(|last| it.continues(last)));
-        let base = last_leader.into_iter().chain(known).min_by_key(|it| Reverse(it.leo));
-        if let Some(base) = base {
-            let is_unknown = |it: &LogReport| *has_forked && it.epochs.is_empty();
-            longer.retain(|it| it.leo > base.leo && it.continues(base) && !is_unknown(it));
-        }
-        let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
-        if longer.iter().all(|it| best.continues(it)) {
-            // A log that has deleted all its records reports no epochs to compare with. The choice
-            // is then uncertain if `best` has records below the LEO of that log.
-            let hides = |log: &LogReport| {
-                log.epochs.is_empty() && best.epochs.first().is_some_and(|first| first.1 < log.leo)
-            };
-            let doubts_longer = self.safeguards.is_some() && longer.iter().copied().any(hides);
-            let overlaps = base.is_some_and(hides) || doubts_longer;
-            return Some((best.broker, !overlaps));
-        }
-        let newest = longer.iter().min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?;
-        Some((newest.broker, false))
-    }
-
-    /// Whether an election would rely on this replica's log as a prefix of the committed log.
-    pub(super) fn may_be_base(&self, broker: BrokerId) -> bool {
-        let Some(Recovery { members, restored, .. }) = &self.recovery else { return false };
-        let is_known = members.contains(&broker) || self.partition.last_leader == Some(broker);
-        is_known && !restored.contains(&broker)
-    }
-
-    pub(super) fn note_restored(&mut self, broker: BrokerId) {
-        self.recovery.iter_mut().for_each(|recovery| _ = recovery.restored.insert(broker));
     }
 
     /// Whether the controller waits for log reports instead of electing the last known leader

@@ -472,6 +472,12 @@ pub struct Checks {
     pub deletable: Option<Offset>,
     /// Records were committed since the last unclean election (rule W3).
     pub had_records: bool,
+    /// The replica is elected, and must not lead until its epoch's start is recorded (rule EP1).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_start: bool,
+    /// The recorded start of the epoch that this replica leads (rule EP2).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch_start: Option<Offset>,
 }
 
 impl Notice {

@@ -116,6 +116,9 @@ impl Replica {
     /// partition epoch. Its leader epoch must be at least the log's latest epoch, and strictly
     /// greater if this broker is to become the leader (rule W4).
     fn classify_update(&self, image: &PartitionImage) -> PartitionUpdate {
+        if self.brings_epoch_start(image) {
+            return PartitionUpdate::NewEpoch;
+        }
         if let Some(known) = &self.registration {
             if image.partition_epoch <= known.partition_epoch {
                 return PartitionUpdate::Ignored;
@@ -136,6 +139,19 @@ impl Replica {
             Some(last) if image.leader_epoch == last && leads => PartitionUpdate::BehindLog(last),
             _ => PartitionUpdate::NewEpoch,
         }
+    }
+
+    /// The partition state, if this replica is elected in it and has yet to lead (rule EP1).
+    pub(crate) fn elected(&self) -> Option<&Registration> {
+        let is_waiting = self.role == Role::Idle && self.objection.is_none();
+        self.registration.as_ref().filter(|known| is_waiting && known.leader == Some(self.id))
+    }
+
+    fn brings_epoch_start(&self, image: &PartitionImage) -> bool {
+        let Some(known) = self.elected() else { return false };
+        (image.leader, image.leader_epoch) == (known.leader, known.leader_epoch)
+            && image.partition_epoch >= known.partition_epoch
+            && self.checks.is_some_and(|checks| checks.epoch_start.is_some())
     }
 
     /// Applies an update within the same leader epoch (rules L2, L4, M2). Follower progress is
@@ -174,9 +190,15 @@ impl Replica {
             return;
         }
         self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);
+        let checks = self.checks.unwrap_or_default();
+        if let Some(start) = checks.epoch_start.filter(|start| leads && *start < self.log.leo) {
+            self.log.truncate(start, effects); // Rule EP2
+        }
         if leads && self.has_lost_its_log() {
             self.role = Role::Idle;
             self.objection = Some((epoch, Grounds::EmptyLog));
+        } else if leads && checks.awaits_start {
+            self.role = Role::Idle;
         } else if leads {
             self.log.begin_epoch(epoch, effects);
             let isr = IsrState::new(self.id, replicas, isr, now_ms);

@@ -19,8 +19,9 @@ pub enum CommandV3 {
     /// Reports the replicas that flush for a reassignment (rule J12). Each partition appears once,
     /// and stale reports are skipped.
     ConfirmFlushes(Vec<(PartitionId, FlushReport)>),
-    /// Reports objections, planned deletions and first records (rules W2 to W5). Each partition
-    /// appears once, and stale inputs are skipped.
+    /// Reports objections, planned deletions, first records and, from version 4 on, the log ends of
+    /// elected brokers (rules W2 to W5, EP1). Each partition appears once, and stale inputs are
+    /// skipped.
     Check(CheckInputs),
     /// Says how far every replica of some partitions had compacted its log in a partition epoch, so
     /// that the tombstones below that offset may be removed.

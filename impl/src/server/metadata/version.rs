@@ -7,12 +7,12 @@ use std::io;
 
 use serde::Serialize;
 
-use super::{Command, CommandV2, CommandV3, Metadata, Refusal, Reply, refuse};
+use super::{Command, CommandV2, CommandV3, CommandV4, Metadata, Refusal, Reply, refuse};
 use crate::types::ErrorCode;
 use crate::witness::Witness;
 
 /// The highest metadata version that this release supports.
-pub const LATEST_VERSION: u32 = 3;
+pub const LATEST_VERSION: u32 = 4;
 
 const WRAPPER: &str = "{\"metadata-version-";
 
@@ -48,6 +48,14 @@ impl Versioned for CommandV3 {
 
     fn needs(&self) -> u32 {
         if *self == Self::Begin { 2 } else { 3 }
+    }
+}
+
+impl Versioned for CommandV4 {
+    const VERSION: u32 = 4;
+
+    fn needs(&self) -> u32 {
+        3
     }
 }
 
@@ -114,9 +122,15 @@ impl Metadata {
                 .require(command.needs())
                 .and_then(|()| self.apply_v2(command, witness)));
         }
-        let command: CommandV3 = serde_json::from_slice(body).map_err(unknown)?;
+        if version == 3 {
+            let command: CommandV3 = serde_json::from_slice(body).map_err(unknown)?;
+            self.index = index;
+            let applied = self.require(command.needs()).map(|()| self.apply_v3(command, witness));
+            return Ok(applied.map(|()| Reply::Done));
+        }
+        let command: CommandV4 = serde_json::from_slice(body).map_err(unknown)?;
         self.index = index;
-        let applied = self.require(command.needs()).map(|()| self.apply_v3(command, witness));
+        let applied = self.require(command.needs()).map(|()| self.apply_v4(command, witness));
         Ok(applied.map(|()| Reply::Done))
     }
 

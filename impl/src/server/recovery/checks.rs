@@ -1,5 +1,5 @@
 //! Passes what this broker's replicas have to say to the controller: objections, deletions that
-//! they plan, and their first records (rules W1 to W5).
+//! they plan, their first records, and where their logs end on election (rules W1 to W5, EP1).
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;

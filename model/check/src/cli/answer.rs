@@ -30,6 +30,9 @@ pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes 
     changes, as long as every later election is clean and fewer than min ISR copies of a record \
     lose power.";
 
+const WITHOUT_EPOCH_STARTS: &str = "This search leaves out the epoch starts, with which `klog \
+    serve` prevents this. Add --wrong-disks 0 to include them.";
+
 /// Returns the verdict of one search as paragraphs of one or two sentences.
 pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
     answer_among(criterion, run, std::slice::from_ref(run))
@@ -38,7 +41,11 @@ pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
 /// Like [`answer`], for a question that takes several searches. `run` is the one that is shown.
 pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
     if let Some(row) = worst_violation(run) {
-        return violation(run, row);
+        let mut lines = violation(run, row);
+        if run.wrong_disks.is_none() && !has_unknown_violation(run) {
+            lines.push(WITHOUT_EPOCH_STARTS.into());
+        }
+        return lines;
     }
     let Some(row) = new_loss(run).or(run.loss()) else { return Vec::from_iter(result(runs)) };
     let mut lines = loss(run, row);
@@ -92,7 +99,7 @@ pub fn worst_violation(run: &Report) -> Option<&Row> {
     run.violated().min_by_key(rank)
 }
 
-/// Whether the run has a violation other than the stale truncation, which `klog` is known to have.
+/// Whether the run has a violation other than the stale truncation, which needs rule EP1.
 pub fn has_unknown_violation(run: &Report) -> bool {
     run.violated().any(|row| row.id != Property::NoStaleTruncation.id())
 }
@@ -282,8 +289,7 @@ fn what_holds(runs: &[Report]) -> Option<String> {
     if run.wrong_disks > Some(0) && properties.len() > 1 {
         return Some(format!(
             "Within these bounds the {} properties that apply to a wrong disk hold{failures}. The \
-             others were not checked, since a record can be lost before any follower knows that \
-             it is committed.",
+             others were not checked, since they allow only for power losses.",
             properties.len()
         ));
     }

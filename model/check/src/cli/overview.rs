@@ -158,8 +158,8 @@ fn klog(runs: &[Report]) -> String {
     let correct = || runs.iter().filter(|run| is_of_klog(run) && run.faults.is_empty());
     let violated = correct().filter(|run| is_violated(run)).count();
     format!(
-        "Our protocol, klog, passes {} searches, and {violated} more shows its known loss \
-         (docs/limits.md).",
+        "Our protocol passes {} searches, most without its epoch starts; {violated} more shows \
+         why it has them.",
         correct().count() - violated
     )
 }

@@ -59,6 +59,8 @@ impl StepCode {
             ", had_unclean_election: true",
             ", checks: None, objection: None",
             ", history: None",
+            ", snapshot: None",
+            ", epoch_starts: []",
         ] {
             text = text.replace(newer, "");
         }

@@ -138,6 +138,8 @@ static SWITCHES: &[Form] = switches! {
     elects_by_logs: true,
     doubts_emptied_logs: true,
     replicas_object: true,
+    records_epoch_starts: true,
+    notices_rollback: true,
 };
 
 macro_rules! forms {

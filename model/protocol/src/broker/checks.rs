@@ -1,34 +1,13 @@
-//! A wrong disk, and how a replica checks its leader (rules W1 to W3).
+//! How a replica checks its leader (rules W1 to W3).
 
 use klog_terms::checks::Grounds;
 use klog_terms::{BrokerView, EpochStart};
 
 use super::follower::{FetchResponse, divergence_offset};
-use super::{delete, leo, shorten_log};
+use super::leo;
 use crate::controller::checks::are_heard;
 use crate::node::NodeActor;
 use crate::rules::OFFSET_OUT_OF_RANGE;
-
-/// Lists the ways in which the log of a broker that is down can become wrong, as its new start and
-/// end. It loses a suffix, down to nothing at all, or its log start rises.
-#[doc(hidden)]
-pub fn alterations(broker: &BrokerView) -> impl Iterator<Item = (u8, u8)> + use<> {
-    let (start, end) = (broker.log_start, leo(broker));
-    let nothing = (start > 0).then_some((0, 0));
-    let shorter = (start..end).map(move |end| (start, end));
-    let later = (start + 1..=end).map(move |start| (start, end));
-    nothing.into_iter().chain(shorter).chain(later)
-}
-
-/// Leaves only the records from `start` to `end`, flushed or not.
-pub(super) fn alter_disk(actor: &NodeActor, broker: &mut BrokerView, start: u8, end: u8) {
-    shorten_log(actor, broker, end);
-    if start > broker.log_start {
-        delete(broker, start);
-    }
-    broker.epochs.retain(|entry| entry.offset < end);
-    broker.hw_checkpoint = broker.hw_checkpoint.min(end);
-}
 
 /// Returns the grounds on which a follower ignores the response to its current fetch, if any.
 pub(super) fn grounds_against(

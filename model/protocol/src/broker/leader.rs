@@ -44,7 +44,6 @@ pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image
     broker.epochs = actor.rules.begin_epoch(epochs, image.leader_epoch, start, at);
     broker.hw = actor.rules.hw_at_start(broker.hw, start, at);
     broker.diverged = None;
-    broker.doubts_log_start = false;
     broker.role = Role::Leader {
         epoch: image.leader_epoch,
         epoch_start: start,

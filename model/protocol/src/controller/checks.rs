@@ -19,6 +19,11 @@ pub fn checks_of(image: &Image, broker: Node) -> Option<Checks> {
     checks.defends_from = Some(if image.is_candidate(broker) { 0 } else { history.unclean_epoch });
     checks.deletable = history.deletable;
     checks.had_records = history.had_records;
+    if image.leader == Some(broker) {
+        let start = image.epoch_starts.iter().find(|start| start.epoch == image.leader_epoch);
+        checks.awaits_start = history.awaits_start;
+        checks.epoch_start = start.map(|start| start.offset);
+    }
     Some(checks)
 }
 
@@ -48,25 +53,32 @@ pub(super) fn open_dispute(controller: &mut ControllerView, grounds: Grounds) {
     image.last_leader = Some(accused);
     image.isr.clear();
     image.elr.clear();
+    image.epoch_starts.clear();
+    image.history.iter_mut().for_each(|history| history.awaits_start = false);
     bump(&mut image.leader_epoch);
     bump(&mut image.partition_epoch);
 }
 
-/// Returns the winner of the dispute, if the logs determine one (rules W6, W7).
+/// Returns the winner of the election, if the logs determine one (rules EP3, W6, W7).
 pub(super) fn winner(
-    (image, dispute): (&Image, Dispute),
+    actor: &NodeActor,
+    controller: &ControllerView,
     logs: &[Holding],
     reports: &[LogReport],
 ) -> Option<Node> {
-    let history = image.history?;
-    let case = Case {
-        accused: dispute.accused,
-        epoch: (!dispute.has_restarted).then_some(dispute.epoch.into()),
-        lacks: dispute.lacks.map(|record| (record.epoch.into(), record.offset.into())),
+    let history = controller.image.history?;
+    let mut case = Case {
         deletable: history.deletable.map(usize::from),
         unclean_epoch: history.unclean_epoch.into(),
         has_forked: history.has_forked,
+        reused: super::starts::are_recorded(actor).then_some(history.reused.into()),
+        ..Case::default()
     };
+    if let Some(dispute) = controller.dispute {
+        case.accused = dispute.accused;
+        case.epoch = (!dispute.has_restarted).then_some(dispute.epoch.into());
+        case.lacks = dispute.lacks.map(|record| (record.epoch.into(), record.offset.into()));
+    }
     let exhibit = |log: &Holding| {
         let report = report_of(reports, log.replica());
         Exhibit::new(log.clone(), report.log_start().into(), report.hw.into())

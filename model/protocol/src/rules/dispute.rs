@@ -1,4 +1,4 @@
-//! The election that settles an objection. Any one log may be wrong, so none serves as a base.
+//! The election by logs, after an outage or an objection. Any one log may be wrong.
 
 use std::cmp::Reverse;
 
@@ -35,6 +35,9 @@ pub struct Case {
     pub unclean_epoch: i32,
     /// Whether the ISR has not been full since that election.
     pub has_forked: bool,
+    /// The offsets below this one were deleted, and then written again. It is `None` unless the
+    /// controller records epoch starts (rule EP3).
+    pub reused: Option<usize>,
 }
 
 impl Exhibit {
@@ -77,12 +80,15 @@ impl Case {
         }
         let (own, theirs) = (log.holding.last_epoch(), other.holding.last_epoch());
         // A log without records may end where the history before an unclean election did.
-        if self.has_forked && own.is_none() && theirs.is_some() {
+        let is_reuse_unknown = self.reused.and(self.deletable).is_none();
+        if self.has_forked && is_reuse_unknown && own.is_none() && theirs.is_some() {
             return false;
         }
         let is_superseded = match theirs {
             None => false,
-            Some(epoch) if epoch < self.unclean_epoch => theirs < own,
+            Some(epoch) if epoch < self.unclean_epoch => {
+                theirs < own && (self.reused.is_none() || Some(self.unclean_epoch) <= own)
+            }
             Some(_) => {
                 theirs < log.committed().last_epoch() && log.holding.continues(&other.committed())
             }
@@ -93,7 +99,12 @@ impl Case {
     /// Rules W6 and W7: elects the longest log that has the record in question, and that spares
     /// every other log. The accused leader loses a tie, and otherwise the first log wins it.
     pub fn elects(&self, logs: &[Exhibit]) -> Option<Node> {
-        let logs: Vec<_> = logs.iter().map(|log| self.without_uncommitted(log, logs)).collect();
+        let mut logs: Vec<_> = logs.iter().map(|log| self.without_uncommitted(log, logs)).collect();
+        let has_records = |log: &Exhibit| log.holding.last_epoch().is_some();
+        if logs.iter().any(has_records) {
+            // Rule EP3: a log without records does not show which use of an offset it has deleted.
+            logs.retain(|log| has_records(log) || Some(log.holding.end()) > self.reused);
+        }
         logs.iter()
             .filter(|log| self.lacks.is_none_or(|record| log.has(record)))
             .filter(|log| logs.iter().all(|other| self.spares(log, other)))

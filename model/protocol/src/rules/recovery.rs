@@ -11,6 +11,11 @@ pub fn crash_is_clean() -> bool {
     true
 }
 
+/// Rule Y1: what a broker has acknowledged is noted in the machine's memory, and not on the disk.
+pub(crate) fn notices_rollback() -> bool {
+    true
+}
+
 /// Rule Y3: the last known leader may have lost records that another replica still has.
 pub fn elects_by_logs() -> bool {
     true

@@ -55,9 +55,9 @@ impl Budgets {
         self
     }
 
-    /// Whether another disk may go wrong.
-    pub(crate) fn has_wrong_disk(self) -> bool {
-        self.0[WRONG_DISKS] > 0
+    /// How many more disks may go wrong.
+    pub(crate) fn wrong_disks(self) -> u8 {
+        self.0[WRONG_DISKS]
     }
 
     /// Lowers each budget to what the total leaves for it.
@@ -94,7 +94,7 @@ impl Budgets {
 
     /// Charges a disruption to its budget; other actions are free.
     pub fn charge(&mut self, action: Action) {
-        if matches!(action, Action::AlterDisk { .. }) {
+        if matches!(action, Action::AlterDisk { .. } | Action::RollBack { .. }) {
             self.0[WRONG_DISKS] -= 1;
         }
         let Some(kind) = Budget::spent_by(action) else { return };

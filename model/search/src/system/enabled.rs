@@ -2,8 +2,8 @@
 //!
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
 
-use klog_protocol::broker::checks::alterations;
-use klog_protocol::broker::{isr, leader, leo, log_report};
+use klog_protocol::broker::disk::{alterations, rollbacks};
+use klog_protocol::broker::{isr, leader, leo, log_report, start_request};
 use klog_protocol::controller::checks::sustains;
 use klog_protocol::controller::reassignment;
 use klog_protocol::node::LogReport;
@@ -13,7 +13,7 @@ use klog_terms::action::{Connection, Node};
 use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
 use klog_terms::message::Kind;
 use klog_terms::view::{ProcessState, Session};
-use klog_terms::{Action, BrokerView, Envelope, Image};
+use klog_terms::{Action, BrokerView, Envelope, Image, Record};
 
 use super::Partition;
 use super::budgets::Budgets;
@@ -49,22 +49,58 @@ impl Partition {
         }
         self.enabled_controller(state, each);
         if self.wrong_disks.is_some() {
-            (1..=self.bounds.brokers).for_each(|n| self.enabled_checks(state, n, each));
+            for n in 1..=self.bounds.brokers {
+                self.enabled_disk(state, n, each);
+                Self::enabled_checks(state, n, each);
+            }
         }
     }
 
-    /// A wrong disk, and what a broker tells the controller so that replicas can check each other.
-    ///
-    /// An objection is sent and sustained in one step. One that is still on its way when the broker
-    /// withdraws it or dies is like one that arrived just before.
-    fn enabled_checks(&self, state: &State<'_>, n: Node, each: &mut dyn FnMut(Action)) {
-        let (broker, image) = (state.broker(n), &state.controller().image);
-        // The model has no producer snapshot for the records that a wrong disk deletes.
-        let may_go_wrong = state.budgets().has_wrong_disk() && self.bounds.sends == 0;
-        if may_go_wrong && broker.life == ProcessState::Crashed {
+    fn enabled_disk(&self, state: &State<'_>, n: Node, each: &mut dyn FnMut(Action)) {
+        let broker = state.broker(n);
+        // A snapshot reserves the next wrong disk for its broker.
+        let reserved = (1..=self.bounds.brokers)
+            .filter(|other| *other != n && state.broker(*other).snapshot.is_some());
+        if usize::from(state.budgets().wrong_disks()) <= reserved.count() {
+            return;
+        }
+        if broker.life != ProcessState::Up {
+            rollbacks(broker).for_each(|end| each(Action::RollBack { broker: n, end }));
+        }
+        if broker.snapshot.is_some() {
+            return;
+        }
+        if broker.life == ProcessState::Up && self.may_remove_records(broker) {
+            each(Action::Snapshot { broker: n });
+        }
+        // The model has no producer snapshot for the records that an alteration deletes.
+        if broker.life == ProcessState::Crashed && self.bounds.sends == 0 {
             for (start, end) in alterations(broker) {
                 each(Action::AlterDisk { broker: n, start, end });
             }
+        }
+    }
+
+    /// Whether a step of this broker could remove a record. Until then, its earlier logs are
+    /// prefixes of its log, and a rollback to them needs no snapshot.
+    fn may_remove_records(&self, broker: &BrokerView) -> bool {
+        if self.bounds.deletions > 0 || self.bounds.reassignments > 0 {
+            return !broker.log.is_empty();
+        }
+        let is_older = |last: &Record| Some(last.epoch) < broker.role.epoch();
+        broker.leads().is_none() && broker.log.last().is_some_and(is_older)
+    }
+
+    /// What a broker tells the controller so that replicas can check each other.
+    ///
+    /// An objection is sent and sustained in one step. One that is still on its way when the broker
+    /// withdraws it or dies is like one that arrived just before.
+    fn enabled_checks(state: &State<'_>, n: Node, each: &mut dyn FnMut(Action)) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        let is_awaited = image.history.is_some_and(|history| history.awaits_start)
+            && broker.role.epoch() == Some(image.leader_epoch);
+        if is_awaited && start_request(broker).is_some() {
+            each(Action::BeginEpoch { broker: n });
         }
         if broker.objection.is_some_and(|grounds| sustains(image, n, broker.role.epoch(), grounds))
         {

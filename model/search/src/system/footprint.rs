@@ -55,6 +55,14 @@ impl Partition {
             }
             Action::DeliverAlterPartitionAnswer { to } => (node(to), link(CONTROLLER, to)),
             Action::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
+            Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker }
+            | Action::DeleteRecords { broker, .. }
+                if self.actor.keeps_history =>
+            {
+                (node(broker) | controller, publishing)
+            }
             Action::Verdict { broker }
             | Action::Send { broker, .. }
             | Action::TimeOut { broker }

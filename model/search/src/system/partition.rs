@@ -1,6 +1,7 @@
 //! One partition as the search engine sees it: actors, initial state, goals and guards.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use klog_protocol::Protocol;
 use klog_protocol::goal::Goal;
@@ -12,7 +13,7 @@ use klog_terms::ghost::Exemption;
 use klog_terms::property::{Checked, Kind, Property};
 use klog_terms::view::Policy;
 use klog_terms::witness::Transition;
-use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message};
+use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message, MetadataVersion};
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, RowView, Start, Step, StepOutcome,
     Stimulus, Summary, System,
@@ -151,6 +152,9 @@ impl Partition {
         let keeps_history = wrong_disks.is_some();
         let mut actor = NodeActor::new(protocol.rules(), bounds);
         actor.keeps_history = keeps_history;
+        if protocol.metadata_version() < MetadataVersion::V4 {
+            actor.rules.records_epoch_starts = Arc::new(|| false);
+        }
         // With a history, logs that are all empty wait for an operator (rule W3).
         let elects_by_logs = actor.elects_by_logs() && !keeps_history;
         // An election that compares logs can fail (rule Y7) only if at least two replicas are
@@ -199,10 +203,21 @@ impl Partition {
         Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
     }
 
+    /// Adds a goal that is searched for alone. If the engine has no bit left, it takes that of the
+    /// last property.
+    #[must_use]
+    pub(super) fn with_single_goal(mut self, goal: Goal) -> Self {
+        if Self::TALLIES + self.goals.len() == u64::BITS as usize {
+            let last = self.goals.pop();
+            assert!(matches!(last, Some(Goal::Violate(_))), "no mask has its bit");
+        }
+        self.with_goal(goal)
+    }
+
     /// Adds a goal that a search can look for.
     #[must_use]
     #[deny(clippy::wildcard_enum_match_arm)]
-    pub(super) fn with_goal(mut self, goal: Goal) -> Self {
+    fn with_goal(mut self, goal: Goal) -> Self {
         self.goals.push(goal);
         let number = Self::TALLIES + self.goals.len() - 1;
         assert!(number < 64, "the engine has one bit of a u64 for each goal");
@@ -257,12 +272,12 @@ impl Partition {
     }
 
     /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's
-    /// rules are in force and no disk is wrong. Under those, any other leader that lacks a
+    /// rules are in force without epoch starts. Under those, any other leader that lacks a
     /// surviving record violates `one-copy-suffices` before it can respond to a fetch.
     #[must_use]
     pub(super) fn naming_stale_truncation(self) -> Self {
         let is_klog = self.is_correct && self.drops_after_flush && self.actor.elects_by_logs();
-        Self { names_stale_truncation: is_klog && self.wrong_disks.unwrap_or(0) == 0, ..self }
+        Self { names_stale_truncation: is_klog && self.wrong_disks.is_none(), ..self }
     }
 
     /// Returns the view of a state on which properties are evaluated.

@@ -1,5 +1,6 @@
 //! What each action does: which actor it reaches, with which event, and which budget it spends.
 
+use klog_protocol::broker::start_request;
 use klog_protocol::node::{Event, LastImage};
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::Budget;
@@ -81,6 +82,14 @@ impl Partition {
                 self.react_controller(step, Event::Object(grounds));
             }
             Action::ReportRecords { .. } => self.react_controller(step, Event::HasRecords),
+            Action::BeginEpoch { broker } => {
+                let request = start_request(step.before.broker(broker)).expect("the broker waits");
+                self.react_controller(step, request);
+            }
+            Action::Snapshot { broker } => self.react(step, broker, broker, Event::Snapshot),
+            Action::RollBack { broker, end } => {
+                self.react(step, broker, broker, Event::RollBack { end });
+            }
             _ => unreachable!("the system has no step for `{action}`"),
         }
         Self::spend(step, action);
@@ -88,7 +97,9 @@ impl Partition {
 
     /// Charges a disruption to its budget.
     fn spend(step: &mut PartitionStep<'_, '_>, action: Action) {
-        if Budget::spent_by(action).is_none() && !matches!(action, Action::AlterDisk { .. }) {
+        if Budget::spent_by(action).is_none()
+            && !matches!(action, Action::AlterDisk { .. } | Action::RollBack { .. })
+        {
             return;
         }
         let mut budgets: Budgets = step.state.budgets();

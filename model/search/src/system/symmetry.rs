@@ -178,7 +178,9 @@ impl Partition {
     /// Whether no running broker reads its checkpoint again. A clean shutdown overwrites it.
     fn are_checkpoints_dead(&self, budgets: Budgets) -> bool {
         let readers = [Budget::Crashes, Budget::PowerLosses, Budget::Checkpoints];
-        self.is_correct && !readers.into_iter().any(|budget| budgets.has(budget))
+        self.is_correct
+            && budgets.wrong_disks() == 0
+            && !readers.into_iter().any(|budget| budgets.has(budget))
     }
 
     /// Whether this is one of the [`ignored_fetches`].

@@ -330,6 +330,16 @@ pub const SURVIVORS: &[Row] = &[
         "the fault obey-any-leader needs a wrong disk",
     ),
     (
+        &["notices_rollback/result/not", "notices_rollback/result/false"],
+        Weak,
+        "the fault trust-own-disk needs a wrong disk",
+    ),
+    (
+        &["records_epoch_starts/result/not", "records_epoch_starts/result/false"],
+        Weak,
+        "the fault unrecorded-epoch-start needs a budget of wrong disks",
+    ),
+    (
         &["keeps_elr_without_leader/result/not", "keeps_elr_without_leader/result/false"],
         Safe,
         "see the fault elr-cleared-without-leader",

@@ -10,6 +10,7 @@ use klog::replica::io::{MetadataImage, Notice};
 use klog::storage::disk::MemDisk;
 use klog::types::Offset;
 use klog_terms::action::{CONTROLLER, Node as Id};
+use klog_terms::checks::Snapshot;
 use klog_terms::message::Kind;
 use klog_terms::{BrokerView, Connection, Envelope};
 
@@ -32,6 +33,8 @@ pub(super) struct Broker<D> {
     /// How much of the log the real code has made durable for a reassignment. A trace ignores the
     /// other flushes, so that a power loss can destroy more.
     pub flushed: u8,
+    /// The files that the disk may go back to, and how a trace shows them.
+    pub snapshot: Option<Arc<(MemDisk, Snapshot)>>,
 }
 
 /// A broker's process: the running node, or the durable state if the broker is down.
@@ -213,8 +216,12 @@ impl<D: Storage> Broker<D> {
         decode_output(id, out, context)
     }
 
+    pub fn snapshot_view(&self) -> Option<Box<Snapshot>> {
+        self.snapshot.as_deref().map(|(_, shown)| Box::new(shown.clone()))
+    }
+
     fn in_memory(&self) -> Result<Broker<MemDisk>, AdapterError> {
-        let Self { process, unread, applied, flush, flushed } = self;
+        let Self { process, unread, applied, flush, flushed, snapshot } = self;
         let process = match process {
             Some(Process::Up(node)) => {
                 Some(Process::Up(Box::new(node.with_disk(node.log().disk().in_memory()?))))
@@ -223,7 +230,14 @@ impl<D: Storage> Broker<D> {
             None => None,
         };
         let (unread, applied) = (unread.clone(), applied.clone());
-        Ok(Broker { process, unread, applied, flush: *flush, flushed: *flushed })
+        Ok(Broker {
+            process,
+            unread,
+            applied,
+            flush: *flush,
+            flushed: *flushed,
+            snapshot: snapshot.clone(),
+        })
     }
 }
 
@@ -272,6 +286,7 @@ impl<D: Storage> Shared<Broker<D>, BrokerCache> {
         let mut view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
         view.flushing = observe::flushing(node, self.flush)?;
         view.flushed = self.flushed;
+        view.snapshot = self.snapshot_view();
         if caching == Caching::Off || cached.get().is_some() {
             return Ok(Cow::Owned(view));
         }

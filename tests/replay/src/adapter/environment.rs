@@ -9,7 +9,6 @@ use klog::controller::{
 use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
-use klog::storage::log::{Log, LogConfig, checkpoint};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::assignment::BrokerSet;
@@ -19,9 +18,7 @@ use klog_terms::{Acks, Action, BrokerView, Connection, MetadataVersion, ProcessS
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
-use super::{
-    AdapterError, Cluster, PARTITION, StepOutput, Storage, TOPIC, config, observe, open_node,
-};
+use super::{AdapterError, Cluster, StepOutput, Storage, config, observe, open_node};
 
 /// Whether a broker's process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,35 +64,8 @@ impl<D: Storage> Cluster<D> {
         )
     }
 
-    /// Leaves a crashed broker only the records from `start` to `end`, in files that look sound.
-    pub(super) fn alter_disk(&mut self, id: Id, start: u8, end: u8) -> Result<(), AdapterError> {
-        let spent = || AdapterError::not_enabled("the wrong disks of the header are spent");
-        let left = self.wrong_disks.and_then(|left| left.checked_sub(1)).ok_or_else(spent)?;
-        let (disk, view) = match self.broker(id).process.take() {
-            Some(Process::Down(disk, view)) if view.life == ProcessState::Crashed => (disk, view),
-            _ => return Err(AdapterError::not_enabled(format!("b{id} has not crashed"))),
-        };
-        if start > end || usize::from(end) > view.log.len() {
-            return Err(AdapterError::not_enabled(format!("b{id} has no such records")));
-        }
-        let mut log = Log::open(disk.reopened()?, LogConfig::default())?.0;
-        if end < view.log_start {
-            log.truncate_fully(Offset(end.into()))?;
-        } else {
-            log.truncate_to(Offset(end.into()))?;
-        }
-        if start > view.log_start {
-            log.advance_start(Offset(start.into()))?;
-        }
-        let hw = Offset(view.hw_checkpoint.min(end).into());
-        let offsets = checkpoint::Offsets::from([((TOPIC.to_owned(), PARTITION), hw)]);
-        checkpoint::write_offsets(log.disk_mut(), checkpoint::HW_FILE, &offsets)?;
-        self.wrong_disks = Some(left);
-        self.broker(id).flushed = view.flushed.min(end);
-        self.mark_down(id, log.into_disk(), BrokerEpoch(view.broker_epoch.into()), view.life)
-    }
-
-    /// Sends the controller what a replica has to tell it: an objection, or its first records.
+    /// Sends the controller what a replica has to tell it: an objection, its first records, or
+    /// the end of its log.
     pub(super) fn check(&mut self, id: Id) -> Result<(), AdapterError> {
         let input = CheckInput::of(self.running(id)?.replica());
         if !input.is_some_and(|input| self.accepts(input)) {
@@ -149,7 +119,7 @@ impl<D: Storage> Cluster<D> {
     }
 
     /// Marks a broker as down, keeping only its disk. Updates the network and the clients.
-    fn mark_down(
+    pub(super) fn mark_down(
         &mut self,
         id: Id,
         disk: D,
@@ -159,12 +129,15 @@ impl<D: Storage> Cluster<D> {
         let mut view = disk.with_copy(|copy| recovered_view(copy, id, epoch, life))?;
         let flushed = self.broker(id).flushed;
         view.flushed = flushed;
+        view.snapshot = self.broker(id).snapshot_view();
+        let snapshot = self.broker(id).snapshot.take();
         *self.broker(id) = Broker {
             process: Some(Process::Down(disk, Box::new(view))),
             unread: std::collections::VecDeque::new(),
             applied: None,
             flush: None,
             flushed,
+            snapshot,
         };
         let up: Vec<Id> = (1..=self.brokers()).filter(|id| self.is_up(*id)).collect();
         self.network.on_broker_down(id, |to| to == CONTROLLER || up.contains(&to));

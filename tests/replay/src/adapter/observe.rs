@@ -122,6 +122,8 @@ fn checks(real: replica::io::Checks) -> Result<Checks, AdapterError> {
     checks.defends_from = real.defends_from.map(epoch).transpose()?;
     checks.deletable = real.deletable.map(offset).transpose()?;
     checks.had_records = real.had_records;
+    checks.awaits_start = real.awaits_start;
+    checks.epoch_start = real.epoch_start.map(offset).transpose()?;
     Ok(checks)
 }
 
@@ -397,6 +399,8 @@ fn history(controller: &Controller) -> Result<Option<History>, AdapterError> {
     history.has_forked = controller.has_forked();
     history.deletable = Some(offset(deletable)?);
     history.had_records = controller.had_records();
+    history.awaits_start = controller.awaits_start();
+    history.reused = controller.epoch_starts().map_or(Ok(0), |starts| offset(starts.reused))?;
     Ok(Some(history))
 }
 
@@ -428,6 +432,9 @@ fn controller_image(controller: &Controller) -> Result<Image, AdapterError> {
     image.last_leader = last_leader.map(broker).transpose()?;
     image.had_unclean_election = controller.notice(BrokerId(1)).had_unclean_election;
     image.history = history(controller)?;
+    for &(epoch, start) in controller.epoch_starts().iter().flat_map(|starts| &starts.entries) {
+        image.epoch_starts.push(epoch_start(epoch, start)?);
+    }
     Ok(image)
 }
 

@@ -13,7 +13,7 @@ use klog::node::{ControllerNode, Node};
 use klog::replica::isr::{IsrState, Progress};
 use klog::replica::leader::DelayedProduce;
 use klog::replica::log_state::LogState;
-use klog::replica::{Leader, Parts, Registration, Role};
+use klog::replica::{Leader, Parts, Registration, Role, Whole};
 use klog::storage::disk::MemDisk;
 use klog_terms::ControllerView;
 use klog_terms::message::Kind;
@@ -175,7 +175,7 @@ impl Cluster<MemDisk> {
         hasher: &mut impl Hasher,
     ) {
         // Skip the applied image: the replica's state holds every part of it that matters.
-        let Broker { process, unread, applied: _, flush, flushed } = broker;
+        let Broker { process, unread, applied: _, flush, flushed, snapshot } = broker;
         match process {
             Some(Process::Up(node)) => self.hash_node(node, scope, hasher),
             Some(Process::Down(disk, view)) => {
@@ -184,11 +184,14 @@ impl Cluster<MemDisk> {
             }
             None => {}
         }
-        (unread, flush, flushed).hash(hasher);
+        (unread, flush, flushed, broker.snapshot_view()).hash(hasher);
+        (scope == FingerprintScope::Whole).then_some(snapshot).hash(hasher);
     }
 
     fn hash_node(&self, node: &Node<MemDisk>, scope: FingerprintScope, hasher: &mut impl Hasher) {
-        let parts = node.replica().parts();
+        let Whole { parts, is_relied_on, doubts_log_start, checks, objection } =
+            node.replica().whole();
+        (is_relied_on, doubts_log_start, checks, objection).hash(hasher);
         let Parts { id, config, log, registration, brokers, role, in_flight } = parts;
         let proposed_at = in_flight.map(|request| (request.leader_epoch, request.partition_epoch));
         // Leave out the replica list, which is redundant. The role shows whether this broker is a

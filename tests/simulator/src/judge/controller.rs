@@ -23,7 +23,7 @@ use klog_terms::view::{Policy, Session};
 use klog_terms::{ControllerView, Message, checks};
 
 use super::election::Election;
-use super::history::Dispute;
+use super::history::{Dispute, tail_of};
 use super::images::Extras;
 use super::window::{Window, error_code, sent};
 
@@ -190,6 +190,16 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
         }
         CheckInput::HasRecords { leader_epoch } if is_led_in(leader_epoch) => {
             history.had_records = true;
+        }
+        CheckInput::BeginEpoch { leader_epoch, log }
+            if is_led_in(leader_epoch)
+                && history.begun.is_some_and(|(begun, _)| begun < leader_epoch) =>
+        {
+            let election = state.election.get_or_insert_default();
+            let start = tail_of(log).begin(leader_epoch, &mut election.epoch_starts);
+            history.begun = Some((leader_epoch, Some(start)));
+            history.reused =
+                history.deletable.filter(|below| start < *below).unwrap_or(history.reused);
         }
         CheckInput::Restored { broker, .. } => {
             state.election.iter_mut().for_each(|election| election.note_restored(broker));

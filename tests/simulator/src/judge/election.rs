@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klog::controller::LogReport;
 use klog::replica::io::{BrokerState, MetadataImage, PartitionImage};
-use klog::types::{BrokerId, Offset};
+use klog::types::{BrokerId, Epoch, Offset};
 use klog_protocol::rules::dispute::{Case, Exhibit};
 use klog_protocol::rules::recovery::{self, Holding, Standing};
+use klog_protocol::rules::starts::Tail;
 use klog_terms::Image;
 use klog_terms::action::Node;
 
@@ -26,7 +27,8 @@ pub struct Election {
     /// ignores an empty log, unless it belongs to the last leader or the last known ELR (rule Y6).
     /// The model lacks this exception, because it never combines unclean elections with elections
     /// that compare logs.
-    has_forked: bool,
+    pub has_forked: bool,
+    pub epoch_starts: Vec<(Epoch, Offset)>,
 }
 
 impl Election {
@@ -44,6 +46,7 @@ impl Election {
     /// Forgets which replicas have had every committed record (rule W5).
     pub fn distrust(&mut self) {
         self.last_known_elr.clear();
+        self.epoch_starts.clear();
     }
 
     pub fn note_restored(&mut self, broker: BrokerId) {
@@ -69,12 +72,13 @@ impl Election {
         if dispute.is_some() && report.committed.is_none() {
             return Err("a report in a dispute needs a log start and a high watermark".to_owned());
         }
-        self.reports.insert(report.broker, report.clone());
+        self.reports.insert(report.broker, self.valid_part(report.clone()));
         if let Some(dispute) = dispute.filter(|dispute| self.refutes(*dispute)) {
             return Ok(Some(dispute.accused));
         }
-        let elected = match history.zip(dispute) {
-            Some((history, dispute)) => self.winner(history, dispute, &partition.replicas),
+        let elected = match history.filter(|history| history.begun.is_some() || dispute.is_some()) {
+            Some(_) if !partition.elr.is_empty() => None,
+            Some(history) => self.winner(history, &partition.replicas),
             None => self.leader_by_logs(partition, history.is_some()),
         };
         let elected = elected.map(|node| partition.replicas[usize::from(node) - 1]);
@@ -96,13 +100,28 @@ impl Election {
         self.reports.get(&dispute.accused).filter(|log| log.broker_epoch == dispute.broker_epoch)
     }
 
-    /// Runs the model's election in a dispute, once every replica has reported (rules W6, W7).
-    fn winner(&self, history: History, dispute: Dispute, replicas: &[BrokerId]) -> Option<Node> {
-        let starts = self.starts(history.deletable.into_iter().chain(dispute.lacks.unzip().1));
+    /// Cuts a reported log by rule EP2.
+    fn valid_part(&self, mut log: LogReport) -> LogReport {
+        let (_, hw) = log.committed.unwrap_or_default();
+        let last_epoch = log.epochs.last().map(|(epoch, _)| *epoch);
+        log.leo = Tail { last_epoch, leo: log.leo, hw }.valid_end(&self.epoch_starts);
+        log.epochs.retain(|(_, start)| *start < log.leo);
+        log
+    }
+
+    /// Runs the model's election, once every replica has reported (rules EP3, W6, W7).
+    fn winner(&self, history: History, replicas: &[BrokerId]) -> Option<Node> {
+        let lacks = history.dispute.and_then(|dispute| dispute.lacks);
+        let reused = history.begun.map(|_| history.reused);
+        let starts =
+            self.starts([history.deletable, lacks.unzip().1, reused].into_iter().flatten());
         let mut case = Case::default();
-        case.accused = (1..).zip(replicas).find(|(_, id)| **id == dispute.accused)?.0;
-        case.epoch = self.testimony(dispute).map(|_| dispute.epoch.0);
-        case.lacks = dispute.lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
+        if let Some(dispute) = history.dispute {
+            case.accused = (1..).zip(replicas).find(|(_, id)| **id == dispute.accused)?.0;
+            case.epoch = self.testimony(dispute).map(|_| dispute.epoch.0);
+        }
+        case.lacks = lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
+        case.reused = reused.map(|offset| rank(&starts, offset));
         case.deletable = history.deletable.map(|offset| rank(&starts, offset));
         case.unclean_epoch = history.unclean_epoch.0;
         case.has_forked = self.has_forked;

@@ -15,7 +15,7 @@ use super::Finding;
 /// The maximum length of a line. Even a fetch response full of tiny batches needs far less.
 const MAX_LINE_BYTES: u64 = 256 << 20;
 
-const VERSIONS: [u32; 2] = [line::VERSION, event::VERSION];
+const VERSIONS: std::ops::RangeInclusive<u32> = line::VERSION..=event::VERSION;
 
 const RESTORE: &str = "restore the log, or repeat the run";
 

@@ -1,9 +1,10 @@
 //! The controller's state by which replicas check each other, with real offsets and epochs (rules
 //! W1 to W8).
 
-use klog::controller::LogReport;
+use klog::controller::{LogEnd, LogReport};
 use klog::replica::io::{Checks, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset};
+use klog_protocol::rules::starts::Tail;
 
 /// What the metadata says of the partition's past.
 #[derive(Clone, Copy, Default)]
@@ -14,6 +15,14 @@ pub struct History {
     pub dispute: Option<Dispute>,
     /// The replica whose objection was refuted, and the leader epoch in which it must obey.
     pub overruled: Option<(BrokerId, Epoch)>,
+    /// From metadata version 4 on, the latest epoch whose leader may lead, and its recorded start.
+    pub begun: Option<(Epoch, Option<Offset>)>,
+    /// The offsets below this one were deleted, and then written again.
+    pub reused: Offset,
+}
+
+pub fn tail_of(LogEnd { last_epoch, leo, hw, .. }: LogEnd) -> Tail<Epoch, Offset> {
+    Tail { last_epoch, leo, hw }
 }
 
 /// A sustained objection.
@@ -38,6 +47,10 @@ impl History {
         }
         checks.deletable = self.deletable;
         checks.had_records = self.had_records;
+        if let Some((begun, start)) = self.begun.filter(|_| partition.leader == Some(broker)) {
+            checks.awaits_start = begun < partition.leader_epoch;
+            checks.epoch_start = start.filter(|_| !checks.awaits_start);
+        }
         checks
     }
 

@@ -41,9 +41,10 @@ struct Merge<'a> {
 }
 
 pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
-    let Survey { logs, indexes, by_logs, safeguarded, .. } = survey;
+    let Survey { logs, indexes, by_logs, safeguarded, with_starts, .. } = survey;
     let partition = |(id, all)| {
-        (id, Partition::new(all, by_logs.get(&id).copied(), safeguarded.get(&id).copied()))
+        let upgrades = [&by_logs, &safeguarded, &with_starts].map(|from| from.get(&id).copied());
+        (id, Partition::new(all, upgrades))
     };
     let partitions = indexes.into_iter().map(partition).collect();
     let life = |log: &Process<'_>| Some(((log.broker, log.broker_epoch?), (log.ending, false)));

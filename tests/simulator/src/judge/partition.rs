@@ -11,7 +11,7 @@ use klog::witness::Event;
 use klog::witness::event::{Checked, FlushConfirmed, Recovering};
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
 
-use super::history::History;
+use super::history::{History, tail_of};
 use super::images::{Extras, Images, digest};
 use super::network::Network;
 use super::records::Records;
@@ -33,6 +33,8 @@ pub struct Partition {
     by_logs: Option<u64>,
     /// The metadata log index from which the rules of metadata version 3 apply.
     safeguarded: Option<u64>,
+    /// The same for metadata version 4.
+    with_starts: Option<u64>,
     controller: Option<controller::State>,
     images: Images,
     is_deleted: bool,
@@ -54,8 +56,17 @@ pub struct Partition {
 }
 
 impl Partition {
-    pub fn new(indexes: BTreeSet<u64>, by_logs: Option<u64>, safeguarded: Option<u64>) -> Self {
-        Self { indexes: indexes.into_iter().collect(), by_logs, safeguarded, ..Self::default() }
+    pub fn new(
+        indexes: BTreeSet<u64>,
+        [by_logs, safeguarded, with_starts]: [Option<u64>; 3],
+    ) -> Self {
+        Self {
+            indexes: indexes.into_iter().collect(),
+            by_logs,
+            safeguarded,
+            with_starts,
+            ..Self::default()
+        }
     }
 
     /// Judges an event from this broker's log. After [`Objection::NotYet`] the state is unchanged.
@@ -84,6 +95,9 @@ impl Partition {
             }
             (Event::Safeguarded(_), index) => {
                 Ok(same("has the rules of metadata version 3 from", &index, &self.safeguarded)?)
+            }
+            (Event::RecordsStarts(_), index) => {
+                Ok(same("has the rules of metadata version 4 from", &index, &self.with_starts)?)
             }
             (Event::Notified((_, checks)), _) => {
                 let replica = self.replicas.get_mut(&broker).filter(|replica| replica.runs());
@@ -195,9 +209,10 @@ impl Partition {
             _ => return Err(Objection::NotYet("this message was not sent, or arrives twice")),
         }
         let epoch = replica.state.standing.role.epoch();
+        let has_led = matches!(replica.state.standing.role, Role::Leader(_));
         replica.step(step, extras)?;
         if let Role::Leader(leader) = &replica.state.standing.role
-            && Some(leader.epoch) != epoch
+            && !(has_led && Some(leader.epoch) == epoch)
         {
             let is_suspect = self.have_altered_logs.contains(&broker);
             self.records.begin(leader.epoch, (&replica.state.log, is_suspect), place)?;
@@ -348,7 +363,21 @@ impl Partition {
         }
         self.judged.push(digest(event));
         self.safeguard();
+        self.record_starts();
         Ok(())
+    }
+
+    /// Enables the rules of metadata version 4, once the controller's earlier steps are judged.
+    fn record_starts(&mut self) {
+        let next = self.indexes.get(self.judged.len());
+        let is_due = self.with_starts.is_some_and(|from| next.is_none_or(|next| from <= *next));
+        let Some(state) = self.controller.as_mut().filter(|_| is_due) else { return };
+        let has_forked = state.election.as_ref().is_some_and(|election| election.has_forked);
+        let Some(history) = &mut state.extras.history else { return };
+        if history.begun.is_none() {
+            history.begun = Some((state.shows.image.partition.leader_epoch, None));
+            history.reused = history.deletable.filter(|_| has_forked).unwrap_or_default();
+        }
     }
 
     /// Enables the rules of metadata version 3, once every earlier step of the controller is
@@ -387,6 +416,10 @@ impl Partition {
             CheckInput::HasRecords { .. } => committed > Offset(0),
             // Only the broker can know, and to claim it costs no record.
             CheckInput::Restored { .. } => true,
+            CheckInput::BeginEpoch { leader_epoch, log } => {
+                let said = (leader_epoch, tail_of(log));
+                self.replicas.values().any(|replica| replica.elected_with.contains(&said))
+            }
             CheckInput::Object(objection) => {
                 let made = (objection.broker_epoch, objection.leader_epoch, objection.grounds);
                 let sender = self.replicas.get(&objection.broker);

@@ -8,6 +8,7 @@ use klog::replica::io::{
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, Offset, PartitionEpoch};
 use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
+use klog_protocol::rules::starts::Tail;
 
 use super::images::Extras;
 use super::recovery::{Disk, Found, Removal};
@@ -40,6 +41,8 @@ pub struct Replica {
     pub notified: Option<Checks>,
     /// What any of the broker's processes has objected, with its broker epoch and leader epoch.
     pub objections: Vec<(BrokerEpoch, Epoch, Grounds)>,
+    /// The end of its log whenever it has waited for the start of an epoch (rule EP1).
+    pub elected_with: BTreeSet<(Epoch, Tail<Epoch, Offset>)>,
     /// The current process's outstanding requests. `proposals` is a list because a removed
     /// replica's proposal can still be outstanding when the new replica sends its own.
     fetches: Vec<(BrokerId, FetchRequest)>,
@@ -93,6 +96,11 @@ impl Replica {
             && self.objections.last() != Some(&(state.broker_epoch, epoch, grounds))
         {
             self.objections.push((state.broker_epoch, epoch, grounds));
+        }
+        if let Some(epoch) = state.standing.role.epoch().filter(|_| state.awaits_start()) {
+            let Offsets { start, leo, hw, .. } = state.log.offsets;
+            let last_epoch = (start < leo).then(|| state.log.epoch_at(Offset(leo.0 - 1))).flatten();
+            self.elected_with.insert((epoch, Tail { last_epoch, leo, hw }));
         }
         self.disk.past.follow(&log, &state.log);
         if state.standing.role != Role::Failed {
@@ -219,7 +227,6 @@ impl Replica {
         was_there && self.state.log.offsets.leo > Offset(0)
     }
 
-    /// Records that something other than the broker has changed the disk.
     pub fn is_disk_altered(&self) -> bool {
         self.disk.is_altered
     }
@@ -266,6 +273,7 @@ impl Replica {
         *self = Self { state, logged, fetch_max_bytes, disk, newest_image, ..Self::default() };
         self.has_flushed_in = before.has_flushed_in;
         self.objections = before.objections;
+        self.elected_with = before.elected_with;
         if is_hosted_again {
             (self.state.now_ms, self.images_read) = (before.state.now_ms, before.images_read);
             (self.fetches, self.proposals) = (before.fetches, before.proposals);

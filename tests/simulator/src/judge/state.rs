@@ -102,6 +102,10 @@ impl Log {
 }
 
 impl State {
+    pub fn awaits_start(&self) -> bool {
+        self.checks.is_some_and(|checks| checks.awaits_start)
+    }
+
     /// Converts this state to the model's numbers for one event. `event_of` returns the sender and
     /// the event.
     pub fn before(&self, event_of: impl Fn(&mut Window) -> (Node, Event)) -> Reaction {

@@ -201,17 +201,23 @@ impl Stepper<'_> {
         }
         let Extras { ref in_progress, is_safeguarded, had_unclean_election, history } =
             *self.extras;
+        let was_waiting = self.state.awaits_start();
         self.state.checks =
             history.map(|history| history.checks_of(self.state.id, &image.partition));
         let mut reaction = self.state.before(|window| {
             let mut small = window.image(image, in_progress);
             small.had_unclean_election = had_unclean_election;
-            // Of the history, this step reads only whether the partition has had records.
-            if let Some(history) = history {
-                small.history.get_or_insert_default().had_records = history.had_records;
+            // This step reads nothing else of the history.
+            if let Some(checks) = self.state.checks {
+                let history = small.history.get_or_insert_default();
+                (history.had_records, history.awaits_start) =
+                    (checks.had_records, checks.awaits_start);
+                let start = checks.epoch_start.map(|start| (image.partition.leader_epoch, start));
+                small.epoch_starts.extend(start.map(|start| window.entry(start)));
             }
             (CONTROLLER, Event::Metadata(Arc::new(small)))
         });
+        reaction.view.checks.get_or_insert_default().awaits_start = was_waiting;
         reaction.actor.rules.drops_after_flush = Arc::new(move || is_safeguarded);
         if image.partition.replicas.contains(&self.state.id) {
             return self.write_and_send(reaction);

@@ -66,6 +66,8 @@ pub struct Survey<'a> {
     pub by_logs: BTreeMap<PartitionId, u64>,
     /// The metadata log index from which each partition has the rules of metadata version 3.
     pub safeguarded: BTreeMap<PartitionId, u64>,
+    /// The same for metadata version 4.
+    pub with_starts: BTreeMap<PartitionId, u64>,
     /// The brokers that have registered, with the first line that says so.
     registered: BTreeMap<BrokerId, Finding>,
     /// The prefix that all topic ids of the cluster share, and the first log that showed it.
@@ -140,6 +142,10 @@ impl<'a> Survey<'a> {
             }
             &Event::RecoversByLogs((of, index)) => {
                 self.by_logs.entry(of).or_insert(index);
+                return Ok(());
+            }
+            &Event::RecordsStarts((of, index)) => {
+                self.with_starts.entry(of).or_insert(index);
                 return Ok(());
             }
             &Event::Safeguarded((of, index)) => {

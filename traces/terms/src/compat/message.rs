@@ -37,6 +37,7 @@ crate::closed! {
     } else {
         had_unclean_election: false,
         history: None,
+        epoch_starts: Vec::new(),
     }
 }
 

@@ -54,6 +54,7 @@ crate::closed! {
         doubts_log_start: false,
         checks: None,
         objection: None,
+        snapshot: None,
     }
 }
 

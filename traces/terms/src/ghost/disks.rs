@@ -6,7 +6,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Ghost;
+use super::{Exemption, Ghost};
 use crate::action::{Action, Node};
 use crate::bounds::Unclean;
 use crate::view::{BrokerView, Record, World};
@@ -17,9 +17,13 @@ use crate::view::{BrokerView, Record, World};
 )]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Disks {
     /// Whether a disk has been altered.
     pub is_altered: bool,
+    /// Whether a disk has gone back, or was replaced.
+    #[serde(default)]
+    pub has_gone_back: bool,
     /// The offset and record of everything that was below a leader's high watermark, ascending.
     pub committed: Vec<(u8, Record)>,
     /// A follower gave up a record below its high watermark, and nothing legitimate explains it.
@@ -28,11 +32,23 @@ pub struct Disks {
     pub has_misjudged: bool,
 }
 
+impl Disks {
+    /// Whether a disk has been altered, or has gone back.
+    #[inline]
+    pub fn is_any_wrong(&self) -> bool {
+        self.is_altered || self.has_gone_back
+    }
+}
+
 impl Ghost {
     /// Updates [`Self::disks`] for a step.
     pub(super) fn follow_disks<W: World>(&mut self, before: &W, after: &W, action: Action) {
         match action {
-            Action::AlterDisk { .. } => self.disks.is_altered = true,
+            Action::AlterDisk { .. } => {
+                self.disks.is_altered = true;
+                self.exempt(Exemption::AlteredLog);
+            }
+            Action::RollBack { .. } => self.disks.has_gone_back = true,
             Action::DeliverFetchAnswer { to, .. } => {
                 self.disks.has_given_up |= self.gives_up(before, after, to);
             }

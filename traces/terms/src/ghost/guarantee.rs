@@ -31,10 +31,14 @@ pub enum Exemption {
     LastCopyReassigned,
     /// A follower truncated the last copy, which `no-stale-truncation` reports.
     StaleTruncation,
+    /// The last copy was on a disk that went back, or was replaced.
+    LastCopyOnWrongDisk,
+    /// A log was altered together with whatever could show that to its broker.
+    AlteredLog,
 }
 
 impl Exemption {
-    /// Every reason. The last three concern `one-copy-suffices`, and the others the guarantee.
+    /// Every reason. The first three concern the guarantee, and the others `one-copy-suffices`.
     pub const ALL: &[Self] = &[
         Self::MinIsrCopiesLostPower,
         Self::UncleanElection,
@@ -42,6 +46,8 @@ impl Exemption {
         Self::LastCopyLostPower,
         Self::LastCopyReassigned,
         Self::StaleTruncation,
+        Self::LastCopyOnWrongDisk,
+        Self::AlteredLog,
     ];
 
     /// The name in reports.
@@ -62,6 +68,10 @@ impl Exemption {
             Self::LastCopyLostPower => ("last-copy-lost-power", "a last copy lost power"),
             Self::LastCopyReassigned => ("last-copy-reassigned", "a reassignment took a last copy"),
             Self::StaleTruncation => ("stale-truncation", "a stale truncation of a last copy"),
+            Self::LastCopyOnWrongDisk => {
+                ("last-copy-on-wrong-disk", "a wrong disk took a last copy")
+            }
+            Self::AlteredLog => ("altered-log", "a log was altered undetectably"),
         }
     }
 }
@@ -71,7 +81,7 @@ impl Ghost {
     /// excused at some point, or a disk was wrong.
     #[inline]
     pub fn outside_claim(&self) -> bool {
-        self.unclean || self.lost_too_much() || self.disks.is_altered
+        self.unclean || self.lost_too_much() || self.disks.is_any_wrong()
     }
 
     /// Whether at least min ISR brokers have lost the same committed record.

@@ -180,3 +180,51 @@ fn a_log_that_is_ahead_of_the_metadata_makes_the_epochs_skip() {
     let absurd = objection(&controller, 1, Grounds::NewerEpoch(Epoch(i32::MAX)));
     assert!(!controller.needs_check(absurd));
 }
+
+/// Moves the leadership to a broker with this log, and returns where its epoch starts.
+fn begin(controller: &mut Controller, id: i32, (leo, hw, last_epoch): (u64, u64, i32)) -> u64 {
+    controller.step(ControllerInput::MoveLeader { to: BrokerId(id) }, &mut Vec::new());
+    let log = LogEnd { last_epoch: Some(Epoch(last_epoch)), leo: Offset(leo), hw: Offset(hw) };
+    let epoch = controller.partition.leader_epoch.0;
+    let mut counts = |epoch| {
+        controller
+            .check(CheckInput::BeginEpoch { leader_epoch: Epoch(epoch), log }, &mut Vec::new())
+    };
+    assert_eq!([epoch - 1, epoch, epoch].map(&mut counts), [false, true, false]);
+    controller.notice(BrokerId(id)).checks.unwrap().epoch_start.unwrap().0
+}
+
+#[test]
+fn a_record_that_a_leader_has_lacked_returns_only_if_it_is_known_to_be_committed() {
+    for (hw, start) in [(40, 40), (41, 50)] {
+        let mut controller = three().with_epoch_starts();
+        assert_eq!(begin(&mut controller, 2, (40, 0, 2)), 40);
+        assert_eq!(begin(&mut controller, 3, (50, hw, 2)), start);
+    }
+}
+
+/// Broker 1's disk goes back to a tail from epoch 2.
+#[test]
+fn an_old_tail_never_wins_even_once_its_end_is_forgotten() {
+    for (epochs, hw, elected) in [(32, 0, Some(2)), (33, 0, None), (33, 41, Some(2))] {
+        let mut controller = three().with_epoch_starts();
+        let mut log = vec![(2, 0)];
+        for (epoch, start) in (3..).zip(40..).take(epochs) {
+            begin(&mut controller, 2 + epoch % 2, (start, 0, epoch - 1));
+            log.push((epoch, start));
+        }
+        let brokers = [3, 2, 1].map(BrokerId);
+        for broker in brokers {
+            controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
+        }
+        for broker in brokers {
+            controller
+                .step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
+            let epoch = controller.brokers[&broker].epoch;
+            controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
+        }
+        report(&mut controller, 1, (900, 0, &[(2, 0)]));
+        report(&mut controller, 2, (100, hw, &log));
+        assert_eq!(report(&mut controller, 3, (0, 0, &[])), elected);
+    }
+}

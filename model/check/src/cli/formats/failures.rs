@@ -59,7 +59,7 @@ pub fn text(runs: &[Report], verbose: bool) -> String {
 fn left_out(runs: &[Report], scopes: &[Scope]) -> Vec<String> {
     let mut sentences: Vec<String> = text::excluded(scopes).into_iter().collect();
     if scopes.iter().any(|scope| scope.wrong_disks > Some(0) && scope.bounds.sends > 0) {
-        sentences.push("No disk goes wrong in the searches with a retry.".into());
+        sentences.push("No log is altered undetectably in the searches with a retry.".into());
     }
     sentences.extend(exempt(runs));
     let rows = &runs[0].properties;

@@ -1,0 +1,76 @@
+//! The election by logs (rules EP3, W6, W7). It follows an outage, an objection or a loss of
+//! metadata. Any one log may be wrong, so the winner must have whatever another may have committed.
+
+use std::cmp::Reverse;
+
+use super::{Controller, LogEnd, LogReport};
+use crate::types::{BrokerId, Epoch};
+
+impl Controller {
+    /// Returns the replica to elect. The flag is false if that replica might lack a committed
+    /// record that another reported log has, so that only an operator may elect it (rule Y8).
+    pub(super) fn elect_by_logs(&self) -> Option<(BrokerId, bool)> {
+        let dispute = self.dispute().unwrap_or_default();
+        let leaders_log = self.reported().find(|log| dispute.is_from_leading_process(log));
+        let logs = self.reported().map(|log| dispute.trim(&self.valid_part(log), leaders_log));
+        let mut logs: Vec<_> = logs.collect();
+        if logs.iter().any(|log| !log.epochs.is_empty()) {
+            logs.retain(|log| !self.may_end_in_lost_history(log));
+        }
+        let complete = logs
+            .iter()
+            .filter(|log| dispute.has_missing_record(log))
+            .filter(|log| logs.iter().all(|other| self.replaces(log, other)));
+        if let Some(log) = complete.min_by_key(|log| (Reverse(log.leo), dispute.has_deposed(log))) {
+            return Some((log.broker, true));
+        }
+        let rank = |log: &&LogReport| {
+            let spares_all = logs.iter().all(|other| !self.has_lost_front(log, other));
+            Reverse((dispute.has_missing_record(log), spares_all, log.last_epoch(), log.leo))
+        };
+        Some((logs.iter().min_by_key(rank)?.broker, false))
+    }
+
+    /// The log without the records that a later leader has lacked (rule EP2).
+    pub(super) fn valid_part(&self, log: &LogReport) -> LogReport {
+        let end = LogEnd { last_epoch: log.last_epoch(), leo: log.leo, hw: log.high_watermark() };
+        match self.epoch_starts().and_then(|starts| starts.valid_end(end)) {
+            Some(valid_end) => log.below(valid_end),
+            None => log.clone(),
+        }
+    }
+
+    /// Whether the log has no record to show which of two uses of its offsets it has deleted.
+    fn may_end_in_lost_history(&self, log: &LogReport) -> bool {
+        log.epochs.is_empty() && self.epoch_starts().is_some_and(|starts| log.leo <= starts.reused)
+    }
+
+    /// Whether `other` has no record that `log` lacks and that must be kept (rule W7).
+    fn replaces(&self, log: &LogReport, other: &LogReport) -> bool {
+        if self.has_lost_front(log, other) {
+            return false;
+        }
+        let Some(last_epoch) = other.last_epoch() else { return log.continues(other) };
+        let has_starts = self.epoch_starts().is_some();
+        let knows_reuse = has_starts && self.deletable().is_some();
+        if log.epochs.is_empty() && self.has_forked() && !knows_reuse {
+            // The end of this log may date from before an unclean election.
+            return false;
+        }
+        if log.continues(other) {
+            return true;
+        }
+        if last_epoch < self.unclean_epoch() {
+            let newer = if has_starts { self.unclean_epoch() } else { Epoch(last_epoch.0 + 1) };
+            return Some(newer) <= log.last_epoch();
+        }
+        let is_superseded = Some(last_epoch) < log.committed().last_epoch();
+        is_superseded && log.continues(&other.committed())
+    }
+
+    /// Whether `other` has records below the start of `log` that no deletion explains.
+    fn has_lost_front(&self, log: &LogReport, other: &LogReport) -> bool {
+        let Some(deletable) = self.deletable() else { return false };
+        deletable.max(other.log_start()) < log.log_start().min(other.leo)
+    }
+}

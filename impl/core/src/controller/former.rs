@@ -1,0 +1,57 @@
+//! The election by logs below metadata version 4 (rules Y5 to Y7, Y9, W10).
+//!
+//! It trusts the log of a former ISR member, so a disk that has gone back can mislead it. It stays
+//! because every broker must apply the older entries of the metadata log as their release did.
+
+use std::cmp::Reverse;
+
+use super::recovery::Recovery;
+use super::{Controller, LogReport};
+use crate::types::{BrokerId, Offset};
+
+impl Controller {
+    /// Returns the replica to elect (rules Y5 to Y7, Y9). The flag is false if that replica might
+    /// lack a committed record that another reported log has.
+    pub(super) fn best_log(&self) -> Option<(BrokerId, bool)> {
+        let Recovery { members, reports, has_forked, restored } = self.recovery.as_ref()?;
+        let reported = self.partition.last_leader.and_then(|id| reports.get(&id));
+        // A backup shows nothing of the last leader's log.
+        let backup = reported.filter(|log| restored.contains(&log.broker));
+        let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
+        let last_leader = emptied.as_ref().or(reported);
+        let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
+        let (known, mut longer): (Vec<_>, Vec<_>) =
+            self.reported().partition(|log| is_known(&log.broker));
+        let known =
+            known.into_iter().filter(|it| last_leader.is_none_or(|last| it.continues(last)));
+        let base = last_leader.into_iter().chain(known).min_by_key(|it| Reverse(it.leo));
+        if let Some(base) = base {
+            let is_unknown = |it: &LogReport| *has_forked && it.epochs.is_empty();
+            longer.retain(|it| it.leo > base.leo && it.continues(base) && !is_unknown(it));
+        }
+        let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
+        if longer.iter().all(|it| best.continues(it)) {
+            // A log that has deleted all its records reports no epochs to compare with. The choice
+            // is then uncertain if `best` has records below the LEO of that log.
+            let hides = |log: &LogReport| {
+                log.epochs.is_empty() && best.epochs.first().is_some_and(|first| first.1 < log.leo)
+            };
+            let doubts_longer = self.safeguards.is_some() && longer.iter().copied().any(hides);
+            let overlaps = base.is_some_and(hides) || doubts_longer;
+            return Some((best.broker, !overlaps));
+        }
+        let newest = longer.iter().min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?;
+        Some((newest.broker, false))
+    }
+
+    /// Whether an election would rely on this replica's log as a prefix of the committed log.
+    pub(super) fn may_be_base(&self, broker: BrokerId) -> bool {
+        let Some(Recovery { members, restored, .. }) = &self.recovery else { return false };
+        let is_known = members.contains(&broker) || self.partition.last_leader == Some(broker);
+        is_known && !restored.contains(&broker) && self.epoch_starts().is_none()
+    }
+
+    pub(super) fn note_restored(&mut self, broker: BrokerId) {
+        self.recovery.iter_mut().for_each(|recovery| _ = recovery.restored.insert(broker));
+    }
+}

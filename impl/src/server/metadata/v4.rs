@@ -1,0 +1,35 @@
+//! Metadata version 4, in which the controller records where each leader epoch starts.
+
+use serde::{Deserialize, Serialize};
+
+use super::Metadata;
+use crate::witness::{PartitionId, Witness};
+
+/// A command of metadata version 4. A proposer may retry one whose outcome is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CommandV4 {
+    /// Upgrades the cluster to metadata version 4.
+    Begin,
+}
+
+impl Metadata {
+    pub(super) fn apply_v4(&mut self, CommandV4::Begin: CommandV4, witness: Option<&Witness>) {
+        if self.version < 4 {
+            self.version = 4;
+            self.record_starts(self.partition_ids(), witness);
+        }
+    }
+
+    /// Enables rules EP1 to EP3 for these partitions, if the cluster is at metadata version 4.
+    pub(super) fn record_starts(&mut self, ids: Vec<PartitionId>, witness: Option<&Witness>) {
+        let (index, version) = (self.index, self.version);
+        for id in ids.into_iter().filter(|_| version >= 4) {
+            let controller = self.controller(id).expect("it exists");
+            *controller = controller.clone().with_epoch_starts();
+            if let Some(witness) = witness.filter(|_| controller.epoch_starts().is_some()) {
+                witness.of(id).records_starts(index);
+            }
+        }
+    }
+}

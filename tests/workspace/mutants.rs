@@ -182,7 +182,7 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
         let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));
         conform.args(["drill", &drill.name, "--system=klog", "--pace-ms=600", "--mutant", fault]);
         // Replicas that check each other would stop most of these faults.
-        conform.arg("--mutant=obey-any-leader");
+        conform.args(["--mutant=obey-any-leader", "--mutant=unrecorded-epoch-start"]);
         let output = conform.output().expect("it starts");
         let report = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(17), "{fault}: {report}");

@@ -72,6 +72,12 @@ pub const REGRESSIONS: &[Regression] = &[
         symptom: "not-started",
         likely_seed: 8,
     },
+    Regression {
+        fault: "acknowledged-on-own-disk",
+        script: roll_back_the_last_replica_in_sync,
+        symptom: "without the committed offset",
+        likely_seed: 0,
+    },
 ];
 
 impl Regression {
@@ -228,6 +234,20 @@ fn start_on_slow_disks(seed: usize) -> Result<(), String> {
     header["settings"]["broker.session.timeout.ms"] = json!(9000);
     header["slow_disks"] = json!({"flush_ms": 200, "from_the_start": true});
     simulate(&plan(&[header]))
+}
+
+/// Two replicas leave the ISR, while the other brokers keep the quorum. The last is killed, and is
+/// the first to return, on a disk that has silently gone back. It must wait for the others.
+fn roll_back_the_last_replica_in_sync(seed: usize) -> Result<(), String> {
+    let mut header = quiet_cluster(seed);
+    (header["brokers"], header["ms"]) = (json!(5), json!(12_000));
+    let rollback = json!({"tamper": {"how": {"roll-back": {"age_ms": 4000}}, "stop": "kill"}});
+    let rollback =
+        json!({"at_ms": 2000, "what": rollback, "who": "leader", "partition": 1, "for_ms": 100});
+    let absence = json!({
+        "at_ms": 4000, "what": "shut-down", "who": "followers", "partition": 1, "for_ms": 7000,
+    });
+    simulate(&plan(&[header, rollback, absence]))
 }
 
 /// Returns the header of a plan with three brokers, one partition, one producer and no failure.

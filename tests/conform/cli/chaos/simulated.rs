@@ -148,6 +148,8 @@ impl<'a> Simulation<'a> {
         let (forced, given_up) = (runs(|it| it.forced_elections), runs(|it| it.records_given_up));
         let unjudged = runs(|survival| survival.lost_majorities);
         let at_risk = runs(|survival| survival.batches_at_risk_in_a_reassignment);
+        let after_destroyed = runs(|survival| survival.records_after_a_destroyed_batch);
+        let lowered = runs(|survival| survival.lowered_log_starts);
         let told = (self.args.format == Format::Human).then(|| self.tell(all, first));
         let failures = match told.transpose() {
             Ok(text) => text.unwrap_or_default(),
@@ -176,6 +178,8 @@ impl<'a> Simulation<'a> {
             "runs_with_forced_election": forced,
             "runs_with_records_given_up": given_up,
             "runs_with_batches_at_risk": at_risk,
+            "runs_with_records_after_a_destroyed_batch": after_destroyed,
+            "runs_with_lowered_log_start": lowered,
             "runs_with_lost_majority": unjudged,
             "runs": all,
             "seconds": seconds,

@@ -41,9 +41,13 @@ pub struct Survival {
     pub forced_elections: u64,
     /// Records that forced elections gave up, although a copy had survived.
     pub records_given_up: u64,
-    /// Batches whose loss is excused, because a reassignment dropped a replica while they were
-    /// damaged on another. Most of them survive.
+    /// Batches whose last good copy was on a replica that a reassignment dropped.
     pub batches_at_risk_in_a_reassignment: u64,
+    /// Those of `records_with_no_copy` that were lost only because they came after a batch without
+    /// a good copy. They may have had copies themselves.
+    pub records_after_a_destroyed_batch: u64,
+    /// How often a leader served deleted records again, having missed or forgotten the deletion.
+    pub lowered_log_starts: u64,
     /// 1 if most voters have lost the metadata log. The model does not judge such a run.
     pub lost_majorities: u64,
 }
@@ -112,6 +116,8 @@ struct Partition {
     written: BTreeMap<Place, Epochs>,
     ends: BTreeMap<Place, u64>,
     starts: BTreeMap<Place, u64>,
+    /// The log start that a broker had before a failure took it from its disk.
+    forgotten_starts: BTreeMap<Place, u64>,
     /// The leader epochs that began with an election that the operator forced.
     forced: BTreeSet<Epoch>,
     /// The leader epoch of the last election that compared logs. The flag is true from that
@@ -134,13 +140,21 @@ struct Partition {
     holes: BTreeMap<Place, Batches>,
     /// The batches among those that had no good copy left.
     destroyed: Batches,
-    /// How many of the destroyed batches are only presumed so, because a replica was dropped.
-    presumed_destroyed: usize,
+    /// How many batches lost their last good copy when a replica was dropped.
+    dropped_batches: u64,
+    after_destroyed: u64,
+    lowered_starts: u64,
 }
 
 impl Copies {
     /// Processes a broker's event. Must be called for every event as it happens.
-    pub fn see(&mut self, now: Duration, broker: Place, event: &Event) {
+    pub fn see(
+        &mut self,
+        now: Duration,
+        broker: Place,
+        event: &Event,
+        disks: impl Fn() -> Vec<Logs>,
+    ) {
         let Some(of) = event.partition() else { return };
         let partition = self.partitions.entry(of).or_default();
         match event {
@@ -150,10 +164,12 @@ impl Copies {
                 Line::Created { index, shows, .. } | Line::Decided(Decision { index, shows, .. }),
             ) if *index >= partition.replicas.0 => {
                 let replicas = shows.image.partition.replicas.iter().map(|it| it.0 as Place);
-                partition.assign(*index, replicas.collect());
+                partition.assign((*index, replicas.collect()), of, disks);
             }
             Event::Line(Line::Deleted { .. }) => partition.replicas = (u64::MAX, Vec::new()),
-            Event::Line(Line::Restored(_)) => drop(partition.leaders.remove(&broker)),
+            Event::Line(Line::Restored(restored)) => {
+                partition.restore(broker, restored.log.start.0, self.forgetful.contains(&broker));
+            }
             Event::Recovering(it) => {
                 let epoch = it.shows.image.partition.leader_epoch;
                 partition.forced.extend((it.took == RecoveryInput::ElectAnyway).then_some(epoch));
@@ -175,6 +191,9 @@ impl Copies {
                     let (end, is_forced) =
                         (partition.common_end(broker), partition.forced.contains(&epoch));
                     if is_forced || partition.first_destroyed().is_some_and(|hole| hole <= end) {
+                        if !is_forced {
+                            partition.after_destroyed += partition.undestroyed_from(end);
+                        }
                         lock(&self.losses)
                             .push(Loss { is_forced, ..partition.cut((now, of), end) });
                     } else {
@@ -185,7 +204,7 @@ impl Copies {
                     .is_some_and(|epoch| partition.recovered.1 && epoch >= partition.recovered.0);
                 partition.recovered.1 &= !is_by_logs;
                 let may_miss_deletion =
-                    is_by_logs || begun.is_some() && self.forgetful.contains(&broker);
+                    is_by_logs || begun.is_some() && partition.has_forgotten_start(broker);
                 if may_miss_deletion
                     && step.log.start.0 < partition.start
                     && !partition.topic.is_empty()
@@ -194,6 +213,7 @@ impl Copies {
                     // lower log start.
                     lock(&self.losses).push(partition.cut((now, of), partition.end));
                     partition.start = step.log.start.0;
+                    partition.lowered_starts += 1;
                 }
                 if let Some(&epoch) = partition.leaders.get(&broker) {
                     partition.start = partition.start.max(step.log.start.0);
@@ -299,9 +319,11 @@ impl Copies {
         let lost = |is_forced| {
             lock(&self.losses).iter().filter(|it| it.is_forced == is_forced).map(undeleted).sum()
         };
-        let presumed = self.partitions.values().map(|partition| partition.presumed_destroyed);
+        let total = |count: fn(&Partition) -> u64| self.partitions.values().map(count).sum();
         Survival {
-            batches_at_risk_in_a_reassignment: presumed.sum::<usize>() as u64,
+            batches_at_risk_in_a_reassignment: total(|partition| partition.dropped_batches),
+            records_after_a_destroyed_batch: total(|partition| partition.after_destroyed),
+            lowered_log_starts: total(|partition| partition.lowered_starts),
             records_with_one_copy: self.partitions.values().map(|it| it.lone.len() as u64).sum(),
             records_with_no_copy: lost(false),
             forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
@@ -327,13 +349,38 @@ impl Copies {
 impl Partition {
     /// Takes a new assignment. A replica that is dropped may have had the last good copy of a batch
     /// that is damaged on the others, and no broker can know that before it reads the batch.
-    fn assign(&mut self, index: u64, replicas: Vec<Place>) {
-        if self.replicas.1.iter().any(|broker| !replicas.contains(broker)) {
-            let known = self.destroyed.len();
-            self.destroyed.extend(self.holes.values().flatten());
-            self.presumed_destroyed += self.destroyed.len() - known;
+    fn assign(
+        &mut self,
+        replicas: (u64, Vec<Place>),
+        of: PartitionId,
+        disks: impl Fn() -> Vec<Logs>,
+    ) {
+        let (_, before) = std::mem::replace(&mut self.replicas, replicas);
+        let holes: Batches = self.holes.values().flatten().copied().collect();
+        if holes.is_empty() || before.iter().all(|broker| self.replicas.1.contains(broker)) {
+            return;
         }
-        self.replicas = (index, replicas);
+        let (disks, key) = (disks(), (of.0.to_string(), of.1));
+        let log_of = |broker: &Place| Some((*broker, disks[usize::from(*broker)].get(&key)?));
+        let logs = self.replicas.1.iter().filter_map(log_of).collect();
+        let mut lost = self.without_a_copy(&holes - &self.destroyed, &logs);
+        lost.retain(|(_, next)| self.deleted < *next);
+        self.dropped_batches += lost.len() as u64;
+        self.destroyed.extend(lost);
+    }
+
+    /// Notes a recovered log. `is_hit` says whether a failure has hit a file with a log start.
+    fn restore(&mut self, broker: Place, start: u64, is_hit: bool) {
+        self.leaders.remove(&broker);
+        if let Some(&before) = self.starts.get(&broker).filter(|before| is_hit && start < **before)
+        {
+            let forgotten = self.forgotten_starts.entry(broker).or_default();
+            *forgotten = before.max(*forgotten);
+        }
+    }
+
+    fn has_forgotten_start(&self, broker: Place) -> bool {
+        self.starts.get(&broker) < self.forgotten_starts.get(&broker)
     }
 
     /// Notes the holes that a failure has made in the log of `victim`, which was `before`, and the
@@ -343,14 +390,25 @@ impl Partition {
         let (kept, reach) = after.unwrap_or_default();
         let taken = &self.good_batches(before) - &kept;
         self.holes.entry(victim).or_default().extend(taken.range(..(reach, 0)));
-        let mut unfilled = &taken & &self.holes.values().flatten().copied().collect();
+        let holes = &taken & &self.holes.values().flatten().copied().collect();
+        self.destroyed.extend(self.without_a_copy(holes, logs));
+    }
+
+    fn without_a_copy(&self, mut unfilled: Batches, logs: &BTreeMap<Place, &Log>) -> Batches {
         for (broker, log) in logs {
             let (good, reach) = (self.good_batches(log), self.reach(log));
             let is_hole = |batch: &_| self.holes.get(broker).is_some_and(|own| own.contains(batch));
             // A log that reaches past a batch without a hole has it, or has compacted it away.
             unfilled.retain(|batch| !good.contains(batch) && (reach < batch.1 || is_hole(batch)));
         }
-        self.destroyed.extend(unfilled);
+        unfilled
+    }
+
+    /// Counts the committed records from this offset on, apart from those of destroyed batches.
+    fn undestroyed_from(&self, offset: u64) -> u64 {
+        let is_destroyed =
+            |offset: &u64| self.destroyed.iter().any(|(base, next)| (base..next).contains(&offset));
+        (offset.max(self.start)..self.end).filter(|offset| !is_destroyed(offset)).count() as u64
     }
 
     fn good_batches(&self, log: &Log) -> Batches {

@@ -50,6 +50,8 @@ impl Tamper {
             Self::LoseFolder { .. } => "dead-folder",
             Self::Unmount { .. } => "unmounted-folder",
             Self::Restore { .. } => "restored-backup",
+            Self::RollBack { .. } => "silent-rollback",
+            Self::FakeFlushes { .. } => "false-flush",
         }
     }
 }

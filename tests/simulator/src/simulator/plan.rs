@@ -218,6 +218,16 @@ pub(super) enum Tamper {
         age_ms: u32,
         is_snapshot: bool,
     },
+    /// The data folders go back by `age_ms`, without a remount and without the quorum's folder.
+    /// Nobody knows of it.
+    RollBack {
+        age_ms: u32,
+    },
+    /// For `age_ms` the disk confirms flushes of segments that it has not done. It loses power once
+    /// the broker is down.
+    FakeFlushes {
+        age_ms: u32,
+    },
 }
 
 /// Selects the `nth` file of a kind, or of all files if no kind is given.

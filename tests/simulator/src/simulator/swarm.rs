@@ -43,7 +43,7 @@ const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
 /// Every kind of failure: its name for `--episode`, its relative frequency, and how it is
 /// generated.
-const KINDS: [(&str, u64, Kind); 33] = [
+const KINDS: [(&str, u64, Kind); 35] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(|it| What::Die { how: Death::Kill, at_call: it.call() })),
     ("power-loss", 3, Kind::Passing(|it| it.death(Death::PowerLoss))),
@@ -77,6 +77,8 @@ const KINDS: [(&str, u64, Kind); 33] = [
     ("restored-backup", 1, Kind::Tampering(Dice::restored_backup)),
     ("voter-change", 1, Kind::Passing(|_| What::ChangeVoters)),
     (LOST_MAJORITY, 1, Kind::Passing(|_| What::LoseMajority)),
+    ("silent-rollback", 1, Kind::Tampering(|dice| Tamper::RollBack { age_ms: dice.age_ms() })),
+    ("false-flush", 1, Kind::Tampering(|dice| Tamper::FakeFlushes { age_ms: dice.age_ms() })),
 ];
 
 impl Plan {
@@ -197,10 +199,16 @@ impl Dice {
                     || self.rng.ratio(cued_quarters, 4).then(|| self.rng.one_of(&Cue::ALL));
                 let (cue, last_cue) = (cue(), cue());
                 let for_ms = self.span();
-                if let What::Tamper { stop: Some(stop), .. } = what
+                if let What::Tamper { how, stop: Some(stop) } = what
                     && self.rng.ratio(1, 3)
                 {
                     let (what, who, for_ms) = (stop.into(), Who::All, self.span());
+                    let at_ms = match how {
+                        Tamper::RollBack { age_ms } | Tamper::FakeFlushes { age_ms } => {
+                            at_ms + age_ms
+                        }
+                        _ => at_ms,
+                    };
                     failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
                 }
                 failures.push(Failure { at_ms, cue, what, who, partition, for_ms, last_cue });
@@ -285,8 +293,12 @@ impl Dice {
         Tamper::LoseFolder { nth: self.nth(), is_replaced: self.rng.ratio(1, 2) }
     }
 
+    fn age_ms(&mut self) -> u32 {
+        self.spread(100, 16_000)
+    }
+
     fn restored_backup(&mut self) -> Tamper {
-        Tamper::Restore { age_ms: self.spread(100, 16_000), is_snapshot: self.rng.ratio(1, 2) }
+        Tamper::Restore { age_ms: self.age_ms(), is_snapshot: self.rng.ratio(1, 2) }
     }
 
     fn clock_step(&mut self) -> What {

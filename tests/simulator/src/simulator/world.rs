@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use klog::witness::Event;
 use klog_host::Files;
 use tokio::sync::Notify;
 
@@ -130,9 +131,18 @@ impl World {
     fn counting<T>(&self, place: Place, change: impl FnOnce() -> T) -> T {
         let before = logs::read(&self.disk(place));
         let result = change();
-        let after = self.disks.each_ref().map(|disk| logs::read(&lock(disk)));
+        let after = self.logs();
         lock(&self.copies).hit(self.now(), (place, &before), &after);
         result
+    }
+
+    /// Shows a broker's event to the count of copies.
+    pub fn see(&self, place: Place, event: &Event) {
+        lock(&self.copies).see(self.now(), place, event, || self.logs());
+    }
+
+    fn logs(&self) -> Vec<logs::Logs> {
+        self.disks.iter().map(|disk| logs::read(&lock(disk))).collect()
     }
 
     /// Runs all tasks until `work`, a task of `process`, completes. Fails if it can never complete.

@@ -58,17 +58,22 @@ fn records_with_one_copy_and_with_none_are_counted() {
 }
 
 #[test]
-fn a_damaged_batch_is_counted_when_a_reassignment_drops_a_replica() {
-    let mut copies = after("1133", ["1133", "1133", "1133", ""]);
-    let mut assign = |replicas: &[Place]| {
+fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
+    let excused = |replicas: &[Place], is_repaired: bool| {
+        let mut copies = after("1133", ["1133", "1133", "1", ""]);
         let partition = copies.partitions.get_mut(&OF).unwrap();
         partition.holes.insert(1, [(1, 2)].into());
-        partition.assign(1, replicas.to_vec());
-        copies.survival().batches_at_risk_in_a_reassignment
+        partition.assign((1, replicas.to_vec()), OF, || {
+            let mut disks = ["", "1133", "1133", "1", ""].map(disk);
+            disks[1].values_mut().next().unwrap().segments[0].batches[1].is_rotten = !is_repaired;
+            disks.into()
+        });
+        let rest = (partition.first_destroyed(), partition.undestroyed_from(1));
+        (copies.survival().batches_at_risk_in_a_reassignment, rest)
     };
-    assert_eq!(assign(&[1, 2, 3, 4]), 0);
-    assert_eq!(assign(&[1, 2, 4]), 1);
-    assert_eq!(assign(&[1, 4]), 1);
+    assert_eq!(excused(&[1, 3], false), (1, (Some(1), 2)));
+    assert_eq!(excused(&[1, 3], true), (0, (None, 3)));
+    assert_eq!(excused(&[1, 2], false), (0, (None, 3)));
 }
 
 #[test]
@@ -95,4 +100,16 @@ fn a_log_start_from_before_a_loss_deletes_no_later_record() {
         [0..5, 4..5].map(|log| partition.check_leader(2, Epoch(6), log).is_ok()),
         [true, false]
     );
+}
+
+#[test]
+fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
+    let is_excused = |(is_hit, recovered, now)| {
+        let mut partition = Partition { starts: [(1, 5)].into(), ..Partition::default() };
+        partition.restore(1, recovered, is_hit);
+        partition.starts.insert(1, now);
+        partition.has_forgotten_start(1)
+    };
+    assert!(is_excused((true, 2, 2)));
+    assert_eq!([(false, 2, 2), (true, 5, 2), (true, 2, 5)].map(is_excused), [false; 3]);
 }

@@ -361,7 +361,7 @@ impl Cluster {
                     *lock(&cues[cue as usize].0) = Some((broker, partition));
                     cues[cue as usize].1.notify_waiters();
                 }
-                lock(&world.copies).see(world.now(), broker, &event);
+                world.see(broker, &event);
                 lock(&witnessed).add(world.now(), event);
             }
         });

@@ -27,6 +27,15 @@ pub async fn tamper(
     let Some(stop) = stop else {
         return brokers.iter().for_each(|broker| cluster.alter(*broker, how, None));
     };
+    match how {
+        Tamper::RollBack { age_ms } => {
+            return roll_back(cluster, brokers, (age_ms, stop), time).await;
+        }
+        Tamper::FakeFlushes { age_ms } => {
+            return fake_flushes(cluster, brokers, (age_ms, stop), time).await;
+        }
+        _ => {}
+    }
     let mut backups = BTreeMap::new();
     if let Tamper::Restore { age_ms, .. } = how {
         cluster.note(format!("{}: the operator takes a backup", names(brokers)));
@@ -46,6 +55,56 @@ pub async fn tamper(
             cluster.while_down(&[*broker], Stop::ShutDown, async { cluster.mount(*broker) }).await;
         }
     }
+}
+
+async fn roll_back(
+    cluster: &Cluster,
+    brokers: &[Place],
+    (age_ms, stop): (u32, Stop),
+    time: Duration,
+) {
+    cluster.note(format!("{}: a snapshot of the data folders is taken", names(brokers)));
+    let take = |broker: &Place| {
+        let (folders, quorum) = (cluster.folders(*broker), cluster.quorum_folder(*broker));
+        let snapshot = cluster.world.disk(*broker).snapshot(&folders, &quorum);
+        (*broker, snapshot, quorum)
+    };
+    let snapshots: Vec<_> = brokers.iter().map(take).collect();
+    cluster.pass(millis(age_ms)).await;
+    let restore = async {
+        for (broker, snapshot, quorum) in snapshots {
+            if cluster.world.disk(broker).has_folders_of(&snapshot) {
+                cluster.change(broker, |disk| disk.roll_back(snapshot, &quorum));
+                cluster
+                    .note(format!("b{broker}: its data folders silently go back to the snapshot"));
+                cluster.note_tried(Tamper::RollBack { age_ms }.kind());
+            }
+        }
+        cluster.pass(time).await;
+    };
+    cluster.while_down(brokers, stop, restore).await;
+}
+
+async fn fake_flushes(
+    cluster: &Cluster,
+    brokers: &[Place],
+    (age_ms, stop): (u32, Stop),
+    time: Duration,
+) {
+    cluster.note(format!("{}: the disk begins to fake the flushes of segments", names(brokers)));
+    for broker in brokers {
+        cluster.change(*broker, |disk| disk.fakes_flushes = true);
+    }
+    cluster.pass(millis(age_ms)).await;
+    let lose_power = async {
+        cluster.note(format!("{}: the disk loses power", names(brokers)));
+        cluster.note_tried(Tamper::FakeFlushes { age_ms }.kind());
+        for broker in brokers {
+            cluster.world.power_off(*broker);
+        }
+        cluster.pass(time).await;
+    };
+    cluster.while_down(brokers, stop, lose_power).await;
 }
 
 /// A backup of each data folder.
@@ -118,6 +177,9 @@ impl Cluster {
                 let from = if is_snapshot { "snapshot" } else { "copy" };
                 format!("its data folders are restored from the {from}")
             }
+            Tamper::RollBack { .. } | Tamper::FakeFlushes { .. } => {
+                unreachable!("it has no target")
+            }
         };
         self.note(format!("b{broker}: {words}"));
         self.note_tried(how.kind());
@@ -146,6 +208,7 @@ impl Cluster {
                 Some(folders[usize::from(nth) % folders.len()].clone())
             }
             Tamper::Restore { .. } => folders.first().cloned(),
+            Tamper::RollBack { .. } | Tamper::FakeFlushes { .. } => None,
         }
     }
 

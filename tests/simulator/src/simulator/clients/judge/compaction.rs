@@ -75,11 +75,18 @@ impl Ledger<'_> {
                     .any(|it| it.since <= at && it.may_follow(offset))
             });
             // A log start that falls again shows only those deleted records that were not cleaned.
-            let is_deleted = self.deletions().any(|deletion| deletion.to > Some(offset));
+            let is_deleted = !self.log.losses.is_empty()
+                && self.deletions().any(|deletion| deletion.to > Some(offset));
             let (class, what) = match read.get(&key) {
                 Some(&(at, _)) if at == offset => continue,
-                _ if is_excused => continue,
-                None if is_deleted => continue,
+                _ if is_excused => {
+                    self.verdict.note("keys excused by a loss");
+                    continue;
+                }
+                None if is_deleted => {
+                    self.verdict.note("keys excused by a lowered log start");
+                    continue;
+                }
                 None | Some((_, true)) if may_be_deleted && expires => continue,
                 Some((at, false)) if is_tombstone => (
                     "deleted-key-back",

@@ -377,6 +377,20 @@ fn a_whole_log_gives_each_key_its_last_value() {
 }
 
 #[test]
+fn a_requested_deletion_excuses_a_missing_key_only_after_a_failure() {
+    differs(COMPACTED, [true, false], (Lost, "last-value-missing"), |history, has_failed| {
+        history.write(&[1], 0);
+        history.write(&[2], 1);
+        history.delete(Some(1), None);
+        if has_failed {
+            history.destroy(0, 2, Vec::new());
+        }
+        let records = history.log(&[(1, 1)]).records;
+        history.ledger().whole(1, (0, 2), &records);
+    });
+}
+
+#[test]
 fn only_the_first_batch_of_a_fetch_exceeds_its_limits() {
     // Each tuple holds one partition's number of records, bytes and batches. The limits are 100
     // bytes per partition and 150 per fetch.

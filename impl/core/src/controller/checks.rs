@@ -136,6 +136,9 @@ impl Controller {
             CheckInput::BeginEpoch { leader_epoch, log } => {
                 let starts = history.starts.as_mut().expect("a start is awaited");
                 starts.record(leader_epoch, log, history.deletable);
+                let reuses_offsets = starts.reused > Offset(0);
+                let safeguards = self.safeguards.as_mut().expect("it holds the history");
+                safeguards.had_unclean_election |= reuses_offsets; // Rule T11
             }
             CheckInput::Object(objection) => {
                 self.sustain(objection);

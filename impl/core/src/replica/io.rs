@@ -454,7 +454,7 @@ pub struct MetadataImage {
 pub struct Notice {
     /// A reassignment is about to drop another replica, and waits for this one to flush (rule J11).
     pub is_relied_on: bool,
-    /// The partition has had an unclean election (rule T11).
+    /// The partition has had an unclean election, or has otherwise reused offsets (rule T11).
     pub had_unclean_election: bool,
     /// What the replica checks its leader against, or `None` if it checks nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -29,6 +29,7 @@ pub(super) fn record(image: &mut Image, epoch: u8, log: Tail<u8, u8>) -> bool {
     history.awaits_start = false;
     let start = log.begin(epoch, &mut starts);
     history.reused = history.deletable.filter(|below| start < *below).unwrap_or(history.reused);
+    image.had_unclean_election |= history.reused > 0; // Rule T11
     image.epoch_starts = starts.into_iter().map(EpochStart::from).collect();
     true
 }

@@ -200,6 +200,7 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
             history.begun = Some((leader_epoch, Some(start)));
             history.reused =
                 history.deletable.filter(|below| start < *below).unwrap_or(history.reused);
+            state.extras.had_unclean_election |= history.reused.0 > 0;
         }
         CheckInput::Restored { broker, .. } => {
             state.election.iter_mut().for_each(|election| election.note_restored(broker));

@@ -203,6 +203,19 @@ fn a_record_that_a_leader_has_lacked_returns_only_if_it_is_known_to_be_committed
     }
 }
 
+/// Otherwise an emptied log that an election passes over would join the ISR without the records
+/// that are written again below its start.
+#[test]
+fn log_starts_are_doubted_once_deleted_offsets_are_reused() {
+    for (leo, is_doubted) in [(39, true), (40, false)] {
+        let mut controller = three().with_epoch_starts();
+        let deletion = CheckInput::AllowDeletion { leader_epoch: Epoch(2), below: Offset(40) };
+        assert!(controller.check(deletion, &mut Vec::new()));
+        begin(&mut controller, 2, (leo, 0, 2));
+        assert_eq!(controller.notice(BrokerId(3)).had_unclean_election, is_doubted);
+    }
+}
+
 /// Broker 1's disk goes back to a tail from epoch 2.
 #[test]
 fn an_old_tail_never_wins_even_once_its_end_is_forgotten() {

@@ -94,6 +94,26 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
 }
 
 #[test]
+fn a_new_leader_sets_aside_what_a_forced_election_has_given_up() {
+    let folder = tempdir().unwrap();
+    let (dir, brokers) = (folder.path(), outage(folder.path()).0);
+    for index in [0, 1] {
+        fs::copy(dir.join("shorter"), dir.join(segment(index))).unwrap();
+    }
+    let two = started(dir, [0, 1]);
+    until(&brokers[0], &json!({"leader": null, "awaited": [3]}));
+    assert_eq!(run(&brokers[0], "elect orders --accept-loss").0, 0);
+    assert_eq!(consume(&brokers[..2], 1), ["first"]);
+    drop(two);
+
+    for index in [0, 1] {
+        fs::remove_dir_all(dir.join(partition(index))).unwrap();
+    }
+    let _all = started(dir, [0, 1, 2]);
+    await_line(dir, &member(2), "orders-0.1-stray");
+}
+
+#[test]
 fn a_backup_that_ends_in_a_truncated_record_does_not_replace_the_good_logs() {
     let mut fleet = Fleet::new(CURRENT);
     fleet.voters = vec![4];

@@ -197,6 +197,8 @@ impl Worker {
     fn keeping(&self, id: PartitionId, known: Option<&Controller>, now: &Controller) -> Keeping {
         let removing = &now.reassignment().removing;
         let (me, now) = (self.common.shared.settings.node_id, now.partition());
+        // An elected broker is in the ISR before it has truncated (rule EP2).
+        let known = known.filter(|known| !known.awaits_start());
         let in_sync = known.map(Controller::partition).filter(|it| it.isr.contains(&me));
         let is_later = |epoch: &_| in_sync.is_none_or(|it| it.leader_epoch < *epoch);
         Keeping {

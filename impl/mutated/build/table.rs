@@ -87,6 +87,12 @@ rows! {
 
     "unrecorded-epoch-start" "controller/starts.rs"
         "if let Some(history) = self.history_mut()" => "$was.filter(|_| !$on)";
+    "unrecorded-epoch-start" "controller.rs"
+        "pub fn step(&mut self, input: ControllerInput, effects: &mut Vec<ControllerEffect>) {" =>
+        "$was
+        if let Some(history) = self.history_mut().filter(|_| $on) {
+            history.starts = None;
+        }";
 
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>

@@ -12,8 +12,8 @@ use crate::types::BrokerEpoch;
 
 const SHORTER: &str = "records are gone";
 
-/// Evidence gathered before recovery changes the files. For each log it holds the entry from
-/// `.klog_acknowledged`, or the reason why no entry can be trusted.
+/// Evidence gathered before recovery changes the files. For each log it holds the entry that the
+/// last process left in memory, or the reason why no entry can be trusted.
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     epoch: Option<BrokerEpoch>,

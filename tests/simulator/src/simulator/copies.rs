@@ -218,7 +218,11 @@ impl Copies {
                 if let Some(&epoch) = partition.leaders.get(&broker) {
                     partition.start = partition.start.max(step.log.start.0);
                     partition.deleted = partition.deleted.max(step.log.start.0);
+                    let known_end = partition.end;
                     partition.commit(broker, epoch, step.log.hw.0);
+                    if begun.is_some() && known_end < partition.end {
+                        partition.recount_lost_tail(of, &lock(&self.losses), disks);
+                    }
                 }
             }
             _ => {}
@@ -367,6 +371,24 @@ impl Partition {
         lost.retain(|(_, next)| self.deleted < *next);
         self.dropped_batches += lost.len() as u64;
         self.destroyed.extend(lost);
+    }
+
+    /// A new leader whose disk has faked a flush may claim a tail that failures have destroyed,
+    /// because it has yet to read it. That claim is no copy.
+    fn recount_lost_tail(
+        &mut self,
+        of: PartitionId,
+        losses: &[Loss],
+        disks: impl Fn() -> Vec<Logs>,
+    ) {
+        let Some(loss) = losses.iter().rfind(|loss| loss.of == of) else { return };
+        let (disks, key) = (disks(), (of.0.to_string(), of.1));
+        let logs =
+            self.replicas.1.iter().filter_map(|broker| disks[usize::from(*broker)].get(&key));
+        let reach = logs.map(|log| self.reach(log)).max().unwrap_or(0);
+        if reach < self.end && loss.offsets.contains(&reach) {
+            self.destroyed.insert((reach, self.end.min(loss.offsets.end)));
+        }
     }
 
     /// Notes a recovered log. `is_hit` says whether a failure has hit a file with a log start.

@@ -77,6 +77,22 @@ fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
 }
 
 #[test]
+fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() {
+    let excused = |left, now| {
+        let mut copies = after("1133", [left, "11", "", ""]);
+        let partition = copies.partitions.get_mut(&OF).unwrap();
+        partition.commit(1, Epoch(4), 4);
+        let disks = || ["", now, "11", "", ""].map(disk).into();
+        partition.recount_lost_tail(OF, &lock(&copies.losses), disks);
+        partition.first_destroyed()
+    };
+    assert_eq!(excused("113", "113"), Some(3));
+    assert_eq!(excused("113", "1133"), None);
+    assert_eq!(excused("113", "11"), None, "no failure has destroyed offset 2");
+    assert_eq!(excused("1133", "113"), None);
+}
+
+#[test]
 fn a_leader_has_all_that_survived() {
     let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
     partition.deleted = 3;

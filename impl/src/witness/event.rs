@@ -61,11 +61,20 @@ pub enum Event {
     Notified((PartitionId, Option<Checks>)),
     /// The metadata may lack changes from before this metadata log index.
     Distrusted((PartitionId, u64)),
-    /// The rules of metadata version 4 are enabled for the partition as of this metadata log index.
-    RecordsStarts((PartitionId, u64)),
     /// An event that version 2 of the format also has.
     #[serde(untagged)]
     Line(Line),
+    /// The rules of metadata version 4 are enabled for the partition as of this metadata log index.
+    #[serde(untagged, serialize_with = "tag_records_starts")]
+    RecordsStarts((PartitionId, u64)),
+}
+
+/// Serde derives no tag after an untagged variant, and released variants keep their positions.
+fn tag_records_starts<S: serde::Serializer>(
+    content: &(PartitionId, u64),
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_newtype_variant("Event", 16, "records-starts", content)
 }
 
 /// See [`Event::Reassigned`].

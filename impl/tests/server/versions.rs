@@ -12,10 +12,10 @@ use crate::fleet::{CURRENT, Fleet, Load};
 use crate::support::{PATIENCE, broker, eventually, klog, reserved_address};
 
 #[test]
-fn a_new_cluster_is_at_version_3_when_it_serves() {
+fn a_new_cluster_is_at_version_4_when_it_serves() {
     let dir = tempfile::tempdir().unwrap();
     let (broker, _) = broker(dir.path(), "", sync_file);
-    assert_eq!(broker.metadata().version(), 3);
+    assert_eq!(broker.metadata().version(), 4);
     broker.shut_down().unwrap();
 }
 

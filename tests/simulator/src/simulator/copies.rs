@@ -383,9 +383,9 @@ impl Partition {
     ) {
         let Some(loss) = losses.iter().rfind(|loss| loss.of == of) else { return };
         let (disks, key) = (disks(), (of.0.to_string(), of.1));
-        let logs =
+        let copies =
             self.replicas.1.iter().filter_map(|broker| disks[usize::from(*broker)].get(&key));
-        let reach = logs.map(|log| self.reach(log)).max().unwrap_or(0);
+        let reach = copies.map(|log| self.reach(log)).max().unwrap_or(0);
         if reach < self.end && loss.offsets.contains(&reach) {
             self.destroyed.insert((reach, self.end.min(loss.offsets.end)));
         }

@@ -15,9 +15,11 @@ mod reassignment;
 mod recovery;
 mod registry;
 mod starts;
+mod whole;
 
 pub use checks::{CheckInput, Objection};
-pub use dispute::{Accusation, Accused, Dispute};
+pub use dispute::{DeposedLeader, Dispute, MissingRecord};
+pub use dispute::{DeposedLeader as Accused, MissingRecord as Accusation};
 pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
 #[doc(hidden)]
 pub use recovery::Awaited;
@@ -25,6 +27,8 @@ pub use recovery::{LogReport, RecoveryInput};
 #[doc(hidden)]
 pub use starts::EpochStarts;
 pub use starts::LogEnd;
+#[doc(hidden)]
+pub use whole::WholeController;
 
 use crate::replica::io::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerImage, BrokerState, MetadataImage, Notice,

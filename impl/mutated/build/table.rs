@@ -676,7 +676,7 @@ rows! {
         $was";
 
     "elect-within-last-known-elr" "controller/former.rs"
-        "it.leo > base.leo" => "false";
+        "log.leo > base.leo" => "false";
 
     "elr-kept-on-min-isr-change" "controller.rs"
         "self.partition.elr.clear();" => "if !$on { $was }";

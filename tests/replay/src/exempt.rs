@@ -1,8 +1,9 @@
-//! How the comparison with the model treats each field of the real replica.
+//! How the comparison with the model treats each field of the real replica and controller.
 //!
 //! The macro that builds the table also destructures each struct without `..`, so a new field
 //! breaks the build until it is listed here.
 
+use klog::controller::{EpochStarts, WholeController};
 use klog::replica::io::{AlterPartitionRequest, BrokerImage};
 use klog::replica::isr::{IsrState, Membership, Progress};
 use klog::replica::leader::DelayedProduce;
@@ -34,7 +35,7 @@ pub struct Row {
 
 macro_rules! treatments {
     ($($of:ty as $pattern:path { $($field:tt: $treatment:ident($why:literal)),* $(,)? })*) => {
-        /// Every field of the replica, from the outermost struct inwards.
+        /// Every field of the replica and then the controller, from the outermost struct inwards.
         pub const FIELDS: &[Row] = &[$($(Row {
             of: stringify!($pattern),
             field: stringify!($field),
@@ -54,7 +55,7 @@ treatments! {
         parts: Compared("see Parts"),
         is_relied_on: Compared("flushes_appends"),
         doubts_log_start: Compared("doubts_log_start"),
-        checks: Compared("checks, with a budget of wrong disks"),
+        checks: Compared("checks, except under plain-isr"),
         objection: Compared("objection"),
     }
     Parts<'_> as Parts {
@@ -132,5 +133,30 @@ treatments! {
         required: Checked("base + 1: a produce has one record"),
         epoch: Compared("waiting.epoch"),
         deadline_ms: Exempt("read only when the environment lets the produce expire (rule V4)"),
+    }
+    WholeController as WholeController {
+        settings: Exempt("configuration; no rule changes it"),
+        partition: Compared("image"),
+        reassignment: Compared("image.assignment"),
+        brokers: Compared("image.brokers"),
+        sessions: Checked("no fenced broker has one; the trace says when one expires"),
+        last_epoch: Compared("last_broker_epoch"),
+        members: Compared("last_known_elr"),
+        reports: Checked("none remains after an election"),
+        has_forked: Compared("image.history.has_forked"),
+        restored: Checked("empty: no broker of the model knows that its disk was restored"),
+        flushing: Checked("none counts after the reassignment is complete"),
+        had_unclean_election: Compared("image.had_unclean_election"),
+        unclean_epoch: Compared("image.history.unclean_epoch"),
+        deletable: Compared("image.history.deletable"),
+        had_records: Compared("image.history.had_records"),
+        dispute: Compared("dispute"),
+        must_follow: Checked("none: only compaction causes a false alarm (rule W8)"),
+        starts: Compared("see EpochStarts"),
+    }
+    EpochStarts as EpochStarts {
+        begun: Compared("image.history.awaits_start"),
+        entries: Compared("image.epoch_starts"),
+        reused: Compared("image.history.reused"),
     }
 }

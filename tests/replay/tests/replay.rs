@@ -240,6 +240,7 @@ fn nothing_else_is_exempt() {
             ("Config", "fetch_max_bytes"),
             ("LogState", "flushed"),
             ("DelayedProduce", "deadline_ms"),
+            ("WholeController", "settings"),
         ]
     );
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::dispute::{Accusation, Dispute};
+use super::dispute::{Dispute, MissingRecord};
 use super::{Controller, ControllerEffect, EpochStarts, LogEnd};
 use crate::replica::io::{BrokerState, Checks};
 use crate::replica::{Grounds, Replica};
@@ -62,8 +62,9 @@ pub(super) struct History {
     /// Whether records were committed since the last unclean election.
     pub had_records: bool,
     pub dispute: Option<Dispute>,
-    /// A replica whose objection was refuted, and the leader epoch in which it must obey.
-    pub overruled: Option<(BrokerId, Epoch)>,
+    /// A replica whose objection was a false alarm, and the leader epoch in which it must follow.
+    #[serde(rename = "overruled")]
+    pub must_follow: Option<(BrokerId, Epoch)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts: Option<EpochStarts>,
 }
@@ -141,7 +142,7 @@ impl Controller {
                 safeguards.had_unclean_election |= reuses_offsets; // Rule T11
             }
             CheckInput::Object(objection) => {
-                self.sustain(objection);
+                self.on_objection(objection);
                 self.update_recovery();
                 self.assert_invariants();
                 effects.push(ControllerEffect::Metadata(self.image()));
@@ -196,13 +197,13 @@ impl Controller {
     }
 
     /// Acts on a valid objection (rules W4, W5).
-    fn sustain(&mut self, objection: Objection) {
+    fn on_objection(&mut self, objection: Objection) {
         match objection.grounds {
             Grounds::NewerEpoch(epoch) => self.skip_epochs(epoch),
             Grounds::Committed { epoch, hw } => {
                 let leader = self.partition.leader.expect("the objection is valid");
-                let accusation = Accusation { objector: objection.broker, epoch, hw };
-                self.open_dispute(Dispute::against(self, leader, Some(accusation)));
+                let record = MissingRecord { objector: objection.broker, epoch, hw };
+                self.open_dispute(Dispute::against(self, leader, Some(record)));
             }
             Grounds::LogStart(_) | Grounds::EmptyLog => {
                 let leader = self.partition.leader.expect("the objection is valid");
@@ -263,11 +264,11 @@ impl Controller {
         let is_eligible =
             self.partition.isr.contains(&broker) || self.partition.elr.contains(&broker);
         let from = if is_eligible { Epoch(0) } else { history.unclean_epoch };
-        let is_overruled = history.overruled == Some((broker, self.partition.leader_epoch));
+        let must_follow = history.must_follow == Some((broker, self.partition.leader_epoch));
         let is_leader = self.partition.leader == Some(broker);
         let starts = history.starts.as_ref().filter(|_| is_leader);
         Some(Checks {
-            defends_from: (!is_overruled).then_some(from),
+            defends_from: (!must_follow).then_some(from),
             deletable: history.deletable,
             had_records: history.had_records,
             awaits_start: is_leader && self.awaits_start(),

@@ -10,16 +10,16 @@ use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 #[non_exhaustive]
 pub struct Dispute {
     /// The leader that a replica has objected to, or `None` after a loss of metadata.
-    pub accused: Option<Accused>,
+    pub accused: Option<DeposedLeader>,
     /// What that leader is said to lack, if the objection names a record.
-    pub accusation: Option<Accusation>,
+    pub accusation: Option<MissingRecord>,
 }
 
 /// A leader that a replica has objected to, with the epochs in which it led.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
-pub struct Accused {
+pub struct DeposedLeader {
     pub broker: BrokerId,
     pub broker_epoch: BrokerEpoch,
     pub leader_epoch: Epoch,
@@ -30,7 +30,7 @@ pub struct Accused {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
-pub struct Accusation {
+pub struct MissingRecord {
     pub objector: BrokerId,
     pub epoch: Epoch,
     pub hw: Offset,
@@ -40,37 +40,37 @@ impl Dispute {
     pub(super) fn against(
         controller: &Controller,
         broker: BrokerId,
-        accusation: Option<Accusation>,
+        accusation: Option<MissingRecord>,
     ) -> Self {
         let broker_epoch = controller.brokers[&broker].epoch;
         let leader_epoch = controller.partition.leader_epoch;
-        Self { accused: Some(Accused { broker, broker_epoch, leader_epoch }), accusation }
+        Self { accused: Some(DeposedLeader { broker, broker_epoch, leader_epoch }), accusation }
     }
 
     pub(super) fn has_deposed(&self, log: &LogReport) -> bool {
-        self.accused.is_some_and(|accused| accused.broker == log.broker)
+        self.accused.is_some_and(|leader| leader.broker == log.broker)
     }
 
     /// Whether this is the report of the deposed leader's own process, which therefore knows
     /// exactly what it has committed.
     pub(super) fn is_from_leading_process(&self, log: &LogReport) -> bool {
-        self.accused.is_some_and(|accused| {
-            (accused.broker, accused.broker_epoch) == (log.broker, log.broker_epoch)
+        self.accused.is_some_and(|leader| {
+            (leader.broker, leader.broker_epoch) == (log.broker, log.broker_epoch)
         })
     }
 
     /// Whether the log has the record that the deposed leader is said to lack.
     pub(super) fn has_missing_record(&self, log: &LogReport) -> bool {
-        self.accusation.is_none_or(|accusation| log.reaches(accusation.hw, Some(accusation.epoch)))
+        self.accusation.is_none_or(|record| log.reaches(record.hw, Some(record.epoch)))
     }
 
     /// Cuts off the records that the deposed leader has appended and not committed (rule W6).
     pub(super) fn trim(&self, log: &LogReport, leaders_log: Option<&LogReport>) -> LogReport {
-        let Some((accused, leaders_log)) = self.accused.zip(leaders_log) else {
+        let Some((leader, leaders_log)) = self.accused.zip(leaders_log) else {
             return log.clone();
         };
         match log.epochs.last() {
-            Some(&(epoch, start)) if epoch == accused.leader_epoch => {
+            Some(&(epoch, start)) if epoch == leader.leader_epoch => {
                 log.below(start.max(leaders_log.high_watermark()))
             }
             _ => log.clone(),
@@ -87,7 +87,7 @@ impl Controller {
     /// If the deposed leader's report shows that it has the record in question, returns that leader
     /// and the objector (rule W8). A fetch can miss this, because a leader does not know the epochs
     /// of the records that compaction removed before it copied its log.
-    pub(super) fn refutation(&self) -> Option<(BrokerId, BrokerId)> {
+    pub(super) fn false_alarm(&self) -> Option<(BrokerId, BrokerId)> {
         let dispute = self.dispute()?;
         let objector = dispute.accusation?.objector;
         let leaders_log = self.reported().find(|log| dispute.is_from_leading_process(log))?;

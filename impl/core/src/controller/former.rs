@@ -1,6 +1,6 @@
 //! The election by logs below metadata version 4 (rules Y5 to Y7, Y9, W10).
 //!
-//! It trusts the log of a former ISR member, so a disk that has gone back can mislead it. It stays
+//! It trusts the log of a former ISR member, so a disk that has gone back can mislead log. It stays
 //! because every broker must apply the older entries of the metadata log as their release did.
 
 use std::cmp::Reverse;
@@ -23,14 +23,14 @@ impl Controller {
         let (known, mut longer): (Vec<_>, Vec<_>) =
             self.reported().partition(|log| is_known(&log.broker));
         let known =
-            known.into_iter().filter(|it| last_leader.is_none_or(|last| it.continues(last)));
-        let base = last_leader.into_iter().chain(known).min_by_key(|it| Reverse(it.leo));
+            known.into_iter().filter(|log| last_leader.is_none_or(|last| log.continues(last)));
+        let base = last_leader.into_iter().chain(known).min_by_key(|log| Reverse(log.leo));
         if let Some(base) = base {
-            let is_unknown = |it: &LogReport| *has_forked && it.epochs.is_empty();
-            longer.retain(|it| it.leo > base.leo && it.continues(base) && !is_unknown(it));
+            let is_unknown = |log: &LogReport| *has_forked && log.epochs.is_empty();
+            longer.retain(|log| log.leo > base.leo && log.continues(base) && !is_unknown(log));
         }
-        let best = longer.iter().copied().min_by_key(|it| Reverse(it.leo)).or(base)?;
-        if longer.iter().all(|it| best.continues(it)) {
+        let best = longer.iter().copied().min_by_key(|log| Reverse(log.leo)).or(base)?;
+        if longer.iter().all(|log| best.continues(log)) {
             // A log that has deleted all its records reports no epochs to compare with. The choice
             // is then uncertain if `best` has records below the LEO of that log.
             let hides = |log: &LogReport| {
@@ -40,7 +40,7 @@ impl Controller {
             let overlaps = base.is_some_and(hides) || doubts_longer;
             return Some((best.broker, !overlaps));
         }
-        let newest = longer.iter().min_by_key(|it| Reverse((it.last_epoch(), it.leo)))?;
+        let newest = longer.iter().min_by_key(|log| Reverse((log.last_epoch(), log.leo)))?;
         Some((newest.broker, false))
     }
 

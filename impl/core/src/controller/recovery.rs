@@ -195,8 +195,8 @@ impl Controller {
 
     /// Returns the replica that the reports so far show to have every surviving committed record.
     fn sure_leader(&self) -> Option<BrokerId> {
-        if let Some((accused, _)) = self.refutation() {
-            return Some(accused);
+        if let Some((leader, _)) = self.false_alarm() {
+            return Some(leader);
         }
         if !self.partition.elr.is_empty() || !self.unreported().is_empty() {
             return None;
@@ -219,13 +219,13 @@ impl Controller {
     fn settle_on(&mut self, leader: BrokerId) {
         let start = self.report_of(leader).map_or(Offset(0), LogReport::log_start);
         let next_epoch = Epoch(self.partition.leader_epoch.0 + 1);
-        let overruled = self.refutation().map(|(_, objector)| (objector, next_epoch));
+        let overruled = self.false_alarm().map(|(_, objector)| (objector, next_epoch));
         let is_refuted = overruled.is_some();
         let Some(history) = self.history_mut() else { return };
         if history.dispute.take().is_none() {
             return;
         }
-        history.overruled = overruled;
+        history.must_follow = overruled;
         if !is_refuted {
             history.deletable = history.deletable.map(|deletable| deletable.max(start));
         }

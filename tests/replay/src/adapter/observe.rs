@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use klog::controller::{Controller, Reassignment};
+use klog::controller::{Controller, Reassignment, WholeController};
 use klog::node::NodeConfig;
 use klog::node::{ControllerNode, Node};
 use klog::replica::io::{
@@ -109,8 +109,7 @@ pub(super) fn broker_view<D: Disk>(
     view.log = log;
     view.flushes_appends = node.replica().is_relied_on();
     view.doubts_log_start = node.replica().doubts_log_start();
-    // A trace shows the checks only with a budget of wrong disks, and only then is it known what
-    // may be deleted.
+    // A trace of plain-isr shows no checks, and does not say what may be deleted.
     let shown = node.replica().checks().filter(|checks| checks.deletable.is_some());
     view.checks = shown.map(checks).transpose()?;
     view.objection = node.replica().objection().map(|(_, why)| grounds(why)).transpose()?;
@@ -374,6 +373,7 @@ fn controller_view(
     old: Option<&ControllerNode>,
 ) -> Result<ControllerView, AdapterError> {
     let controller = node.controller();
+    check_unshown(&controller.whole())?;
     let last_broker_epoch = broker_epoch_of(controller.last_broker_epoch())?;
     let mut view = ControllerView::new(controller_image(controller)?, last_broker_epoch);
     view.old = old.map(|old| controller_image(old.controller())).transpose()?;
@@ -381,6 +381,17 @@ fn controller_view(
     view.last_known_elr = last_known_elr.map(broker).collect::<Result<_, _>>()?;
     view.dispute = dispute(controller)?;
     Ok(view)
+}
+
+/// Checks the controller's fields that no view has.
+fn check_unshown(whole: &WholeController) -> Result<(), AdapterError> {
+    let is_fenced = |id| whole.brokers[id].state == BrokerState::Fenced;
+    check(!whole.sessions.keys().any(is_fenced), "a fenced broker has a session")?;
+    check(whole.reports.is_empty(), "the controller has kept a log report")?;
+    let is_void = |epoch: &_| *epoch < whole.partition.partition_epoch;
+    check(whole.flushing.values().all(is_void), "the controller has kept a flush report")?;
+    check(whole.restored.is_empty(), "a log counts as restored")?;
+    check(whole.must_follow.is_none(), "an objection was a false alarm")
 }
 
 fn dispute(controller: &Controller) -> Result<Option<Dispute>, AdapterError> {

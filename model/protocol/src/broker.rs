@@ -7,7 +7,7 @@ use klog_terms::{BrokerView, EpochStart, Image, Message, Record};
 
 use crate::controller::checks::checks_of;
 use crate::controller::{self, reassignment};
-use crate::node::{Event, LastImage, LogReport, NodeActor, Outbox, id};
+use crate::node::{Event, LastImage, NodeActor, Outbox, id};
 use crate::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
 mod checks;
@@ -16,6 +16,9 @@ pub mod disk;
 pub mod follower;
 pub mod isr;
 pub mod leader;
+mod reports;
+
+pub use reports::{log_report, report};
 
 /// Returns a broker's initial state, after the first metadata record. Broker 1 leads in epoch 0,
 /// and every other broker has sent its first fetch. This state is the same under every protocol.
@@ -96,6 +99,8 @@ fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     // The broker reads and removes its clean shutdown marker before it registers.
     let marker = is_clean.then_some(broker.broker_epoch);
     broker.life = ProcessState::Up;
+    // Its registration voids what its last incarnation has reported.
+    broker.late_report = None;
     broker.flushing = None;
     let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker), BrokerFacts::of(broker));
     // Records may have been deleted since the checkpoint was written.
@@ -255,14 +260,6 @@ fn awaits_start(broker: &BrokerView) -> bool {
     broker.objection.is_none() && broker.checks.is_some_and(|checks| checks.awaits_start)
 }
 
-/// What an elected broker tells the controller, until it learns its epoch's start (rule EP1).
-#[doc(hidden)]
-pub fn start_request(broker: &BrokerView) -> Option<Event> {
-    let epoch = broker.role.epoch().filter(|_| awaits_start(broker))?;
-    let last_epoch = broker.records().last().map(|(_, record)| record.epoch);
-    Some(Event::BeginEpoch { epoch, last_epoch, leo: leo(broker), hw: broker.hw })
-}
-
 /// Whether a reassignment is adding this replica. Such a replica starts to fetch without waiting
 /// for a new leader epoch, because the reassignment cannot complete until it has fetched (rule J8).
 fn is_added(me: Node, image: &Image) -> bool {
@@ -282,14 +279,6 @@ fn stop_replica(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: 
 #[doc(hidden)]
 pub fn leaderless_epoch(broker: &BrokerView) -> Option<u8> {
     if let Role::Follower { epoch, leader: None, .. } = broker.role { Some(epoch) } else { None }
-}
-
-/// Describes the log for an election, once the broker knows that there is no leader (rule Y4).
-pub fn log_report(me: Node, broker: &BrokerView) -> Option<LogReport> {
-    let leader_epoch = leaderless_epoch(broker)?;
-    let mut epochs = vec![None; broker.log_start.into()];
-    epochs.extend(broker.records().map(|(_, record)| Some(i32::from(record.epoch))));
-    Some(LogReport { replica: me, leader_epoch, epochs, hw: broker.hw })
 }
 
 /// The log end offset.
@@ -408,6 +397,9 @@ fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
 /// clean shutdown, since nothing on disk marks them as truncated.
 fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8) {
     let keep = keep.max(broker.log_start);
+    if actor.keeps_history && actor.delays_reports {
+        broker.late_report = report(broker).map(Box::new);
+    }
     broker.flushes_appends = false;
     broker.doubts_log_start = false;
     broker.checks = None;

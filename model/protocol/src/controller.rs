@@ -90,6 +90,11 @@ fn dispatch(
             publish(controller, out);
         }
         Event::Move { to } => elect(actor, controller, to, out),
+        Event::Report(report) => {
+            if let Some(event) = checks::effect_of(&controller.image, src, &report) {
+                dispatch(actor, controller, src, event, out);
+            }
+        }
         Event::ElectByLogs(mut reports) => {
             for report in &mut reports {
                 starts::cut(&controller.image, report);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use klog_terms::action::{Acks, Node};
 use klog_terms::assignment::BrokerSet;
-use klog_terms::bounds::{Bounds, Clock, Elr, Unclean};
-use klog_terms::checks::Grounds;
+use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use klog_terms::checks::{Grounds, Report};
 use klog_terms::view::Policy;
 use klog_terms::{BrokerView, ClientResponse, ControllerView, Image, Message};
 use serde::{Deserialize, Serialize};
@@ -98,7 +98,7 @@ pub enum Event {
     CompleteReassignment,
     /// Broker: while it is down, its log loses the records outside of `start..end`.
     AlterDisk { start: u8, end: u8 },
-    /// Controller: a replica has objected on these grounds, and the objection is sustained.
+    /// Controller: a replica has objected on these grounds, and the objection counts.
     Object(Grounds),
     /// Controller: the leader is about to delete the records below this offset.
     AllowDeletion { below: u8 },
@@ -110,6 +110,8 @@ pub enum Event {
     Snapshot,
     /// Broker: while it is down, its disk goes back to its snapshot, if any, cut to `end`.
     RollBack { end: u8 },
+    /// Controller: the sender's report arrives, perhaps too late.
+    Report(Report),
 }
 
 /// What a broker that knows of no leader tells the controller about its log (rule Y4).
@@ -168,6 +170,8 @@ pub struct NodeActor {
     pub batches: Option<u8>,
     /// Whether the metadata has the history by which replicas check each other.
     pub keeps_history: bool,
+    /// Whether a report can arrive after its sender has died.
+    pub(crate) delays_reports: bool,
     /// The order in which elections prefer the replicas. Only a symmetry reduction changes it.
     #[doc(hidden)]
     pub preference: Order,
@@ -186,6 +190,7 @@ impl NodeActor {
             replicas: bounds.replicas(),
             batches: bounds.has_two_producers().then_some(bounds.records),
             keeps_history: false,
+            delays_reports: bounds.interleaving == Interleaving::Full,
             preference: Order::default(),
         }
     }

@@ -196,6 +196,8 @@ pub fn search(
     let target = job.target();
     let keeps_produces = job.symmetry && !target.reads_completed_produces();
     let system = if keeps_produces { system.keeping_produces() } else { system };
+    let checks_all = job.symmetry && job.only.is_none();
+    let system = if checks_all { system.skipping_idle_reports() } else { system };
     // Asked for alone, `one-copy-suffices` includes the stale truncation.
     let is_alone = matches!(target, Target::One(Goal::Violate(Property::OneCopySuffices)));
     let system = if is_alone { system } else { system.naming_stale_truncation() };

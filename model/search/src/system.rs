@@ -114,6 +114,13 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
+    /// See [`Partition::skipping_idle_reports`].
+    #[must_use]
+    pub(crate) fn skipping_idle_reports(self) -> Self {
+        let partition = self.space.system().clone().skipping_idle_reports();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
     /// See [`Partition::naming_stale_truncation`].
     #[must_use]
     pub(crate) fn naming_stale_truncation(self) -> Self {

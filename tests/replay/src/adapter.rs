@@ -22,6 +22,7 @@ mod environment;
 mod network;
 mod observe;
 mod reduction;
+mod reports;
 mod sharing;
 mod storage;
 
@@ -196,6 +197,7 @@ impl<D: Storage> Cluster<D> {
                 flush: None,
                 flushed: 0,
                 snapshot: None,
+                late_report: None,
             }));
         }
         for id in 1..=brokers {

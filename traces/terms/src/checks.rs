@@ -1,5 +1,5 @@
-//! The state by which replicas check each other (rules W1 to W7). Only a run with a budget of wrong
-//! disks keeps it, because it tells states apart that are otherwise equal.
+//! The state by which replicas check each other (rules W1 to W7). The protocol `plain-isr` and
+//! Kafka's releases do not keep it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -90,7 +90,26 @@ pub enum Grounds {
     EmptyLog,
 }
 
-/// An objection that the controller has sustained, and that no election has settled yet (rule W5).
+/// What a broker tells the controller. It counts only in the leader epoch that it names.
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename = "BrokerReport", rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each variant's doc covers its fields")]
+pub enum Report {
+    /// The replica refuses to follow, or to lead (rule W5).
+    Objection { epoch: u8, grounds: Grounds },
+    /// The elected broker's log ends like this (rule EP1).
+    LogEnd { epoch: u8, last_epoch: Option<u8>, leo: u8, hw: u8 },
+    /// The leader has committed records (rule W3).
+    Records { epoch: u8 },
+    /// The replica knows of no leader. `log` has the epoch of each record, or none below the log
+    /// start (rule Y4).
+    Log { epoch: u8, log: Vec<Option<u8>>, hw: u8 },
+}
+
+/// An objection that the controller has accepted, and that no election has settled yet (rule W5).
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::{Acks, Action, Node};
 use crate::bounds::{Bounds, Elr, Unclean};
-use crate::checks::{Checks, Dispute, Grounds, Snapshot};
+use crate::checks::{Checks, Dispute, Grounds, Report, Snapshot};
 use crate::ghost::Ghost;
 use crate::is_default;
 use crate::message::{ClientResponse, Image, Member};
@@ -77,6 +77,10 @@ pub struct BrokerView {
     /// The state that the disk may go back to. No rule reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<Box<Snapshot>>,
+    /// The report that the broker sent before it died, and that may still arrive. Only full
+    /// interleaving keeps it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub late_report: Option<Box<Report>>,
 }
 
 impl BrokerView {
@@ -104,6 +108,7 @@ impl BrokerView {
             checks: None,
             objection: None,
             snapshot: None,
+            late_report: None,
         }
     }
 

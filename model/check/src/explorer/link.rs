@@ -59,7 +59,7 @@ impl StepCode {
             ", had_unclean_election: true",
             ", checks: None, objection: None",
             ", history: None",
-            ", snapshot: None",
+            ", snapshot: None, late_report: None",
             ", epoch_starts: []",
         ] {
             text = text.replace(newer, "");

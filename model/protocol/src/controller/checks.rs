@@ -3,13 +3,15 @@
 
 use klog_terms::action::Node;
 use klog_terms::bounds::Elr;
-use klog_terms::checks::{Checks, Dispute, Grounds};
+use klog_terms::checks::{Checks, Dispute, Grounds, Report};
 use klog_terms::{ControllerView, Image};
 
 use crate::epoch::bump;
-use crate::node::{LogReport, NodeActor};
-use crate::rules::dispute::{Case, Exhibit};
+use crate::node::{Event, LogReport, NodeActor};
+use crate::rules::dispute::{Election, ReportedLog};
 use crate::rules::recovery::Holding;
+
+pub use objection_counts as sustains;
 
 /// Returns what a broker may check with this image. A replica in the ISR or the ELR has already
 /// given up what an unclean election lost, so that election explains nothing to it (rule W1).
@@ -32,9 +34,27 @@ pub(crate) fn are_heard(actor: &NodeActor) -> bool {
     actor.rules.replicas_object() && actor.policy.elr == Elr::On && actor.rules.elects_by_logs()
 }
 
-/// Whether the controller sustains an objection that a broker has made in this leader epoch. The
+/// What a broker's report makes the controller do. Returns `None` if it is late or says nothing new.
+#[doc(hidden)]
+pub fn effect_of(image: &Image, broker: Node, report: &Report) -> Option<Event> {
+    let history = image.history?;
+    match *report {
+        Report::Objection { epoch, grounds } => {
+            objection_counts(image, broker, Some(epoch), grounds).then_some(Event::Object(grounds))
+        }
+        Report::LogEnd { epoch, last_epoch, leo, hw } if epoch == image.leader_epoch => {
+            history.awaits_start.then_some(Event::BeginEpoch { epoch, last_epoch, leo, hw })
+        }
+        Report::Records { epoch } if epoch == image.leader_epoch => {
+            (!history.had_records).then_some(Event::HasRecords)
+        }
+        _ => None,
+    }
+}
+
+/// Whether the controller acts on an objection that a broker has made in this leader epoch. The
 /// broker's metadata may be behind, so the controller's own may explain a log start (rule W5).
-pub fn sustains(image: &Image, broker: Node, epoch: Option<u8>, grounds: Grounds) -> bool {
+pub fn objection_counts(image: &Image, broker: Node, epoch: Option<u8>, grounds: Grounds) -> bool {
     let deletable = image.history.and_then(|history| history.deletable);
     let is_explained =
         matches!(grounds, Grounds::LogStart(start) if deletable.is_none_or(|below| start <= below));
@@ -47,10 +67,10 @@ pub fn sustains(image: &Image, broker: Node, epoch: Option<u8>, grounds: Grounds
 /// Deposes the leader, and leaves no replica eligible (rule W5).
 pub(super) fn open_dispute(controller: &mut ControllerView, grounds: Grounds) {
     let image = &mut controller.image;
-    let accused = image.leader.take().expect("the objection is sustained");
+    let deposed = image.leader.take().expect("the objection counts");
     let lacks = if let Grounds::Committed(record) = grounds { Some(record) } else { None };
-    controller.dispute = Some(Dispute::new(accused, image.leader_epoch, lacks));
-    image.last_leader = Some(accused);
+    controller.dispute = Some(Dispute::new(deposed, image.leader_epoch, lacks));
+    image.last_leader = Some(deposed);
     image.isr.clear();
     image.elr.clear();
     image.epoch_starts.clear();
@@ -67,23 +87,23 @@ pub(super) fn winner(
     reports: &[LogReport],
 ) -> Option<Node> {
     let history = controller.image.history?;
-    let mut case = Case {
+    let mut election = Election {
         deletable: history.deletable.map(usize::from),
         unclean_epoch: history.unclean_epoch.into(),
         has_forked: history.has_forked,
         reused: super::starts::are_recorded(actor).then_some(history.reused.into()),
-        ..Case::default()
+        ..Election::default()
     };
     if let Some(dispute) = controller.dispute {
-        case.accused = dispute.accused;
-        case.epoch = (!dispute.has_restarted).then_some(dispute.epoch.into());
-        case.lacks = dispute.lacks.map(|record| (record.epoch.into(), record.offset.into()));
+        election.accused = dispute.accused;
+        election.epoch = (!dispute.has_restarted).then_some(dispute.epoch.into());
+        election.lacks = dispute.lacks.map(|record| (record.epoch.into(), record.offset.into()));
     }
-    let exhibit = |log: &Holding| {
+    let reported = |log: &Holding| {
         let report = report_of(reports, log.replica());
-        Exhibit::new(log.clone(), report.log_start().into(), report.hw.into())
+        ReportedLog::new(log.clone(), report.log_start().into(), report.hw.into())
     };
-    case.elects(&logs.iter().map(exhibit).collect::<Vec<_>>())
+    election.elects(&logs.iter().map(reported).collect::<Vec<_>>())
 }
 
 /// Whether this replica's log must not be elected, because it is empty although the partition has

@@ -6,23 +6,25 @@ use klog_terms::action::Node;
 
 use super::recovery::Holding;
 
+pub use {Election as Case, ReportedLog as Exhibit};
+
 /// Rules W1 to W3: a broker's disk may be wrong without the broker knowing it.
 pub fn replicas_object() -> bool {
     true
 }
 
-/// A replica's log in a dispute.
+/// A replica's log in an election.
 #[derive(Clone, Debug)]
-pub struct Exhibit {
+pub struct ReportedLog {
     holding: Holding,
     start: usize,
     hw: usize,
 }
 
-/// What the controller knows in a dispute, apart from the logs.
+/// What the controller knows in an election, apart from the logs.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
-pub struct Case {
+pub struct Election {
     /// The leader that has lost its claim.
     pub accused: Node,
     /// The epoch in which it led, unless it has restarted since.
@@ -40,7 +42,7 @@ pub struct Case {
     pub reused: Option<usize>,
 }
 
-impl Exhibit {
+impl ReportedLog {
     /// Describes a log with its log start and its high watermark.
     pub fn new(holding: Holding, start: usize, hw: usize) -> Self {
         Self { holding, start, hw }
@@ -59,21 +61,21 @@ impl Exhibit {
     }
 }
 
-impl Case {
-    /// Rule W6: the accused leader's own process knows exactly which records of its epoch it has
+impl Election {
+    /// Rule W6: the deposed leader's own process knows exactly which records of its epoch it has
     /// committed. The others count for nothing, in any log.
-    fn without_uncommitted(&self, log: &Exhibit, logs: &[Exhibit]) -> Exhibit {
-        let accused = logs.iter().find(|log| log.holding.replica() == self.accused);
-        let Some((epoch, accused)) = self.epoch.zip(accused) else { return log.clone() };
+    fn without_uncommitted(&self, log: &ReportedLog, logs: &[ReportedLog]) -> ReportedLog {
+        let deposed = logs.iter().find(|log| log.holding.replica() == self.accused);
+        let Some((epoch, deposed)) = self.epoch.zip(deposed) else { return log.clone() };
         let mut holding = log.holding.clone();
-        while holding.last_epoch() == Some(epoch) && holding.end() > accused.hw {
+        while holding.last_epoch() == Some(epoch) && holding.end() > deposed.hw {
             holding = holding.below(holding.end() - 1);
         }
-        Exhibit { holding, ..log.clone() }
+        ReportedLog { holding, ..log.clone() }
     }
 
     /// Rule W7: whether electing `log` loses nothing of `other` that must be kept.
-    fn spares(&self, log: &Exhibit, other: &Exhibit) -> bool {
+    fn spares(&self, log: &ReportedLog, other: &ReportedLog) -> bool {
         let mut unexplained = self.deletable.unwrap_or(usize::MAX)..log.start;
         if unexplained.any(|offset| (other.start..other.holding.end()).contains(&offset)) {
             return false;
@@ -97,10 +99,10 @@ impl Case {
     }
 
     /// Rules W6 and W7: elects the longest log that has the record in question, and that spares
-    /// every other log. The accused leader loses a tie, and otherwise the first log wins it.
-    pub fn elects(&self, logs: &[Exhibit]) -> Option<Node> {
+    /// every other log. The deposed leader loses a tie, and otherwise the first log wins it.
+    pub fn elects(&self, logs: &[ReportedLog]) -> Option<Node> {
         let mut logs: Vec<_> = logs.iter().map(|log| self.without_uncommitted(log, logs)).collect();
-        let has_records = |log: &Exhibit| log.holding.last_epoch().is_some();
+        let has_records = |log: &ReportedLog| log.holding.last_epoch().is_some();
         if logs.iter().any(has_records) {
             // Rule EP3: a log without records does not show which use of an offset it has deleted.
             logs.retain(|log| has_records(log) || Some(log.holding.end()) > self.reused);

@@ -3,10 +3,10 @@
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
 
 use klog_protocol::broker::disk::{alterations, rollbacks};
-use klog_protocol::broker::{isr, leader, leo, log_report, start_request};
-use klog_protocol::controller::checks::sustains;
+use klog_protocol::broker::{isr, leader, leo, log_report, report};
+use klog_protocol::controller::checks::effect_of;
 use klog_protocol::controller::reassignment;
-use klog_protocol::node::LogReport;
+use klog_protocol::node::{Event, LogReport};
 use klog_protocol::rules::BrokerFacts;
 use klog_protocol::{controller, producers};
 use klog_terms::action::{Connection, Node};
@@ -51,7 +51,7 @@ impl Partition {
         if self.wrong_disks.is_some() {
             for n in 1..=self.bounds.brokers {
                 self.enabled_disk(state, n, each);
-                Self::enabled_checks(state, n, each);
+                self.enabled_report(state, n, each);
             }
         }
     }
@@ -91,24 +91,15 @@ impl Partition {
         broker.leads().is_none() && broker.log.last().is_some_and(is_older)
     }
 
-    /// What a broker tells the controller so that replicas can check each other.
-    ///
-    /// An objection is sent and sustained in one step. One that is still on its way when the broker
-    /// withdraws it or dies is like one that arrived just before.
-    fn enabled_checks(state: &State<'_>, n: Node, each: &mut dyn FnMut(Action)) {
-        let (broker, image) = (state.broker(n), &state.controller().image);
-        let is_awaited = image.history.is_some_and(|history| history.awaits_start)
-            && broker.role.epoch() == Some(image.leader_epoch);
-        if is_awaited && start_request(broker).is_some() {
-            each(Action::BeginEpoch { broker: n });
-        }
-        if broker.objection.is_some_and(|grounds| sustains(image, n, broker.role.epoch(), grounds))
-        {
-            each(Action::Object { broker: n });
-        }
-        let is_news = broker.hw > 0 && image.history.is_some_and(|history| !history.had_records);
-        if is_news && broker.leads() == Some(image.leader_epoch) {
-            each(Action::ReportRecords { broker: n });
+    /// The arrival of a broker's report, unless the controller would ignore it.
+    fn enabled_report(&self, state: &State<'_>, broker: Node, each: &mut dyn FnMut(Action)) {
+        let Some(report) = report(state.broker(broker)) else { return };
+        let is_idle = self.skips_idle_reports && !state.budgets().has(Budget::PowerLosses);
+        match effect_of(&state.controller().image, broker, &report) {
+            Some(Event::Object(_)) => each(Action::Object { broker }),
+            Some(Event::BeginEpoch { .. }) => each(Action::BeginEpoch { broker }),
+            Some(Event::HasRecords) if !is_idle => each(Action::ReportRecords { broker }),
+            _ => {}
         }
     }
 
@@ -281,12 +272,8 @@ impl Partition {
         }
     }
 
-    /// The reports that the brokers would send now.
-    ///
-    /// The reports and the election are a single step. This loses no behaviour, for three reasons.
-    /// A replica's log does not change once it knows that there is no leader. A report counts only
-    /// while its sender's session lasts. A failure that the controller has not noticed commutes
-    /// with the election.
+    /// The log reports that are on their way. They arrive in one step, because only the last of
+    /// them has an effect, and a log does not change while its replica knows of no leader.
     pub(super) fn log_reports(&self, state: &State<'_>) -> Vec<LogReport> {
         (1..=self.bounds.brokers).filter_map(|n| log_report(n, state.broker(n))).collect()
     }

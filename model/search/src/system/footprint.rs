@@ -5,7 +5,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use klog_protocol::broker::leaderless_epoch;
+use klog_protocol::broker::{leaderless_epoch, report};
 use klog_protocol::node::NodeState;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Budget;
@@ -128,15 +128,18 @@ impl Partition {
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn summary_of(&self, node: &NodeState) -> Summary {
         match node {
-            NodeState::Controller(ControllerView { image, old, last_known_elr, .. }) => {
+            NodeState::Controller(ControllerView {
+                image, old, last_known_elr, dispute, ..
+            }) => {
                 let targets = (self.bounds.moves > 0).then_some(&image.isr);
                 let read = (&image.brokers, image.leader, targets, image.min_isr, old.is_some());
                 let requests =
                     (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));
-                let exposed = of_value(image, 0);
+                let exposed = of_value(&(image, dispute), 0);
                 let waits = image.has_no_candidate().then_some((exposed, last_known_elr));
                 let completes = image.is_reassigning().then_some(exposed);
-                let enabling = of_value(&(read, requests, waits, completes), 0);
+                let reports = image.history.map(|history| (history, image.leader_epoch));
+                let enabling = of_value(&(read, requests, waits, completes, reports), 0);
                 let wide = of_value(&image.assignment, 0);
                 Summary { enabling, wide, exposed, ..Summary::default() }
             }
@@ -158,8 +161,12 @@ impl Partition {
         let enabling = (own, is_up, broker.leads().is_some(), epoch.is_some(), broker.broker_epoch);
         let min_isr = broker.known_min_isr(self.bounds.brokers);
         let flushes_in = broker.flushes_appends.then_some(broker.partition_epoch);
+        let deletes = broker.checks.filter(|_| self.bounds.deletions > 0).zip(broker.leads());
+        let reports = self.actor.keeps_history.then(|| (report(broker), deletes));
+        let disk = (&broker.log, broker.log_start, &broker.snapshot, broker.life, epoch);
+        let disk = (self.wrong_disks > Some(0)).then_some(disk);
         Summary {
-            enabling: of_value(&(enabling, leaderless_epoch(broker), flushes_in), 0),
+            enabling: of_value(&(enabling, leaderless_epoch(broker), flushes_in, reports, disk), 0),
             narrow: u64::from(is_up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),
             wide: of_value(&(&broker.log, &broker.waiting), 0),
             exposed: of_value(&(without_isr(broker.clone()), min_isr), 0),
@@ -255,6 +262,7 @@ mod tests {
     use super::*;
     use crate::scenario;
     use crate::system::System;
+    use crate::system::scope::Scope;
 
     /// Everything that a visit to one state emits. The test does not compare `rows`, the encoded
     /// successors, because the encoding depends on the order of interning.
@@ -293,11 +301,11 @@ mod tests {
     }
 
     /// Visits states with and without memoized steps, and compares all that is emitted.
-    fn compare(protocol: &Protocol, bounds: &Bounds, max_states: usize) {
-        compare_in(|| System::new(protocol.clone(), bounds.clone()), max_states);
+    fn compare(protocol: &Protocol, scope: &Scope, max_states: usize) {
+        compare_in(|| System::new(protocol.clone(), scope.clone()), max_states);
         let max_states = max_states.min(50_000);
         if protocol.asymmetric_rule().is_none() {
-            compare_in(|| System::up_to_symmetry(protocol.clone(), bounds.clone(), 0), max_states);
+            compare_in(|| System::up_to_symmetry(protocol.clone(), scope.clone(), 0), max_states);
         }
     }
 
@@ -346,7 +354,8 @@ mod tests {
             while let Some(run) = runs.get(next.fetch_add(1, Relaxed)) {
                 let job = run.job();
                 let unbounded = job.protocol.faults.iter().any(|fault| fault.info().is_unbounded);
-                compare(&job.protocol, &job.bounds, if unbounded { 10_000 } else { max_states });
+                let scope = Scope::from(job.bounds).with_wrong_disks(job.wrong_disks);
+                compare(&job.protocol, &scope, if unbounded { 10_000 } else { max_states });
             }
         };
         std::thread::scope(|scope| {
@@ -355,7 +364,8 @@ mod tests {
         });
         let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
         let bounds = Bounds { interleaving: Interleaving::Full, leader_epochs: 3, ..bounds };
-        compare(&Protocol::kafka(), &bounds, max_states);
+        compare(&Protocol::kafka(), &bounds.clone().into(), max_states);
+        compare(&Protocol::klog(), &Scope::from(bounds).with_wrong_disks(Some(1)), max_states);
     }
 
     #[test]

@@ -55,6 +55,11 @@ pub struct Partition {
     pub(super) memoizes_steps: bool,
     /// See [`Self::keeping_produces`].
     keeps_produces: bool,
+    /// See [`Self::skipping_idle_reports`].
+    pub(super) skips_idle_reports: bool,
+    /// Whether a follower reads that the partition has had records in a step of its own, as in
+    /// traces of format 4. Only an elected broker acts on it.
+    pub(super) tells_followers_of_records: bool,
     /// The goals that a search can look for. The engine numbers them after the tallies.
     goals: Vec<Goal>,
     /// For some goals, the number of states at which a search ends once that goal is hit.
@@ -174,9 +179,10 @@ impl Partition {
             elects_only_intact_logs: false,
             is_correct: protocol.is_correct(),
             up_to_symmetry: false,
-            // The footprints do not cover the history.
-            memoizes_steps: brokers <= footprint::MAX_BROKERS && !keeps_history,
+            memoizes_steps: brokers <= footprint::MAX_BROKERS,
             keeps_produces: false,
+            skips_idle_reports: false,
+            tells_followers_of_records: protocol.metadata_version() < MetadataVersion::V4,
             goals: Vec::new(),
             limits_after: Vec::new(),
             step_goals: 0,
@@ -269,6 +275,16 @@ impl Partition {
     #[must_use]
     pub(super) fn keeping_produces(self) -> Self {
         Self { keeps_produces: self.is_correct && self.bounds.deletions == 0, ..self }
+    }
+
+    /// Lets no leader report its first records once no power loss is left, if that is sound.
+    ///
+    /// The report only keeps an empty log from leading (rule W3). Nothing can destroy the reporting
+    /// leader's copy any more, so the election of such a log would violate `one-copy-suffices`.
+    #[must_use]
+    pub(super) fn skipping_idle_reports(self) -> Self {
+        let is_safe = self.is_correct && self.actor.elects_by_logs() && self.wrong_disks == Some(0);
+        Self { skips_idle_reports: is_safe, ..self }
     }
 
     /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's

@@ -74,11 +74,16 @@ impl Partition {
     /// reassignment relies on the broker. A follower does not act on other records.
     pub(crate) fn concerns(&self, step: &PartitionStep<'_, '_>, n: Node, image: &Image) -> bool {
         let before = &step.before.controller().image;
+        let checks = |image| {
+            let mut checks = checks_of(image, n)?;
+            checks.had_records &= self.tells_followers_of_records;
+            Some(checks)
+        };
         self.bounds.interleaving == Interleaving::Full
             || image.leader == Some(n)
             || step.state.last_published(n) != Some(image.leader_epoch)
             || before.is_replica(n) != image.is_replica(n)
-            || checks_of(before, n) != checks_of(image, n)
+            || checks(before) != checks(image)
             || [before, image].iter().any(|image| relied_on(&self.actor, image).contains(&n))
     }
 

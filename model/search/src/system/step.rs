@@ -1,6 +1,6 @@
 //! What each action does: which actor it reaches, with which event, and which budget it spends.
 
-use klog_protocol::broker::start_request;
+use klog_protocol::broker::report;
 use klog_protocol::node::{Event, LastImage};
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::Budget;
@@ -77,14 +77,11 @@ impl Partition {
             Action::AlterDisk { broker, start, end } => {
                 self.react(step, broker, broker, Event::AlterDisk { start, end });
             }
-            Action::Object { broker } => {
-                let grounds = step.before.broker(broker).objection.expect("the broker objects");
-                self.react_controller(step, Event::Object(grounds));
-            }
-            Action::ReportRecords { .. } => self.react_controller(step, Event::HasRecords),
-            Action::BeginEpoch { broker } => {
-                let request = start_request(step.before.broker(broker)).expect("the broker waits");
-                self.react_controller(step, request);
+            Action::Object { broker }
+            | Action::ReportRecords { broker }
+            | Action::BeginEpoch { broker } => {
+                let report = report(step.before.broker(broker)).expect("one is on its way");
+                self.react(step, CONTROLLER, broker, Event::Report(report));
             }
             Action::Snapshot { broker } => self.react(step, broker, broker, Event::Snapshot),
             Action::RollBack { broker, end } => {

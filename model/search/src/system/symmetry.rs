@@ -5,6 +5,7 @@
 //!   overwrites that progress before any rule reads it (rules E1, U3).
 //! - A follower's partition epoch is cleared. It is not read in a newer leader epoch (rule L1),
 //!   and within one only while a reassignment relies on the follower (rule J12).
+//! - A follower forgets that the partition has had records. The image that elects it says so again.
 //! - Once no more power losses are possible, their history is dropped, unless they have destroyed
 //!   more copies than replication tolerates.
 //! - Once no more connections can break, the fetches on a broken connection are dropped if the

@@ -16,6 +16,7 @@ use klog_terms::{BrokerView, Connection, Envelope};
 
 use super::clients::ConsumerView;
 use super::network::{Outbound, RequestContext, WireMessage, decode_output, peer};
+use super::reports::SentReport;
 use super::sharing::Shared;
 use super::{AdapterError, CLIENT, Cluster, StepOutput, Storage, observe};
 
@@ -35,6 +36,8 @@ pub(super) struct Broker<D> {
     pub flushed: u8,
     /// The files that the disk may go back to, and how a trace shows them.
     pub snapshot: Option<Arc<(MemDisk, Snapshot)>>,
+    /// What the broker reported before it died.
+    pub late_report: Option<SentReport>,
 }
 
 /// A broker's process: the running node, or the durable state if the broker is down.
@@ -221,7 +224,7 @@ impl<D: Storage> Broker<D> {
     }
 
     fn in_memory(&self) -> Result<Broker<MemDisk>, AdapterError> {
-        let Self { process, unread, applied, flush, flushed, snapshot } = self;
+        let Self { process, unread, applied, flush, flushed, snapshot, late_report } = self;
         let process = match process {
             Some(Process::Up(node)) => {
                 Some(Process::Up(Box::new(node.with_disk(node.log().disk().in_memory()?))))
@@ -237,6 +240,7 @@ impl<D: Storage> Broker<D> {
             flush: *flush,
             flushed: *flushed,
             snapshot: snapshot.clone(),
+            late_report: late_report.clone(),
         })
     }
 }

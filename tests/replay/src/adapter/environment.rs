@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use klog::controller::{
-    CheckInput, ControllerInput, FlushReport, LogReport, MoveOutcome, RecoveryInput,
-};
+use klog::controller::{CheckInput, ControllerInput, FlushReport, MoveOutcome};
 use klog::node::{ControllerOutput, Node, take_clean_shutdown};
 use klog::replica::Config;
 use klog::replica::io::BrokerState;
@@ -18,6 +16,7 @@ use klog_terms::{Acks, Action, BrokerView, Connection, MetadataVersion, ProcessS
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
+use super::reports::SentReport;
 use super::{AdapterError, Cluster, StepOutput, Storage, config, observe, open_node};
 
 /// Whether a broker's process runs.
@@ -34,6 +33,7 @@ impl<D: Storage> Cluster<D> {
         if keep.is_some_and(|keep| keep < self.broker(id).flushed) {
             return Err(AdapterError::not_enabled(format!("b{id} has flushed more records")));
         }
+        self.delay_report(id);
         let kept = keep.map(|keep| Offset(keep.into()));
         let (mut disk, epoch, kept) = match self.broker(id).process.take() {
             Some(Process::Up(node)) => {
@@ -64,29 +64,6 @@ impl<D: Storage> Cluster<D> {
         )
     }
 
-    /// Sends the controller what a replica has to tell it: an objection, its first records, or
-    /// the end of its log.
-    pub(super) fn check(&mut self, id: Id) -> Result<(), AdapterError> {
-        let input = CheckInput::of(self.running(id)?.replica());
-        if !input.is_some_and(|input| self.accepts(input)) {
-            return Err(AdapterError::not_enabled(format!(
-                "the controller has no news from b{id}"
-            )));
-        }
-        Ok(())
-    }
-
-    /// Passes an input to the controller, and publishes the image even if only the notices change.
-    fn accepts(&mut self, input: CheckInput) -> bool {
-        let before = self.controller.controller().clone();
-        self.controller.check(input, &mut self.controller_out);
-        let after = self.controller.controller();
-        if *after != before && self.controller_out.is_empty() {
-            self.controller_out.push(ControllerOutput::Metadata(after.image()));
-        }
-        *after != before
-    }
-
     /// Starts a background flush. The flush completes at once, but the node learns of the
     /// completion only during its shutdown.
     pub(super) fn flush(&mut self, id: Id) -> Result<(), AdapterError> {
@@ -107,6 +84,7 @@ impl<D: Storage> Cluster<D> {
         if leads || self.session(id) != Some(BrokerState::ShuttingDown) {
             return Err(AdapterError::not_enabled(format!("b{id} may not stop yet")));
         }
+        self.delay_report(id);
         if self.broker(id).flush.take().is_some() {
             self.node(id)?.end_flush(Ok(()), &mut Vec::new());
         }
@@ -131,6 +109,8 @@ impl<D: Storage> Cluster<D> {
         view.flushed = flushed;
         view.snapshot = self.broker(id).snapshot_view();
         let snapshot = self.broker(id).snapshot.take();
+        let late_report = self.broker(id).late_report.take();
+        view.late_report = late_report.as_ref().map(SentReport::view).transpose()?;
         *self.broker(id) = Broker {
             process: Some(Process::Down(disk, Box::new(view))),
             unread: std::collections::VecDeque::new(),
@@ -138,6 +118,7 @@ impl<D: Storage> Cluster<D> {
             flush: None,
             flushed,
             snapshot,
+            late_report,
         };
         let up: Vec<Id> = (1..=self.brokers()).filter(|id| self.is_up(*id)).collect();
         self.network.on_broker_down(id, |to| to == CONTROLLER || up.contains(&to));
@@ -188,6 +169,7 @@ impl<D: Storage> Cluster<D> {
         let epoch = output.as_ref().and_then(assigned_epoch).ok_or_else(unregistered)?;
         let node = open_node(disk, config(id, self.time.config(epoch)), self.metadata_version)?;
         self.broker(id).process = Some(Process::Up(Box::new(node)));
+        self.broker(id).late_report = None;
         self.check_fetch_retries(id)
     }
 
@@ -305,24 +287,6 @@ impl<D: Storage> Cluster<D> {
         }
         let broker = BrokerId(id.into());
         self.controller.step(ControllerInput::Unfence { broker, epoch }, &mut self.controller_out);
-        Ok(())
-    }
-
-    /// Sends every running replica's log report to the controller. The model reports and elects in
-    /// one step, so the reports are dropped unless a leader is elected.
-    pub(super) fn recover(&mut self) -> Result<(), AdapterError> {
-        if self.controller.controller().partition().leader.is_some() {
-            return Err(AdapterError::not_enabled("the partition has a leader"));
-        }
-        let mut controller = self.controller.clone();
-        for id in 1..=self.brokers() {
-            if let Some(report) = self.running(id).ok().and_then(|it| LogReport::of(it.replica())) {
-                controller.recover(RecoveryInput::Report(report), &mut self.controller_out);
-            }
-        }
-        if controller.controller().partition().leader.is_some() {
-            self.controller = controller;
-        }
         Ok(())
     }
 

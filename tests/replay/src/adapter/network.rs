@@ -247,13 +247,18 @@ impl<D: Storage> Cluster<D> {
             Some((_, notice)) => notice.checks,
             None => self.running(id).ok().and_then(|node| node.replica().checks()),
         };
+        let of_follower = |mut checks: klog::replica::io::Checks| {
+            checks.had_records &= self.metadata_version < klog_terms::MetadataVersion::V4;
+            checks
+        };
         let key = |it: &MetadataImage| {
             (it.partition.leader_epoch, it.partition.replicas.contains(&BrokerId(id.into())))
         };
         self.interleaving == Interleaving::Full
             || image.partition.leader == Some(BrokerId(id.into()))
             || before.is_none_or(|before| key(before) != key(image))
-            || self.wrong_disks.is_some() && checks != notice.checks
+            || self.wrong_disks.is_some()
+                && checks.map(of_follower) != notice.checks.map(of_follower)
             || was_relied_on
             || notice.is_relied_on
     }

@@ -126,7 +126,7 @@ fn checks(real: replica::io::Checks) -> Result<Checks, AdapterError> {
     Ok(checks)
 }
 
-fn grounds(real: replica::Grounds) -> Result<Grounds, AdapterError> {
+pub(super) fn grounds(real: replica::Grounds) -> Result<Grounds, AdapterError> {
     match real {
         replica::Grounds::Committed { epoch, hw } => epoch_start(epoch, hw).map(Grounds::Committed),
         replica::Grounds::LogStart(start) => offset(start).map(Grounds::LogStart),
@@ -637,7 +637,7 @@ pub(super) fn broker(id: BrokerId) -> Result<Id, AdapterError> {
     to_u8("broker", id.0)
 }
 
-fn epoch(epoch: Epoch) -> Result<u8, AdapterError> {
+pub(super) fn epoch(epoch: Epoch) -> Result<u8, AdapterError> {
     to_u8("leader epoch", epoch.0)
 }
 

@@ -175,7 +175,7 @@ impl Cluster<MemDisk> {
         hasher: &mut impl Hasher,
     ) {
         // Skip the applied image: the replica's state holds every part of it that matters.
-        let Broker { process, unread, applied: _, flush, flushed, snapshot } = broker;
+        let Broker { process, unread, applied: _, flush, flushed, snapshot, late_report } = broker;
         match process {
             Some(Process::Up(node)) => self.hash_node(node, scope, hasher),
             Some(Process::Down(disk, view)) => {
@@ -184,7 +184,7 @@ impl Cluster<MemDisk> {
             }
             None => {}
         }
-        (unread, flush, flushed, broker.snapshot_view()).hash(hasher);
+        (unread, flush, flushed, broker.snapshot_view(), late_report).hash(hasher);
         (scope == FingerprintScope::Whole).then_some(snapshot).hash(hasher);
     }
 

@@ -55,6 +55,7 @@ crate::closed! {
         checks: None,
         objection: None,
         snapshot: None,
+        late_report: None,
     }
 }
 

@@ -53,7 +53,8 @@ impl Ghost {
                 self.disks.has_given_up |= self.gives_up(before, after, to);
             }
             Action::ElectByLogs if before.controller().dispute.is_some() => {
-                let leader = after.controller().image.leader;
+                // A winner that is down may have lost records since its report.
+                let leader = after.controller().image.leader.filter(|n| after.is_up(*n));
                 self.disks.has_misjudged |= leader.is_some_and(|n| self.lacks_a_copy(after, n));
             }
             _ => {}

@@ -61,6 +61,10 @@ impl Renaming {
         if self.forgets_checkpoints && broker.life == ProcessState::Up {
             broker.hw_checkpoint = 0;
         }
+        let leads = broker.leads().is_some();
+        if let Some(checks) = &mut broker.checks {
+            checks.had_records &= leads;
+        }
         if let Some((_, version)) = &mut broker.proposed_at {
             *version -= self.oldest;
         }

@@ -1,0 +1,121 @@
+//! What the real replicas tell the controller, even after they have died.
+
+use klog::controller::{CheckInput, LogReport, RecoveryInput};
+use klog::node::ControllerOutput;
+use klog::types::Epoch;
+use klog_terms::MetadataVersion;
+use klog_terms::action::Node as Id;
+use klog_terms::bounds::Interleaving;
+use klog_terms::checks::Report;
+
+use super::observe::{epoch, grounds, offset};
+use super::{AdapterError, Cluster, Storage};
+
+#[derive(Clone, Debug, Hash)]
+pub(super) enum SentReport {
+    Check(CheckInput),
+    Log(LogReport),
+    /// Nothing, from a broker that has no replica in this epoch. The model's broker reports an
+    /// empty log, which its controller ignores.
+    Unassigned(Epoch),
+}
+
+impl SentReport {
+    pub fn view(&self) -> Result<Box<Report>, AdapterError> {
+        Ok(Box::new(match *self {
+            Self::Check(CheckInput::Object(objection)) => Report::Objection {
+                epoch: epoch(objection.leader_epoch)?,
+                grounds: grounds(objection.grounds)?,
+            },
+            Self::Check(CheckInput::BeginEpoch { leader_epoch, log }) => Report::LogEnd {
+                epoch: epoch(leader_epoch)?,
+                last_epoch: log.last_epoch.map(epoch).transpose()?,
+                leo: offset(log.leo)?,
+                hw: offset(log.hw)?,
+            },
+            Self::Check(CheckInput::HasRecords { leader_epoch }) => {
+                Report::Records { epoch: epoch(leader_epoch)? }
+            }
+            Self::Log(LogReport {
+                leader_epoch,
+                leo,
+                ref epochs,
+                committed: Some((_, hw)),
+                ..
+            }) => {
+                let mut log = vec![None; offset(leo)?.into()];
+                for &(number, start) in epochs {
+                    log[offset(start)?.into()..].fill(Some(epoch(number)?));
+                }
+                Report::Log { epoch: epoch(leader_epoch)?, log, hw: offset(hw)? }
+            }
+            Self::Unassigned(number) => Report::Log { epoch: epoch(number)?, log: vec![], hw: 0 },
+            _ => return Err(AdapterError::hidden(format!("it reports {self:?}"))),
+        }))
+    }
+}
+
+impl<D: Storage> Cluster<D> {
+    /// The report that is on its way from this broker.
+    fn report(&self, id: Id) -> Option<SentReport> {
+        let Ok(node) = self.running(id) else {
+            return self.brokers[usize::from(id) - 1].late_report.clone();
+        };
+        let (replica, partition) = (node.replica(), node.replica().registration()?);
+        if let Some(log) = LogReport::of(replica) {
+            return Some(SentReport::Log(log));
+        }
+        if !partition.replicas.contains(&replica.id()) {
+            return Some(SentReport::Unassigned(partition.leader_epoch));
+        }
+        CheckInput::of(replica).map(SentReport::Check)
+    }
+
+    /// Lets the report of a broker that is about to die arrive later.
+    pub(super) fn delay_report(&mut self, id: Id) {
+        let is_klog = self.wrong_disks.is_some() && self.metadata_version >= MetadataVersion::V4;
+        if is_klog && self.interleaving == Interleaving::Full {
+            self.broker(id).late_report = self.report(id);
+        }
+    }
+
+    /// Sends the controller what a replica has to tell it: an objection, its first records, or
+    /// the end of its log.
+    pub(super) fn check(&mut self, id: Id) -> Result<(), AdapterError> {
+        if !matches!(self.report(id), Some(SentReport::Check(input)) if self.accepts(input)) {
+            return Err(AdapterError::not_enabled(format!(
+                "the controller has no news from b{id}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Passes an input to the controller, and publishes the image even if only the notices change.
+    pub(super) fn accepts(&mut self, input: CheckInput) -> bool {
+        let before = self.controller.controller().clone();
+        self.controller.check(input, &mut self.controller_out);
+        let after = self.controller.controller();
+        if *after != before && self.controller_out.is_empty() {
+            self.controller_out.push(ControllerOutput::Metadata(after.image()));
+        }
+        *after != before
+    }
+
+    /// Sends every replica's log report to the controller. The model reports and elects in
+    /// one step, so the reports are dropped unless a leader is elected.
+    pub(super) fn recover(&mut self) -> Result<(), AdapterError> {
+        if self.controller.controller().partition().leader.is_some() {
+            return Err(AdapterError::not_enabled("the partition has a leader"));
+        }
+        let mut controller = self.controller.clone();
+        for id in 1..=self.brokers() {
+            if let Some(SentReport::Log(report)) = self.report(id) {
+                controller.recover(RecoveryInput::Report(report), &mut self.controller_out);
+            }
+        }
+        if controller.controller().partition().leader.is_some() {
+            self.controller = controller;
+        }
+        Ok(())
+    }
+}

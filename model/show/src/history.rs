@@ -57,6 +57,7 @@ pub struct Replica {
 pub enum Removal {
     Truncated,
     PowerLoss,
+    WrongDisk,
     /// The log start offset moved past the record.
     Deleted,
 }
@@ -201,6 +202,7 @@ impl Fate {
             let has = view.log.get(usize::from(self.offset)).is_some_and(|r| r.value == self.value);
             let removal = match step.action {
                 Action::PowerLoss { .. } => Removal::PowerLoss,
+                Action::AlterDisk { .. } | Action::RollBack { .. } => Removal::WrongDisk,
                 _ if self.offset < view.log_start => Removal::Deleted,
                 _ => Removal::Truncated,
             };
@@ -263,6 +265,7 @@ impl Fate {
             Some((step, Removal::PowerLoss)) => {
                 format!("a power loss erased its copy in step {step}")
             }
+            Some((step, Removal::WrongDisk)) => format!("its disk lost its copy in step {step}"),
             Some((step, Removal::Deleted)) => format!("it deleted its copy in step {step}"),
         };
         format!("b{leader} leads without it: {how}.")

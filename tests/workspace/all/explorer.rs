@@ -421,7 +421,8 @@ fn no_trace_blames_klog_and_a_loss_within_the_guarantee_blames_a_fault() {
         let (name, path) = (&named.name, StepCode::path(&named.trace.steps));
         let navigator = navigator_for(&named.trace).expect("a known protocol");
         let end = navigator.follow(&path, 0).scene;
-        let is_violated = Property::CommittedSurvives.check(&end.view).is_some();
+        let is_violated = Property::CommittedSurvives.check(&end.view).is_some()
+            && !end.view.ghost.disks.is_any_wrong();
         for (number, (_, harm)) in end.history.harms().into_iter().enumerate() {
             match navigator.blame(&path, harm) {
                 Blame::Rules(_) => by_rules += 1,

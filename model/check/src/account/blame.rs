@@ -182,7 +182,9 @@ impl Blame {
 
 /// Returns the failure or setting that explains the loss of this record, if one does.
 fn cause_of(harm: Harm, view: &ClusterView, history: &History) -> Option<Cause> {
-    let Harm::Lost { value, .. } = harm else { return None };
+    let Harm::Lost { value, .. } = harm else {
+        return view.ghost.disks.is_altered.then_some(Cause::WrongDisk);
+    };
     let (loss, fate) = history.loss_of(value)?;
     Cause::of(loss, fate, view)
 }

@@ -26,6 +26,8 @@ pub enum Cause {
     LastKnownLeader,
     Reassigned,
     NoElr,
+    /// A log was altered undetectably, or a wrong disk took one of the last copies.
+    WrongDisk,
 }
 
 impl Cause {
@@ -33,12 +35,16 @@ impl Cause {
     /// the loss, so one of the protocol's rules is wrong.
     pub fn of(loss: Loss, fate: &Fate, view: &ClusterView) -> Option<Self> {
         let lost_power = |copy: &Replica| matches!(copy.gone, Some((_, Removal::PowerLoss)));
+        let lost_disk = |copy: &Replica| matches!(copy.gone, Some((_, Removal::WrongDisk)));
+        let is_destroyed = fate.copies.iter().all(|copy| lost_power(copy) || lost_disk(copy));
+        let is_by_disk = view.ghost.disks.is_altered || is_destroyed;
         let was_moved = |copy: &Replica| !view.controller.image.is_settled_replica(copy.broker);
         let is_by_power = view.ghost.lost_too_much()
             || view.ghost.unclean && view.policy.unclean == Unclean::Forbidden;
         Some(match loss.acks {
             Acks::None if !loss.readable => Self::Acks0,
             Acks::Leader if !loss.readable => Self::Acks1,
+            _ if is_by_disk && fate.copies.iter().any(lost_disk) => Self::WrongDisk,
             _ if is_by_power && fate.copies.iter().all(lost_power) => Self::EveryCopyLostPower,
             _ if view.ghost.lost_too_much() => Self::MinIsrCopiesLostPower,
             _ if view.ghost.unclean && view.policy.unclean == Unclean::Allowed => {
@@ -61,6 +67,7 @@ impl Cause {
             Self::UncleanElection => "unclean election",
             Self::LastKnownLeader => "unclean election of the last known leader",
             Self::Reassigned => "reassigned to lost copies",
+            Self::WrongDisk => "wrong disk",
             Self::NoElr => "power loss without eligible leader replicas",
         }
     }
@@ -86,6 +93,7 @@ impl Cause {
                  known leader without looking at its log."
             }
             Self::Reassigned => "A reassignment left only replicas whose copy a power loss erased.",
+            Self::WrongDisk => "A log was altered undetectably, or no disk has kept a copy.",
             Self::NoElr => {
                 "Without an ELR, the last member of the ISR leads again even if it lost records."
             }
@@ -106,6 +114,7 @@ impl Cause {
             Self::LastKnownLeader | Self::Reassigned => {
                 "To prevent this, use more replicas or flush.messages=1."
             }
+            Self::WrongDisk => "A follower objects if it knows that the record is committed.",
             Self::NoElr => "To prevent this, enable eligible leader replicas (KIP-966).",
         }
     }

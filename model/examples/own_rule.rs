@@ -38,7 +38,7 @@ fn main() {
     let replace = |rules: &mut Rules| rules.joins = Arc::new(joins_within_one);
     let own = || Protocol::klog().with_own("joins-within-one", replace);
     let everything = Limits::default();
-    search(Protocol::klog(), &everything);
+    search(Protocol::plain(), &everything);
     search(own(), &Limits { states: Some(50), ..everything.clone() });
     let report = search(own(), &everything);
 

@@ -55,7 +55,7 @@ impl ClassifiedPath {
     /// The path as a trace, with the tightest bounds that allow it.
     pub fn trace(&self) -> Trace {
         let actions = || self.steps.iter().map(|(action, _)| *action);
-        let system = System::new(Protocol::klog(), self.bounds.clone());
+        let system = System::new(Protocol::plain(), self.bounds.clone());
         // Find the lowest bound on records that enables every produce. Even a rejected produce,
         // which appends nothing, is enabled only if the bounds allow one more record.
         let mut records = 0;
@@ -71,7 +71,8 @@ impl ClassifiedPath {
         let acks = self.bounds.acks.iter().copied().filter(requested).collect();
         let used =
             |budget| actions().filter(|a| Budget::spent_by(*a) == Some(budget)).count() as u8;
-        let system = System::new(Protocol::klog(), with_budgets(&self.bounds, records, acks, used));
+        let system =
+            System::new(Protocol::plain(), with_budgets(&self.bounds, records, acks, used));
         with_fingerprint(TraceBuilder::new(&system, NAME).build(actions(), |_, _, _| {}))
     }
 }
@@ -98,7 +99,7 @@ pub fn default_scenarios() -> Vec<Scenario> {
 /// Classifies every edge of these scenarios, and finds paths that cover every class.
 pub fn core_set(scenarios: &[Scenario], threads: usize) -> CoreSet {
     let options = WalkOptions { avoids: |_, _| false, max_explored: 120_000 };
-    let set = core_set_of(&Protocol::klog(), scenarios, threads, options);
+    let set = core_set_of(&Protocol::plain(), scenarios, threads, options);
     CoreSet { untold: undetected_faults(&set.ways, threads), ..set }
 }
 
@@ -297,7 +298,7 @@ fn up_to_divergence(entry: &Entry, trace: Trace) -> Trace {
 /// Whether the faulty protocol deviates from the correct one on this path.
 fn distinguishes(path: &ClassifiedPath, entry: &Entry) -> bool {
     let system = |protocol| System::new(protocol, path.bounds.clone());
-    let (correct, faulty) = (system(Protocol::klog()), system(entry.protocol.clone()));
+    let (correct, faulty) = (system(Protocol::plain()), system(entry.protocol.clone()));
     let (mut one, mut other) = (correct.initial(), faulty.initial());
     path.steps.iter().any(|(action, _)| {
         let mut enabled = Vec::new();

@@ -44,7 +44,11 @@ impl Side for CodeSide {
     fn start(&self) -> (LockstepState, Start) {
         let bounds = self.0.bounds();
         let begin = || -> Result<_, AdapterError> {
-            let cluster = Cluster::<MemDisk>::new(bounds)?;
+            let cluster = Cluster::<MemDisk>::within(
+                bounds,
+                self.system().scope().wrong_disks,
+                klog_terms::MetadataVersion::V4,
+            )?;
             let ids = 1..=cluster.brokers();
             let brokers = ids
                 .map(|id| Ok((id, cluster.observe(id)?)))
@@ -155,11 +159,14 @@ impl Library for WithCode {
     }
 
     fn open(&self, scenario: &str, rules: &str) -> Result<Arc<dyn Navigator>, String> {
-        if rules != CODE {
-            return self.models.open(scenario, rules);
-        }
+        let protocol = match rules {
+            CODE => klog_protocol::KLOG,
+            klog_check::explorer::PLAIN_CODE => klog_protocol::PLAIN,
+            _ => return self.models.open(scenario, rules),
+        };
         let bounds = self.models.scope(scenario)?;
-        self.navigators
-            .get_or_open(scenario, rules, || ModelSide::new("klog", scenario, bounds).map(CodeSide))
+        self.navigators.get_or_open(scenario, rules, || {
+            ModelSide::new(protocol, scenario, bounds).map(CodeSide)
+        })
     }
 }

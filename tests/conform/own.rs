@@ -162,7 +162,7 @@ pub fn new_view(me: Node) -> BrokerView {
 /// # Panics
 /// If a broker panics. The bounds must have at least one broker and a min ISR of at least 1.
 pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
-    check_under(Protocol::klog(), bounds, threads, make)
+    check_under(Protocol::plain(), bounds, threads, make)
 }
 
 /// Like [`check`], against this version of `klog`.

@@ -290,7 +290,7 @@ impl Question {
             return None;
         }
         let trial = Trial::new(&self.protocol, self.settings, set);
-        let correct = Trial::new(&Protocol::klog(), self.settings, set);
+        let correct = Trial::new(&Protocol::plain(), self.settings, set);
         let klog_orderly = LazyCell::new(|| orderly_loss(&correct));
         if losing().any(|it| !it.needs_race() && it.vanishes.path.is_some())
             && klog_orderly.is_none()

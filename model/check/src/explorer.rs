@@ -21,3 +21,6 @@ pub mod stock;
 
 /// The name under which `conform explore` lists the real implementation among the protocols.
 pub const CODE: &str = "replica.rs";
+
+/// Opens [`CODE`] with the rules of `plain-isr`, so that it can follow another protocol's path.
+pub const PLAIN_CODE: &str = "plain replica.rs";

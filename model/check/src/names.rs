@@ -10,7 +10,7 @@ use std::path::Path;
 
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::Rules;
-use klog_protocol::{KAFKA, LADDER, Protocol};
+use klog_protocol::{KAFKA, LADDER, PLAIN, Protocol};
 use klog_search::scenario::{self, Scenario};
 use klog_show::predicate::{any_of, suggestions};
 use klog_studies::cases::{Coverage, cases};
@@ -216,6 +216,7 @@ pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> 
 /// Finds a version of the ladder or a shipped file.
 fn version(typed: &str) -> Result<Protocol, String> {
     let known = LADDER.iter().map(|version| version.0).chain(SHIPPED.iter().map(|file| file.0));
+    let known = known.chain([PLAIN]);
     let name = rung(typed).map_or_else(|| pick("protocol", typed, known, "protocols"), Ok)?;
     match ProtocolFile::shipped(name) {
         Some(file) => Ok(described_by(&file, "")?.named(name)),

@@ -38,5 +38,5 @@ pub fn without_epochs() -> Protocol {
 
 /// Returns the protocol in which a follower truncates only where the logs' leader epochs diverge.
 pub fn with_epochs() -> Protocol {
-    Protocol::klog()
+    Protocol::plain()
 }

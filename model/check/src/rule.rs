@@ -263,7 +263,7 @@ pub fn replaces(line: &str, name: &str) -> bool {
 /// Returns a user's line, and any line that it implies in a search. The proof must read both.
 pub(crate) fn with_implied(text: &str) -> Vec<String> {
     let line = Line::parse(text).ok().filter(|line| line.rule() == IMPLYING);
-    let protocol = line.and_then(|line| line.add_to(Protocol::klog()).ok());
+    let protocol = line.and_then(|line| line.add_to(Protocol::plain()).ok());
     let implied = protocol.map(|protocol| {
         format!("{IMPLIED}: {}", protocol.rules().drops_uncomparable_log(BrokerFacts::default()))
     });

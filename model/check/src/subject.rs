@@ -132,7 +132,7 @@ pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
     } else if may_pass && is_idle && !asks_for_a_write(job) && !is_about_metadata(&run) {
         run.unreached.push(Acknowledged.id());
     }
-    if may_pass && missing_flag(job.only, &job.scope()).is_some() {
+    if may_pass && missing_flag(job.only, &job.scope().under(&job.protocol)).is_some() {
         run.unreached.extend(job.only);
     }
     run

@@ -11,9 +11,9 @@
 //! succeed in every scenario. The change must also cause no new loss, even after
 //! failures that the durability guarantee does not cover.
 
-use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::{RuleInfo, Rules};
+use klog_protocol::{KLOG, PLAIN, Protocol};
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::scope::Scope;
 use klog_search::{Checks, Files, Goal, Limits, Observer};
@@ -329,7 +329,7 @@ pub fn expect_no_new_loss(job: &Job, run: &mut Report, limits: &Limits) {
 }
 
 fn search_unchanged(job: &Job, loss: &'static str, limits: &Limits) -> Report {
-    let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::klog());
+    let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::plain());
     let symmetry = protocol.asymmetric_rule().is_none();
     let job = Job::new(&job.scenario, protocol, job.scope()).only(Some(loss)).symmetry(symmetry);
     let limits = Limits { watch: Observer::default(), ..limits.clone() };
@@ -369,10 +369,15 @@ pub fn hits(run: &Report, id: &str) -> bool {
     run.properties.iter().any(|row| row.id == id && is_hit(row.result))
 }
 
-/// Estimates the state count of this scenario under this protocol, from the standard suite.
+/// Estimates the state count of this scenario under this protocol, from the standard suite. The
+/// unreduced search of plain-isr also stands for the reduced one of klog.
 pub fn size(scenario: &str, protocol: &str) -> u64 {
     let states = |line: &str| match line.split(',').collect::<Vec<_>>()[..] {
-        [of, under, _, unique, ..] if (of, under) == (scenario, protocol) => unique.parse().ok(),
+        [of, under, _, unique, ..]
+            if (of, under.replace(PLAIN, KLOG)) == (scenario, protocol.replace(PLAIN, KLOG)) =>
+        {
+            unique.parse().ok()
+        }
         _ => None,
     };
     STATE_COUNTS.lines().find_map(states).unwrap_or(UNKNOWN_STATES)

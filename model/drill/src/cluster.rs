@@ -34,6 +34,7 @@ impl Backlog {
     pub fn of(protocol: &Protocol) -> Self {
         let rung = |name: &str| LADDER.iter().position(|version| version.0 == name);
         match rung(&protocol.name) {
+            None if protocol.name == klog_protocol::PLAIN => Self::AtOnce,
             None => Self::Unknown,
             older if older < rung("kafka-3.7") => Self::OneByOne,
             Some(_) => Self::AtOnce,
@@ -323,6 +324,9 @@ impl<'a> Cluster<'a> {
             | Action::Resend { broker }
             | Action::Truncate { broker }
             | Action::Stop { broker }
+            | Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker }
             | Action::Unfence { broker } => self.runs(broker),
             Action::DeliverAlterPartition { .. } | Action::Fence { .. } => true,
             Action::ElectByLogs => self.outside.paused == Set::default(),

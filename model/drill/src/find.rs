@@ -201,7 +201,7 @@ impl Finder<'_> {
         if !faulty.always_ends(Ending::Lost(promise)) {
             return None;
         }
-        let klog = forecast(&Protocol::klog(), Backlog::AtOnce)?;
+        let klog = forecast(&Protocol::plain(), Backlog::AtOnce)?;
         if !klog.always_ends(Ending::Kept) {
             return None;
         }

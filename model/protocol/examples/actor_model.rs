@@ -28,7 +28,7 @@ fn main() -> ExitCode {
         model(&without_epochs, &bounds()).checker().serve(address);
         return ExitCode::SUCCESS;
     }
-    let protocols = [without_epochs, Protocol::klog()];
+    let protocols = [without_epochs, Protocol::plain()];
     let answers = protocols.map(|protocol| check(&protocol, &bounds(), usize::MAX));
     let [Answer::Lost(steps), Answer::Survives(states)] = answers else {
         eprintln!("actor_model: unexpected answers without and with epochs: {answers:?}");

@@ -397,7 +397,7 @@ fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
 /// clean shutdown, since nothing on disk marks them as truncated.
 fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8) {
     let keep = keep.max(broker.log_start);
-    if actor.keeps_history && actor.delays_reports {
+    if actor.delays_reports {
         broker.late_report = report(broker).map(Box::new);
     }
     broker.flushes_appends = false;

@@ -1,7 +1,8 @@
 //! The replication protocol: its [`rules`], and the [`broker`] and [`controller`] that apply them.
 //!
-//! A [`Protocol`] is the correct rules, called `klog`, plus any faults. The *ladder* ([`LADDER`])
-//! models successive Kafka versions in this way, with fewer faults after each KIP.
+//! The [`Protocol`] `klog` has the rules that `klog serve` runs. Every other one is
+//! [`plain-isr`](Protocol::plain) plus any faults. The *ladder* ([`LADDER`]) models successive
+//! Kafka versions in this way, with fewer faults after each KIP.
 //! [`actor_model`] runs the actors in stateright's own `ActorModel`.
 //!
 //! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
@@ -30,8 +31,9 @@ use std::sync::Arc;
 
 use klog_terms::MetadataVersion::{self, V1, V2, V3, V4};
 use klog_terms::Trace;
-use klog_terms::bounds::Bounds;
+use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::view::Policy;
+pub use klog_terms::{KLOG, PLAIN};
 
 use crate::fault::Fault;
 use crate::rules::Rules;
@@ -108,8 +110,12 @@ pub const LADDER: &[Version] = &[
             Fault::NoHwOnEligibilityChange,
         ],
     ),
-    ("klog", "every rule in place", &[]),
+    (KLOG, "every rule that `klog serve` runs", &[]),
 ];
+
+/// Describes [`Protocol::plain`] in a list of protocols.
+pub const ABOUT_PLAIN: &str =
+    "klog without epoch starts and objections; the base of faults and rules";
 
 /// The protocol version that `conform kafka` compares with Apache Kafka's own classes.
 pub const KAFKA: &str = "kafka-4.x";
@@ -148,8 +154,11 @@ pub const FORMER_RULES: &[Fault] = &[
 const VERSION_3_RULES: &[Fault] = &[Fault::UnrecordedEpochStart];
 
 impl Protocol {
-    /// Returns the version of [`LADDER`] with this name.
+    /// Returns the version of [`LADDER`] with this name, or [`Self::plain`].
     pub fn by_name(name: &str) -> Option<Self> {
+        if name == PLAIN {
+            return Some(Self::plain());
+        }
         let at = LADDER.iter().position(|version| version.0 == name)?;
         let mut faults: Vec<_> =
             LADDER[at..].iter().flat_map(|version| version.2).copied().collect();
@@ -180,19 +189,48 @@ impl Protocol {
         Self::by_name(KAFKA).expect("a version in the ladder")
     }
 
-    /// The correct protocol.
+    /// The rules that `klog serve` runs. A fault or a custom rule turns it into [`Self::plain`]
+    /// with that change, except in a search with a budget of wrong disks, even of 0.
     pub fn klog() -> Self {
-        Self::klog_with(&[])
+        Self { name: KLOG.into(), faults: Vec::new(), own: Vec::new(), inherited: Vec::new() }
     }
 
-    /// The correct protocol with these rules broken.
+    /// `plain-isr`, which is `klog` without epoch starts and objections (rules EP1 to EP3, W1 to
+    /// W7). No other system has those, and they would mask the faults that it does have.
+    pub fn plain() -> Self {
+        Self::klog().made_plain()
+    }
+
+    /// [`Self::klog`] with these rules broken.
     pub fn klog_with(faults: &[Fault]) -> Self {
-        Self {
-            name: "klog".into(),
-            faults: faults.to_vec(),
-            own: Vec::new(),
-            inherited: Vec::new(),
-        }
+        Self::klog().with_faults(faults)
+    }
+
+    /// Leaves out the rules that only `klog` has, and says so in the name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn made_plain(self) -> Self {
+        if self.is_klog() { Self { name: PLAIN.into(), ..self } } else { self }
+    }
+
+    /// Puts those rules back if there is a budget of wrong disks, against which they defend.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn facing(self, wrong_disks: Option<u8>) -> Self {
+        let needs_all = self.name == PLAIN && wrong_disks.is_some();
+        if needs_all { Self { name: KLOG.into(), ..self } } else { self }
+    }
+
+    /// Whether the protocol is based on `klog` itself, and not on [`Self::plain`].
+    #[doc(hidden)]
+    pub fn is_klog(&self) -> bool {
+        self.name == KLOG
+    }
+
+    /// Whether epoch starts and objections are in force. As in the broker, they need the ELR.
+    #[doc(hidden)]
+    pub fn keeps_history(&self, bounds: &Bounds) -> bool {
+        self.is_klog() && bounds.elr == Elr::On
     }
 
     /// Makes the protocol a version of its own, whose name stands for all of its rules so far.
@@ -209,7 +247,7 @@ impl Protocol {
                 self.faults.push(*fault);
             }
         }
-        self
+        if faults.is_empty() { self } else { self.made_plain() }
     }
 
     /// Returns the protocol without the faults that fail this test.
@@ -257,13 +295,13 @@ impl Protocol {
         replace: impl Fn(&mut Rules) + Send + Sync + 'static,
     ) -> Self {
         self.own.push(CustomRules { name, replace: Arc::new(replace) });
-        self
+        self.made_plain()
     }
 
-    /// Returns the same rules as `klog` plus changes, so that each change can be removed.
+    /// Returns the same rules as `plain-isr` plus changes, so that each change can be removed.
     #[must_use]
     pub fn based_on_klog(&self) -> Self {
-        Self { name: "klog".into(), inherited: Vec::new(), ..self.clone() }
+        Self { name: PLAIN.into(), inherited: Vec::new(), ..self.clone() }
     }
 
     /// Returns the same protocol, but based on a version that has the [`FORMER_RULES`].
@@ -298,7 +336,7 @@ impl Protocol {
             V1 => Self::klog_with(KAFKA_RECOVERY).with_former_rules(),
             V2 => Self::klog().with_former_rules(),
             V3 => Self::klog().inheriting(VERSION_3_RULES),
-            _ => Self::klog(),
+            _ => Self::plain(),
         }
     }
 
@@ -320,6 +358,9 @@ impl Protocol {
     /// The version of `klog` whose code replays this protocol's traces.
     #[must_use]
     pub fn corrected(&self) -> Self {
+        if self.is_klog() && self.metadata_version() == V4 {
+            return Self::klog();
+        }
         // Kafka's recovery counts among the faults to correct.
         Self::klog_at(self.metadata_version().max(V2))
     }
@@ -332,7 +373,7 @@ impl Protocol {
     /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
     /// header applies to that version.
     pub fn klog_for(trace: &Trace) -> Self {
-        Self::klog_at(MetadataVersion::of(trace))
+        Self::klog_at(MetadataVersion::of(trace)).facing(trace.header.wrong_disks)
     }
 
     /// Returns the faults that a trace was recorded with, but that its header may not list. Older
@@ -346,17 +387,18 @@ impl Protocol {
 
     /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
     pub fn of_trace(trace: &Trace) -> Option<Self> {
-        let name = &trace.header.protocol;
+        let name = trace.header.protocol_name();
         let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
         let faults = listed.collect::<Option<_>>()?;
         let version = Self::by_name(name).unwrap_or_else(|| Self::klog().named(name));
         let is_former = version.metadata_version() < V3 || trace.lacks_latest_rules();
         let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
-        Some(match MetadataVersion::of(trace) {
+        let protocol = match MetadataVersion::of(trace) {
             _ if is_former => protocol.with_former_rules(),
             V3 => protocol.inheriting(VERSION_3_RULES),
             _ => protocol,
-        })
+        };
+        Some(protocol.facing(trace.header.wrong_disks))
     }
 
     /// The policy by which the properties judge this protocol (rule BR7).

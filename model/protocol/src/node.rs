@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use klog_terms::action::{Acks, Node};
 use klog_terms::assignment::BrokerSet;
-use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+use klog_terms::bounds::{Bounds, Clock, Elr, Unclean};
 use klog_terms::checks::{Grounds, Report};
 use klog_terms::view::Policy;
 use klog_terms::{BrokerView, ClientResponse, ControllerView, Image, Message};
@@ -171,7 +171,8 @@ pub struct NodeActor {
     /// Whether the metadata has the history by which replicas check each other.
     pub keeps_history: bool,
     /// Whether a report can arrive after its sender has died.
-    pub(crate) delays_reports: bool,
+    #[doc(hidden)]
+    pub delays_reports: bool,
     /// The order in which elections prefer the replicas. Only a symmetry reduction changes it.
     #[doc(hidden)]
     pub preference: Order,
@@ -190,7 +191,7 @@ impl NodeActor {
             replicas: bounds.replicas(),
             batches: bounds.has_two_producers().then_some(bounds.records),
             keeps_history: false,
-            delays_reports: bounds.interleaving == Interleaving::Full,
+            delays_reports: false,
             preference: Order::default(),
         }
     }

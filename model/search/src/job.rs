@@ -50,7 +50,7 @@ impl Job {
         let Scope { bounds, failures, wrong_disks } = scope.into();
         Self {
             scenario: scenario.into(),
-            protocol,
+            protocol: protocol.facing(wrong_disks),
             bounds,
             failures,
             wrong_disks,
@@ -102,14 +102,15 @@ impl Job {
         self.reductions(self.target()).is_some()
     }
 
-    /// The reductions are not known to be sound if the replicas check each other.
+    /// The reductions are not known to be sound with wrong disks.
     fn reductions(&self, target: Target) -> Option<Reductions> {
         Reductions::of(&self.protocol, &self.bounds, target).filter(|_| self.wrong_disks.is_none())
     }
 
     /// Identifies the search, so that checkpoints and peers of a different one are rejected.
     pub fn identity(&self) -> Identity {
-        Identity::of(&subject(self), self.only, self.symmetry)
+        let wrong_disks = self.scope().under(&self.protocol).wrong_disks;
+        Identity::of(&Subject { wrong_disks, ..subject(self) }, self.only, self.symmetry)
     }
 }
 

@@ -78,7 +78,9 @@ fn assemble(
     let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
     header.wrong_disks = system.scope().wrong_disks;
-    header.protocol.clone_from(&system.protocol.name);
+    if system.protocol.name != klog_terms::PLAIN {
+        header.protocol.clone_from(&system.protocol.name);
+    }
     header.faults = system.protocol.without_former_rules().fault_names();
     header.version = system.protocol.metadata_version().trace_format();
     header.property = purpose.property.into();

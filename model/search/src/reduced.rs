@@ -81,6 +81,7 @@ impl Reductions {
             bounds.min_isr_changes == 0 && !protocol.faults.contains(&Fault::HwUnderMinIsr);
         let min_isr = if is_enforced { bounds.min_isr.min(bounds.brokers) } else { 0 };
         let loss = match target {
+            _ if protocol.keeps_history(bounds) => None,
             _ if !is_plain || !is_since("kafka-2.7") => None,
             Target::One(Violate(Property::DataLoss)) if weak_acks(&bounds.acks).is_some() => {
                 Some(Promise::Append)

@@ -21,6 +21,8 @@ pub mod scope;
 pub mod state;
 mod step;
 pub(crate) mod symmetry;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -150,6 +152,7 @@ impl System {
     }
 
     fn of(protocol: Protocol, partition: Partition, seed: u64) -> Self {
+        let protocol = protocol.facing(partition.wrong_disks);
         let bounds = partition.bounds.clone();
         let space = Arc::new(Actors::new(partition, seed));
         let worker = Mutex::new(space.worker());

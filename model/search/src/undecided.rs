@@ -142,8 +142,8 @@ mod tests {
         let three = Bounds { brokers: 3, min_isr: 2, records: 1, ..two.clone() };
         for (protocol, bounds) in [
             (Protocol::former_klog(), two.clone()),
-            (Protocol::klog(), two),
-            (Protocol::klog(), three),
+            (Protocol::plain(), two),
+            (Protocol::plain(), three),
         ] {
             let (system, mut decided) = (System::up_to_symmetry(protocol, bounds, 0), 0);
             let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);

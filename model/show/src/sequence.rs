@@ -62,7 +62,11 @@ pub fn title(trace: &Trace) -> String {
     let faults: String = faults.iter().flat_map(|name| ["+", name]).collect();
     format!(
         "{} under {}{faults}: {} {} in {} steps",
-        h.scenario, h.protocol, h.property, h.verdict, h.steps
+        h.scenario,
+        h.protocol_name(),
+        h.property,
+        h.verdict,
+        h.steps
     )
 }
 

@@ -34,7 +34,11 @@ pub fn trace(trace: &Trace) -> String {
     let faults = if h.faults.is_empty() { "none".into() } else { h.faults.join(", ") };
     let mut text = format!(
         "{} under {} (faults: {faults})\n{}: {}, {} steps\n\n",
-        h.scenario, h.protocol, h.property, h.verdict, h.steps
+        h.scenario,
+        h.protocol_name(),
+        h.property,
+        h.verdict,
+        h.steps
     );
     let mut view = ClusterView::first(trace);
     for step in &trace.steps {

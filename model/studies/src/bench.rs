@@ -244,7 +244,7 @@ pub fn partition(scenario: &str, searcher: Searcher) -> Measurement {
         Searcher::Stateright => (Engine::Stateright, 1),
     };
     measure(|| {
-        let system = Arc::new(System::new(Protocol::klog(), bounds));
+        let system = Arc::new(System::new(Protocol::plain(), bounds));
         let limits = Limits { threads, engine, ..Limits::default() };
         let figures = search(&system, None, &limits).figures;
         (figures.unique, figures.generated)

@@ -77,7 +77,7 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     };
     let version = |name| Protocol::by_name(name).expect("a version in the ladder");
     let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
-    let former = Protocol::klog().with_former_rules();
+    let former = Protocol::plain().with_former_rules();
     let mut searched: Vec<_> = Fault::ALL.iter().filter_map(of_fault).collect();
     searched.extend([
         (
@@ -112,7 +112,8 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
 }
 
 /// The maximum number of traces per witness. They come from the first standard scenarios in which
-/// the witness occurs.
+/// the witness occurs, under `plain-isr`, so that any replica can replay them. The first is also
+/// recorded under `klog`.
 const TRACES_PER_WITNESS: usize = 3;
 
 /// Lists every path that is recorded in the repository.
@@ -146,14 +147,20 @@ pub fn catalogue() -> Vec<Entry> {
                 continue;
             }
             *times += 1;
-            entries.push(Entry {
+            let entry = Entry {
                 name: format!("{}-{}", scenario.name, witness.id()),
                 scenario: scenario.name,
                 path: PathSource::Search,
-                protocol: Protocol::klog(),
+                protocol: Protocol::plain(),
                 row: witness.id(),
                 wrong_disks: None,
-            });
+            };
+            let is_first = *times == 1 && scenario.suite == Suite::Ci;
+            if is_first && Protocol::klog().keeps_history(&scenario.bounds) {
+                let name = format!("klog-{}", witness.id());
+                entries.push(Entry { name, protocol: Protocol::klog(), ..entry.clone() });
+            }
+            entries.push(entry);
         }
     }
     entries

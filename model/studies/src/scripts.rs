@@ -57,11 +57,11 @@ pub(crate) fn corners() -> Vec<Script> {
     let three = || Bounds { brokers: 3, fences: 2, ..one_loss.clone() };
     let moving = Bounds { min_isr: 2, reassignments: 1, ..one_loss.clone() };
     let twice = Bounds { min_isr: 2, power_losses: 2, ..one_loss.clone() };
-    let former = Protocol::klog().with_former_rules();
+    let former = Protocol::plain().with_former_rules();
     let (cut, loss) = (Witness::RecordsLost.id(), Property::DataLoss.id());
     vec![
-        ("undecidable-older-committed", Protocol::klog(), cut, three(), undecidable(1)),
-        ("undecidable-newer-committed", Protocol::klog(), cut, three(), undecidable(2)),
+        ("undecidable-older-committed", Protocol::plain(), cut, three(), undecidable(1)),
+        ("undecidable-newer-committed", Protocol::plain(), cut, three(), undecidable(2)),
         ("reassigned-to-lost-copy", former, loss, moving, reassigned_to_lost_copy()),
         (
             "stale-checkpoint",
@@ -92,7 +92,7 @@ pub(crate) fn min_isr_lowered_without_leader() -> Script {
         Action::ChangeMinIsr { to: 1 },
         Action::Unfence { broker: 2 },
     ];
-    ("min-isr-lowered-without-leader", Protocol::klog(), Witness::ElrElection.id(), bounds, steps)
+    ("min-isr-lowered-without-leader", Protocol::plain(), Witness::ElrElection.id(), bounds, steps)
 }
 
 /// Scripts in which a disk goes wrong.
@@ -106,7 +106,7 @@ pub(crate) fn wrong_disks() -> Vec<Script> {
         ..Bounds::NOTHING
     };
     let script = |name, bounds: &Bounds, steps| {
-        (name, Protocol::klog(), Witness::ReadToTheEnd.id(), bounds.clone(), steps)
+        (name, Protocol::plain(), Witness::ReadToTheEnd.id(), bounds.clone(), steps)
     };
     let deleting = Bounds { deletions: 1, ..bounds.clone() };
     let merged = Bounds { fences: 1, interleaving: Interleaving::Merged, ..bounds.clone() };

@@ -91,7 +91,7 @@ pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
 pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
 
 /// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, a wrong disk,
-/// and the one violation that is known without epoch starts.
+/// and the one violation that is known under `plain-isr`.
 pub fn standard() -> Vec<Job> {
     // Erased values change no step, and can only take states from the target of a progress
     // property. So a property that holds with them holds without them.
@@ -115,7 +115,7 @@ fn stale_truncation() -> Job {
     let scenario = by_name(scenario::STALE_TRUNCATION).expect("it exists");
     let goal = Goal::Violate(Property::NoStaleTruncation);
     let expected = expecting(vec![(goal, 14)], Some(goal), Vec::new());
-    let job = Job::new(scenario.name, Protocol::klog(), scenario.bounds);
+    let job = Job::new(scenario.name, Protocol::plain(), scenario.bounds);
     job.only(Some(goal.row().0)).symmetry(true).expected(Some(expected))
 }
 

@@ -32,13 +32,13 @@ fn job(protocol: Protocol) -> Job {
 
 #[test]
 fn custom_rules_are_searched_and_recorded_under_their_own_name() {
-    let own = job(join_anywhere(Protocol::klog()));
+    let own = job(join_anywhere(Protocol::plain()));
     assert!(!own.protocol.is_correct() && own.expected.is_none());
-    assert!(job(Protocol::klog()).expected.is_some(), "the same bounds under klog have one");
-    assert_ne!(own.identity(), job(Protocol::klog()).identity());
+    assert!(job(Protocol::plain()).expected.is_some(), "the same bounds under klog have one");
+    assert_ne!(own.identity(), job(Protocol::plain()).identity());
 
     let report = run(&own, &Limits::default(), &Files::default()).expect("it starts");
-    assert_eq!(text::protocol(&report), "klog+own:join-anywhere");
+    assert_eq!(text::protocol(&report), "plain-isr+own:join-anywhere");
     let fault = job(Protocol::klog_with(&[Fault::JoinByLagTimeOnly]));
     let by_fault = run(&fault, &Limits::default(), &Files::default()).expect("it starts");
     assert_eq!(report.properties[0].told, by_fault.properties[0].told);

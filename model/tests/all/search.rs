@@ -281,7 +281,7 @@ fn every_protocol() -> Vec<Protocol> {
 #[test]
 fn a_limit_makes_a_search_bounded_and_says_which() {
     let bounds = scenario::by_name("one-crash").expect("a scenario").bounds;
-    let by = |limits: &Limits| explore(&Protocol::klog(), &bounds, limits).figures;
+    let by = |limits: &Limits| explore(&Protocol::plain(), &bounds, limits).figures;
     for engine in [Engine::Levelwise, Engine::Stateright] {
         let found = by(&Limits { engine, states: Some(100), ..Limits::default() });
         assert_eq!(found.bound, Some(Bound::States), "{engine:?}");
@@ -369,7 +369,7 @@ fn fairness_keeps_one_follower_from_starving_another() {
         ..Bounds::NOTHING
     };
     for bounds in [Bounds { lag_checks: 1, ..plain.clone() }, Bounds { fences: 1, ..plain }] {
-        let system = Arc::new(System::new(Protocol::klog(), bounds));
+        let system = Arc::new(System::new(Protocol::plain(), bounds));
         let checks = |checks| {
             let found = search_with(&system, None, checks, &Limits::default(), &Files::default());
             found.expect("a search without files always starts")

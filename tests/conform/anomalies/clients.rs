@@ -340,7 +340,7 @@ pub fn check_trace(trace: &Trace) -> Result<TraceAnomalies, TraceError> {
         Purpose { scenario: &header.scenario, property: &header.property, verdict: "holds" };
     let corrected = record_corrected(&system, &actions, &purpose);
     let taken: Vec<Action> = corrected.steps.iter().map(|step| step.action).collect();
-    let correct = System::new(Protocol::klog(), trace);
+    let correct = System::new(Protocol::plain(), trace);
     let expected = model_history(&correct, &taken).map_err(TraceError::NotPossible)?;
     let actual = compare(&expected, &corrected)?;
     Ok(TraceAnomalies { model: check(&recorded), code: check(&actual) })

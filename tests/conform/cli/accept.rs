@@ -231,7 +231,7 @@ fn validate_all(document: &mut Document, group: &[&Vec<PathBuf>]) {
                 continue;
             }
         };
-        let system = System::new(Protocol::klog(), run.bounds().clone());
+        let system = System::new(Protocol::plain(), run.bounds().clone());
         let mut validator = Validator::new(&system);
         validate_one(document, &mut validator, files, &run);
         let has_same_bounds = |next: &(_, Result<Run, String>)| {

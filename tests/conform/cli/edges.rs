@@ -131,10 +131,7 @@ fn scopes(args: &Args) -> Result<Vec<(&'static str, Scope)>, String> {
     if let Some(excluded) = text::excluded(&scopes) {
         print_error(&format!("conform: note: {excluded}"));
     }
-    // These are the rules of `klog serve`. They would hide some of the faults.
-    let wrong_disks = args.fault.is_empty().then_some(0);
-    let named = |scope: Scope| (names::CUSTOM, scope.with_wrong_disks(wrong_disks));
-    Ok(scopes.into_iter().map(named).collect())
+    Ok(scopes.into_iter().map(|scope| (names::CUSTOM, scope)).collect())
 }
 
 pub fn run(args: &Args) -> u8 {

@@ -132,7 +132,7 @@ impl CheckReport {
 }
 
 pub fn check<B: Broker>(bounds: &Bounds, threads: usize, make: impl Fn(Node) -> B) -> CheckReport {
-    let klog = Protocol::klog().with_former_rules();
+    let klog = Protocol::plain().with_former_rules();
     let mut report = today::check_under(klog, bounds, threads, |id| Opened(make(id)));
     if let Some(bug) = report.found.as_mut().and_then(|found| found.mistake.as_mut()) {
         bug.loss.take_if(|loss| Property::by_id(loss.property.id()).is_none());

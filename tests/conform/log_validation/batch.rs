@@ -141,7 +141,7 @@ fn worker(batch: &Batch, nth: usize) -> Result<(Tally, Reach), AdapterError> {
         let has_bounds = |seed: &u64| seed % batch.bounds.len() as u64 == index as u64;
         let mut seeds = batch.seeds.clone().filter(has_bounds).peekable();
         while seeds.peek().is_some() {
-            let system = System::new(Protocol::klog(), bounds.clone());
+            let system = System::new(Protocol::plain(), bounds.clone());
             let mut validator = Validator::new(&system);
             while validator.cached_states() < MAX_CACHED_STATES
                 && let Some(seed) = seeds.next()

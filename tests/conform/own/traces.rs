@@ -70,7 +70,7 @@ impl Coverage {
     fn of(traces: &[Trace], replays: &[Replayed]) -> Self {
         let mut coverage = Self::default();
         for (trace, replayed) in traces.iter().zip(replays) {
-            let (system, path) = script(&Protocol::klog(), trace);
+            let (system, path) = script(&Protocol::plain(), trace);
             for (milestone, steps) in milestones::along(&system, &path) {
                 *coverage.milestones.entry(milestone).or_default() |= steps <= replayed.steps;
             }
@@ -103,7 +103,8 @@ pub fn replay_all(
 ) -> Result<Summary, String> {
     let program = Shared::start(command)?;
     let replays = traces.iter().enumerate().map(|(at, trace)| {
-        replay(&program, &Protocol::klog(), trace).map_err(|error| format!("{}: {error}", name(at)))
+        replay(&program, &Protocol::plain(), trace)
+            .map_err(|error| format!("{}: {error}", name(at)))
     });
     let replays = replays.collect::<Result<Vec<_>, _>>()?;
     let mut differing: Vec<usize> = (0..traces.len()).collect();
@@ -123,7 +124,7 @@ pub fn replay_all(
 }
 
 fn difference(program: &Shared, trace: &Trace, replayed: &Replayed) -> Result<Failure, String> {
-    let (system, mut path) = script(&Protocol::klog(), trace);
+    let (system, mut path) = script(&Protocol::plain(), trace);
     let fresh = brokers(program, &system);
     path.truncate(replayed.steps + usize::from(fresh.started(&system).is_ok()));
     let Some((difference, _)) = fresh.difference_at(&system, &path) else {
@@ -177,7 +178,7 @@ fn gets_past(
     trace: &Trace,
     agreed: usize,
 ) -> Result<bool, String> {
-    let [faulty, correct] = [protocol, &Protocol::klog()].map(|rules| script(rules, trace).1);
+    let [faulty, correct] = [protocol, &Protocol::plain()].map(|rules| script(rules, trace).1);
     let has_same_steps = faulty.get(..=agreed) == correct.get(..=agreed);
     Ok(has_same_steps && replay(program, protocol, trace)?.steps > agreed)
 }
@@ -195,7 +196,7 @@ fn suspect(
     let stride = differing.len().div_ceil(SAMPLE).max(1);
     let sample: Vec<usize> = differing.iter().copied().step_by(stride).collect();
     let (mut best, mut most) = (None, sample.len().saturating_sub(1) / 4);
-    for (name, what, protocol) in known_bugs(&Protocol::klog()) {
+    for (name, what, protocol) in known_bugs(&Protocol::plain()) {
         if most == sample.len() {
             break;
         }

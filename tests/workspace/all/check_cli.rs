@@ -579,14 +579,17 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     }
     let columns = ["scenario", "protocol", "verdict", "unique", "outside_claim", "depth"];
     let line = |run: &Value| columns.map(|key| run[key].to_string().replace('"', "")).join(",");
-    let versions =
-        runs.iter().filter(|run| run["protocol"] != "klog" || run["faults"][0].is_null());
+    let versions = runs
+        .iter()
+        .filter(|run| run["protocol"].to_string().contains("kafka") || run["faults"][0].is_null());
     // This search ends at its one goal. The whole scenario is too large without symmetry.
     let versions = versions.filter(|run| run["scenario"] != "stale-truncation");
     // The suite searches klog's scenarios up to symmetry, but a changed rule may have every state.
     let counted = versions.map(|run| match run["scenario"].as_str() {
         Some(name) if run["symmetry"] == true && run["failures"].is_null() => {
-            line(&self::document(&["run", "--scenario", name, "--no-symmetry"])["runs"][0])
+            let base = if run["wrong_disks"].is_null() { "plain-isr" } else { "klog" };
+            let args = ["run", "--scenario", name, "--protocol", base, "--no-symmetry"];
+            format!("{}\n{}", line(&self::document(&args)["runs"][0]), line(run))
         }
         _ => line(run),
     });

@@ -144,8 +144,8 @@ fn a_property_does_not_pass_without_what_it_is_about() {
         ("acknowledged-survives --acks 1", "--acks all"),
         ("no-duplicates", "--sends 2"),
         ("no-gaps", "--sends 2"),
-        ("no-false-alarm", "--wrong-disks 0"),
-        ("known-committed-kept --crashes 1", "--wrong-disks 1"),
+        ("no-false-alarm --crashes 1 --fault no-hw-after-revert", "--wrong-disks 0"),
+        ("known-committed-kept --crashes 1 --fault no-hw-after-revert", "--wrong-disks 1"),
         ("dispute-loses-nothing --crashes 1", "--wrong-disks 1"),
     ] {
         let line = format!("run --records 1 --property {flags}");
@@ -190,7 +190,7 @@ fn a_loss_outside_the_guarantee_follows_the_verdict_on_the_guarantee() {
     assert!(!cut.out.contains("holds"), "{}", cut.out);
     assert_says(&check("run --scenario both-lose-power"), 0, "provokes this loss on purpose");
     let changed = check("run --scenario shutdown --fault KIP-101 --property data-loss");
-    assert_says(&changed, 14, "Unchanged, klog has no such loss here.");
+    assert_says(&changed, 14, "Unchanged, plain-isr has no such loss here.");
 }
 
 #[test]

@@ -13,17 +13,17 @@ fn compare(one: &str, other: &str, trace: &str) -> Vec<String> {
 #[test]
 fn a_skipped_restart_and_the_truncation_are_differences_and_a_broker_epoch_is_not() {
     let expected = [
-        "kafka-0.10 and klog diverge at step 6, b2 restarts and registers:",
+        "kafka-0.10 and plain-isr diverge at step 6, b2 restarts and registers:",
         "kafka-0.10: b2 runs",
-        "klog: b2 is down",
+        "plain-isr: b2 is down",
         "their logs differ from step 7, b2 applies the next metadata record:",
         "kafka-0.10: b2 truncates its log to []",
         "kafka-0.10: b2 runs",
-        "klog: b2 keeps its log [e0:1]",
-        "klog: b2 is down",
+        "plain-isr: b2 keeps its log [e0:1]",
+        "plain-isr: b2 is down",
         "under kafka-0.10:",
         "committed value 1 is lost (truncate-to-hw)",
-        "under klog:",
+        "under plain-isr:",
         "committed value 1 survives on b1 and b2",
         "step 6 (b2 restarts and registers) is not enabled and was skipped, with 2 more",
     ];
@@ -34,7 +34,7 @@ fn a_skipped_restart_and_the_truncation_are_differences_and_a_broker_epoch_is_no
 fn the_last_states_are_printed_on_request() {
     let trace = "--trace=traces/diverge/without-epochs.jsonl";
     let out = run("check", &["compare", "klog+KIP-101", "klog", trace, "--verbose"]).out;
-    assert_eq!(out.matches("\nat the end under klog").count(), 2, "{out}");
+    assert_eq!(out.matches("\nat the end under plain-isr").count(), 2, "{out}");
 }
 
 #[test]

@@ -148,8 +148,8 @@ fn the_depth_may_be_just_enough() {
         let ran = run("check", &[&arguments[..], &["--format", "json"], engine].concat());
         (ran.code, document(&ran.out))
     };
-    // The state space has depth 16.
-    for (depth, code) in [("15", 3), ("16", 3), ("17", 0), ("18", 0)] {
+    // The state space has depth 20.
+    for (depth, code) in [("19", 3), ("20", 3), ("21", 0), ("22", 0)] {
         let (one, timely) = (run(depth, &[]), run(depth, &["--engine", "timely"]));
         assert_eq!((one.0, &one), (Some(code), &timely), "{depth}");
     }

@@ -154,7 +154,7 @@ fn the_core_set_is_small_and_what_the_model_records() {
         assert!(committed.iter().filter(is_source).count() >= 2, "it and the catalogue's");
     }
     for trace in covering {
-        let system = System::new(Protocol::klog(), &trace);
+        let system = System::new(Protocol::plain(), &trace);
         let actions = trace.steps.iter().map(|step| step.action);
         assert_eq!(
             with_fingerprint(TraceBuilder::new(&system, NAME).build(actions, |_, _, _| {})),
@@ -171,7 +171,7 @@ fn the_core_set_shows_every_class_of_the_small_scenarios() {
     let mut reached = BTreeSet::new();
     for name in SMALL {
         let bounds = scenario::by_name(name).expect("a scenario").bounds;
-        let system = System::new(Protocol::klog(), bounds);
+        let system = System::new(Protocol::plain(), bounds);
         Graph::explore(&system, 1, Class::of_step, |class| {
             reached.insert(class);
         });

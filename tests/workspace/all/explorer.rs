@@ -203,7 +203,7 @@ fn a_state_is_found_by_predicate() {
     };
     assert!(find("not committed-survives").contains("✗ committed-survives"));
     let none = explorer.get("/view?of=fast-failover&find=b1.leo+=+9").1;
-    assert!(none.contains("false in all 1086 reachable states"), "{none}");
+    assert!(none.contains("false in all 4460 reachable states"), "{none}");
     let typo = find("b1.hwm = 1");
     assert!(typo.contains('^') && typo.contains("did you mean"), "{typo}");
 }
@@ -274,7 +274,10 @@ fn a_newly_chosen_story_brings_its_protocol_and_keeps_its_captions_to_its_own_st
     let chosen = story("from=one-crash&rules=klog&at=1");
     assert!(chosen.contains("rules=kafka-0.10") && chosen.contains(caption), "{chosen}");
     let other_rules = story("from=kip101-scenario-1&rules=klog&at=1");
-    assert!(other_rules.contains("rules=klog") && !other_rules.contains(caption), "{other_rules}");
+    assert!(
+        other_rules.contains("rules=plain-isr") && !other_rules.contains(caption),
+        "{other_rules}"
+    );
     let aside = explorer.get(&take(&explorer, "/?of=kip101-scenario-1", CRASH)).1;
     assert!(aside.contains("step 1 of 1 ") && !aside.contains(caption), "{aside}");
 }

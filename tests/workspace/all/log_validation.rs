@@ -26,7 +26,7 @@ fn rejection(logs: &Logs) -> Option<String> {
         Ok(run) => run,
         Err(what) => return Some(what),
     };
-    let system = System::new(Protocol::klog(), run.bounds().clone());
+    let system = System::new(Protocol::plain(), run.bounds().clone());
     match Validator::new(&system).validate(&run, &mut |_, _, _| {}) {
         Verdict::Allowed { .. } => None,
         Verdict::Refused(refusal) => Some(refusal.report(&run)),
@@ -72,7 +72,7 @@ fn the_same_seed_writes_the_same_bytes() {
 #[ignore = "slow"]
 fn a_run_with_one_thing_changed_is_refused() {
     let bounds = Bounds { interleaving: Interleaving::Full, ..bounds::usual() };
-    let system = System::new(Protocol::klog(), bounds.clone());
+    let system = System::new(Protocol::plain(), bounds.clone());
     let mut validator = Validator::new(&system);
     let (mut all, mut found) = (0, 0);
     for seed in 1..=3 {
@@ -222,7 +222,7 @@ fn another_order_is_found_where_the_first_leads_nowhere() {
         assert_eq!(run.take(action), Ok(true), "{action}");
     }
     let run = parse_run("run", &run.finish()).expect("its logs fit together");
-    let system = System::new(Protocol::klog(), bounds);
+    let system = System::new(Protocol::plain(), bounds);
     let verdict = Validator::new(&system).validate(&run, &mut |_, _, _| {});
     assert!(matches!(verdict, Verdict::Allowed { searched: 1.., .. }), "{verdict:?}");
 }

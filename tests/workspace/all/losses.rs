@@ -38,13 +38,13 @@ fn assert_near_end(out: &str, text: &str) {
 #[test]
 fn a_loss_within_bounds_of_ones_own_ends_with_14_and_is_said_last() {
     for (flags, steps, cause) in [
-        ("--lag-checks 1 --power-losses 1 --crashes 0", 12, "every copy lost power"),
-        ("--lag-checks 1 --unclean allowed", 7, "unclean election"),
-        ("--lag-checks 1 --unclean allowed --property committed-survives", 7, "unclean election"),
-        ("--acks 1", 4, "acks=1"),
-        ("--acks 1 --engine stateright", 4, "acks=1"),
-        ("--acks 1 --engine timely", 4, "acks=1"),
-        ("--acks 0 --acks all --progress", 4, "acks=0"),
+        ("--lag-checks 1 --power-losses 1 --crashes 0", 14, "every copy lost power"),
+        ("--lag-checks 1 --unclean allowed", 9, "unclean election"),
+        ("--lag-checks 1 --unclean allowed --property committed-survives", 9, "unclean election"),
+        ("--acks 1", 6, "acks=1"),
+        ("--acks 1 --engine stateright", 6, "acks=1"),
+        ("--acks 1 --engine timely", 6, "acks=1"),
+        ("--acks 0 --acks all --progress", 6, "acks=0"),
     ] {
         let out = output(&format!("{OWN} {flags}"), 14);
         assert_near_end(
@@ -65,7 +65,7 @@ fn a_named_scenario_keeps_its_code_and_says_its_loss_in_every_format() {
     for format in ["human", "json", "jsonl", "junit", "github"] {
         let out = output(&format!("check run --scenario unclean --format {format}"), 0);
         assert!(
-            out.contains("is LOST in 12 steps") && out.contains("Cause: unclean election"),
+            out.contains("is LOST in 14 steps") && out.contains("Cause: unclean election"),
             "{out}"
         );
     }
@@ -83,7 +83,7 @@ fn a_suite_row_says_its_loss_and_can_forbid_it() {
         }]});
         fs::write(folder.path().join("suite.json"), suite.to_string()).unwrap();
         let out = output_in(&folder, "check suite suite.json", code);
-        assert_eq!(out.contains("LOST in 12 (every copy lost power)"), min_isr == 1, "{out}");
+        assert_eq!(out.contains("LOST in 14 (every copy lost power)"), min_isr == 1, "{out}");
     }
 }
 

@@ -48,6 +48,7 @@ mod regressions;
 mod replicas;
 mod results;
 mod retries;
+mod shipped;
 mod simulator;
 mod spellings;
 mod stages;

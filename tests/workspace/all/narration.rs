@@ -142,7 +142,7 @@ fn only_the_comparison_of_the_main_question_is_headed_by_epochs() {
     for (trace, with, headings) in [
         (TRACE_WITHOUT_EPOCHS, "klog", ["Without epochs", "With epochs"]),
         (TRACE_WITH_EPOCHS, "klog+KIP-101", ["With epochs", "Without epochs"]),
-        (TRACE_WITH_EPOCHS, "kafka-4.x", ["klog", "kafka-4.x"]),
+        (TRACE_WITH_EPOCHS, "kafka-4.x", ["plain-isr", "kafka-4.x"]),
     ] {
         let name = models.import(&stored(trace)).unwrap();
         assert_eq!(texts(&page(&models, &name, 0, Some(with)).1, "<h2>"), headings);

@@ -83,7 +83,7 @@ fn traces_and_checkpoints_know_a_rule_by_its_text() {
     let ran = check(LOSES, &["--record", out, "--checkpoint", "kept"]);
     assert_eq!(ran.code, Some(12), "{}", ran.err);
     assert!(ran.out.contains(&format!("--scenario custom --rule '{LOSES}' ")), "{}", ran.out);
-    assert!(ran.out.contains("&rules=klog%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
+    assert!(ran.out.contains("&rules=plain-isr%2Bown%3A%28joins%3A%20leo%20%2B"), "{}", ran.out);
     for (program, command, says) in [
         ("check", "explain", LOSES),
         ("conform", "replay", "does not follow it in step"),
@@ -123,7 +123,7 @@ fn the_explorer_takes_one_line_after_another() {
     for n in (1..48).rev() {
         let line = format!("joins: leo + {n} >= hw and eligible");
         rules = PageState::resolve(&models, &query(&rules, &line)).expect("a page").rules;
-        assert_eq!(rules, format!("klog+own:({line})"));
+        assert_eq!(rules, format!("plain-isr+own:({line})"));
     }
     let find = Query { find: Some("not candidates-complete".into()), ..query(&rules, "") };
     assert_eq!(PageState::resolve(&models, &find).expect("a page").at, 6);

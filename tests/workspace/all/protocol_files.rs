@@ -13,7 +13,7 @@ const FILE: &str = r#"{
   "faults": [{"fault": "KIP-101", "source": "Log.java"}],
   "rules": [{"rule": "follower_hw: leo", "source": "Fetcher.java"}]
 }"#;
-const EXPANDED: &str = "klog+truncate-to-hw+own:(follower_hw: leo)";
+const EXPANDED: &str = "plain-isr+truncate-to-hw+own:(follower_hw: leo)";
 const TRACE: &str = "traces/diverge/without-epochs.jsonl";
 
 fn folder_with(bytes: &[u8]) -> TempDir {
@@ -83,7 +83,7 @@ fn a_follower_is_not_offered_what_only_a_leader_knows() {
 fn compare_and_suites_read_a_file() {
     let folder = folder_with(FILE.as_bytes());
     let ran = run_in(folder.path(), "check", &["compare", "mine.json", "klog", "--trace", TRACE]);
-    assert!(ran.out.starts_with("mine.json and klog diverge at"), "{}{}", ran.out, ran.err);
+    assert!(ran.out.starts_with("mine.json and plain-isr diverge at"), "{}{}", ran.out, ran.err);
 
     let row = json!({"scenario": "one-crash", "protocol": "../mine.json",
         "property": "committed-survives", "expect": "violated"});

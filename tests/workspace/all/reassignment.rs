@@ -40,7 +40,7 @@ pub fn replayed(system: &System, path: &[Action]) -> Trace {
 /// Covers bug B113 (KAFKA-12803).
 #[test]
 fn a_replica_that_is_put_back_keeps_its_log_only_within_one_image() {
-    let system = System::new(Protocol::klog(), scenario::by_name("put-back").unwrap().bounds);
+    let system = System::new(Protocol::plain(), scenario::by_name("put-back").unwrap().bounds);
     for (records, kept) in [(1, 0), (2, 1)] {
         let path = [
             Action::Produce { broker: 1, acks: Acks::All },
@@ -72,7 +72,7 @@ const COPIED: [Action; 3] = [
 
 #[test]
 fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
-    let system = System::new(Protocol::klog(), scenario::by_name("put-back").unwrap().bounds);
+    let system = System::new(Protocol::plain(), scenario::by_name("put-back").unwrap().bounds);
     let skipped = |rest: &[Action]| split_enabled(&system, &[&COPIED[..], rest].concat()).1;
     let (complete, loses) =
         (Action::CompleteReassignment, Action::PowerLoss { broker: 2, keep: 0 });
@@ -88,7 +88,7 @@ fn a_replica_is_dropped_only_after_the_remaining_one_has_flushed() {
 #[test]
 fn a_cancellation_waits_for_the_flush_too() {
     let bounds = Bounds { spares: 1, ..scenario::by_name("put-back").unwrap().bounds };
-    let system = System::new(Protocol::klog(), bounds);
+    let system = System::new(Protocol::plain(), bounds);
     let cancelled =
         [reassign(&[2]), reassign(&[]), Action::ApplyMetadata { broker: 1, records: 2 }];
     let trace = replayed(&system, &[&cancelled[..], &[Action::CompleteReassignment]].concat());
@@ -101,7 +101,7 @@ fn a_cancellation_waits_for_the_flush_too() {
 fn a_trace_of_the_former_rules_drops_at_once_and_still_replays() {
     let bounds = scenario::by_name("put-back").unwrap().bounds;
     let trace =
-        replayed(&System::new(Protocol::klog().with_former_rules(), bounds), &[reassign(&[2])]);
+        replayed(&System::new(Protocol::plain().with_former_rules(), bounds), &[reassign(&[2])]);
     assert_eq!((trace.header.version, trace.header.faults.len()), (1, 0));
     assert_eq!(trace.steps[0].controller.as_ref().unwrap().image.replica_count(), 1);
     assert_eq!(Protocol::of_trace(&trace).unwrap().metadata_version(), MetadataVersion::V2);
@@ -149,7 +149,7 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
                 interleaving,
                 ..usual.clone()
             };
-            let system = System::new(Protocol::klog(), bounds);
+            let system = System::new(Protocol::plain(), bounds);
             for _ in 0..15 {
                 let (path, more) = walk(&system, &mut rng);
                 replayed(&system, &path);

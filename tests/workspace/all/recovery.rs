@@ -307,7 +307,7 @@ fn the_violations_that_take_four_failures_need_their_former_rules() {
         };
         let former = violations(Protocol::klog_with(&[Fault::by_name(name).unwrap()]));
         assert!(former.contains(&stored.header.property.as_str()), "{name}: {former:?}");
-        assert_eq!(violations(Protocol::klog()), [""; 0], "{name}");
+        assert_eq!(violations(Protocol::plain()), [""; 0], "{name}");
     }
 }
 
@@ -331,7 +331,7 @@ fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
             Bounds { crashes: 3, power_losses: 15, fences: 2, lag_checks: 2, ..Bounds::NOTHING };
         let operations = Bounds { moves: 2, deletions: more, min_isr_changes: more, ..failures };
         let bounds = Bounds { brokers, min_isr, records: 8, acks: vec![Acks::All], ..operations };
-        let system = System::new(Protocol::klog(), bounds);
+        let system = System::new(Protocol::plain(), bounds);
         for _ in 0..100 {
             let (mut state, mut path) = (system.initial(), Vec::new());
             for step in 0..250 {

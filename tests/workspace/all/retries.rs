@@ -70,7 +70,7 @@ fn an_isr_member_with_an_empty_log_keeps_its_end() {
         &[proposal, Action::Move { to: 3 }, apply(1, 1), apply(3, 1), fetch(1, 3), response(3, 1)],
     ]
     .concat();
-    let system = System::new(Protocol::klog(), bounds);
+    let system = System::new(Protocol::plain(), bounds);
     assert_eq!(split_enabled(&system, &path).1, []);
     let trace = replayed(&system, &path);
     let follower = &trace.steps.last().expect("a step").brokers[&1];

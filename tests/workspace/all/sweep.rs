@@ -39,7 +39,7 @@ fn the_textbook_bug_loses_a_record_as_a_fault_and_as_a_rule() {
         let ran = run_in(folder.path(), "check", &["run", flag, change, "--record", "out"]);
         assert_eq!((ran.code, ran.err.as_str()), (Some(12), ""), "{}", ran.out);
         let out = unwrapped(&ran.out);
-        assert!(out.starts_with("elr under klog+") && out.contains(cause), "{}", ran.out);
+        assert!(out.starts_with("elr under plain-isr+") && out.contains(cause), "{}", ran.out);
         assert!(out.contains("VIOLATED committed-survives in 11 steps"), "{}", ran.out);
         assert!(out.contains("replay conform replay out/elr-klog+"), "{}", ran.out);
         assert_eq!(run_in(folder.path(), "conform", &["replay", "out"]).code, Some(0));

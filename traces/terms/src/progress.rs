@@ -137,15 +137,31 @@ impl Progress {
 ///
 /// A protocol that does not always recover is exempt once the state is outside the guarantee, for
 /// example after an unclean election. It is also exempt if every member of the ISR and ELR has
-/// stopped uncleanly. After a wrong disk, only a partition whose logs must decide is exempt.
+/// stopped uncleanly. After a wrong disk, only a partition whose logs must decide is exempt. So is
+/// one that has lost every record, since it waits for an operator (rule W3).
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     if world.ghost().disks.is_altered {
         return !image.has_no_candidate();
     }
+    let had_records = image.history.is_some_and(|history| history.had_records);
+    if had_records
+        && image.has_no_candidate()
+        && world.nodes().all(|n| has_no_valid_record(world, n))
+    {
+        return false;
+    }
     let mut members = image.isr.iter().chain(&image.elr);
     world.always_recovers()
         || !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))
+}
+
+/// Whether a broker has no replica, an empty log, or a log that a later leader has wholly lacked.
+fn has_no_valid_record<W: World>(world: &W, broker: Node) -> bool {
+    let image = &world.controller().image;
+    let fresh_start = image.epoch_starts.first().filter(|start| start.offset == 0);
+    let last = world.log(broker).last().filter(|_| image.is_replica(broker));
+    last.is_none_or(|record| fresh_start.is_some_and(|start| record.epoch < start.epoch))
 }
 
 fn is_settled<W: World>(world: &W) -> bool {

@@ -73,7 +73,8 @@ pub struct Header {
     /// metadata version 4, 4 if on those of metadata version 3, 3 if the controller ever has a last
     /// known ELR, 2 if the trace depends on klog's recovery rules, and otherwise 1.
     pub version: u32,
-    /// The protocol that the model ran, as in `check list protocols`.
+    /// The protocol that the model ran, as in `check list protocols`. Without `wrong_disks`,
+    /// `klog` stands for `plain-isr`.
     pub protocol: String,
     /// The faults injected into the rules, as in `check list faults`.
     pub faults: Vec<String>,
@@ -103,6 +104,12 @@ pub struct Header {
 }
 
 impl Header {
+    /// The name that `check list protocols` has for the trace's protocol.
+    pub fn protocol_name(&self) -> &str {
+        let is_plain = self.protocol == crate::KLOG && self.wrong_disks.is_none();
+        if is_plain { crate::PLAIN } else { &self.protocol }
+    }
+
     /// The header of a conforming trace under `klog`, which shows nothing yet. [`Trace::new`] fills
     /// in the fields that depend on the steps.
     pub fn new(scenario: &str, bounds: Bounds) -> Self {

@@ -2,6 +2,12 @@
 
 use crate::trace::{LATEST_VERSION, RECOVERY_VERSION, SAFEGUARDS_VERSION, Trace, VERSION};
 
+/// The name of the protocol that `klog serve` runs.
+pub const KLOG: &str = "klog";
+
+/// The name of that protocol without epoch starts and objections.
+pub const PLAIN: &str = "plain-isr";
+
 /// A metadata version of klog. This is not the format version of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -12,7 +18,7 @@ pub enum MetadataVersion {
     V2,
     /// Adds rules D8, J11, J12, T11, W1 to W7, Y9 and Z7.
     V3,
-    /// Adds rules EP1 to EP3. Like W1 to W7, they act only in a run with a budget of wrong disks.
+    /// Adds rules EP1 to EP3. Like W1 to W7, they are left out of `plain-isr`.
     V4,
 }
 

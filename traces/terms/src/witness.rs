@@ -228,7 +228,9 @@ witnesses! {
         sentence: "a leader learns that it leads a newer epoch",
         occurs: |step| {
             applies_metadata(step, |old, new| {
-                old.leads().is_some_and(|was| new.leads().is_some_and(|is| is > was))
+                let is_elected = new.checks.is_some_and(|checks| checks.awaits_start);
+                let leads = new.leads().or(new.role.epoch().filter(|_| is_elected));
+                old.leads().is_some_and(|was| leads.is_some_and(|is| is > was))
             })
         },
     }

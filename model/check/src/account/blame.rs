@@ -75,7 +75,7 @@ impl Blame {
             let (view, history) = ending(system, &actions);
             history.shows(harm) && !(is_violation && view.ghost.outside_claim())
         };
-        let klog = System::new(Protocol::klog(), system.scope());
+        let klog = System::new(Protocol::plain(), system.scope());
         let (view, history) = ending(&klog, &actions);
         let under_klog = cause_of(harm, &view, &history);
         if harms(&klog) {
@@ -98,7 +98,7 @@ impl Blame {
             return Self::of(system, actions, loss);
         }
         let violates = |fewer: &System| violation_after(fewer, actions, property).is_some();
-        if violates(&System::new(Protocol::klog(), system.scope())) {
+        if violates(&System::new(Protocol::plain(), system.scope())) {
             return Self::Klog;
         }
         Self::Rules(Culprits::of(system, actions, &violates, &|_| false))
@@ -149,7 +149,7 @@ impl Blame {
                 lines.iter().map(|name| line(name)).chain(faults).collect::<Vec<_>>().join(", ")
             }
             Self::Beyond(cause) => cause.name().to_owned(),
-            Self::Klog => "klog's own rules".to_owned(),
+            Self::Klog => "the unchanged rules".to_owned(),
             Self::Code => "the real code departs from the model".to_owned(),
         }
     }
@@ -159,9 +159,7 @@ impl Blame {
         match self {
             Self::Rules(culprits) => culprits.why(),
             Self::Beyond(cause) => format!("{}. {}", cause.name(), cause.why()),
-            Self::Klog => {
-                "klog's own rules allow this; see the corner cases in docs/recovery.md.".to_owned()
-            }
+            Self::Klog => "The unchanged rules allow this; see docs/recovery.md.".to_owned(),
             Self::Code => {
                 "the real code does this, but the model does not in the same steps.".to_owned()
             }

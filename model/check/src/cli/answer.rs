@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use klog_protocol::PLAIN;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_studies::report::{Outcome, Report, Row, RunBounds};
@@ -30,8 +31,8 @@ pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes 
     changes, as long as every later election is clean and fewer than min ISR copies of a record \
     lose power.";
 
-const WITHOUT_EPOCH_STARTS: &str = "This search leaves out the epoch starts, with which `klog \
-    serve` prevents this. Add --wrong-disks 0 to include them.";
+const WITHOUT_EPOCH_STARTS: &str =
+    "plain-isr leaves out the epoch starts, with which klog prevents this.";
 
 /// Returns the verdict of one search as paragraphs of one or two sentences.
 pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
@@ -42,7 +43,7 @@ pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
 pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
     if let Some(row) = worst_violation(run) {
         let mut lines = violation(run, row);
-        if run.wrong_disks.is_none() && !has_unknown_violation(run) {
+        if run.protocol == PLAIN && !has_unknown_violation(run) {
             lines.push(WITHOUT_EPOCH_STARTS.into());
         }
         return lines;

@@ -77,7 +77,7 @@ fn sample_name(at: usize) -> String {
 fn measure_rule(at: usize, as_line: bool) -> Result<Measurement, UsageError> {
     let (line, fault) = &samples()[at];
     let protocol = if as_line {
-        Line::parse(line)?.add_to(Protocol::klog())?
+        Line::parse(line)?.add_to(Protocol::plain())?
     } else {
         Protocol::klog_with(fault.as_slice())
     };

@@ -20,7 +20,7 @@ Examples:
   check run --rule 'truncation_on_following: hw'    # the same bug as a rule of your own
   check config --min.insync.replicas 2 --acks 1     # what these settings can lose
   check explore traces/diverge/without-epochs.jsonl
-  check compare klog+truncate-to-hw klog --trace traces/diverge/without-epochs.jsonl
+  check compare kafka-0.10 plain-isr --trace traces/diverge/without-epochs.jsonl
 ";
 
 const RUN_EXAMPLES: &str = "\

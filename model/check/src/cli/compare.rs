@@ -7,11 +7,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use klog_protocol::fault::Fault;
-use klog_protocol::{LADDER, Protocol};
+use klog_protocol::{KLOG, LADDER, PLAIN, Protocol};
 use klog_show::lanes::lanes_text;
 use klog_show::text::indented;
 use klog_terms::Trace;
-use klog_terms::trace::Header;
 
 use super::args::Compare;
 use super::exit::{self, CommandResult};
@@ -21,18 +20,24 @@ use crate::explorer::comparison::{Comparison, Difference};
 use crate::explorer::link::StepCode;
 use crate::explorer::models::{ModelSide, protocol_spec};
 use crate::explorer::navigator::{CachingNavigator, Navigator, ReplayedStep};
-use crate::names::protocol_or_file;
+use crate::names::{parts, protocol_or_file};
 
 pub fn compare(command: &Compare) -> CommandResult {
     let trace = read_trace(&command.trace)?;
     let path = StepCode::path(&trace.steps);
-    let Header { scenario, bounds, .. } = &trace.header;
-    let open = |typed| {
-        let rules = protocol_spec(&protocol_or_file(typed, Path::new(""))?);
-        ModelSide::new(&rules, scenario, bounds.clone()).map(CachingNavigator::new)
+    // A trace without epoch starts lacks the steps by which klog's leaders begin.
+    let resolve = |typed: &str| {
+        let protocol = protocol_or_file(typed, Path::new(""))?;
+        let protocol = protocol.made_plain().facing(trace.header.wrong_disks);
+        let rules = protocol_spec(&protocol);
+        let is_renamed = [KLOG, PLAIN].contains(&parts(typed)[0]);
+        let name = if is_renamed { rules.clone() } else { typed.to_owned() };
+        let side = ModelSide::new(&rules, &trace.header.scenario, &trace)?;
+        Ok::<_, String>((name, CachingNavigator::new(side)))
     };
-    let names = [command.one.as_str(), command.other.as_str()];
-    let sides: [&dyn Navigator; 2] = [&open(names[0])?, &open(names[1])?];
+    let (one, other) = (resolve(&command.one)?, resolve(&command.other)?);
+    let names = [one.0.as_str(), other.0.as_str()];
+    let sides: [&dyn Navigator; 2] = [&one.1, &other.1];
     let comparison = Comparison::of(sides, &path);
     let mut text = difference(&comparison.difference, &trace, names);
     for (at, name) in names.iter().enumerate() {

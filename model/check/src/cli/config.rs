@@ -273,7 +273,7 @@ fn record_losses(
     for row in &analysis.rows {
         let of_klog = row.klog.as_ref().filter(|_| !protocol.is_correct());
         let of_klog = of_klog.and_then(|finding| finding.path.as_ref());
-        for (protocol, path) in [(protocol.clone(), row.loss()), (Protocol::klog(), of_klog)] {
+        for (protocol, path) in [(protocol.clone(), row.loss()), (Protocol::plain(), of_klog)] {
             let Some(path) = path else { continue };
             let name = row.failures.slug();
             let file = folder.join(format!("{name}-{}.jsonl", protocol.name));

@@ -8,14 +8,14 @@ use klog_drill::drill::{self, Drill, Promise, Situation};
 use klog_drill::find::{Findings, find};
 use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS, catalogue};
 use klog_protocol::fault::Fault;
-use klog_protocol::{LADDER, Protocol};
+use klog_protocol::{LADDER, PLAIN, Protocol};
 use klog_studies::text::{align, counted};
 use serde::Serialize;
 
 use super::args::BenchFormat as Format;
 use super::exit::{self, CommandResult};
 use super::invocation::{Invocation, quoted};
-use super::model_args::{DEFAULT_PROTOCOL, ProtocolArgs, WHAT};
+use super::model_args::{ProtocolArgs, WHAT};
 use super::progress::Counter;
 use super::saving::write_atomically;
 use crate::names;
@@ -99,7 +99,7 @@ pub fn drill(args: &Args) -> CommandResult {
         let mut names: Vec<String> = findings.drills.into_iter().map(add).collect();
         names.dedup();
         let added = protocol.added();
-        let is_fault = protocol.name == DEFAULT_PROTOCOL && added.len() == 1;
+        let is_fault = protocol.name == PLAIN && added.len() == 1;
         let base = (!is_fault).then(|| protocol.name.clone());
         let name = base.into_iter().chain(added).collect::<Vec<_>>().join("+");
         let Findings { states, racy, unexamined, restless, tried, .. } = findings;

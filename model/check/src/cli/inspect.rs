@@ -105,7 +105,7 @@ pub fn find(command: &Find) -> CommandResult {
     let (scenario, protocol, bounds) = command.model.resolve()?;
     let predicate = Predicate::parse_among(text, bounds.brokers)
         .map_err(|error| format!("invalid predicate:\n{error}"))?;
-    let rules = protocol_spec(&protocol);
+    let rules = protocol_spec(&protocol.facing(scenario.scope().wrong_disks));
     let scopes = command.model.scopes(bounds);
     let (mut found, mut states, mut is_bounded) = (Vec::new(), 0, false);
     for scope in &scopes {

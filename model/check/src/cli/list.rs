@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use klog_protocol::fault::{Detection, Fault};
 use klog_protocol::rules::{RuleInfo, Rules};
-use klog_protocol::{LADDER, Protocol};
+use klog_protocol::{LADDER, PLAIN, Protocol};
 use klog_search::scenario::STALE_TRUNCATION;
 use klog_search::scenario::{self, Scenario, Suite};
 use klog_studies::cases;
@@ -83,10 +83,11 @@ fn protocols() -> Vec<Entry> {
         let entry = Entry::new(name, description);
         let Some(&(newer, ..)) = LADDER.get(index + 1) else { return entry };
         entry
-            .with("based on", newer)
+            .with("based on", if newer == klog_protocol::KLOG { PLAIN } else { newer })
             .with("adds faults", &difference(name, newer))
             .with("omits faults", &difference(newer, name))
     });
+    let entries = entries.chain([Entry::new(PLAIN, klog_protocol::ABOUT_PLAIN)]);
     entries.chain(SHIPPED.iter().map(|(name, _)| shipped_protocol(name))).collect()
 }
 

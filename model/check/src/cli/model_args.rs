@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
-use klog_protocol::Protocol;
+use klog_protocol::{PLAIN, Protocol};
 use klog_search::scenario::Scenario;
 use klog_search::system::scope::Scope;
 use klog_terms::bounds::{self, Bounds};
@@ -31,7 +31,7 @@ const SETTINGS: &str = "Model settings";
 /// A protocol and its changes, for a command that takes no bounds.
 #[derive(Debug, ClapArgs)]
 pub struct ProtocolArgs {
-    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
+    /// klog, plain-isr, a release such as kafka-3.9, or a protocol file.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL, help_heading = WHAT)]
     protocol: String,
     /// Inject a known bug (`check list faults`), such as KIP-101; repeatable.
@@ -64,7 +64,7 @@ pub struct ModelArgs {
     /// `check run` tries one scenario after another in your sizes.
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 0)]
     pub scenario: Option<String>,
-    /// klog, a release such as kafka-3.9 or fluss-0.9, or a protocol file.
+    /// klog, plain-isr, a release such as kafka-3.9, or a protocol file.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL)]
     #[arg(help_heading = WHAT, display_order = 1)]
     pub protocol: String,
@@ -307,6 +307,7 @@ impl ModelArgs {
         let is_custom = self.has_bounds() && !self.leaves_failures_open(&protocol);
         let default = if is_custom { names::CUSTOM } else { DEFAULT_SCENARIO };
         let scenario = names::scenario(self.scenario.as_deref().unwrap_or(default))?;
+        self.allow_wrong_disks(scenario.scope().wrong_disks)?;
         let mut bounds = self.apply(scenario.bounds.clone());
         if let Some(total) = self.failures {
             bounds = self.apply(Scope::each_kind(&bounds, total));
@@ -320,6 +321,16 @@ impl ModelArgs {
         }
         subject::validate(&Scope::new(bounds.clone(), self.failures))?;
         Ok((scenario, protocol, bounds))
+    }
+
+    /// Refuses wrong disks, which bring in klog's rules, if the user has left them out.
+    pub fn allow_wrong_disks(&self, budget: Option<u8>) -> Result<(), UsageError> {
+        let is_plain = names::protocol(&self.protocol)
+            .is_ok_and(|named| named.name == PLAIN && named.is_correct());
+        if is_plain && budget.is_some() {
+            return Err(format!("{PLAIN} has no rules for wrong disks; use --protocol klog"));
+        }
+        Ok(())
     }
 
     /// Returns the searches that the [resolved](Self::resolve) bounds need. That is one, unless
@@ -423,7 +434,8 @@ pub fn protocol_flags(rules: &str) -> String {
         Some(line) => format!(" --rule '{line}'"),
         None => format!(" --fault {part}"),
     };
-    let version = (parts[0] != DEFAULT_PROTOCOL).then(|| format!(" --protocol {}", parts[0]));
+    let is_implied = parts[0] == DEFAULT_PROTOCOL || parts[0] == PLAIN && parts.len() > 1;
+    let version = (!is_implied).then(|| format!(" --protocol {}", parts[0]));
     version.into_iter().chain(parts[1..].iter().map(flag)).collect()
 }
 

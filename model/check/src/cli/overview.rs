@@ -5,9 +5,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use klog_protocol::Protocol;
 use klog_protocol::actor_model::{self, Answer};
 use klog_protocol::fault::Fault;
+use klog_protocol::{KLOG, PLAIN, Protocol};
 use klog_search::record::{Purpose, record};
 use klog_search::scenario;
 use klog_search::system::System;
@@ -31,7 +31,8 @@ use crate::subject::{self, vacuity, with_failures};
 pub fn question(limits: &Limits, print: &mut dyn FnMut(String)) -> Verdict {
     let bounds = job(question::with_epochs()).bounds;
     let head = format!(
-        "Does an acknowledged record survive? This tries every order of messages and failures, \
+        "Does an acknowledged record survive? This tries every order of messages and failures \
+         in the plain ISR protocol, \
          with {} (Kafka 4's eligible leader replicas). The leader commits a record once the \
          in-sync replicas (ISR) have it, by raising its high watermark (HW). A follower learns \
          the new HW from a later response.",
@@ -151,17 +152,12 @@ fn is_violated(run: &Report) -> bool {
 }
 
 fn is_of_klog(run: &Report) -> bool {
-    run.protocol == Protocol::klog().name
+    [KLOG, PLAIN].contains(&run.protocol.as_str())
 }
 
 fn klog(runs: &[Report]) -> String {
-    let correct = || runs.iter().filter(|run| is_of_klog(run) && run.faults.is_empty());
-    let violated = correct().filter(|run| is_violated(run)).count();
-    format!(
-        "Our protocol passes {} searches, most without its epoch starts; {violated} more shows \
-         why it has them.",
-        correct().count() - violated
-    )
+    let passed = runs.iter().filter(|run| run.protocol == KLOG && run.faults.is_empty()).count();
+    format!("klog, which adds two safeguards to the plain protocol, passes {passed} searches.")
 }
 
 fn bugs(runs: &[Report]) -> String {

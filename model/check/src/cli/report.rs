@@ -38,7 +38,12 @@ impl Finding {
         let (title, gap) = match story_of_gap(&blame) {
             Some(story) => (story.title, story.gap),
             None => (
-                format!("{} under {}: {}", account.headline, trace.header.protocol, blame.name()),
+                format!(
+                    "{} under {}: {}",
+                    account.headline,
+                    trace.header.protocol_name(),
+                    blame.name()
+                ),
                 None,
             ),
         };

@@ -39,6 +39,7 @@ const STATES_AFTER_A_VIOLATION: u64 = 2_000_000;
 pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
     validate_engine(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
+    command.model.allow_wrong_disks(command.wrong_disks)?;
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     validate_progress(command, only, asked)?;

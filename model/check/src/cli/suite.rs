@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory as _, Parser};
+use klog_protocol::PLAIN;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Limits};
 use klog_studies::report::{Job, Outcome, Report, run, run_twice};
@@ -66,11 +67,7 @@ fn size(job: &Job) -> u64 {
         return sweep::Stage::from(job.scope()).size;
     }
     let whole = sweep::size(&job.scenario, &job.protocol.name);
-    if job.only.is_some() && job.protocol.name == DEFAULT_PROTOCOL || job.symmetry {
-        whole / 4
-    } else {
-        whole
-    }
+    if job.only.is_some() && job.protocol.name == PLAIN || job.symmetry { whole / 4 } else { whole }
 }
 
 /// Runs the deep suite sequentially: each search needs all threads and all memory.

@@ -79,7 +79,8 @@ pub fn spelling(protocol: &Protocol) -> String {
 fn with_added_faults(typed: &str) -> Result<(Protocol, Vec<Fault>), String> {
     let Protocol { name, mut faults, own, .. } = names::protocol(typed)?;
     let refusal = "--protocol accepts no such faults or rules here; try them with `check run`";
-    let plain = Protocol::by_name(&name).ok_or(refusal)?;
+    // The reductions that these searches need are known to be sound only without epoch starts.
+    let plain = Protocol::by_name(&name).ok_or(refusal)?.made_plain();
     faults.retain(|fault| !plain.faults.contains(fault));
     let is_of_setting = |fault: &Fault| !plain.is_correct() && versions::can_add(*fault);
     if !own.is_empty() || !faults.iter().all(is_of_setting) {

@@ -98,7 +98,7 @@ fn a_search_finds_no_loss_in_what_is_called_proved() {
     {
         let settings = Settings { unclean, out_of_sync, ..placed("a,b", min_isr) };
         for set in (1..=2).flat_map(|size| Failures::all(size, settings)) {
-            let trial = Trial::new(&Protocol::klog(), settings, &set);
+            let trial = Trial::new(&Protocol::plain(), settings, &set);
             let is_safe = interleavings(&trial, DataLoss, &Limits::default()).is_safe();
             assert!(is_safe || !proof::covers(&trial), "{set} with {settings}");
             proved += usize::from(proof::covers(&trial));
@@ -113,7 +113,7 @@ fn a_zone_is_not_any_two_brokers() {
     let settings = Settings { out_of_sync: 1 << 3, ..placed("a,b,b", 2) };
     let set = Failures::all(1, settings).pop().unwrap();
     assert_eq!(set.to_string(), "zone power loss");
-    let trial = |racks| Trial::new(&Protocol::klog(), Settings { racks, ..settings }, &set);
+    let trial = |racks| Trial::new(&Protocol::plain(), Settings { racks, ..settings }, &set);
     let is_safe = |racks| interleavings(&trial(racks), DataLoss, &Limits::default()).is_safe();
     assert_eq!([[1, 2, 2, 0, 0], [1, 1, 2, 0, 0]].map(is_safe), [true, false]);
 }
@@ -139,7 +139,7 @@ fn summary(settings: Settings, protocol: &str, failures: usize) -> Summary {
 
 #[test]
 fn one_zone_lags_and_the_other_loses_power() {
-    for protocol in [KAFKA, "klog"] {
+    for protocol in [KAFKA, "plain-isr"] {
         let summary = summary(placed("a,a,b,b", 2), protocol, 2);
         assert!(
             summary.loses.ends_with("lagging followers and a zone's power loss."),
@@ -149,7 +149,7 @@ fn one_zone_lags_and_the_other_loses_power() {
             summary.change,
             "Set min.insync.replicas=3; then the failure of a zone blocks writes."
         );
-        assert_eq!(summary.survives.contains("(proved)"), protocol == "klog", "{summary:?}");
+        assert_eq!(summary.survives.contains("(proved)"), protocol == "plain-isr", "{summary:?}");
     }
 }
 
@@ -170,7 +170,7 @@ fn the_advice_is_the_smallest_change_whatever_the_limit_of_failures() {
             "Set replication.factor=3 and min.insync.replicas=2;",
         ),
         (Settings { ephemeral: true, ..standard }, KAFKA, "Use persistent storage;"),
-        (placed("a,a,b", 2), "klog", "Put the replicas in the zones a,b,c;"),
+        (placed("a,a,b", 2), "plain-isr", "Put the replicas in the zones a,b,c;"),
         (old, KAFKA, "Set eligible.leader.replicas.version=1;"),
         (old, "kafka-3.7", "Upgrade to Kafka 4.1 with the ELR on;"),
     ] {

@@ -85,7 +85,7 @@ pub fn shown(analysis: &Analysis, all: bool) -> (Vec<&Row>, Option<String>) {
 
 pub fn header(analysis: &Analysis) -> [&'static str; 6] {
     let record = if analysis.settings.acks == Acks::None { "appended" } else { "acknowledged" };
-    ["failures", record, "seen", "producers", "under klog", "search"]
+    ["failures", record, "seen", "producers", "plain-isr", "search"]
 }
 
 pub fn cells(row: &Row) -> [String; 6] {

@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_sweep_without_a_violation_claims_no_more_than_it_has_searched() {
         let bounds = by_name("fast-failover").expect("a scenario").bounds;
-        let (scenario, protocol) = ("fast-failover".to_owned(), Protocol::klog());
+        let (scenario, protocol) = ("fast-failover".to_owned(), Protocol::plain());
         let (only, asked, expected) = (None, Checks::Safety, None);
         let job = Job::new(scenario, protocol, bounds).only(only).asked(asked).expected(expected);
         let runs = [MAX_STATES, MAX_STATES, 10]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_protocol::fault::Fault;
-use klog_protocol::{FORMER_RULES, LADDER, Protocol};
+use klog_protocol::{ABOUT_PLAIN, FORMER_RULES, KLOG, LADDER, PLAIN, Protocol};
 use klog_search::record::{Purpose, record, start_of, step_of};
 use klog_search::scenario::scenarios;
 use klog_search::system::System;
@@ -144,10 +144,11 @@ impl Models {
         bounds.insert(free::SCENARIO.to_owned(), free::bounds());
         let mut rules: Vec<Item> =
             LADDER.iter().map(|version| item(version.0, version.1)).collect();
-        rules.sort_by_key(|version| version.name != "klog");
+        rules.sort_by_key(|version| version.name != KLOG);
+        rules.insert(1, item(PLAIN, ABOUT_PLAIN));
         rules.extend(Fault::ALL.iter().map(|fault| {
             let info = fault.info();
-            item(&format!("klog+{}", info.name), info.sentence)
+            item(&format!("{PLAIN}+{}", info.name), info.sentence)
         }));
         let mut scenarios: Vec<_> = all.iter().map(|s| item(s.name, s.sentence)).collect();
         scenarios.push(item(free::SCENARIO, free::SENTENCE));
@@ -205,7 +206,12 @@ impl Library for Models {
         let story = Story {
             name: name.clone(),
             title: klog_show::sequence::title(trace),
-            compare_with: if rules == "klog" { "kafka-0.10" } else { "klog" }.to_owned(),
+            compare_with: if [KLOG, PLAIN].contains(&rules.as_str()) {
+                "kafka-0.10"
+            } else {
+                PLAIN
+            }
+            .to_owned(),
             rules,
             path: StepCode::path(&trace.steps),
             captions: Vec::new(),
@@ -242,7 +248,7 @@ pub fn protocol_spec(protocol: &Protocol) -> String {
 /// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
-    let version = names::protocol(&header.protocol)?;
+    let version = names::protocol(header.protocol_name())?;
     let is_former = version.metadata_version() < MetadataVersion::V3 || trace.lacks_latest_rules();
     let implied =
         Protocol::implied_by(trace).iter().chain(FORMER_RULES.iter().filter(|_| is_former));
@@ -251,18 +257,14 @@ pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     // Use the faults that the header lists, because the named protocol may have gained faults since
     // the trace was recorded.
     let is_subset = version.inherited.iter().all(|name| listed.contains(name));
-    let base = if is_subset { version } else { Protocol::klog() };
+    let base = if is_subset { version } else { Protocol::plain() };
     let added = listed.iter().filter(|name| !base.inherited.contains(name));
     let parts: Vec<&str> = [&base.name].into_iter().chain(added).map(String::as_str).collect();
-    Ok(protocol_spec(&names::protocol(&parts.join("+"))?))
+    Ok(protocol_spec(&names::protocol(&parts.join("+"))?.facing(header.wrong_disks)))
 }
 
 /// Returns a navigator with the trace's protocol and bounds. Fails if the protocol is unknown.
 pub fn navigator_for(trace: &Trace) -> Result<CachingNavigator<ModelSide>, String> {
-    let Header { scenario, bounds, .. } = &trace.header;
-    Ok(CachingNavigator::new(ModelSide::new(
-        &trace_protocol_spec(trace)?,
-        scenario,
-        bounds.clone(),
-    )?))
+    let side = ModelSide::new(&trace_protocol_spec(trace)?, &trace.header.scenario, trace)?;
+    Ok(CachingNavigator::new(side))
 }

@@ -16,6 +16,7 @@ mod rule;
 mod sides;
 mod tools;
 
+use klog_protocol::{KLOG, PLAIN};
 use klog_show::account::with_code;
 use klog_show::gist::gist;
 use klog_show::harm::Harm;
@@ -111,7 +112,7 @@ fn compare_button(other: &str) -> Markup {
         button.link name="compare" value=(other) {
             "Compare with "
             @match other {
-                "klog" => "the correct rules (klog)",
+                KLOG | PLAIN => { "the correct rules (" (other) ")" },
                 CODE => { "the real code (" (CODE) ")" },
                 _ => (other),
             }
@@ -190,7 +191,7 @@ fn notices(page: &PageState, here: &Position) -> Markup {
     html! {
         div {
             @if let Some(note) = &page.note { pre.warning { (note) } }
-            @if page.is_exhausted && !["klog", CODE].contains(&page.rules.as_str()) {
+            @if page.is_exhausted && ![KLOG, PLAIN, CODE].contains(&page.rules.as_str()) {
                 p {
                     "One scenario does not show that a changed rule is safe. "
                     a href={ "/?rules=" (percent_encode(&page.rules)) "&go=loss&play=on" } {

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use klog_protocol::{KLOG, PLAIN};
 use klog_show::harm::Harm;
 use klog_show::predicate::{Predicate, Watch};
 use klog_show::scene::Scene;
@@ -136,6 +137,14 @@ pub struct PageState {
     pub is_stale_link: bool,
 }
 
+fn made_plain(rules: &str) -> &str {
+    match rules {
+        KLOG => PLAIN,
+        CODE => super::PLAIN_CODE,
+        other => other,
+    }
+}
+
 impl PageState {
     /// Builds the page state. Fails with a message for the user if the query names something
     /// unknown.
@@ -145,7 +154,14 @@ impl PageState {
         if non_empty(query.of.as_ref()).is_none() && has_rules && searches {
             return Self::swept(library, query);
         }
-        Self::open(library, query)
+        let page = Self::open(library, query)?;
+        if !page.is_stale_link {
+            return Ok(page);
+        }
+        // In a link of version 0.3, `klog` stands for `plain-isr`.
+        let rules = Some(made_plain(&page.rules).to_owned());
+        let former = Self::open(library, &Query { rules, ..query.clone() })?;
+        Ok(if former.is_stale_link { page } else { former })
     }
 
     /// Opens the first scenario in which the query's protocol loses a record, and jumps to the step
@@ -157,7 +173,7 @@ impl PageState {
         if !start.rule_text.is_empty() {
             return Ok(start);
         }
-        let rules = if start.rules == CODE { "klog" } else { &start.rules };
+        let rules = if start.rules == CODE { KLOG } else { &start.rules };
         let Swept { scenario, path, note } = in_each_scenario(names::protocol(rules)?);
         let (of, at, path) = (Some(scenario), Some(path.len()), Some(StepCode::encode(&path)));
         let play = query.play.clone().filter(|_| note.is_none());
@@ -174,6 +190,15 @@ impl PageState {
         let default = story.as_ref().map_or(&library.rules()[0].name, |story| &story.rules);
         let is_new_story = story.is_some() && query.from.as_ref().is_some_and(|from| from != of);
         let rules = non_empty(query.rules.as_ref()).filter(|_| !is_new_story).unwrap_or(default);
+        let with = match non_empty(query.compare.as_ref()) {
+            Some("off") => None,
+            Some(rules) => Some(rules),
+            None => non_empty(query.with.as_ref()),
+        };
+        // Only a path of klog has the steps by which its leaders begin.
+        let sources = [Some(rules), with, story.as_ref().map(|story| story.rules.as_str())];
+        let is_klog = sources.into_iter().flatten().all(|rules| [KLOG, CODE].contains(&rules));
+        let rules = if is_klog { rules } else { made_plain(rules) };
         let line = non_empty(query.rule.as_ref()).or(query.try_rule.as_ref().map(|_| RULE_EXAMPLE));
         let own = line.map(|line| library.open(of, &with_line(rules, line)?));
         let (navigator, note) = match own {
@@ -181,15 +206,13 @@ impl PageState {
             refused => (library.open(of, rules)?, refused.and_then(Result::err)),
         };
         let rules = navigator.name().to_owned();
-        let with = match non_empty(query.compare.as_ref()) {
-            Some("off") => None,
-            Some(rules) => Some(rules),
-            None => non_empty(query.with.as_ref()),
-        };
+        let with =
+            if navigator.scope().wrong_disks.is_some() { with } else { with.map(made_plain) };
         let with = with.map(|rules| library.open(of, rules)).transpose()?;
         let own = story.as_ref().map(|story| &story.compare_with);
         let mut others = own.into_iter().chain(library.rules().iter().map(|item| &item.name));
-        let compare_with = others.find(|name| **name != rules).unwrap_or(&rules).clone();
+        let compare_with =
+            others.find(|name| made_plain(name) != made_plain(&rules)).unwrap_or(&rules).clone();
         let path = path(query, story.as_deref())?;
         let at = query.to.or(query.at).unwrap_or(0).min(path.len());
         let mut page = Self {
@@ -560,7 +583,8 @@ mod tests {
             ("exact-clock", "lSEqY87_", "0Tij"),
             ("deep-flush", "lSEqd5Gj", "oQ9-"),
         ] {
-            let query = serde_json::json!({"of": of, "way": path, "at": path.len() / 4});
+            let query =
+                serde_json::json!({"of": of, "way": path, "at": path.len() / 4, "end": end});
             let query = serde_json::from_value(query).expect("a query");
             let page = PageState::resolve(&models, &query).expect("a page");
             let skipped = page.navigator.follow(page.here(), 0).first_skipped;

@@ -108,7 +108,7 @@ where
 }
 
 fn with(line: &str) -> Result<Protocol, String> {
-    Line::parse(line)?.add_to(Protocol::klog())
+    Line::parse(line)?.add_to(Protocol::plain())
 }
 
 fn is_correct(form: &Form, expression: &str) -> bool {

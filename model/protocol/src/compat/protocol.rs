@@ -188,6 +188,7 @@ impl Protocol {
     /// Returns the protocol with these faults, if the release had all of them.
     #[inline]
     pub(super) fn with_names(name: &str, faults: &[String]) -> Option<Self> {
+        let name = if name == today::PLAIN { today::KLOG } else { name };
         let mut protocol = Self { name: name.into(), ..Self::klog() };
         for name in faults {
             match RecoveryFault::by_name(name) {

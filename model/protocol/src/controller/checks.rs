@@ -34,7 +34,7 @@ pub(crate) fn are_heard(actor: &NodeActor) -> bool {
     actor.rules.replicas_object() && actor.policy.elr == Elr::On && actor.rules.elects_by_logs()
 }
 
-/// What a broker's report makes the controller do. Returns `None` if it is late or says nothing new.
+/// What a broker's report makes the controller do, unless it is too late or says nothing new.
 #[doc(hidden)]
 pub fn effect_of(image: &Image, broker: Node, report: &Report) -> Option<Event> {
     let history = image.history?;

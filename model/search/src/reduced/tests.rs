@@ -156,8 +156,8 @@ fn the_distance_to_a_loss_stays_in_every_state() {
         ("kafka-4.x", bounds(3, 3, "mmm")),
         ("kafka-4.x", Bounds { unclean: Unclean::Allowed, ..bounds(2, 2, "lfi") }),
         ("kafka-3.7", bounds(2, 2, "fp")),
-        ("klog", bounds(2, 2, "pp")),
-        ("klog", Bounds { acks: vec![Acks::Leader], ..bounds(3, 2, "c") }),
+        ("plain-isr", bounds(2, 2, "pp")),
+        ("plain-isr", Bounds { acks: vec![Acks::Leader], ..bounds(3, 2, "c") }),
     ] {
         let (safe, losing) = compare_distances(version, &bounds);
         assert!(safe > 0 && losing > 0, "{version} {bounds:?}: {safe}, {losing}");
@@ -222,7 +222,7 @@ fn a_state_that_survives_one_failure_survives_that_of_a_zone() {
         ("kafka-4.x", 3, "mff", 2),
         ("kafka-4.x", 3, "pp", 2),
         ("kafka-4.x", 2, "lps", 1),
-        ("klog", 2, "pfc", 1),
+        ("plain-isr", 2, "pfc", 1),
     ] {
         assert!(compare_full_isr(version, brokers, failures, at_once).0 > 0, "{failures}");
     }
@@ -252,7 +252,7 @@ fn renaming_reaches_the_classes_of_the_unreduced_search() {
 
 #[test]
 fn a_path_is_renamed_by_the_order_that_explains_its_election() {
-    let system = System::new(Protocol::klog(), bounds(5, 2, "f"));
+    let system = System::new(Protocol::plain(), bounds(5, 2, "f"));
     let space = Reduced::new(&system, Reductions::default());
     let fence = Action::FenceRunning { broker: 1 };
     let winners = space.winners(&mut space.worker(), &system.initial(), fence);
@@ -267,7 +267,7 @@ fn a_path_is_renamed_by_the_order_that_explains_its_election() {
 
 #[test]
 fn an_election_obeys_the_orders_that_are_left() {
-    let system = System::new(Protocol::klog(), bounds(4, 2, "ff"));
+    let system = System::new(Protocol::plain(), bounds(4, 2, "ff"));
     let space = Reduced::new(&system, Reductions::default());
     let (mut worker, fence) = (space.worker(), |broker| Action::FenceRunning { broker });
     let row = system.step(&system.initial(), fence(2)).row.row();
@@ -291,9 +291,9 @@ fn other_rules_and_bounds_are_searched_in_full() {
     let of = |protocol, bounds| Reductions::of(&protocol, &bounds, target);
     assert_eq!(of(Protocol::klog().with_own("any", |_| {}), five.clone()), None);
     assert_eq!(of(Protocol::klog_with(&[Fault::ElectOutsideIsr]), five.clone()), None);
-    assert_eq!(of(Protocol::klog(), Bounds { spares: 1, ..five.clone() }), None);
+    assert_eq!(of(Protocol::plain(), Bounds { spares: 1, ..five.clone() }), None);
     let renaming = Some(Reductions::default());
     assert_eq!(of(protocol("kafka-0.10"), five.clone()), renaming);
-    assert_eq!(of(Protocol::klog(), Bounds { records: 2, ..five.clone() }), renaming);
-    assert_eq!(of(Protocol::klog(), Bounds { resets: 1, ..five }), renaming);
+    assert_eq!(of(Protocol::plain(), Bounds { records: 2, ..five.clone() }), renaming);
+    assert_eq!(of(Protocol::plain(), Bounds { resets: 1, ..five }), renaming);
 }

@@ -91,6 +91,10 @@ impl Traits {
                 self.rest(&("controller", controller.last_broker_epoch));
                 self.names(controller.last_known_elr.iter().copied());
                 self.image(controller.image.clone());
+                if let Some(mut dispute) = controller.dispute {
+                    self.names([take(&mut dispute.accused)]);
+                    self.rest(&dispute);
+                }
                 controller.old.iter().for_each(|old| self.image(old.clone()));
             }
             NodeState::Broker(broker) => self.broker(me, broker.clone()),

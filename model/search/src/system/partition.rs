@@ -8,7 +8,7 @@ use klog_protocol::goal::Goal;
 use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use klog_protocol::order::Order;
 use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Elr};
+use klog_terms::bounds::{Bounds, Elr, Interleaving};
 use klog_terms::ghost::Exemption;
 use klog_terms::property::{Checked, Kind, Property};
 use klog_terms::view::Policy;
@@ -152,21 +152,26 @@ impl Partition {
     /// Like [`Self::new`], with the scope's total and its wrong disks.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
-        let &Scope { ref bounds, failures, wrong_disks } = scope;
+        let Scope { ref bounds, failures, wrong_disks } = scope.clone().under(protocol);
         let &Bounds { brokers, min_isr, .. } = bounds;
         let keeps_history = wrong_disks.is_some();
         let mut actor = NodeActor::new(protocol.rules(), bounds);
         actor.keeps_history = keeps_history;
-        if protocol.metadata_version() < MetadataVersion::V4 {
+        let is_former = protocol.metadata_version() < MetadataVersion::V4;
+        actor.delays_reports =
+            keeps_history && !is_former && bounds.interleaving == Interleaving::Full;
+        if is_former {
             actor.rules.records_epoch_starts = Arc::new(|| false);
         }
-        // With a history, logs that are all empty wait for an operator (rule W3).
-        let elects_by_logs = actor.elects_by_logs() && !keeps_history;
-        // An election that compares logs can fail (rule Y7) only if at least two replicas are
+        // Without epoch starts, an election by logs can fail (rule Y7) only if two replicas are
         // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
-        let may_be_undecided = outside > u8::from(bounds.deletions == 0);
+        let may_be_undecided = match wrong_disks {
+            None => outside > u8::from(bounds.deletions == 0),
+            Some(most) => most > 0 || !actor.rules.records_epoch_starts(),
+        };
+        let elects_by_logs = actor.elects_by_logs();
         let partition = Self {
             bounds: bounds.clone(),
             failures,
@@ -182,7 +187,7 @@ impl Partition {
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
             keeps_produces: false,
             skips_idle_reports: false,
-            tells_followers_of_records: protocol.metadata_version() < MetadataVersion::V4,
+            tells_followers_of_records: is_former,
             goals: Vec::new(),
             limits_after: Vec::new(),
             step_goals: 0,
@@ -217,6 +222,8 @@ impl Partition {
             let last = self.goals.pop();
             assert!(matches!(last, Some(Goal::Violate(_))), "no mask has its bit");
         }
+        let is_stale_truncation = goal == Goal::Violate(Property::NoStaleTruncation);
+        self.names_stale_truncation |= is_stale_truncation && self.is_correct;
         self.with_goal(goal)
     }
 
@@ -426,7 +433,7 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        if self.wrong_disks.is_some() {
+        if self.wrong_disks > Some(0) {
             return Budgets::WORDS;
         }
         // The last word holds only the wrong disks. The one before it holds only the budget of

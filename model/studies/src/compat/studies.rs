@@ -124,6 +124,7 @@ pub mod catalogue {
         let mut entries = today::catalogue();
         entries.retain(|entry| Protocol::can_express(&entry.protocol));
         entries.retain(|entry| wrong_disks_of(entry.scenario).is_none());
+        entries.retain(|entry| !entry.protocol.is_klog());
         entries.retain(|entry| entry.scenario != crate::scripts::OUTAGE);
         // The released trace of this name loses a committed record on two brokers.
         for entry in entries.iter_mut().filter(|entry| entry.name == "without-epochs") {

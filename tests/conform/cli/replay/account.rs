@@ -43,7 +43,8 @@ const FIELDS: [(&str, &str); 15] = [
 
 /// Describes the rules that the trace was recorded under, and any property that it violates.
 pub fn origin(header: &Header) -> Vec<String> {
-    let Header { protocol, faults, property, verdict, .. } = header;
+    let Header { faults, property, verdict, .. } = header;
+    let protocol = header.protocol_name();
     let mut sentences = match &faults[..] {
         [] => vec!["The model recorded this trace under the correct rules.".to_owned()],
         [fault] => {

@@ -37,7 +37,11 @@ pub fn text(runs: &[Report], verdict: Verdict) -> String {
         );
         text += &wrap("", GUARANTEE);
     }
-    let klog = || runs.iter().filter(|run| run.faults.is_empty() && run.exhausted());
+    let klog = || {
+        runs.iter().filter(|run| {
+            run.protocol == klog_protocol::KLOG && run.faults.is_empty() && run.exhausted()
+        })
+    };
     if klog().next().is_some() {
         let sum = |field: fn(&Report) -> u64| thousands(klog().map(field).sum());
         let (states, outside) = (sum(|run| run.unique), sum(|run| run.outside_claim));
@@ -123,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_table_fits_any_width_and_loses_no_character() {
-        let search = "isr-race under klog+reply-matched-by-nothing+slot-freed-by-metadata";
+        let search = "isr-race under plain-isr+reply-matched-by-nothing+slot-freed-by-metadata";
         let result = "VIOLATED candidates-complete in 7; ended at the goal; as expected";
         let rows = [[search, result, "2,317,637", "24,748", "35", "12.5"].map(String::from)];
         let sorted = |text: &str| {

@@ -104,7 +104,7 @@ fn strimzi_topics_stay_apart_and_get_the_defaults_and_release_of_their_cluster()
     assert_eq!(plan.protocol.name, "kafka-3.7");
     assert_eq!(plan.groups[1].places["min.insync.replicas"], "file: line 30");
     let flags = Flags { protocol: Some("klog"), ..Flags::default() };
-    assert_eq!(planned(&[STRIMZI], &flags).unwrap().protocol.name, "klog");
+    assert_eq!(planned(&[STRIMZI], &flags).unwrap().protocol.name, "plain-isr");
     let with = |old, new| of(&STRIMZI.replace(old, new)).groups[0].settings;
     assert!(!with("3.9.0", "4.0.0").elr && with("3.9.0", "4.1.0").elr);
     assert_eq!(with("default.replication", "replication").replicas, 1);

@@ -1,5 +1,6 @@
 //! Shows the account of a loss, divergence or stall, with a button that compares the fix.
 
+use klog_protocol::PLAIN;
 use klog_show::scene::Scene;
 use maud::{Markup, html};
 
@@ -18,7 +19,7 @@ pub fn account(page: &PageState, scene: &Scene) -> Markup {
     let other = match blame(harms[0].1) {
         _ if page.with.is_some() => None,
         _ if page.told().is_some() => Some(page.compare_with.as_str()),
-        Blame::Rules(_) => Some("klog"),
+        Blame::Rules(_) => Some(PLAIN),
         _ => None,
     };
     account.html(&html! { @if let Some(other) = other { p { (compare_button(other)) } } })

@@ -141,9 +141,9 @@ const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
         None,
     ),
     ("wrong disk", "a crashed broker, and a budget of wrong disks", None),
-    ("objection", "a replica that objects, and a budget of wrong disks", None),
-    ("report of records", "a leader's first committed record, and a budget of wrong disks", None),
-    ("start of an epoch", "an elected broker, and a budget of wrong disks", None),
+    ("objection", "a replica that objects, under klog", None),
+    ("report of records", "a leader's first committed record, under klog", None),
+    ("start of an epoch", "an elected broker, under klog", None),
     ("snapshot", "a record that may be removed, and a budget of wrong disks", None),
     ("rollback", "a broker that is down, and a budget of wrong disks", None),
 ];

@@ -1,0 +1,78 @@
+//! Tests that leaving out late or idle reports hides no outcome.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow::Continue;
+
+use klog_protocol::Protocol;
+use klog_terms::bounds::{Bounds, Interleaving};
+use klog_terms::{Acks, Action};
+use levelwise::Space as _;
+use levelwise::fingerprint::of_value;
+
+use super::System;
+use super::state::{State, StateExt as _};
+use crate::bfs::Bfs;
+
+type Filter = fn(&State<'_>, Action) -> bool;
+
+/// Hashes who leads and what each log holds, in every state that the allowed steps reach. Also
+/// counts the steps.
+fn outcomes(system: &System, is_allowed: Filter) -> (BTreeSet<u64>, usize) {
+    let (mut outcomes, mut steps) = (BTreeSet::new(), 0);
+    let keyed = |row: Vec<u32>| (system.space().fingerprint(&row), row);
+    Bfs::default().explore::<_, ()>(keyed(system.initial().row()), |row, at| {
+        let (state, mut actions) = (system.state(&row), Vec::new());
+        let image = &state.controller().image;
+        let roles = (image.leader, image.leader_epoch, &image.isr, &image.elr, &image.epoch_starts);
+        let logs = [1, 2].map(|n| (&state.broker(n).log, state.broker(n).objection));
+        outcomes.insert(of_value(&(roles, logs), 0));
+        system.enabled(&state, &mut actions);
+        for action in actions.into_iter().filter(|action| is_allowed(&state, *action)) {
+            steps += 1;
+            let (key, row) = keyed(system.step_with_witnesses(&state, action).0.row());
+            if let Some(number) = at.discover(action, key) {
+                at.enqueue(number, row);
+            }
+        }
+        Continue(())
+    });
+    (outcomes, steps)
+}
+
+fn klog(failures: Bounds) -> System {
+    let bounds = Bounds { records: 1, acks: vec![Acks::All], ..failures };
+    System::up_to_symmetry(Protocol::klog(), bounds, 0)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_report_of_records_changes_nothing_once_no_power_loss_is_left() {
+    let power_loss = Bounds { power_losses: 1, ..Bounds::NOTHING };
+    for failures in [
+        Bounds { power_losses: 2, ..Bounds::NOTHING },
+        Bounds { fences: 1, deletions: 1, ..power_loss.clone() },
+        Bounds { reassignments: 1, ..power_loss },
+    ] {
+        let all = outcomes(&klog(failures.clone()), |_, _| true);
+        let fewer = outcomes(&klog(failures.clone()).skipping_idle_reports(), |_, _| true);
+        assert!(all.0 == fewer.0 && fewer.1 < all.1, "{failures:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_report_after_its_senders_death_is_like_one_before_it() {
+    let is_timely: Filter = |state, action| match action {
+        Action::BeginEpoch { broker }
+        | Action::Object { broker }
+        | Action::ReportRecords { broker } => state.is_reachable(broker),
+        Action::ElectByLogs => state.is_reachable(1) && state.is_reachable(2),
+        _ => true,
+    };
+    let system =
+        klog(Bounds { power_losses: 2, interleaving: Interleaving::Full, ..Bounds::NOTHING });
+    let (all, timely) = (outcomes(&system, |_, _| true), outcomes(&system, is_timely));
+    assert!(all.0 == timely.0 && timely.1 < all.1);
+    let silent = outcomes(&system, |_, action| !matches!(action, Action::BeginEpoch { .. }));
+    assert!(silent.0 != all.0);
+}

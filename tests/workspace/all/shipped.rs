@@ -1,0 +1,101 @@
+//! Tests that `klog` has the rules of `klog serve`, and that anything less has another name.
+
+use std::collections::BTreeSet;
+
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::system::state::StateExt as _;
+use klog_sim::rng::XorShift;
+use klog_terms::bounds::{Bounds, Budget, Interleaving};
+use klog_terms::{Acks, Action, Trace};
+use serde_json::Value;
+
+use crate::reassignment::replayed;
+use crate::support::{read, run};
+
+#[test]
+fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
+    for (flags, name) in [
+        ("", "klog"),
+        ("--protocol plain-isr", "plain-isr"),
+        ("--fault no-hw-after-revert", "plain-isr"),
+        ("--fault no-hw-after-revert --wrong-disks 0", "klog"),
+    ] {
+        let command = format!("run --records 1 --moves 1 --format json {flags}");
+        let out = run("check", &command.split_whitespace().collect::<Vec<_>>()).out;
+        let search = &serde_json::from_str::<Value>(&out).unwrap()["runs"][0];
+        assert_eq!(search["protocol"], name, "{flags}");
+        assert_eq!(search["actions"]["begin-epoch"].as_u64() > Some(0), name == "klog", "{flags}");
+    }
+    let refused = run("check", &["run", "--protocol", "plain-isr", "--wrong-disks", "0"]);
+    assert!(refused.err.contains("use --protocol klog"), "{}", refused.err);
+}
+
+#[test]
+fn a_trace_keeps_the_rules_that_it_was_recorded_under() {
+    for (file, name) in [("without-epochs-corrected", "plain-isr"), ("klog-truncation", "klog")] {
+        let trace = Trace::parse(&read(&format!("traces/conform/{file}.jsonl"))).unwrap();
+        assert_eq!(Protocol::of_trace(&trace).unwrap().name, name);
+        assert_eq!(trace.start.controller.image.history.is_some(), name == "klog");
+    }
+}
+
+#[test]
+fn the_standard_suite_expects_no_violation_under_klog() {
+    let mut jobs = klog_studies::suite::standard();
+    jobs.retain(|job| job.protocol.is_klog() && job.protocol.is_correct());
+    assert!(jobs.len() > 50);
+    assert!(jobs.into_iter().all(|job| job.expected.unwrap().violated.is_empty()));
+}
+
+/// Takes random steps, and favours the death of a broker whose report has not arrived. Notes the
+/// kinds of report that arrive after it.
+fn walk(system: &System, rng: &mut XorShift, late: &mut BTreeSet<&'static str>) -> Vec<Action> {
+    let (mut state, mut path) = (system.initial(), Vec::new());
+    for _ in 0..150 {
+        let mut enabled = Vec::new();
+        system.enabled(&state, &mut enabled);
+        let senders = |action| match action {
+            Action::BeginEpoch { broker }
+            | Action::Object { broker }
+            | Action::ReportRecords { broker } => vec![broker],
+            Action::ElectByLogs => state.controller().image.assigned().replicas,
+            _ => Vec::new(),
+        };
+        let reporting: Vec<_> = enabled.iter().flat_map(|action| senders(*action)).collect();
+        let weight = |action| match action {
+            Action::Crash { broker } | Action::PowerLoss { broker, .. }
+                if reporting.contains(&broker) =>
+            {
+                6
+            }
+            Action::RollBack { .. } | Action::Snapshot { .. } => 0,
+            _ if Budget::spent_by(action).is_some() => 1,
+            _ => 30,
+        };
+        let lots: Vec<_> =
+            enabled.iter().flat_map(|action| vec![*action; weight(*action)]).collect();
+        let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
+        if senders(action).into_iter().any(|sender| !state.is_reachable(sender)) {
+            late.insert(action.kind());
+        }
+        state = system.step(&state, action).row;
+        path.push(action);
+    }
+    path
+}
+
+#[test]
+fn the_code_agrees_on_reports_that_outlive_their_senders() {
+    let failures = Bounds { crashes: 6, power_losses: 6, moves: 3, ..Bounds::NOTHING };
+    let operations = Bounds { deletions: 1, reassignments: 1, shutdowns: 1, ..failures };
+    let interleaving = Interleaving::Full;
+    let bounds = Bounds { records: 3, acks: vec![Acks::All], interleaving, ..operations };
+    let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
+    let (mut rng, mut late) = (XorShift(0x9e37_79b9_7f4a_7c15), BTreeSet::new());
+    for _ in 0..100 {
+        replayed(&system, &walk(&system, &mut rng, &mut late));
+    }
+    assert_eq!(late, ["begin-epoch", "elect-by-logs", "object", "report-records"].into());
+}

@@ -193,7 +193,8 @@ pub fn is_recovered<W: World>(world: &W) -> bool {
 
 /// Returns the leader if it should be able to commit. The ISR must have at least min ISR members,
 /// and the leader must know the current partition epoch and min ISR. Every ISR member, and every
-/// follower that is about to join, must be running, active and in the current leader epoch.
+/// follower that is about to join, must be running, active and in the current leader epoch. It
+/// must also have read the metadata that allows the leader's log start (rule W2).
 fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let image = &world.controller().image;
     let leader = image.leader?;
@@ -201,7 +202,9 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let current = |n: Node| match world.broker(n).role {
         Role::Leader { epoch, .. } => n == leader && epoch == image.leader_epoch,
         Role::Follower { epoch, leader: followed, .. } => {
-            followed == Some(leader) && epoch == image.leader_epoch
+            let deletable = world.broker(n).checks.and_then(|checks| checks.deletable);
+            let knows_deletion = deletable.is_none_or(|below| view.log_start <= below);
+            followed == Some(leader) && epoch == image.leader_epoch && knows_deletion
         }
         Role::None => false,
     };

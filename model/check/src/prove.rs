@@ -16,6 +16,8 @@ use klog_proof::spec::Spec;
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::Rules;
+use klog_search::scenario::by_name;
+use klog_search::system::System;
 use klog_studies::report::{Report, Row};
 use klog_terms::property::Property::CommittedSurvives;
 use klog_terms::property::Property::OneCopySuffices;
@@ -27,10 +29,15 @@ use crate::rule::forms::Form;
 use crate::rule::{Line, with_implied};
 use crate::sweep::new_loss;
 
-/// The proof specification with klog's rules.
-pub static KLOG: LazyLock<Spec> = LazyLock::new(|| spec(&[]).expect("the specification reads"));
+/// The proof specification of the rules that `klog serve` runs. [`PLAIN`] is a special case of it.
+pub static KLOG: LazyLock<Spec> = LazyLock::new(|| {
+    lines(&[]).and_then(|lines| Spec::new(&lines)).expect("the specification reads")
+});
 
-/// Small scenarios that together exercise every step of the proof specification.
+/// The proof specification of the plain ISR protocol, on which faults and custom rules are based.
+pub static PLAIN: LazyLock<Spec> = LazyLock::new(|| spec(&[]).expect("the specification reads"));
+
+/// Small scenarios that together exercise every step of [`PLAIN`].
 pub const EVERY_STEP: [&str; 8] = [
     "both-lose-power",
     "old-controller",
@@ -42,10 +49,29 @@ pub const EVERY_STEP: [&str; 8] = [
     "unclean",
 ];
 
-/// Builds the specification with klog's rules, overridden by the one-line rules in `changed`.
+/// Returns small models that together exercise every step of [`KLOG`], with their scenarios' names.
+pub fn models_of_every_step() -> Vec<(&'static str, System)> {
+    let scope = |name| by_name(name).expect("a scenario").scope();
+    let plain = |name| (name, System::new(Protocol::klog().named("plain-isr"), scope(name)));
+    let mut outage = scope("both-lose-power").with_wrong_disks(Some(0));
+    outage.bounds.records = 1;
+    let shipped = ("both-lose-power", System::new(Protocol::klog(), outage));
+    EVERY_STEP.into_iter().map(plain).chain([shipped]).collect()
+}
+
+/// Whether these are the rules that `klog serve` runs, so that [`KLOG`] specifies them.
+pub fn is_shipped(protocol: &Protocol) -> bool {
+    protocol.name == Protocol::klog().name && protocol.fault_names().is_empty()
+}
+
+/// Builds the specification of the plain ISR protocol, with the one-line rules in `changed`.
 pub fn spec(changed: &[String]) -> Result<Spec, String> {
+    Spec::plain(&lines(changed)?)
+}
+
+fn lines(changed: &[String]) -> Result<Vec<klog_proof::line::Line>, String> {
     let all = Rules::names().filter_map(correct).chain(changed.to_vec());
-    Spec::new(&all.map(|it| Line::parse(&it).map(Line::for_proof)).collect::<Result<Vec<_>, _>>()?)
+    all.map(|text| Line::parse(&text).map(Line::for_proof)).collect()
 }
 
 fn correct(rule: &str) -> Option<String> {
@@ -84,7 +110,7 @@ pub fn changes(protocol: &Protocol) -> Vec<Change> {
             if crate::rule::is_correct_line(&text) {
                 continue;
             }
-            if KLOG.rules.contains(line.rule()) && line.further_facts().next().is_none() {
+            if PLAIN.rules.contains(line.rule()) && line.further_facts().next().is_none() {
                 change.lines.push(text);
             } else {
                 change.is_read = false;
@@ -123,9 +149,10 @@ pub struct Prover<'a> {
 pub type Failure<'a> = Option<(Obligation<'a>, Answer)>;
 
 impl Prover<'_> {
-    /// Checks every obligation, beginning with those that differ from klog's.
+    /// Checks every obligation, beginning with those that differ from the plain protocol's.
     pub fn prove<'a>(&self, spec: &'a Spec) -> Result<Failure<'a>, String> {
-        let changed: Vec<_> = spec.obligations_beyond(&KLOG).iter().map(Obligation::name).collect();
+        let changed: Vec<_> =
+            spec.obligations_beyond(&PLAIN).iter().map(Obligation::name).collect();
         let mut all = spec.obligations();
         all.sort_by_cached_key(|it| !changed.contains(&it.name()));
         self.first_failure(&all)

@@ -12,6 +12,11 @@ action set_log(n, x, e)
   set flushed(n) := if flushing(n) then length(x) else min(flushed(n), length(x))
   set held(n, each d, each y) := if d >= e then prefix(y, x) else held(n, d, y)
 
+# Like `set_log`, for a step in which a replica may give up records.
+action replace_log(n, x, e)
+  do set_log(n, x, e)
+  set truncated(e, each y) := truncated(e, y) or records_starts and has(n, y) and not prefix(y, x)
+
 # Chooses `kept`, which is the log of n truncated at `offset`. The HW and the log start offset are
 # capped at the length of `kept`.
 action cut(n, offset)
@@ -66,10 +71,8 @@ action resign(n)
   do fail_delayed(n, true)
   set follows(n) := true
 
-step become_leader "A broker learns that it leads in a new epoch."
-  choose m
-  do read_record(m)
-  require elected: is_new_epoch and elected(e, m)
+# Broker m begins to lead in epoch e, with log y and the HW `mark`.
+action lead(y, mark)
   let keeps(n) = leads(m) and replica(v, n)
     and rule progress_at_start(before: ack(m, n) when heard(m, n), in_isr: isr(v, n))
   do close_proposal(m)
@@ -77,8 +80,8 @@ step become_leader "A broker learns that it leads in a new epoch."
   set leads(m) := true
   set follows(m) := false
   set latest(m) := e
-  set epoch_start(m) := leo(m)
-  set hw(m) := rule hw_at_start(hw: hw(m), leo: leo(m))
+  set epoch_start(m) := length(y)
+  set hw(m) := rule hw_at_start(hw: mark, leo: length(y))
   set own_isr(m, each n) := isr(v, n)
   set heard(m, each n) := keeps(n) and heard(m, n)
   set ack(m, each n) := if keeps(n) then ack(m, n) else 0
@@ -86,7 +89,14 @@ step become_leader "A broker learns that it leads in a new epoch."
   set known_life(m, each n) := 0
   set at_start(m, each n) := false
   set begun(e) := true
-  set led(e, each x) := has(m, x)
+  set led(e, each x) := prefix(x, y)
+
+step become_leader "Without epoch starts, a broker leads as soon as it learns that it is elected."
+  choose m
+  do read_record(m)
+  require no-starts: not records_starts
+  require elected: is_new_epoch and elected(e, m)
+  do lead(log(m), hw(m))
 
 step become_follower "A broker learns of a new epoch in which it does not lead."
   choose n, has_leader: Bool
@@ -94,7 +104,7 @@ step become_follower "A broker learns of a new epoch in which it does not lead."
   require not-elected: is_new_epoch and not elected(e, n)
   do resign(n)
   do cut(n, if has_leader then rule truncation_on_following(leo: leo(n), hw: hw(n)) else leo(n))
-  do set_log(n, kept, e)
+  do replace_log(n, kept, e)
   set latest(n) := if kept = log(n) then latest(n) else last_cached(n, kept)
 
 step keep_following "A follower applies metadata that does not change its leader epoch."
@@ -155,6 +165,7 @@ step append "A leader appends a record."
   require one-more: prefix(log(m), x) and length(x) = leo(m) + 1 and last(x) = epoch(m)
   do set_log(m, x, epoch(m))
   set led(epoch(m), x) := true
+  set line(epoch(m), x) := line(epoch(m), x) or records_starts
   do acknowledge_or_delay(x, acks_all and admission = 'append', rule waits(acks: 0 - 1))
 
 step retry "A producer retries a record that the leader already has."
@@ -172,12 +183,20 @@ step complete_produce "A delayed produce succeeds, fails or times out."
   set delayed(m, e, x) := false
   set acknowledged(x) := acknowledged(x) or succeeds
 
+# As in the model, the controller's permission and the deletion are one step (rule W2).
 step delete_records "A leader deletes the records below an offset."
   do as_leader
   choose to: Int
   require allowed: log_start(m) < to and to <= leo(m) and rule may_delete(to: to, hw: hw(m))
   assume unclean-keeps-all: unclean_epoch = no_epoch
   set log_start(m) := to
+  choose x
+  require deleted: has(m, x) and length(x) = to
+  let asks = records_starts and deletable < to
+  set deletable := if asks then to else deletable
+  set deleted := if asks then x else deleted
+  set deleter := if asks then m else deleter
+  set deleted_in := if asks then epoch(m) else deleted_in
 
 # Fetches
 
@@ -188,7 +207,7 @@ define sent_epoch(n, after) =
 step send_fetch "A follower sends a fetch."
   choose f, after: Int, was_fenced: Bool
   let n = f_from(f)
-  require fetching: follows(n) and replica(version(n), n)
+  require fetching: follows(n) and not is_waiting(n) and replica(version(n), n)
     and (was_fenced => rule fetches_when_fenced())
   require own-state: f_epoch(f) = epoch(n) and f_log(f) = log(n) and f_life(f) = life(n)
     and f_start(f) = log_start(n) and number(f_last(f)) = sent_epoch(n, after)
@@ -280,7 +299,7 @@ step replicate
   require appends: length(x) >= leo(n)
     and (if continues then prefix(x, r_log(r)) else prefix(log(n), x))
     and (length(x) > leo(n) => rule records_to_append(record_epoch: last(x), epoch: epoch(n)))
-  do set_log(n, x, epoch(n))
+  do replace_log(n, x, epoch(n))
   set latest(n) := if length(x) = leo(n) then latest(n) else last(x)
   set hw(n) := next_hw
   set log_start(n) := next_start
@@ -295,9 +314,14 @@ step truncate "A follower truncates its log after a response with a diverging ep
     leo: leo(n), end_epoch: asked, end_offset: r_end(r),
     own_epoch: (if floor = no_epoch then asked else number(floor)) when is_cached,
     own_end: (if asked < latest(n) then next_start else leo(n)) when is_cached)
+  check truncation-spares-hw "No follower has grounds to object to a truncation (rule W1)."
+    records_starts and unclean_epoch = no_epoch and log_start(n) < hw(n)
+      => all x: is_below_hw(n, x) => length(x) <= to
+    uses led-is-a-log, log-matching, epoch-cache, response-is-real, truncation-spares-common,
+      hw-is-committed, deleted-is-committed, committed-survives
   let keeps_leo = rule drops_uncomparable_log() and is_emptied(n) and latest(n) != no_epoch
   do cut(n, if keeps_leo then leo(n) else to)
-  do set_log(n, kept, epoch(n))
+  do replace_log(n, kept, epoch(n))
   set latest(n) := last_cached(n, kept)
 
 step restart_log "A follower truncates its whole log, and restarts at its leader's log start."
@@ -315,7 +339,7 @@ step restart_log "A follower truncates its whole log, and restarts at its leader
     uses roles, led-is-a-log, epoch-cache, response-is-real, truncation-spares-common,
       out-of-range-is-behind, deleted-is-committed, response-is-committed, unclean-has-all,
       checkpoint-is-committed, committed-survives, commits-agree
-  do set_log(n, x, epoch(n))
+  do replace_log(n, x, epoch(n))
   set log_start(n) := length(x)
   set latest(n) := no_epoch
   set hw(n) := length(x)
@@ -393,7 +417,7 @@ step advance_hw "A leader commits up to an offset that every counted replica has
 
 step save_hw "A broker writes its high watermark checkpoint."
   choose n, x
-  require below-hw: up(n) and has(n, x) and length(x) = max(0, min(hw(n), leo(n)))
+  require below-hw: up(n) and is_below_hw(n, x)
   set checkpoint(n) := hw(n)
   set saved(n) := x
 
@@ -402,6 +426,11 @@ step crash "A broker stops, crashes or loses power. It can also lose power while
   assume honest-disks: has(n, kept) and length(kept) >= durable(n)
     and (kept = log(n) or loses_power)
   do forget_leadership(n)
+  choose has_reported: Bool
+  let is_sent = has_reported and records_starts and follows(n) and epoch(n) = now
+  set is_late(n) := is_late(n) or is_sent
+  set late_log(n) := if is_sent then log(n) else late_log(n)
+  set late_hw(n) := if is_sent then hw(n) else late_hw(n)
   set up(n) := false
   set unharmed(n) := false
   set flushing(n) := false
@@ -426,6 +455,9 @@ step restart "A broker starts again, and registers."
   require still-eligible: session(n) = 'fenced' and elr(newest, n) => rule eligible_after(
     in_isr: was_in_isr, in_elr: was_in_elr, in_target: false, unclean: not is_clean,
     target: count, min_isr: minimum)
+  set is_late(n) := false
+  set late_log(n) := empty
+  set late_hw(n) := 0
   set up(n) := true
   set life(n) := next_life
   set lossy(n) := false

@@ -53,12 +53,23 @@ action change_within_epoch
   require same-leader: all n: elected(now, n) = (has_leader and n = m)
   do keep_replicas(rule drops_after_flush() or rule removal_bumps_epoch())
 
+action drop_end_report
+  set end_reported := false
+  set report_log := empty
+  set report_last := no_epoch
+  set report_shown := empty
+
 action begin_epoch
   choose e, old_id: Int, last_id: Int, new_id: Int
   require next-epoch: number(e) = number(now) + 1
   check new-leader-new-epoch "Every change of the leader begins a leader epoch."
     old_id != new_id and (old_id > 0 or new_id > 0) => rule bumps_leader_epoch(
       was: old_id when old_id > 0, last: last_id when last_id > 0, now: new_id when new_id > 0)
+  do drop_end_report
+  set records_reported := false
+  set is_late(each n) := false
+  set late_log(each n) := empty
+  set late_hw(each n) := 0
 
 action change_with_epoch
   do begin_epoch
@@ -97,11 +108,13 @@ step elect_uncleanly "No member of the ISR is active, so any replica is elected.
   choose m, minimum: Int, assigned(Node): Bool, states(Node): Int
   require is-needed: states(m) = 'active' and all n: isr(newest, n) => states(n) != 'active'
   assume unclean-keeps-all: (all v: version(m) <= v and v <= newest => replica(v, m))
-    and (all n: log_start(n) = 0) and (all f: f_start(f) = 0) and all r: r_start(r) = 0
+    and deletable = 0 and (all n: log_start(n) = 0) and (all f: f_start(f) = 0)
+    and all r: r_start(r) = 0
   do elect_alone
   set session(each n) := states(n)
   set unharmed(each n) := unharmed(n) and states(n) = 'active'
   set unclean_epoch := e
+  set had_records := false
   set committed(each d, each x) := false
 
 step complete_reassignment
@@ -208,12 +221,24 @@ step ask_deposed "A proposal reaches a deposed controller, which can commit noth
   # Error 41 is NOT_CONTROLLER.
   do respond_with(if is_withheld then 41 else error)
 
-# In an election by logs (docs/recovery.md), the controller compares the replicas' logs, starting
-# from the log of the last leader.
+# In an election by logs (docs/recovery.md), the controller compares the replicas' logs.
 define all_have_reported = all n:
   not listed(newest, n) and not elected(now, n)
-  and (replica(newest, n) => follows(n) and epoch(n) = now)
+  and (replica(newest, n) => (follows(n) or records_starts and is_late(n)) and epoch(n) = now)
 
+# Broker m wins with log y, and the committed records that y lacks are given up.
+action elect_winner(y)
+  choose assigned(Node): Bool, minimum: Int
+  require is-replica: replica(newest, m)
+  do elect_alone
+  let is_gone(d, x) = committed(d, x) and dropped < d and not prefix(x, y)
+  set committed(each d, each x) := committed(d, x) and not is_gone(d, x)
+  set given_up(each d, each x) := given_up(d, x) or is_gone(d, x)
+  set closed(each d) := closed(d) or dropped < d and d <= now
+  set passed_over(each d, each x, each n) := passed_over(d, x, n)
+    or is_gone(d, x) and replica(newest, n) and has(n, x)
+
+# Without epoch starts, the comparison begins with the log of the last leader.
 define may_be_base(n) = n = last_leader or last_known_elr(newest, n)
 
 # The controller sees only the leader epochs of the records that are not deleted. It takes the log
@@ -237,8 +262,10 @@ define wins(m, n_base) =
 
 define hides_nothing(m, n_base) = all n: extends_base(n, n_base) => not may_diverge(m, n)
 
-step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader by comparing logs."
+step elect_by_logs
+  "The ISR and ELR are empty, so a controller without epoch starts compares the whole logs."
   choose m, n_base
+  require no-starts: not records_starts
   require reported: all_have_reported and replica(version(m), m) and session(m) = 'active'
   require best-log: wins(m, n_base)
   require comparable: rule doubts_emptied_logs() => hides_nothing(m, n_base)
@@ -257,10 +284,4 @@ step elect_by_logs "The ISR and ELR are empty, so the controller elects a leader
   check winner-has-committed "The elected log has every committed record that a replica has."
     all d, x, n: committed(d, x) and replica(newest, n) and has(n, x) => has(m, x)
     uses deleted-is-committed, commits-agree, bases-agree, winner-extends
-  choose assigned(Node): Bool, minimum: Int
-  require is-replica: replica(newest, m)
-  do elect_alone
-  let is_gone(d, x) = committed(d, x) and dropped < d and not has(m, x)
-  set committed(each d, each x) := committed(d, x) and not is_gone(d, x)
-  set given_up(each d, each x) := given_up(d, x) or is_gone(d, x)
-  set closed(each d) := closed(d) or dropped < d and d <= now
+  do elect_winner(log(m))

@@ -34,10 +34,12 @@ clause own-metadata "A broker's leader epoch comes from a published metadata rec
     and first_epoch <= epoch(n) and epoch(n) <= now
   uses epochs-rise
 
-clause roles "A running broker leads if and only if it was elected in its epoch."
-  all n: (up(n) => not lossy(n) and leads(n) = elected(epoch(n), n))
+clause roles "A running broker leads, or waits to, if and only if it was elected in its epoch."
+  all n: (up(n) => not lossy(n) and (leads(n) or is_waiting(n)) = elected(epoch(n), n))
+    and (is_waiting(n) => not begun(epoch(n)))
     and (follows(n) => up(n) and not leads(n)) and (leads(n) => up(n) and begun(epoch(n)))
-  uses leader-has-session, own-metadata, who-took-part, removed-stay-out
+  uses epochs-rise, one-leader, leader-has-session, own-metadata, begun-once, who-took-part,
+    removed-stay-out
 
 clause begun-once "An epoch begins only once, when its leader learns of it."
   begun(no_epoch) and (all e: begun(e) => e <= now) and (begun(now) => some n: elected(now, n))
@@ -236,10 +238,13 @@ clause who-took-part
   uses candidates-now, own-metadata, roles, own-isr, proposal-is-real
 
 clause removed-stay-out
-  "A removed broker that may still delete its log has taken part in no epoch since its removal."
+  "A removed broker that may still delete its log has taken part in no epoch since its removal,
+  unless it was added again and elected with an empty log."
   all v, e, n: version(n) <= v and v <= newest and not replica(v, n) and took_part(e, n)
     => e < epoch_of(v)
-  uses epochs-rise, candidates-now, own-metadata, replicas-only-grow, who-took-part
+      or records_starts and log(n) = empty and epoch(n) = epoch_of(v) and epoch(n) < e
+  uses epochs-rise, candidates-now, own-metadata, roles, replicas-only-grow, who-took-part,
+    late-is-real
 
 clause replicas-stay "Since the latest removal, no broker has stopped being a replica."
   dropped < now and (all n: remembered(newest, n) => replica(newest, n))
@@ -305,13 +310,14 @@ clause hw-is-committed
   all n: 0 <= hw(n) and hw(n) <= leo(n) and shown_below(log(n), hw(n), horizon(n))
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, leader-log,
     records-extend, who-took-part, replicas-stay, committed-was-led, deleted-is-committed,
-    response-is-committed, checkpoint-is-committed, winner-has-committed
+    response-is-committed, checkpoint-is-committed, late-is-real, committed-is-valid,
+    winner-has-committed
 
 clause deleted-is-committed "Everything below a broker's log start is committed."
   all n: 0 <= log_start(n) and log_start(n) <= leo(n) and (up(n) => log_start(n) <= hw(n))
     and committed_below(log(n), log_start(n), horizon(n))
   uses epochs-rise, own-metadata, roles, records-extend, who-took-part, replicas-stay,
-    hw-is-committed, response-is-committed, winner-has-committed
+    hw-is-committed, response-is-committed, late-is-real, winner-has-committed
 
 clause fetch-start-is-committed "Everything below the log start in a fetch is committed."
   all f: not closed(f_epoch(f)) => committed_below(f_log(f), f_start(f), f_epoch(f))
@@ -336,7 +342,7 @@ clause checkpoint-is-committed
     and (up(n) => has(n, saved(n))) and shown_below(saved(n), checkpoint(n), horizon(n))
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, response-is-real,
     records-extend, who-took-part, replicas-stay, committed-was-led, hw-is-committed,
-    response-is-committed, unclean-has-all, committed-survives, winner-has-committed,
+    response-is-committed, unclean-has-all, late-is-real, committed-survives, winner-has-committed,
     restart-passes-checkpoint
 
 clause delayed-is-in-log "A produce is delayed only at a leader that has its record."
@@ -380,6 +386,118 @@ clause outage-deposes "No broker leads in a closed epoch."
   all e: closed(e) => e <= now and all n: elected(e, n) => e < epoch(n)
   uses epochs-rise, one-leader, own-metadata, who-took-part, replicas-stay
 
+# Epoch starts
+
+clause starts-rise "Starts are recorded in the order of their epochs, and the kept ones rise."
+  records_starts => has_start(last_started) and last_started <= now
+    and first_epoch <= fork and fork <= judged_from and judged_from <= last_started
+    and (all e: has_start(e) => first_epoch <= e and e <= last_started)
+    and all d, e: d <= e and e < last_started => 0 <= limit(d) and limit(d) <= limit(e)
+  uses own-metadata
+
+clause start-was-reported "An epoch gets a start only after its leader has learned of its election."
+  records_starts => all e, n: has_start(e) and elected(e, n) => e <= epoch(n)
+  uses epochs-rise, one-leader, own-metadata, starts-rise, report-is-real
+
+clause report-is-real "A report describes the log of the elected broker, unless that has died."
+  records_starts and end_reported => last_started < now
+    and elected(now, last_leader) and epoch(last_leader) = now
+    and led(last(report_log), report_log) and last(report_log) < now
+    and prefix(report_shown, report_log)
+    and (up(last_leader) => report_log = log(last_leader))
+  uses epochs-rise, leader-has-session, leader-is-last, own-metadata, roles, begun-once,
+    log-matching, epoch-cache, response-is-real, who-took-part, removed-stay-out, starts-rise,
+    start-was-reported, line-is-led
+
+clause report-is-committed "A reported log is committed up to its HW, and wholly if it is emptied."
+  records_starts and end_reported => may_be_shown(report_shown, now)
+    and if report_last = no_epoch then was_committed(report_log, now)
+      else report_last = last(report_log)
+  uses own-metadata, no-epoch-no-log, epoch-cache, hw-is-committed, deleted-is-committed
+
+clause late-is-real "A dead broker's report describes its log, unless it has lost power since."
+  records_starts =>
+    all n: is_late(n) => not up(n) and prefix(log(n), late_log(n)) and prefix(saved(n), late_log(n))
+    and (lossy(n) or log(n) = late_log(n)) and led(last(late_log(n)), late_log(n))
+    and log_start(n) <= late_hw(n) and late_hw(n) <= length(late_log(n))
+    and shown_below(late_log(n), late_hw(n), now)
+  uses epochs-rise, own-metadata, roles, begun-once, log-matching, epoch-cache, hw-is-committed,
+    deleted-is-committed, checkpoint-is-committed
+
+clause waiting-has-line "A broker that waits to lead has the line of its epoch below the start."
+  all n: is_waiting(n) and has_start(epoch(n)) => 0 <= start(epoch(n))
+    and all x: line(epoch(n), x) = (has(n, x) and length(x) <= start(epoch(n)))
+  uses epochs-rise, one-leader, own-metadata, roles, response-is-real, who-took-part,
+    removed-stay-out, starts-rise, start-was-reported, report-is-real
+
+clause line-is-led "An epoch begins only once it has a start, and its leader's log is its line."
+  records_starts => all e: begun(e) and e != no_epoch =>
+    has_start(e) and all x: line(e, x) = led(e, x)
+  uses roles, starts-rise, report-is-real, waiting-has-line
+
+clause line-is-a-log "The line of an epoch is a single log."
+  records_starts => (all e: has_start(e) => line(e, empty)) and all e, x, y: line(e, y) =>
+    has_start(e) and (prefix(x, y) => line(e, x)) and (line(e, x) => comparable(x, y))
+  uses own-metadata, roles, leader-log, line-is-led
+
+clause line-is-valid "Only the start of a later epoch can exclude a record in an epoch's line."
+  records_starts => all d, e, x: line(e, x) and last(x) <= d and d < e =>
+    length(x) <= limit(d) or e < last_started and limit(e) <= limit(d)
+  uses led-is-a-log, log-matching, no-epoch-no-log, starts-rise, report-is-real,
+    report-is-committed, line-is-led, line-is-a-log, committed-is-valid
+
+clause deposed-is-past-limit "What a deposed leader appends lies beyond the start of a later epoch."
+  records_starts =>
+    all n: judged_from <= epoch(n) and epoch(n) < last_started and has_start(epoch(n)) =>
+    (leads(n) or is_waiting(n) => limit(epoch(n)) <= leo(n))
+    and (is_waiting(n) => limit(epoch(n)) <= start(epoch(n)))
+  uses epochs-rise, own-metadata, roles, leader-log, response-is-real, who-took-part,
+    removed-stay-out, starts-rise, start-was-reported, report-is-real, waiting-has-line,
+    line-is-led, start-is-in-line
+
+clause valid-is-in-line "The valid part of a log that is not outdated is in the latest line."
+  records_starts =>
+    all e, x: judged_from <= e and e < last_started and line(e, x) and length(x) <= limit(e)
+    => line(last_started, x)
+  uses roles, starts-rise, report-is-real, line-is-led, line-is-a-log, deposed-is-past-limit,
+    start-is-in-line
+
+clause nothing-returns "An older record that an epoch started without is in no later line."
+  records_starts =>
+    all d, e, x: line(e, x) and last(x) < d and d <= e and has_start(d) and fork <= d => line(d, x)
+  uses starts-rise, report-is-real, line-is-a-log, start-is-in-line
+
+clause truncated-is-off-line "A replica truncates only records that its epoch started without."
+  records_starts => all e, x: truncated(e, x) => begun(e) and last(x) < e and not led(e, x)
+  uses own-metadata, roles, led-is-a-log, log-matching, epoch-cache, response-is-real,
+    records-extend, truncation-spares-common, out-of-range-is-behind, response-is-committed
+
+clause none-passed-over "No election has given up a record that a replica had."
+  records_starts => all e, x, n: not passed_over(e, x, n)
+  uses late-is-real, winner-has-committed
+
+# What replicas check
+
+clause deletion-is-allowed "No log starts above the offset that the controller has allowed."
+  records_starts => 0 <= deletable and (all n: log_start(n) <= deletable)
+    and all r: r_start(r) <= deletable
+
+clause deletion-stays "Deleted records are never given up, as a replica's log starts after them."
+  records_starts => deletable = length(deleted) and was_committed(deleted, deleted_in)
+    and (dropped < deleted_in => took_part(deleted_in, deleter) and deleted_in <= epoch(deleter)
+      and has(deleter, deleted) and deletable <= log_start(deleter))
+  uses epochs-rise, own-metadata, roles, led-is-a-log, response-is-real, truncation-spares-common,
+    out-of-range-is-behind, who-took-part, removed-stay-out, replicas-stay, hw-is-committed,
+    response-is-committed, late-is-real, waiting-has-line, committed-survives, committed-is-valid,
+    winner-has-committed
+
+define is_undisturbed = records_starts and unclean_epoch = no_epoch and not outdated_won
+
+clause first-record-stays "Once records are reported, the first of them is not given up."
+  is_undisturbed and (had_records or records_reported)
+    => some e, x: committed(e, x) and length(x) = 1
+  uses hw-is-committed, line-is-a-log, committed-is-valid, winner-is-in-line
+
 # These clauses relate an epoch to later epochs. A deposed leader may still commit, so they cover
 # every record X that is committed in an epoch E, or may still be committed there.
 
@@ -393,8 +511,8 @@ clause keeper-has-flushed
     has(keeper, X) and length(X) <= durable(keeper)
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, held-is-log, response-is-real,
     truncation-spares-common, out-of-range-is-behind, replicas-stay, flushing-is-flushed,
-    keeper-stays, keeper-flushes, response-is-committed, outage-deposes, later-candidates-carry,
-    later-leaders-began-with
+    keeper-stays, keeper-flushes, response-is-committed, outage-deposes, waiting-has-line,
+    later-candidates-carry, later-lines-carry, later-leaders-began-with
 
 clause holders-keep
   "If an epoch may commit a record, a replica that left the epoch with the record still has it,
@@ -403,15 +521,16 @@ clause holders-keep
     => has(n, X) or lost(n, X)
   uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, held-is-log, response-is-real,
     truncation-spares-common, out-of-range-is-behind, who-took-part, removed-stay-out,
-    replicas-stay, response-is-committed, outage-deposes, later-leaders-began-with
+    replicas-stay, response-is-committed, outage-deposes, waiting-has-line, later-lines-carry,
+    later-leaders-began-with
 
 clause given-up-is-lost
   "A record is given up only if each member of the ISR that committed it has lost it."
   given_up(E, X) => closed(E)
     and all v, n: committed_at(v, X) and epoch_of(v) = E and isr(v, n) => lost(n, X)
   uses own-metadata, roles, begun-once, log-matching, held-is-log, replicas-stay, committed-was-led,
-    candidates-held, min-isr-held, witnesses-agree, outage-deposes, holders-keep,
-    winner-has-committed
+    candidates-held, min-isr-held, witnesses-agree, outage-deposes, late-is-real, line-is-led,
+    holders-keep, winner-has-committed
 
 clause later-candidates-carry
   "If an epoch may commit a record, each member of a later ISR or ELR has the record or can block
@@ -420,8 +539,9 @@ clause later-candidates-carry
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
     log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
     joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, replicas-stay,
-    committed-was-led, response-is-committed, outage-deposes, later-leaders-began-with,
-    later-witnesses-agree, winner-has-flushed, winner-has-committed
+    committed-was-led, response-is-committed, outage-deposes, late-is-real, waiting-has-line,
+    later-lines-carry, later-leaders-began-with, later-witnesses-agree, winner-has-flushed,
+    winner-has-committed
 
 clause later-elected-carry
   "If an epoch may commit a record, a later leader that has not yet learned of its election has the
@@ -430,14 +550,26 @@ clause later-elected-carry
   uses epochs-rise, candidates-now, own-metadata, roles, begun-once, lives, led-is-a-log,
     log-matching, held-is-log, truncation-spares-common, out-of-range-is-behind, proposal-is-real,
     joiner-is-known, joiner-is-complete, who-took-part, removed-stay-out, replicas-stay,
-    committed-was-led, response-is-committed, outage-deposes, later-candidates-carry,
-    later-leaders-began-with, later-witnesses-agree, winner-has-flushed, winner-has-committed
+    committed-was-led, response-is-committed, outage-deposes, late-is-real, waiting-has-line,
+    later-candidates-carry, later-lines-carry, later-leaders-began-with, later-witnesses-agree,
+    winner-has-flushed, winner-has-committed
+
+clause later-reports-carry
+  "If an epoch may commit a record, a broker that is elected later reports a log with that record."
+  records_starts and may_commit and E < now and end_reported => prefix(X, report_log)
+  uses epochs-rise, own-metadata, roles, held-is-log, outage-deposes, later-elected-carry
+
+clause later-lines-carry
+  "If an epoch may commit a record, the record is below the start of every later epoch."
+  records_starts and may_commit => all e: E < e and has_start(e) => line(e, X) and last(X) < e
+  uses epochs-rise, own-metadata, roles, led-is-a-log, log-matching, outage-deposes, starts-rise,
+    report-is-real, start-keeps-committed
 
 clause later-leaders-began-with
   "If an epoch may commit a record, every later epoch began with that record."
   may_commit => all e: E < e and begun(e) => led(e, X) and last(X) < e
   uses epochs-rise, own-metadata, roles, begun-once, led-is-a-log, log-matching, epoch-cache,
-    held-is-log, outage-deposes, later-elected-carry
+    held-is-log, outage-deposes, waiting-has-line, later-elected-carry, later-lines-carry
 
 clause later-witnesses-agree
   "If an epoch may commit a record, a later witness or last leader either does not diverge from the
@@ -447,7 +579,7 @@ clause later-witnesses-agree
   uses epochs-rise, leader-is-last, candidates-now, own-metadata, roles, begun-once, led-is-a-log,
     log-matching, leader-log, held-is-log, records-extend, only-proposals-add, proposal-is-real,
     joiner-is-known, committed-was-led, response-is-committed, joiner-agrees, outage-deposes,
-    later-leaders-began-with, winner-has-flushed, winner-has-committed
+    late-is-real, later-leaders-began-with, winner-has-flushed, winner-has-committed
 
 # The theorems, which hold for every epoch E and record X. They follow from the invariant, so a
 # clause may use a theorem about the state before a step. An unclean election ends every commit so
@@ -457,8 +589,8 @@ theorem committed-survives
   "Every leader of a later epoch has a committed record, unless it has deleted it."
   committed(E, X) => (all e: E <= e and begun(e) => led(e, X))
     and all m: leads(m) and E <= epoch(m) => has(m, X)
-  uses roles, leader-log, committed-was-led, candidates-held, witnesses-agree,
-    later-leaders-began-with
+  uses roles, log-matching, leader-log, committed-was-led, candidates-held, witnesses-agree,
+    line-is-led, later-leaders-began-with
 
 theorem failures-tolerated
   "A record is committed by an ISR of at least min ISR brokers. Until every one of them has lost it
@@ -468,24 +600,24 @@ theorem failures-tolerated
     and all v: committed_at(v, X) and epoch_of(v) = E => size(v) >= min_isr(v)
       and all n: isr(v, n) and not lost(n, X)
         => committed(E, X) and some m: replica(newest, m) and has(m, X)
-  uses own-metadata, held-is-log, replicas-stay, keeper-stays, keeper-flushes, committed-was-led,
-    candidates-held, commit-has-version, min-isr-held, witnesses-agree, keeper-has-flushed,
-    holders-keep, given-up-is-lost
+  uses own-metadata, log-matching, held-is-log, replicas-stay, keeper-stays, keeper-flushes,
+    committed-was-led, candidates-held, commit-has-version, min-isr-held, witnesses-agree,
+    line-is-led, keeper-has-flushed, holders-keep, given-up-is-lost
 
 theorem candidates-complete
   "Every member of the ISR and ELR has every committed record, unless it has deleted the record or
   has lost power since it last registered."
   committed(E, X) => all n: listed(newest, n) and not lossy(n) => has(n, X)
   uses candidates-now, own-metadata, begun-once, log-matching, held-is-log, committed-was-led,
-    candidates-held, witnesses-agree, later-candidates-carry
+    candidates-held, witnesses-agree, line-is-led, later-candidates-carry
 
 theorem removal-keeps-a-copy
   "If a reassignment removes replicas, a remaining replica has on disk every record that is
   committed in that leader epoch or an earlier one."
   committed(E, X) and E <= dropped =>
     replica(newest, keeper) and has(keeper, X) and length(X) <= durable(keeper)
-  uses own-metadata, keeper-stays, keeper-flushes, committed-was-led, candidates-held,
-    witnesses-agree, keeper-has-flushed
+  uses own-metadata, log-matching, keeper-stays, keeper-flushes, committed-was-led, candidates-held,
+    witnesses-agree, line-is-led, keeper-has-flushed
 
 theorem one-unharmed-suffices
   "A replica that never stops, loses its session, lags or is reassigned away stays an active ISR
@@ -499,7 +631,7 @@ theorem one-unharmed-suffices
 theorem commits-agree "No two different records are committed at one offset."
   committed(E, X) => all e, y: E <= e and committed(e, y) => comparable(X, y)
   uses led-is-a-log, log-matching, committed-was-led, candidates-held, witnesses-agree,
-    later-leaders-began-with
+    later-leaders-began-with, committed-survives
 
 theorem only-commits-are-shown
   "A record that is acknowledged with acks=all, readable or deleted has been committed, unless it
@@ -515,10 +647,38 @@ theorem bases-agree
   committed(E, X) => all n: may_be_base(n) and epoch(n) = now and not elected(now, last_leader)
     => comparable(X, log(n))
   uses leader-is-last, begun-once, log-matching, committed-was-led, candidates-held,
-    witnesses-agree, later-witnesses-agree
+    witnesses-agree, line-is-led, later-witnesses-agree
 
 theorem best-log-is-complete
-  "An election by logs keeps every committed record that some replica has at that moment."
+  "Without epoch starts, an election by logs keeps every committed record that some replica has at
+  that moment."
   committed(E, X) and all_have_reported => all m, n_base, n:
     wins(m, n_base) and hides_nothing(m, n_base) and replica(newest, n) and has(n, X) => has(m, X)
   uses led-is-a-log, log-matching, epoch-cache, deleted-is-committed, commits-agree, bases-agree
+
+theorem committed-is-valid
+  "With epoch starts, every later epoch starts after a committed record."
+  records_starts and committed(E, X) => line(last_started, X)
+    and (all e: E <= e and has_start(e) => line(e, X)) and (end_reported => prefix(X, report_log))
+  uses log-matching, committed-was-led, candidates-held, witnesses-agree, starts-rise,
+    report-is-real, line-is-led, later-reports-carry, later-lines-carry
+
+theorem one-copy-suffices
+  "With epoch starts, a committed record that still has a copy is never given up. No election passes
+  over it, and no replica truncates it, before or after the commit. The exception is a truncation in
+  an epoch before a leader brought records back, which takes an unclean election or a log that is
+  older than the kept starts."
+  records_starts =>
+    (all n: not passed_over(E, X, n)) and (committed(E, X) => all e: truncated(e, X) => e < fork)
+  uses log-matching, committed-was-led, line-is-led, nothing-returns, truncated-is-off-line,
+    none-passed-over, committed-survives
+
+theorem no-false-alarm
+  "With epoch starts, no objection deposes a leader, unless there was an unclean election or
+  the election of a log that is older than the kept starts."
+  is_undisturbed => (all r: r_start(r) <= deletable)
+    and (all n: had_records and elected(now, n) and up(n) => leo(n) > 0)
+    and all r, x: awaited(r) and is_below_hw(r_to(r), x) => led(r_epoch(r), x)
+  uses leader-is-last, roles, led-is-a-log, response-is-real, hw-is-committed,
+    response-is-committed, deletion-is-allowed, first-record-stays, committed-survives,
+    candidates-complete

@@ -23,6 +23,10 @@ fixed first_life(Node): Int
 fixed first_size: Int
 fixed first_min: Int
 
+# Rules EP1 to EP3 and W1 to W7 are in force. The proof holds for either value: true is what
+# `klog serve` runs, and false is the plain ISR protocol.
+fixed records_starts: Bool
+
 define comparable(x, y) = prefix(x, y) or prefix(y, x)
 
 axiom all d, e: number(d) = number(e) => d = e
@@ -53,6 +57,17 @@ state last_leader = first_leader
 state must_flush(v, n) = false
 state life(n) = first_life(n)
 state session(n) = 'active'
+# The latest epoch that began with an unclean election. Commits of earlier epochs do not count.
+state unclean_epoch = no_epoch
+# The recorded start of epoch e, and the latest epoch that has one.
+state has_start(e) = e = first_epoch
+state start(e) = 0
+state last_started = first_epoch
+# The smallest start that the controller keeps of an epoch after e, if e is before `last_started`.
+state limit(e) = 0
+# The offset below which records may be deleted.
+state deletable = 0
+state had_records = false
 
 # The state of a broker. After a restart, `version` and `epoch` are lower bounds for the metadata
 # that the broker applies next.
@@ -122,6 +137,20 @@ field p_member(Proposal, Node): Bool
 # A member's broker epoch. It is negative if the proposal has none.
 field p_life(Proposal, Node): Int
 
+# The reports to the controller that are in flight. They may arrive after their sender has died. The
+# controller ignores a report of an earlier leader epoch, so only those of the current one are kept.
+state records_reported = false
+state end_reported = false
+# The elected broker's log, its last epoch, and its part below the HW. The controller reads only the
+# lengths of these logs.
+state report_log = empty
+state report_last = no_epoch
+state report_shown = empty
+# Broker n has reported this log and HW for an election, and has died since.
+state is_late(n) = false
+state late_log(n) = empty
+state late_hw(n) = 0
+
 # A proposal at this version got an error that its leader treats as final.
 state refused(v) = false
 
@@ -157,13 +186,31 @@ ghost closed(e) = false
 # The latest epoch that ended with the removal of replicas, and one ISR member that remained.
 ghost dropped = no_epoch
 ghost keeper = first_leader
-# The latest epoch that began with an unclean election. Commits of earlier epochs do not count.
-ghost unclean_epoch = no_epoch
+# The *line* of epoch e: the records below its recorded start, and those that its leader appended.
+ghost line(e, x) = e = first_epoch and x = empty
+# The latest epoch that started with a record outside the previous line, from a log that was
+# outdated, or whose HW contradicted the starts after an unclean election.
+ghost fork = first_epoch
+# The later of `fork` and the latest epoch whose start is forgotten. An older log is *outdated*.
+ghost judged_from = first_epoch
+# An election by logs has chosen an outdated log.
+ghost outdated_won = false
+# A replica has truncated record x in epoch e. This is tracked only with epoch starts.
+ghost truncated(e, x) = false
+# An election has given up the commit of x in epoch e, although replica n had the record.
+ghost passed_over(e, x, n) = false
+# The records below `deletable`, and the leader that deleted them, with its epoch.
+ghost deleted = empty
+ghost deleter = first_leader
+ghost deleted_in = no_epoch
 
 define now = epoch_of(newest)
 define leo(n) = length(log(n))
 define has(n, x) = prefix(x, log(n))
 define is_emptied(n) = log_start(n) = leo(n)
+define is_below_hw(n, x) = has(n, x) and length(x) = max(0, min(hw(n), leo(n)))
+# Broker n is elected, and waits for the start of its epoch. It neither leads nor fetches.
+define is_waiting(n) = records_starts and follows(n) and elected(epoch(n), n)
 define durable(n) = max(flushed(n), log_start(n))
 define listed(v, n) = isr(v, n) or elr(v, n)
 define remembered(v, n) = listed(v, n) or last_known_elr(v, n)
@@ -172,12 +219,16 @@ define agrees(n, e, x) = all y: held(n, e, y) => comparable(x, y)
 
 # Record X is committed in epoch E, or may still be committed there.
 define may_commit = E != no_epoch and unclean_epoch <= E and (closed(E) => committed(E, X))
+  and (records_starts => if has_start(E) then line(E, X) or last(X) = E else now <= E)
   and all n: epoch(n) > E =>
     (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
 
 assumption unclean-keeps-all
   "If a partition has an unclean election, none of its records is deleted, not even by retention,
   and the winner has learned that it is a replica."
+assumption starts-suffice
+  "If an election by logs chooses a log that is older than the epoch starts that the controller
+  keeps, it continues every log that deletions have emptied or that predates an unclean election."
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
 assumption honest-disks

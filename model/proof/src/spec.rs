@@ -6,10 +6,11 @@ use crate::line::Line;
 use crate::read;
 use crate::term::{Op, Sort, SymbolId, Term, Variable};
 
-const SOURCES: [(&str, &str); 4] = [
+const SOURCES: [(&str, &str); 5] = [
     ("state.spec", include_str!("../spec/state.spec")),
     ("controller.spec", include_str!("../spec/controller.spec")),
     ("broker.spec", include_str!("../spec/broker.spec")),
+    ("starts.spec", include_str!("../spec/starts.spec")),
     ("invariant.spec", include_str!("../spec/invariant.spec")),
 ];
 
@@ -92,9 +93,23 @@ pub struct Claim {
 
 impl Spec {
     /// Parses the specification with these rules. If a rule is given several times, the last one is
-    /// used. Fails if a rule cannot be translated.
+    /// used. Fails if a rule cannot be translated. The result covers the protocol both with and
+    /// without epoch starts.
     pub fn new(lines: &[Line]) -> Result<Self, String> {
         read::read(&SOURCES, lines)
+    }
+
+    /// Like [`Self::new`], but only for the plain ISR protocol. It has none of the steps, claims
+    /// and assumptions that concern epoch starts.
+    pub fn plain(lines: &[Line]) -> Result<Self, String> {
+        let mut sources = SOURCES.to_vec();
+        sources.insert(1, ("the plain protocol", "define records_starts = false\n"));
+        let mut spec = read::read(&sources, lines)?;
+        for claims in [&mut spec.clauses, &mut spec.theorems] {
+            claims.retain(|claim| claim.term != Term::truth(true));
+        }
+        spec.assumptions.retain(|(name, _)| *name != "starts-suffice");
+        Ok(spec)
     }
 
     /// Returns the steps without those that the rules switch off.

@@ -1,10 +1,10 @@
 //! Checks that the model refines the specification: every transition (*edge*) of the model in a
 //! scenario must correspond to a few steps of the specification.
 //!
-//! The modules `controller`, `broker` and `network` choose those steps. A bug in them cannot make
-//! the check pass, because each step's guards must hold, and `compare` must find the same state on
-//! both sides afterwards. Ghost variables depend on the path, so a model state is visited once for
-//! each history that reaches it.
+//! The modules `controller`, `broker`, `starts` and `network` choose those steps. A bug in them
+//! cannot make the check pass, because each step's guards must hold, and `compare` must find the
+//! same state on both sides afterwards. Ghost variables depend on the path, so a model state is
+//! visited once for each history that reaches it.
 
 #[macro_use]
 mod twin;
@@ -13,6 +13,7 @@ mod broker;
 mod compare;
 mod controller;
 mod network;
+mod starts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;

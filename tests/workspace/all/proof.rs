@@ -50,6 +50,13 @@ fn only_a_plain_unsat_counts() {
     }
 }
 
+#[test]
+fn only_klog_itself_is_specified_with_epoch_starts() {
+    answers(&["--list"], 0, &["record_start", "elect_valid_log", "nothing-returns"]);
+    let listed = run("check", &["prove", "--list", "--fault", "KIP-101"]).out;
+    assert!(listed.contains("become_leader") && !listed.contains("record_start"), "{listed}");
+}
+
 fn mock_solver(path: &Path, script: &str) -> String {
     let version = "[ $1 = --version ] && echo Z3 version 4 && exit";
     fs::write(path, format!("#!/bin/sh\n{version}\n{script}\n")).unwrap();

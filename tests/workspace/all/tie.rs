@@ -2,7 +2,7 @@
 //! slow ones need the build in which the proof is optimised.
 
 use klog_check::names;
-use klog_check::prove::{EVERY_STEP, KLOG, changes, spec, spec_of};
+use klog_check::prove::{KLOG, PLAIN, changes, models_of_every_step, spec, spec_of};
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Mismatch, Tie, tie};
 use klog_protocol::Protocol;
@@ -10,8 +10,22 @@ use klog_protocol::fault::{Detection, Fault};
 use klog_search::Goal;
 use klog_search::scenario::by_name;
 use klog_search::system::System;
+use klog_search::system::scope::Scope;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::Property::CandidatesComplete;
+
+fn plain() -> Protocol {
+    Protocol::klog().named("plain-isr")
+}
+
+/// A model with epoch starts and objections, unless a fault removes them.
+fn shipped(faults: &[Fault], bounds: Bounds) -> System {
+    System::new(Protocol::klog_with(faults), Scope::from(bounds).with_wrong_disks(Some(0)))
+}
+
+fn one_move() -> Bounds {
+    Bounds { records: 1, moves: 1, ..by_name("fast-failover").unwrap().bounds }
+}
 
 fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatch> {
     tie(spec, &System::new(protocol.clone(), by_name(scenario).unwrap().bounds))
@@ -20,7 +34,8 @@ fn tied(spec: &Spec, protocol: &Protocol, scenario: &str) -> Result<Tie, Mismatc
 #[test]
 #[ignore = "slow"]
 fn the_models_edges_are_proved_steps_and_take_every_one() {
-    let ties = EVERY_STEP.iter().map(|name| tied(&KLOG, &Protocol::klog(), name).expect(name));
+    let ties =
+        models_of_every_step().into_iter().map(|(name, model)| tie(&KLOG, &model).expect(name));
     let total = ties.fold(Tie::default(), Tie::and);
     assert_eq!(total.taken, KLOG.possible_steps().map(|step| step.name).collect());
     assert_eq!(total.left_out, [].into());
@@ -30,7 +45,7 @@ fn the_models_edges_are_proved_steps_and_take_every_one() {
 #[ignore = "slow"]
 fn the_edges_after_a_broken_assumption_are_counted() {
     let bounds = Bounds { deletions: 1, ..by_name("unclean").unwrap().bounds };
-    let tied = tie(&KLOG, &System::new(Protocol::klog(), bounds)).unwrap();
+    let tied = tie(&PLAIN, &System::new(plain(), bounds)).unwrap();
     assert!(tied.left_out.keys().eq(&["unclean-keeps-all"]), "{:?}", tied.left_out);
 }
 
@@ -48,7 +63,7 @@ fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
             && changes[0].is_read
         {
             let is_clause = |it: Mismatch| KLOG.clauses.iter().any(|c| it.why.starts_with(c.name));
-            assert!(!is_clause(tied(&KLOG, &protocol, scenario).unwrap_err()), "{fault:?}");
+            assert!(!is_clause(tied(&PLAIN, &protocol, scenario).unwrap_err()), "{fault:?}");
             let own = tied(&spec_of(&changes).unwrap(), &protocol, scenario).unwrap_err();
             followed += usize::from(is_clause(own));
         }
@@ -59,9 +74,29 @@ fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
 }
 
 #[test]
+fn epoch_starts_are_tied_only_if_model_and_proof_both_have_them() {
+    let both = tie(&KLOG, &shipped(&[], one_move())).unwrap();
+    for step in ["await_start", "record_start", "lead_from_start", "note_records"] {
+        assert!(both.taken.contains(step), "{step}");
+    }
+    assert!(!both.taken.contains("become_leader"));
+    let only_model = tie(&PLAIN, &shipped(&[], one_move())).unwrap_err();
+    assert_eq!(only_model.why, "the guard `records-starts` of `await_start` is false");
+    let only_proof = tie(&KLOG, &shipped(&[Fault::UnrecordedEpochStart], one_move())).unwrap_err();
+    assert_eq!(only_proof.why, "model and proof differ in `has_start`");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_deletion_is_tied_with_its_permission() {
+    let tied = tie(&KLOG, &shipped(&[], Bounds { deletions: 1, ..one_move() })).unwrap();
+    assert!(tied.taken.contains("delete_records") && tied.left_out.is_empty(), "{tied:?}");
+}
+
+#[test]
 fn a_guard_that_is_too_strong_is_noticed() {
     let never = spec(&["joins: false".into()]).unwrap();
-    let mismatch = tied(&never, &Protocol::klog(), "lag").unwrap_err();
+    let mismatch = tied(&never, &plain(), "lag").unwrap_err();
     assert_eq!(mismatch.why, "the guard `joins` of `propose` is false");
 }
 

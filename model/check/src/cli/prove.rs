@@ -23,7 +23,7 @@ use super::progress::Counter;
 use super::run::run_sweep;
 use super::verdict::Verdict;
 use crate::parallel::threads;
-use crate::prove::{Change, KLOG, Prover, changes, loss, spec, spec_of};
+use crate::prove::{Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, spec, spec_of};
 use crate::refusal;
 use crate::screen::wrap;
 use crate::subject::vacuity;
@@ -38,14 +38,21 @@ Examples:
 ";
 
 /// The limits of the theorems, which are printed next to the verdict.
-const NOT_PROVED: [&str; 5] = [
+const NOT_PROVED: [&str; 4] = [
     "Anything after an assumption is broken.",
     "That a record survives an unclean election, even if a deposed leader commits it afterwards.",
-    "That a record keeps its last copy after min ISR brokers have lost it. A stale response can \
-     truncate that copy (docs/recovery.md).",
     "Progress. A rule that never commits loses nothing.",
     "The sequences of idempotent producers, and the end offsets that are reported to consumers.",
 ];
+
+/// The further limit of the rules that `klog serve` runs.
+const NOT_PROVED_OF_KLOG: &str = "Anything after an objection has deposed a leader, or after a \
+    leader has failed to make a deletion that the controller allowed.";
+
+/// The further limit of all other rules.
+const NOT_PROVED_OF_PLAIN: &str = "That a record keeps its last copy after min ISR brokers have \
+    lost it. These rules are based on plain-isr, in which a stale response can truncate that copy \
+    (docs/recovery.md).";
 
 const INSTEAD: &str = "Instead of proving";
 const SOLVER: &str = "Solver";
@@ -93,7 +100,8 @@ pub struct Args {
 pub fn prove(args: &Args) -> CommandResult {
     let protocol = args.what.model().resolve_quietly()?.1;
     let changes = changes(&protocol);
-    let (spec, threads) = (spec_of(&changes)?, threads(args.threads));
+    let spec = if is_shipped(&protocol) { KLOG.clone() } else { spec_of(&changes)? };
+    let threads = threads(args.threads);
     if args.list {
         return Ok((exit::OK, audit::list(&spec)));
     }
@@ -184,7 +192,7 @@ fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover
         found.or(idle.map(|(name, _)| format!("No write succeeds in the scenario {name}.")));
     if why.is_empty() {
         let note = found.map_or(String::new(), |it| wrap("Beware: ", &it) + "\n");
-        return Ok((exit::OK, note + &proved(spec, &prover.solver)));
+        return Ok((exit::OK, note + &proved(spec, protocol, &prover.solver)));
     }
     let head = match runs.len() {
         0 => "NOT PROVED.".to_owned(),
@@ -200,7 +208,7 @@ fn verdict(spec: &Spec, protocol: &Protocol, changes: &[Change], prover: &Prover
 fn obstacles(spec: &Spec, changes: &[Change], prover: &Prover) -> Result<String, UsageError> {
     let unread = unread(changes);
     let failure = match unread {
-        Some(_) => prover.first_failure(&spec.obligations_beyond(&KLOG))?,
+        Some(_) => prover.first_failure(&spec.obligations_beyond(&PLAIN))?,
         None => prover.prove(spec)?,
     };
     let mut text = String::new();
@@ -222,7 +230,7 @@ fn culprits(changes: &[Change], prover: &Prover) -> Result<String, UsageError> {
     let mut rows = String::new();
     for change in changes {
         let alone = spec(&change.lines)?;
-        if let Some((it, answer)) = prover.first_failure(&alone.obligations_beyond(&KLOG))? {
+        if let Some((it, answer)) = prover.first_failure(&alone.obligations_beyond(&PLAIN))? {
             rows += &wrap("  - ", &format!("{}: {}", change.name, failed(&it, answer)));
         }
     }
@@ -250,11 +258,13 @@ fn search(protocol: &Protocol, threads: usize) -> Result<Vec<Report>, UsageError
     })
 }
 
-fn proved(spec: &Spec, solver: &Solver) -> String {
+fn proved(spec: &Spec, protocol: &Protocol, solver: &Solver) -> String {
     let item = |it: &Claim| wrap("  - ", &it.sentence);
     let theorems: String = spec.theorems.iter().map(item).collect();
     let assumed: String = spec.assumptions.iter().map(|it| wrap("  - ", &it.1)).collect();
-    let open: String = NOT_PROVED.iter().map(|sentence| wrap("  - ", sentence)).collect();
+    let own = if is_shipped(protocol) { NOT_PROVED_OF_KLOG } else { NOT_PROVED_OF_PLAIN };
+    let open: String =
+        NOT_PROVED.iter().chain([&own]).map(|sentence| wrap("  - ", sentence)).collect();
     let method = format!(
         "{} has shown all {}: {} clauses hold at the start and after each of {} kinds of step \
          (--list). That is a proof about the rules. docs/proof.md says how model and code are \

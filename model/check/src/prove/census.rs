@@ -24,7 +24,7 @@ fn is_proved(lines: &[String]) -> bool {
     let solver = Solver::find(None).expect("install cvc5");
     let (prover, spec) =
         (Prover { solver, threads: 1, progress: &|_, _| () }, spec(lines).unwrap());
-    prover.first_failure(&spec.obligations_beyond(&KLOG)).unwrap().is_none()
+    prover.first_failure(&spec.obligations_beyond(&PLAIN)).unwrap().is_none()
 }
 
 fn sweep(protocol: &Protocol) -> Sweep {
@@ -130,7 +130,7 @@ fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync,
 /// Finds a one-line rule that is equivalent to the mutant. Builds candidates by mutating the result
 /// or one input of the correct rule. Picks one that agrees with the mutant on all small arguments.
 fn line_of(mutant: &Mutant) -> Option<String> {
-    let form = Form::of(mutant.rule).filter(|it| KLOG.rules.contains(it.name))?;
+    let form = Form::of(mutant.rule).filter(|it| PLAIN.rules.contains(it.name))?;
     let mutated = |it: &str| match mutant.name.rsplit('/').next().unwrap() {
         "one-more" => format!("(({it}) + 1)"),
         "one-less" => format!("max(({it}) - 1, 0)"),

@@ -27,10 +27,10 @@ fn the_lines_of_each_fault_are_its_functions() {
 fn a_rule_is_read_exactly_if_another_line_changes_an_obligation() {
     for form in Rules::names().filter_map(Form::of) {
         let other = spec(&[format!("{}: {}", form.name, form.example)]).unwrap();
-        let differs = (&other.steps, &other.theorems) != (&KLOG.steps, &KLOG.theorems);
+        let differs = (&other.steps, &other.theorems) != (&PLAIN.steps, &PLAIN.theorems);
         // This rule has an effect only if another rule is changed too.
         let is_masked = form.name == "clears_last_leader";
-        assert_eq!(differs || is_masked, KLOG.rules.contains(form.name), "{}", form.name);
+        assert_eq!(differs || is_masked, PLAIN.rules.contains(form.name), "{}", form.name);
     }
 }
 
@@ -55,6 +55,16 @@ fn every_obligation_is_decidable_and_has_a_name_of_its_own() {
     assert!(all.iter().all(Obligation::is_decidable));
     let names: std::collections::BTreeSet<_> = all.iter().map(Obligation::name).collect();
     assert_eq!(names.len(), all.len());
+}
+
+#[test]
+fn only_the_shipped_rules_have_the_theorems_of_epoch_starts() {
+    let names = |spec: &Spec| spec.theorems.iter().map(|theorem| theorem.name).collect::<Vec<_>>();
+    let own = vec!["committed-is-valid", "one-copy-suffices", "no-false-alarm"];
+    assert_eq!(names(&KLOG), [names(&PLAIN), own].concat());
+    assert!(is_shipped(&Protocol::klog()));
+    assert!(!is_shipped(&Protocol::klog().named("plain-isr")));
+    assert!(!is_shipped(&Protocol::klog_with(&[Fault::UnrecordedEpochStart])));
 }
 
 #[test]

@@ -2,10 +2,11 @@
 
 use klog_protocol::broker::follower::{divergence_offset, restarts_at};
 use klog_protocol::node::Event;
-use klog_protocol::rules::BrokerFacts;
+use klog_protocol::rules::{BrokerFacts, OFFSET_OUT_OF_RANGE};
 use klog_search::system::network::{image_of, unread};
 use klog_search::system::state::StateExt as _;
 use klog_terms::action::Node;
+use klog_terms::checks::Report;
 use klog_terms::view::{BrokerState, FollowerState, Proposal, Role};
 use klog_terms::{Acks, Action, BrokerView, Image, Message, ProcessState};
 
@@ -36,12 +37,19 @@ impl Twin<'_> {
                 if i32::from(to) > get!(self, length(self.here.deleted)) {
                     self.here.deleted = self.log_below(old, to)?;
                 }
-                take!(self, delete_records, m = n, to = to)?;
+                take!(self, delete_records, m = n, to = to, x = self.log_below(old, to)?)?;
             }
             Action::Checkpoint { .. } => self.save_hw(n, old)?,
             Action::Stop { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {
                 if matches!(edge.action, Action::Stop { .. }) {
                     self.save_hw(n, old)?;
+                }
+                match new.late_report.as_deref() {
+                    Some(Report::Records { .. }) => self.report_records(n, old)?,
+                    Some(Report::Log { .. }) => {
+                        choose!(self, has_reported = true);
+                    }
+                    _ => {}
                 }
                 let loses_power = new.life == ProcessState::PowerLost;
                 take!(self, crash, n = n, kept = self.log(new)?, loses_power = loses_power)?;
@@ -63,6 +71,12 @@ impl Twin<'_> {
         choose!(self, m = n, n = n, v = v);
         match (new.leads().is_some(), old.role.epoch() != new.role.epoch()) {
             _ if !image.is_replica(n) => take!(self, delete_replica),
+            (true, false) if old.leads().is_none() => {
+                take!(self, lead_from_start, kept = self.log(new)?)
+            }
+            (false, true) if image.leader == Some(n) => {
+                take!(self, await_start, x = self.log_below(old, old.hw)?)
+            }
             (true, true) => take!(self, become_leader),
             (true, false) => {
                 take!(self, settle, is_changed = v > old.partition_epoch || pending(new).is_none())
@@ -105,6 +119,14 @@ impl Twin<'_> {
 
     fn take_response(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
         let ((old, new), response) = (edge.broker(n), edge.delivered());
+        let is_usable = matches!(
+            *response.message,
+            Message::FetchAnswer { error: 0 | OFFSET_OUT_OF_RANGE, .. }
+        );
+        if !is_usable || new.objection.is_some() {
+            // The follower ignores the response, which is like losing it.
+            return Ok(());
+        }
         choose!(self, r = self.in_flight(self.names.symbols.response, response)?);
         choose!(self, x = self.log(new)?, kept = self.log(new)?);
         match *response.message {

@@ -3,8 +3,9 @@
 
 use klog_search::system::state::{State, StateExt as _};
 use klog_terms::action::Node;
+use klog_terms::checks::Grounds;
 use klog_terms::view::Role;
-use klog_terms::{Acks, Action, BrokerView, ProcessState};
+use klog_terms::{Acks, Action, BrokerView, ControllerView, ProcessState};
 
 use super::Edge;
 use super::twin::{Followed, Stop, Twin, min_isr, or_none};
@@ -45,8 +46,51 @@ impl Twin<'_> {
             }
             self.compare_broker(n, state.broker(n))?;
             self.compare_leader(n, state.broker(n))?;
+            self.compare_checks(n, state.broker(n))?;
+        }
+        self.compare_history(state.controller())
+    }
+
+    fn compare_history(&self, controller: &ControllerView) -> Followed {
+        let image = &controller.image;
+        same!(self, records_starts() = image.history.is_some(););
+        let Some(history) = image.history else { return Ok(()) };
+        if controller.dispute.is_some() || history.reused > 0 {
+            return Err(Stop::Differs("the proof has no disputes and no reused offsets".into()));
+        }
+        let last_started = image.epoch_starts.last().map_or(0, |start| start.epoch);
+        same! { self,
+            unclean_epoch() = or_none(Some(history.unclean_epoch).filter(|epoch| *epoch > 0));
+            deletable() = or_none(history.deletable);
+            had_records() = history.had_records;
+            last_started() = last_started;
+        }
+        let lacks_start = image.leader.is_some() && get!(self, has_start(image.leader_epoch)) == 0;
+        if history.awaits_start != lacks_start {
+            return Err(differs("has_start"));
+        }
+        for start in &image.epoch_starts {
+            same!(self, has_start(start.epoch) = true; start(start.epoch) = start.offset;);
+        }
+        for epoch in 0..last_started {
+            let later = image.epoch_starts.iter().filter(|start| start.epoch > epoch);
+            same!(self, limit(epoch) = or_none(later.map(|start| start.offset).min()););
         }
         Ok(())
+    }
+
+    fn compare_checks(&self, n: Node, broker: &BrokerView) -> Followed {
+        let Some((checks, epoch)) = broker.checks.zip(broker.role.epoch()) else { return Ok(()) };
+        same!(self, elected(epoch, n) = checks.awaits_start || broker.leads().is_some(););
+        if let Some(start) = checks.epoch_start {
+            same!(self, start(epoch) = start;);
+        }
+        match broker.objection {
+            // The follower has yet to learn that this deletion is allowed.
+            Some(Grounds::LogStart(start)) if i32::from(start) <= get!(self, deletable()) => Ok(()),
+            Some(_) => Err(Stop::Differs("the proof has no grounds for this objection".into())),
+            None => Ok(()),
+        }
     }
 
     fn compare_broker(&self, n: Node, broker: &BrokerView) -> Followed {

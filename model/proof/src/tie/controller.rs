@@ -8,7 +8,7 @@ use klog_terms::bounds::Unclean;
 use klog_terms::{Action, Envelope, Image, Message};
 
 use super::Edge;
-use super::twin::{Followed, Twin, min_isr};
+use super::twin::{Followed, Stop, Twin, min_isr};
 
 impl Twin<'_> {
     pub(super) fn follow_controller(&mut self, edge: &Edge<'_, '_>) -> Followed {
@@ -32,7 +32,17 @@ impl Twin<'_> {
                     false => take!(self, refuse_without_record),
                 }
             }
+            Action::BeginEpoch { .. } => self.record_start(new),
+            Action::ReportRecords { broker } => {
+                self.report_records(broker, edge.before.broker(broker))?;
+                take!(self, note_records)
+            }
+            Action::Object { .. } => Err(Stop::Differs("the proof allows no objection".into())),
             _ if !is_recorded => self.change_sessions(old, new),
+            Action::ElectByLogs if old.history.is_some() => {
+                self.choose_record(old, new);
+                self.elect_valid_log(edge, new.leader.expect("a leader is elected"))
+            }
             Action::ElectByLogs => self.elect_by_logs(edge, old, new),
             _ if self.is_unclean(old, new) => {
                 self.choose_record(old, new);

@@ -62,14 +62,16 @@ names! {
         newest epoch_of replica isr elr last_known_elr size min_isr elected life session up leads
         follows version epoch log latest hw checkpoint lossy epoch_start own_isr pending proposed
         heard ack ack_life known_life delayed fetch response proposal acknowledged log_start f_log
-        r_log last_leader flushing flushed
+        r_log last_leader flushing flushed records_starts unclean_epoch has_start
+        start last_started limit deletable had_records report_log report_last is_late late_log
+        late_hw
     }
     choices: Choices by Spec::choice {
         m n e v w x f r p known has_leader count minimum assigned states eligible target state
         sender_lives sender_leads sender_is_member all_active all_live n_base n_kept x_deleted kept
         upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
         is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
-        proposals after restarts next_hw asked_to_flush
+        proposals after restarts next_hw asked_to_flush e_forgotten valid x_shown has_reported
     }
     steps: Steps by step {
         shrink elect change_session change_min_isr accept accept_and_remove refuse
@@ -77,7 +79,8 @@ names! {
         keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
         count_fetch fail_fetch respond_to_fetch replicate truncate propose confirm revert
         advance_hw save_hw crash restart lose_messages delete_records restart_log
-        complete_reassignment switch_flushing elect_uncleanly
+        complete_reassignment switch_flushing elect_uncleanly await_start record_start
+        lead_from_start elect_valid_log report_records note_records
     }
 }
 
@@ -142,6 +145,7 @@ impl<'a> Twin<'a> {
             (symbols.first_life, self.by_node(|n| image.registered(n).epoch)),
             (symbols.first_size, image.isr.len() as i32),
             (symbols.first_min, min_isr(image).into()),
+            (symbols.records_starts, image.history.is_some().into()),
         ] {
             self.here.world[symbol] = value;
         }
@@ -233,7 +237,7 @@ impl<'a> Twin<'a> {
     }
 
     /// Returns the prefixes of a log, longest first.
-    fn prefixes(&self, log: i32) -> impl Iterator<Item = i32> {
+    pub fn prefixes(&self, log: i32) -> impl Iterator<Item = i32> {
         successors(Some(log), |it| Some(self.end(*it)?.0))
     }
 

@@ -22,7 +22,7 @@ use crate::cli::progress::Counter;
 use crate::names;
 use crate::parallel::parallel_map;
 use crate::prove::fixes::{GAPS, kafka_without_gaps};
-use crate::prove::{EVERY_STEP, Prover, changes, spec_of};
+use crate::prove::{Prover, changes, models_of_every_step, spec_of};
 use crate::screen::wrap;
 use crate::sweep::size;
 
@@ -108,8 +108,11 @@ fn counted_map<T: Send>(
 }
 
 pub fn audit(spec: &Spec, prover: &Prover) -> CommandResult {
-    let small = EVERY_STEP.iter().map(|it| names::scenario(it)).collect::<Result<Vec<_>, _>>()?;
-    let taken = tie_all(spec, &Protocol::klog(), &small, prover.threads).unwrap_or_default().taken;
+    let small = models_of_every_step();
+    let order: Vec<usize> = (0..small.len()).collect();
+    let ties = counted_map("scenarios", prover.threads, &order, |at| tie::tie(spec, &small[at].1));
+    let total = ties.into_iter().try_fold(Tie::default(), |total, tie| Some(total.and(tie.ok()?)));
+    let taken = total.unwrap_or_default().taken;
     let order: Vec<usize> = (0..spec.clauses.len()).collect();
     let idle = counted_map("clauses", prover.threads, &order, |at| {
         let name = spec.clauses[at].name;

@@ -4,6 +4,10 @@
 //! out of Raft until it has learned the voters' highest term and entry (`joining.rs`). It then acts
 //! as if it had voted in that term and acknowledged that entry. Once it has really reached both,
 //! the member is "admitted" and may become a candidate.
+//!
+//! A member without a note (`note.rs`) is "unverified": its disk may have gone back unnoticed. It
+//! obeys the same rules. Following a leader is no shortcut, because the member may have forgotten
+//! that it has elected that leader's successor.
 
 use std::io;
 use std::sync::Mutex;
@@ -13,9 +17,10 @@ use tokio::sync::Notify;
 
 use crate::folder::{CATCHING_UP, IDS, RESTORED};
 use crate::lock::lock;
-use crate::log::{LogStore, Position};
+use crate::log::LogStore;
 use crate::memory::Memory;
-use crate::messages::{Doubt, Failed, Mark, Request};
+use crate::messages::{Doubt, Failed, Mark, NOBODY, Request};
+use crate::position::Position;
 use crate::writer::Write;
 
 pub struct Admission {
@@ -28,7 +33,13 @@ pub struct Admission {
     /// Notified when a running member turns out to be on a restored folder.
     pub doubted: Notify,
     /// The reason why this member must catch up, and its progress. `None` if it has caught up.
-    state: Mutex<Option<(Doubt, Stage)>>,
+    state: Mutex<Option<(Reason, Stage)>>,
+}
+
+#[derive(Clone, Copy)]
+enum Reason {
+    Doubted(Doubt),
+    Unverified,
 }
 
 enum Stage {
@@ -39,13 +50,14 @@ enum Stage {
     Behind(Position),
 }
 
-fn asking(doubt: Doubt) -> (Doubt, Stage) {
-    (doubt, Stage::Asking("it waits until all other voters have responded".into()))
+fn asking(reason: Reason) -> (Reason, Stage) {
+    (reason, Stage::Asking("it waits until all other voters have responded".into()))
 }
 
 impl Admission {
-    pub fn new(log: LogStore, memory: Memory, accepts_loss: bool) -> Self {
-        let state = Mutex::new(memory.doubt().map(asking));
+    pub fn new(log: LogStore, memory: Memory, is_verified: bool, accepts_loss: bool) -> Self {
+        let unverified = (!is_verified).then_some(Reason::Unverified);
+        let state = Mutex::new(memory.doubt().map(Reason::Doubted).or(unverified).map(asking));
         Self {
             log,
             memory,
@@ -57,46 +69,57 @@ impl Admission {
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
-        lock(&self.state).as_ref().map(|(doubt, _)| *doubt)
+        match *lock(&self.state) {
+            Some((Reason::Doubted(doubt), _)) => Some(doubt),
+            _ => None,
+        }
+    }
+
+    pub fn is_unverified(&self) -> bool {
+        matches!(*lock(&self.state), Some((Reason::Unverified, _)))
     }
 
     /// Whether the member has caught up on any votes and entries that it may have lost, and so may
     /// become a candidate.
     pub fn is_complete(&self) -> bool {
-        self.doubt().is_none()
+        lock(&self.state).is_none()
     }
 
     /// Describes what the member is waiting for. Returns `None` once it has caught up.
     pub fn awaited(&self) -> Option<String> {
         let held = lock(&self.state);
-        let (doubt, stage) = held.as_ref()?;
+        let (reason, stage) = held.as_ref()?;
         let what = match stage {
             Stage::Asking(what) => what,
             Stage::Behind(_) => "it waits for a leader to copy the metadata from",
         };
-        let folder = match doubt {
-            Doubt::Empty => "an empty",
-            Doubt::Restored => "a copied or restored",
+        let why = match reason {
+            Reason::Doubted(Doubt::Empty) => "began with an empty folder",
+            Reason::Doubted(Doubt::Restored) => "began with a copied or restored folder",
+            Reason::Unverified => {
+                "cannot tell whether its disk went back, as after a reboot or in a new container"
+            }
         };
-        Some(format!("this broker began with {folder} folder; {what}"))
+        Some(format!("this broker {why}; {what}"))
     }
 
-    /// Returns this member's folder id, term and entry count, or `None` until it has caught up.
+    /// Returns this member's folder id, term and entry count, unless its folder is in doubt.
     pub fn mark(&self) -> Option<Mark> {
         let (own, folder) = (self.log.position(), self.memory.folder());
-        self.is_complete().then_some(Mark { folder, term: own.term, entries: own.entries() })
+        self.doubt().is_none().then_some(Mark { folder, term: own.term, entries: own.entries() })
     }
 
     /// Marks the folder as restored, because another member has seen a later state of it.
     pub fn doubt_folder(&self) -> io::Result<()> {
-        if self.is_complete() {
-            *lock(&self.state) = Some(asking(Doubt::Restored));
+        if self.doubt().is_none() {
+            *lock(&self.state) = Some(asking(Reason::Doubted(Doubt::Restored)));
             self.doubted.notify_one();
             let write =
                 |name, body| self.log.writer.submit(Write::Replace(name, body), Box::new(drop));
             write(CATCHING_UP, RESTORED.into())?;
             self.memory.renew(Some(Doubt::Restored))?;
             write(IDS, self.memory.to_bytes())?;
+            lock(&self.log.note).keep_for(None)?;
         }
         Ok(())
     }
@@ -104,9 +127,13 @@ impl Admission {
     /// Forgets what the other voters have reported, as a restart would. Fails if this member has
     /// caught up.
     pub fn halt(&self) -> Result<(), Failed> {
+        let halted = Stage::Asking("it waits for a recovery to finish".into());
+        if let Some((Reason::Unverified, stage)) = &mut *lock(&self.state) {
+            *stage = halted;
+            return Ok(());
+        }
         let doubt = self.memory.doubt().ok_or_else(|| Failed::Undone("it has caught up".into()))?;
-        *lock(&self.state) =
-            Some((doubt, Stage::Asking("it waits for a recovery to finish".into())));
+        *lock(&self.state) = Some((Reason::Doubted(doubt), halted));
         self.memory.renew(Some(doubt)).map_err(|error| Failed::Unknown(error.to_string()))
     }
 
@@ -118,6 +145,13 @@ impl Admission {
     /// may have acknowledged.
     pub fn bound(&self, most: Position) {
         self.advance(Stage::Behind(most));
+    }
+
+    /// Drops the bound, so that the member asks the voters again.
+    pub fn ask_again(&self) {
+        if let Some(state) = &mut *lock(&self.state) {
+            *state = asking(state.0);
+        }
     }
 
     fn advance(&self, next: Stage) {
@@ -135,10 +169,20 @@ impl Admission {
 
     /// Durably records that the member has caught up.
     pub async fn complete(&self) -> io::Result<()> {
+        if self.is_unverified() {
+            self.log.reach(None).await?;
+            // Another member may have revealed a restore meanwhile.
+            return if self.is_unverified() { self.admit() } else { Ok(()) };
+        }
         self.memory.end_doubt();
         self.accepts_loss.store(false, Relaxed);
         self.log.writer.write(Write::Replace(IDS, self.memory.to_bytes())).await?;
         self.log.writer.write(Write::Remove(CATCHING_UP)).await?;
+        self.admit()
+    }
+
+    fn admit(&self) -> io::Result<()> {
+        lock(&self.log.note).keep_for(Some(self.memory.folder()))?;
         *lock(&self.state) = None;
         Ok(())
     }
@@ -156,6 +200,8 @@ impl Admission {
             }
             // The sender only wants this member's term and last entry; see `ask` in `survey.rs`.
             Request::PreVote(candidacy) if candidacy.last.is_none() => true,
+            // This vote only raises the term; see `majority.rs`.
+            Request::Vote(candidacy) if candidacy.vote.choice.voted_for == NOBODY => true,
             Request::PreVote(candidacy) | Request::Vote(candidacy) => most.is_some_and(|most| {
                 candidacy.vote.choice.term > most.term && candidacy.last >= most.last
             }),

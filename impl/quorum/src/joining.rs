@@ -14,6 +14,8 @@
 //! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
 //! folders, a committed entry may have no copy left, and the voters wait for `recovery.rs`.
 //!
+//! A member that is only unverified may do without some voters (`majority.rs`).
+//!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.
 
@@ -26,9 +28,10 @@ use openraft::raft::VoteRequest;
 
 use crate::folder::IDS;
 use crate::lock::lock;
-use crate::log::Position;
+use crate::majority;
 use crate::messages::{Change, Mark, NOBODY, Request, Response};
 use crate::peer::RETRY;
+use crate::position::Position;
 use crate::recovery::{self, LOST_TERMS};
 use crate::runtime::{Instant, sleep, timeout};
 use crate::survey::{Survey, ask};
@@ -36,7 +39,7 @@ use crate::types::Vote;
 use crate::voter::Voter;
 use crate::writer::Write;
 
-/// How long voters that are mostly empty or restored wait for calls before they go on. A running
+/// How long voters wait for calls before they go on, if most have not caught up. A running
 /// observer calls once in [`RETRY`], and may be the only one to know that the quorum is not new.
 const LISTENING: Duration = Duration::from_millis(250);
 
@@ -88,7 +91,7 @@ async fn join(voter: &Voter) {
 }
 
 /// Catches up with the voters whenever this member's folder turns out to be empty, or restored from
-/// a copy.
+/// a copy, and after a start without a note.
 pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
     let (admission, log) = (&voter.network.admission, &voter.network.admission.log);
     loop {
@@ -105,7 +108,7 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
         // In a new quorum no voter is behind, so no voter gets a bound. They then grant no pre-vote
         // until `complete` returns. A majority has therefore durably recorded that it has caught up
         // before the first vote is cast.
-        if own.term >= most.term && own.last >= most.last {
+        if own.has_reached(most) {
             admission.complete().await?;
             continue;
         }
@@ -117,6 +120,21 @@ pub async fn catch_up(voter: Arc<Voter>) -> io::Result<()> {
             drop(voter.raft.vote(vote).await);
         }
         sleep(RETRY).await;
+    }
+}
+
+/// Starts over if no running voter has the entry that this member is catching up to. Its only
+/// holder may have lost it, and voters that wait for it would elect nobody.
+pub async fn drop_lost_bounds(voter: Arc<Voter>) {
+    let admission = &voter.network.admission;
+    loop {
+        sleep(voter.network.election_timeout * 4).await;
+        let Some(most) = admission.most() else { continue };
+        let mut survey = Survey::default();
+        survey.extend(&voter).await;
+        if !survey.is_majority(&survey.admitted()) && survey.most().last < most.last {
+            admission.ask_again();
+        }
     }
 }
 
@@ -133,12 +151,14 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
             return None;
         }
         if let Some(silence) = round.silence(voter) {
-            admission.wait_for(format!(
-                "waiting for a majority is not enough, so it waits until all other voters have \
-                 responded; {silence}"
-            ));
+            admission.wait_for(await_voters(voter, &silence));
+            if admission.is_unverified()
+                && let Some(most) = majority::ask(voter, &round, began.elapsed()).await
+            {
+                return admission.is_unverified().then_some(most);
+            }
         } else {
-            if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.doubted())) {
+            if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.waiting())) {
                 match round.check_cluster(voter) {
                     Ok(()) if !round.is_lost() => return Some(round.most()),
                     Ok(()) => admission.wait_for(await_operator(voter, &round).await),
@@ -149,6 +169,20 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
         }
         sleep(RETRY).await;
     }
+}
+
+/// Says which of the silent voters this member needs.
+fn await_voters(voter: &Voter, silence: &str) -> String {
+    if voter.network.admission.is_unverified() {
+        return format!(
+            "it waits for more voters ({silence}); start them. To go on with a bare majority, run \
+             `klog quorum recover`"
+        );
+    }
+    format!(
+        "waiting for a majority is not enough, so it waits until all other voters have responded; \
+         {silence}"
+    )
 }
 
 /// Says what the operator must do about the lost voters. Recovers if the operator has already

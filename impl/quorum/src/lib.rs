@@ -12,6 +12,7 @@
 //! | `quorum.rs` | the handle through which a broker uses its member |
 //! | `run.rs` | startup, background tasks and fatal errors |
 //! | `joining.rs` | joins as an observer, and catches up after a folder was lost |
+//! | `majority.rs` | catches up after a reboot, while some voters are silent |
 //! | `asking.rs` | sends a request to the leader |
 //! | `port.rs` | the listener |
 //! | `answer.rs` | responds to a request |
@@ -29,6 +30,8 @@
 //! | `stored.rs` | reads the folder at startup, and sets damage aside |
 //! | `memory.rs` | folder ids, and what the members have reported |
 //! | `log.rs` | the vote and the entries |
+//! | `note.rs` | the position in the machine's memory, which reveals a disk that went back |
+//! | `position.rs` | a term and a last entry |
 //! | `truce.rs` | the backoff between elections |
 //! | `machine.rs` | the state machine and its snapshot |
 //! | `writer.rs` | the task that writes to the folder |
@@ -60,15 +63,18 @@ mod joining;
 mod lock;
 mod log;
 mod machine;
+mod majority;
 mod members;
 mod memory;
 mod messages;
 mod network;
+mod note;
 mod operator;
 mod os;
 mod peer;
 mod peers;
 mod port;
+mod position;
 mod precedence;
 mod quorum;
 mod record;

@@ -9,17 +9,19 @@ use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::encoding::{Reader, invalid, put, put_entry, put_ids, put_log_id};
 use crate::folder::{CATCHING_UP, Folder, LOG, SNAPSHOT};
 use crate::lock::lock;
 use crate::machine::Image;
 use crate::messages::EntryId;
+use crate::note::Note;
+use crate::position::Position;
 use crate::runtime::{Instant, sleep};
 use crate::truce::Truce;
 use crate::types::{self, Entry, LogId, Types, Vote};
-use crate::writer::{Write, Writer};
+use crate::writer::{Done, Write, Writer, closed};
 
 // The tags for changes to the log. Each record in the file holds one or more changes.
 const IDENTITY: u64 = 0;
@@ -162,29 +164,11 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
     put(out, &[VOTE, vote.leader_id.term, vote.leader_id.voted_for, vote.committed.into()]);
 }
 
-/// A voter's term and last log entry.
-#[derive(Clone, Copy, Default)]
-pub struct Position {
-    pub term: u64,
-    pub last: Option<EntryId>,
-}
-
-impl Position {
-    /// Returns the higher term and the higher last entry.
-    pub fn join(self, other: Self) -> Self {
-        Self { term: self.term.max(other.term), last: self.last.max(other.last) }
-    }
-
-    /// Counts the entries, including those that a snapshot has replaced.
-    pub fn entries(self) -> u64 {
-        self.last.map_or(0, |last| last.index + 1)
-    }
-}
-
 /// The log storage for openraft.
 #[derive(Clone)]
 pub struct LogStore {
     log: Arc<Mutex<Log>>,
+    pub note: Arc<Mutex<Note>>,
     pub writer: Writer,
     pub truce: Arc<Truce>,
     /// Notified on each append.
@@ -192,9 +176,10 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    pub fn new(log: Log, writer: Writer, truce: Truce) -> Self {
+    pub fn new(log: Log, note: Note, writer: Writer, truce: Truce) -> Self {
         Self {
             log: Arc::new(Mutex::new(log)),
+            note: Arc::new(Mutex::new(note)),
             writer,
             truce: Arc::new(truce),
             grown: Arc::default(),
@@ -213,7 +198,22 @@ impl LogStore {
         while self.position().last < last {
             sleep(Duration::from_millis(1)).await;
         }
-        self.writer.write(Write::Append(Vec::new())).await
+        self.write(Vec::new()).await
+    }
+
+    /// Appends changes to the file. Once they are durable, it notes the position that the log has
+    /// now, and then calls `done`.
+    fn submit(&self, changes: Vec<u8>, done: Done) -> io::Result<()> {
+        let (note, position) = (self.note.clone(), self.position());
+        let noted =
+            move |written: io::Result<()>| done(written.and_then(|()| lock(&note).set(position)));
+        self.writer.submit(Write::Append(changes), Box::new(noted))
+    }
+
+    async fn write(&self, changes: Vec<u8>) -> io::Result<()> {
+        let (sender, written) = oneshot::channel();
+        self.submit(changes, Box::new(|result| drop(sender.send(result))))?;
+        written.await.map_err(|_| closed())?
     }
 
     pub fn entries_after(&self, last: Option<LogId>) -> Vec<Entry> {
@@ -275,7 +275,7 @@ impl RaftLogStorage<Types> for LogStore {
         put_vote(&mut change, vote);
         lock(&self.log).vote = Some(*vote);
         let began = Instant::now();
-        self.writer.write(Write::Append(change)).await?;
+        self.write(change).await?;
         if vote.committed {
             self.truce.end();
         } else {
@@ -296,14 +296,16 @@ impl RaftLogStorage<Types> for LogStore {
             lock(&self.log).push(entry)?;
         }
         self.grown.notify_one();
-        self.writer.submit(Write::Append(changes), Box::new(|result| flushed.io_completed(result)))
+        self.submit(changes, Box::new(|result| flushed.io_completed(result)))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let mut change = Vec::new();
         put(&mut change, &[TRUNCATE, last.next_index()]);
         lock(&self.log).truncate(last.next_index());
-        self.writer.write(Write::Append(change)).await
+        // Lower the note first, or a crash could leave the file behind it.
+        self.write(Vec::new()).await?;
+        self.write(change).await
     }
 
     /// Drops the entries up to `last`. It does not wait for the disk, because that would delay a

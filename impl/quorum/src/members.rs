@@ -162,12 +162,11 @@ async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Res
 }
 
 /// Waits up to four election timeouts for member `id` to reach the commit index, and returns
-/// whether it did. Returns false if the member is down, or is recovering from an empty or restored
-/// folder.
+/// whether it did. Returns false if the member is down, or is not admitted.
 async fn is_ready(voter: &Voter, id: u64) -> bool {
     let Some(peer) = voter.network.peers.get(id) else { return id == voter.id };
     let goal = voter.progress(id).committed;
-    if peer.status().await.is_none_or(|status| status.doubt.is_some()) {
+    if peer.status().await.is_none_or(|status| status.doubt.is_some() || status.is_unverified) {
         return false;
     }
     let wait = voter.raft.wait(Some(voter.network.election_timeout * 4));

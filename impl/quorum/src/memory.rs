@@ -12,8 +12,8 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::lock::lock;
-use crate::log::Position;
 use crate::messages::{Doubt, Mark};
+use crate::position::Position;
 use crate::scope;
 
 /// The maximum number of folder ids that are remembered for each member.

@@ -274,6 +274,9 @@ pub struct Status {
     /// Whether the member knows that the quorum is not new, even if its own log is empty.
     #[serde(default)]
     pub has_history: bool,
+    /// Whether the member is catching up only because it has no note in the machine's memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unverified: bool,
 }
 
 impl Status {
@@ -346,7 +349,7 @@ pub struct Holding {
 /// The state of a member's folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
-    /// It has everything that the member has acknowledged.
+    /// It is not known to lack anything that the member has acknowledged.
     Whole,
     /// It began empty, and has not caught up.
     Empty,

@@ -163,8 +163,8 @@ impl Quorum {
         Some((voter.cluster.0.get()?.clone(), voter.foreign_majority()?))
     }
 
-    /// Describes what this member is waiting for, if it started with an empty or restored folder
-    /// and has not caught up.
+    /// Describes what this member is waiting for, if it started with an empty or restored folder,
+    /// or after a reboot, and has not caught up.
     pub fn awaited(&self) -> Option<String> {
         let voter = self.running()?;
         let awaited = voter.network.admission.awaited()?;

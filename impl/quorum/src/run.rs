@@ -52,14 +52,15 @@ async fn recover_and_start(
     machine: Box<dyn StateMachine>,
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
-    let (Stored { log, image, cluster, memory, accepts_loss, has_history, notes }, writer) =
-        open(config.clone(), failure.clone()).await?;
+    let (stored, writer) = open(config.clone(), failure.clone()).await?;
+    let Stored { log, image, cluster, memory, note, is_verified, accepts_loss, has_history, notes } =
+        stored;
     let (first_voters, path) = (log.voters.clone(), config.folder.join(SNAPSHOT));
     let machine =
         Machine::new(machine, image, first_voters.clone(), writer.clone(), failure.clone())
             .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
-    let log = LogStore::new(log, writer, Truce::new(config.election_timeout));
-    let admission = Arc::new(Admission::new(log, memory, accepts_loss));
+    let log = LogStore::new(log, note, writer, Truce::new(config.election_timeout));
+    let admission = Arc::new(Admission::new(log, memory, is_verified, accepts_loss));
     admission.has_history.store(has_history, Relaxed);
     let is_dynamic = (!first_voters.contains(&config.id)).into();
     let voter =
@@ -130,6 +131,7 @@ async fn start(caller: Caller, machine: Machine, notes: Vec<String>) -> io::Resu
     spawn(members::follow(voter.clone()));
     spawn(joining::stay_joined(voter.clone()));
     spawn(joining::catch_up(voter.clone()));
+    spawn(joining::drop_lost_bounds(voter.clone()));
     spawn(joining::keep_marks(voter.clone()));
     spawn(port::listen(listener, voter.clone(), config.tls.clone()));
     spawn(election::stand_early(voter.clone()));

@@ -21,6 +21,8 @@ use crate::log::Log;
 use crate::machine::Image;
 use crate::memory::Memory;
 use crate::messages::Doubt;
+use crate::note::{Comparison, Note};
+use crate::position::Position;
 use crate::scope;
 
 /// The state that is read from a member's folder.
@@ -29,6 +31,9 @@ pub struct Stored {
     pub image: Option<Image>,
     pub cluster: ClusterId,
     pub memory: Memory,
+    pub note: Note,
+    /// Whether the note shows that the folder has forgotten nothing.
+    pub is_verified: bool,
     /// Whether the operator has removed `catching-up`, to accept the loss of most voters.
     pub accepts_loss: bool,
     /// Whether the folder has belonged to a cluster.
@@ -38,7 +43,8 @@ pub struct Stored {
 }
 
 pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
-    let folder = Folder::open(scope::current(|scope| scope.host.files()), &config.folder)?;
+    let files = scope::current(|scope| scope.host.files());
+    let folder = Folder::open(files.clone(), &config.folder)?;
     let mut notes = Vec::new();
     let cluster = read_cluster(&folder, config.cluster.clone(), &mut notes)?;
     let (log, image) = match read_raft(&folder, config, &mut notes) {
@@ -49,10 +55,18 @@ pub fn open(config: &Config) -> io::Result<(Folder, Stored)> {
         read => read?,
     };
     let log = log.map_or_else(|| Log::create(&folder, config.id, voters(config)), Ok)?;
-    let memory = read_memory(&folder, &log, image.as_ref(), &mut notes)?;
+    let mut position = log.position();
+    position.last = position.last.max(image.as_ref().map(|image| image.last.into()));
+    let mut note = Note::open(files, config, position)?;
+    let memory = read_memory(&folder, position, &note, &mut notes)?;
+    let is_verified = note.compare(memory.folder()) == Comparison::Reached;
+    note.keep_for(is_verified.then(|| memory.folder()))?;
     let accepts_loss = memory.doubt().is_some() && !folder.has(CATCHING_UP)?;
     let has_history = folder.has(CLUSTER)?;
-    Ok((folder, Stored { log, image, cluster, memory, accepts_loss, has_history, notes }))
+    Ok((
+        folder,
+        Stored { log, image, cluster, memory, note, is_verified, accepts_loss, has_history, notes },
+    ))
 }
 
 fn voters(config: &Config) -> BTreeSet<u64> {
@@ -125,18 +139,18 @@ fn set_aside(folder: &Folder, config: &Config, damage: &io::Error) -> io::Result
 /// Reads the folder's id, and finds out whether the member must catch up.
 fn read_memory(
     folder: &Folder,
-    log: &Log,
-    image: Option<&Image>,
+    position: Position,
+    note: &Note,
     notes: &mut Vec<String>,
 ) -> io::Result<Memory> {
     let had_origin = folder.has(ORIGIN)?;
     let origin = folder.origin()?;
     let stored = read_small(folder, IDS, notes)?;
     let memory = Memory::read(stored.as_deref())?;
-    let mut position = log.position();
-    position.last = position.last.max(image.map(|image| image.last.into()));
     let is_copy = match stored {
-        Some(_) => !memory.fits(origin, position),
+        Some(_) => {
+            !memory.fits(origin, position) || note.compare(memory.folder()) == Comparison::Behind
+        }
         // The first release had neither file.
         None => had_origin || folder.has(IDS)?,
     };

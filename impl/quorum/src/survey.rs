@@ -7,15 +7,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
 
-use crate::log::Position;
 use crate::messages::{Doubt, Node, Request, Response, Status};
 use crate::peer::Peer;
+use crate::position::Position;
 use crate::types::Vote;
 use crate::voter::Voter;
 
 /// What a member says about itself.
 pub struct Report {
     pub position: Position,
+    /// Whom the member supports in its term. This member's own report omits it.
+    pub voted_for: Option<u64>,
     pub status: Status,
 }
 
@@ -25,7 +27,8 @@ pub async fn ask(id: u64, peer: &Peer) -> Option<Report> {
     let request = Request::PreVote(VoteRequest::new(Vote::new(0, id), None).into());
     let (Response::Vote(verdict), status) = peer.call_briefly(&request).await? else { return None };
     let position = Position { term: verdict.vote.choice.term, last: verdict.last };
-    Some(Report { position, status: Status::read(&status)? })
+    let voted_for = Some(verdict.vote.choice.voted_for);
+    Some(Report { position, voted_for, status: Status::read(&status)? })
 }
 
 /// The latest report of each member that has responded, including this member's own.
@@ -72,8 +75,11 @@ impl Survey {
         if self.reports.values().any(Report::shows_history) {
             voter.network.admission.has_history.store(true, Relaxed);
         }
-        let own =
-            Report { position: voter.network.admission.log.position(), status: voter.report() };
+        let own = Report {
+            position: voter.network.admission.log.position(),
+            voted_for: None,
+            status: voter.report(),
+        };
         self.reports.insert(voter.id, own);
         let informed = self.reports.values().filter(|report| report.status.voters.is_some());
         let newest = informed.max_by_key(|report| report.position.last);
@@ -84,14 +90,19 @@ impl Survey {
         }
     }
 
+    /// Returns the voters without a report.
+    pub fn silent(&self) -> impl Iterator<Item = u64> {
+        self.voters.keys().copied().filter(|id| !self.reports.contains_key(id))
+    }
+
     /// Says why each voter without a report is silent. Returns `None` if all have responded.
     pub fn silence(&self, voter: &Voter) -> Option<String> {
-        let problem = |&id| {
+        let problem = |id| {
             let known = voter.network.peers.get(id).and_then(|peer| peer.problem());
             known.unwrap_or(format!("voter {id} is silent"))
         };
-        let silent = self.voters.keys().filter(|id| !self.reports.contains_key(id));
-        Some(silent.map(problem).collect::<Vec<_>>().join("; ")).filter(|all| !all.is_empty())
+        Some(self.silent().map(problem).collect::<Vec<_>>().join("; "))
+            .filter(|all| !all.is_empty())
     }
 
     /// Whether each voter had the same folder in an earlier survey.
@@ -132,10 +143,36 @@ impl Survey {
         ids.len() * 2 > self.voters.len()
     }
 
+    /// Whether some voter is silent, and the others are a majority only with unverified voters.
+    pub fn needs_unverified(&self) -> bool {
+        self.silent().next().is_some()
+            && self.is_majority(&self.undoubted())
+            && !self.is_majority(&self.admitted())
+    }
+
+    /// Returns the voters that have caught up.
+    pub fn admitted(&self) -> Vec<u64> {
+        self.voters_with(|status| status.doubt.is_none() && !status.is_unverified)
+    }
+
     /// Returns the voters that have not caught up.
+    pub fn waiting(&self) -> Vec<u64> {
+        self.voters_with(|status| status.doubt.is_some() || status.is_unverified)
+    }
+
+    /// Returns the voters that are empty or restored, and have not caught up.
     pub fn doubted(&self) -> Vec<u64> {
-        let doubted = self.of_voters().filter(|(_, report)| report.status.doubt.is_some());
-        doubted.map(|(id, _)| id).collect()
+        self.voters_with(|status| status.doubt.is_some())
+    }
+
+    /// Returns the voters that have responded, and know of no loss.
+    pub fn undoubted(&self) -> Vec<u64> {
+        self.voters_with(|status| status.doubt.is_none())
+    }
+
+    fn voters_with(&self, is_wanted: fn(&Status) -> bool) -> Vec<u64> {
+        let wanted = self.of_voters().filter(|(_, report)| is_wanted(&report.status));
+        wanted.map(|(id, _)| id).collect()
     }
 
     fn of_voters(&self) -> impl Iterator<Item = (u64, &Report)> {
@@ -151,9 +188,7 @@ impl Survey {
 
     /// Returns the voters that began with an empty folder, and have not caught up.
     pub fn empty(&self) -> Vec<u64> {
-        let empty =
-            self.of_voters().filter(|(_, report)| report.status.doubt == Some(Doubt::Empty));
-        empty.map(|(id, _)| id).collect()
+        self.voters_with(|status| status.doubt == Some(Doubt::Empty))
     }
 }
 

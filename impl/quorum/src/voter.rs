@@ -82,6 +82,7 @@ impl Voter {
             folder: admission.memory.folder(),
             durable: admission.memory.durable(),
             doubt: admission.doubt(),
+            is_unverified: admission.is_unverified(),
             has_history: admission.has_history.load(Relaxed),
             ..Status::default()
         }

@@ -11,7 +11,7 @@ use crate::scope;
 
 /// The first fatal error, which stopped the voter.
 pub type Failure = Arc<OnceLock<String>>;
-type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 pub enum Write {
     /// Appends to the log.
@@ -79,7 +79,7 @@ pub async fn settle() {
     scope::current(|scope| scope.host.settle()).await;
 }
 
-fn closed() -> io::Error {
+pub fn closed() -> io::Error {
     io::Error::other("the quorum's folder is closed")
 }
 

@@ -55,8 +55,8 @@ pub enum RecoveryError {
 /// Finds the newest metadata among the running brokers. If most voters have lost their folders and
 /// `accepts_loss` is set, the cluster continues from it, and the logs decide every partition.
 ///
-/// `settings` are those of any broker, and every voter must run. Only `host` is used, for its
-/// tasks, timers and connections.
+/// `settings` are those of any broker, and every voter must run, unless a bare majority waits after
+/// a reboot. Only `host` is used, for its tasks, timers and connections.
 pub async fn recover_quorum(
     settings: &Settings,
     host: Arc<dyn Host>,

@@ -108,6 +108,7 @@ fn a_voter_whose_disk_was_rolled_back_does_not_elect_a_stale_one() {
     for (bytes, path) in earlier {
         fs::write(path, bytes).unwrap();
     }
+    cluster.reboot(restored);
     cluster.start(restored);
     cluster.start(stale);
     assert_waits(&cluster, restored, "restored folder; waiting for a majority is not enough");
@@ -127,9 +128,10 @@ fn the_leader_recognises_a_follower_that_lacks_what_it_has_acknowledged() {
     cluster.propose(leader, "a");
     cluster.kill(restored);
     fs::write(cluster.file(restored, "log"), earlier).unwrap();
+    cluster.reboot(restored);
     cluster.start(restored);
     assert!(cluster.voter(leader).propose("b".into(), DEFAULT).is_err());
-    until("the doubt", || cluster.voter(restored).quorum.awaited());
+    until("the doubt", || cluster.voter(restored).quorum.was_restored().then_some(()));
     cluster.start(other);
     cluster.assert_all_have(&["a", "b"]);
 }
@@ -148,7 +150,7 @@ fn a_folder_that_returns_after_its_replacement_is_recognised() {
     cluster.configs.insert(replaced, first);
     cluster.start(replaced);
     cluster.start(other);
-    assert_waits(&cluster, replaced, &format!("voter {whole} at "));
+    assert_waits(&cluster, replaced, &format!("have responded; voter {whole} at "));
 }
 
 #[test]

@@ -208,6 +208,14 @@ impl Cluster {
         std::fs::remove_dir_all(&self.configs[&id].folder).unwrap();
     }
 
+    /// Removes a stopped voter's note from the machine's memory.
+    pub fn reboot(&self, id: u64) {
+        let address = crc_fast::crc32_iscsi(self.configs[&id].address.as_bytes());
+        if let Some(memory) = OsFiles::shared().memory() {
+            std::fs::remove_file(memory.join(format!("voter-{id}-{address:08x}"))).unwrap();
+        }
+    }
+
     /// Starts three voters behind relays, and returns the cluster and their [roles](Self::roles).
     pub fn relayed(election_timeout: Duration) -> (Self, [u64; 3]) {
         let mut cluster = Self::new(3, election_timeout);

@@ -136,6 +136,7 @@ fn a_log_that_has_lost_its_end_is_noticed_without_another_voter() {
     });
     cluster.running.clear();
     fs::write(cluster.file(1, "log"), earlier).unwrap();
+    cluster.reboot(1);
     cluster.start(1);
     assert!(cluster.voter(1).quorum.awaited().unwrap().contains("restored"));
 }

@@ -8,6 +8,7 @@ mod members;
 mod port;
 mod recovery;
 mod released;
+mod rollback;
 mod rounds;
 mod sessions;
 mod slow;

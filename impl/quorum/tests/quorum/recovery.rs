@@ -10,7 +10,7 @@ use crate::admission::{assert_waits, with_a_command};
 use crate::cluster::{Cluster, until};
 use crate::members::join;
 
-fn recover(cluster: &Cluster, accepts_loss: bool) -> Result<Recovery, String> {
+pub fn recover(cluster: &Cluster, accepts_loss: bool) -> Result<Recovery, String> {
     let config = cluster.configs[&1].clone();
     block_on(klog_quorum::recover(config, os_host().unwrap(), accepts_loss)).unwrap()
 }

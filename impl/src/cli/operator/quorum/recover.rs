@@ -74,8 +74,13 @@ fn text(recovery: &QuorumRecovery) -> String {
         let _ =
             writeln!(text, "Broker {} may have newer metadata; start it if you can.", silent.id);
     }
+    let why = if recovery.members.iter().any(|copy| copy.is_voter && copy.folder.is_none()) {
+        "The running voters cannot tell whether one of their disks went back"
+    } else {
+        "Most voters have lost metadata"
+    };
     format!(
-        "{text}Most voters have lost metadata. With --accept-loss, the cluster continues from the \
+        "{text}{why}. With --accept-loss, the cluster continues from the \
          metadata of broker {source}.\nLater changes of topics and settings are then lost, and the \
          logs decide every partition's leader.\n{RETENTION}Nothing has been changed.\n"
     )

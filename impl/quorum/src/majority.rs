@@ -1,0 +1,57 @@
+//! Lets an unverified member catch up with a majority of the other voters, while some are silent.
+//!
+//! At most one disk has silently gone back. If it is this member's, the others are right, and a
+//! majority of them knows every election and commit that has happened. But a silent voter may still
+//! be counting a message that this member has forgotten:
+//!
+//! - A candidate counts votes only until its requests time out. So the member waits that long,
+//!   unless the voter refuses connections, which shows that its process has ended.
+//! - A leader counts an acknowledgement for its whole term. So the majority must be in one term in
+//!   which it supports no silent voter. If necessary, the member asks it to begin such a term.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use openraft::raft::VoteRequest;
+
+use crate::messages::{NOBODY, Request};
+use crate::position::Position;
+use crate::survey::Survey;
+use crate::truce;
+use crate::types::Vote;
+use crate::voter::Voter;
+
+/// Returns the position to catch up to, if a majority settles it. The member has run for `waited`,
+/// and has seen the `earlier` responses.
+pub async fn ask(voter: &Voter, earlier: &Survey, waited: Duration) -> Option<Position> {
+    let has_timed_out = waited > truce::LONGEST.max(voter.network.election_timeout);
+    let witnesses = |survey: &Survey| {
+        let mut others = survey.undoubted();
+        others.retain(|&id| id != voter.id);
+        let is_quiet = has_timed_out || survey.silent().all(|id| voter.is_refused(id));
+        (is_quiet && survey.is_majority(&others)).then_some(others)
+    };
+    witnesses(earlier)?;
+    let mut survey = Survey::default();
+    survey.extend(voter).await;
+    survey.check_cluster(voter).ok()?;
+    let witnesses = witnesses(&survey)?;
+
+    let safe_term = |id| {
+        let report = &survey.reports[id];
+        let is_known = |id| witnesses.contains(&id) || [voter.id, NOBODY].contains(&id);
+        report.position.term + u64::from(!report.voted_for.is_some_and(is_known))
+    };
+    let term = witnesses.iter().map(safe_term).max()?;
+    let (settled, behind): (Vec<_>, Vec<_>) =
+        witnesses.iter().copied().partition(|id| survey.reports[id].position.term == term);
+    if survey.is_majority(&settled) {
+        return Some(survey.most());
+    }
+    // A voter that still hears from its leader rejects this request.
+    let vote = VoteRequest::new(Vote::new(term, NOBODY), survey.most().last.map(Into::into));
+    let request = Request::Vote(vote.into());
+    let peers: Vec<_> = behind.into_iter().filter_map(|id| voter.network.peers.get(id)).collect();
+    join_all(peers.iter().map(|peer| peer.call_briefly(&request))).await;
+    None
+}

@@ -1,0 +1,108 @@
+//! A member's term and last entry, noted in the machine's memory before the member responds.
+//!
+//! The note outlives the process, and does not go back when the disk does. It exists only while the
+//! member has caught up, so a folder that has reached its note has forgotten nothing.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crc_fast::crc32_iscsi as crc32c;
+use klog_host::{File, Files, Open};
+
+use crate::config::Config;
+use crate::encoding::{Reader, put};
+use crate::messages::EntryId;
+use crate::position::Position;
+use crate::record::{self, HEADER};
+
+/// A note is one record of nine numbers.
+const BYTES: usize = HEADER + 9 * 8;
+
+/// How a folder compares with its member's note.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Comparison {
+    Reached,
+    Behind,
+    Unknown,
+}
+
+pub struct Note {
+    files: Arc<dyn Files>,
+    /// `None` if the system has no files in memory.
+    path: Option<PathBuf>,
+    file: Option<Arc<dyn File>>,
+    boot: u128,
+    mount: [u64; 2],
+    /// The folder's id, while the member has caught up.
+    folder: Option<u128>,
+    durable: Position,
+}
+
+impl Note {
+    /// Opens the note of a member whose folder holds `durable`. It is named after the member, so
+    /// that a run on another folder replaces it.
+    pub fn open(files: Arc<dyn Files>, config: &Config, durable: Position) -> io::Result<Self> {
+        let name = format!("voter-{}-{:08x}", config.id, crc32c(config.address.as_bytes()));
+        let path = files.memory().map(|memory| memory.join(name));
+        let existing = path.as_ref().filter(|path| files.exists(path));
+        let file = existing.map(|path| files.open(path, Open::InPlace)).transpose()?;
+        let boot = files.boot().map_or(0, |boot| boot.id);
+        let mount = files.stamp(&config.folder)?.mount.unwrap_or_default();
+        Ok(Self { files, path, file, boot, mount, folder: None, durable })
+    }
+
+    /// Compares the folder that has this id with what the last process noted.
+    pub fn compare(&self, folder: u128) -> Comparison {
+        match self.read(folder) {
+            Some((_, noted)) if !self.durable.has_reached(noted) => Comparison::Behind,
+            // Between two mounts, the member may have run on another machine.
+            Some((mount, _)) if mount == self.mount => Comparison::Reached,
+            _ => Comparison::Unknown,
+        }
+    }
+
+    /// Begins to note the positions of this folder. `None` erases the note instead.
+    pub fn keep_for(&mut self, folder: Option<u128>) -> io::Result<()> {
+        self.folder = folder;
+        match &self.file {
+            Some(file) if folder.is_none() => file.truncate(0),
+            _ => self.set(self.durable),
+        }
+    }
+
+    /// Notes a durable position. If the memory has no room, there is no note.
+    pub fn set(&mut self, durable: Position) -> io::Result<()> {
+        self.durable = durable;
+        let Some(folder) = self.folder else { return Ok(()) };
+        self.file = self.file.take().or_else(|| self.create());
+        let Some(file) = &self.file else { return Ok(()) };
+        let mut body = self.heading(folder);
+        put(&mut body, &self.mount);
+        let last_term = durable.last.map_or(0, |last| last.term);
+        put(&mut body, &[durable.term, last_term, durable.entries()]);
+        file.write_at(&[record::header(0, &body), body].concat(), 0).or_else(|_| file.truncate(0))
+    }
+
+    fn create(&self) -> Option<Arc<dyn File>> {
+        let path = self.path.as_ref()?;
+        drop(self.files.open(path, Open::Create));
+        self.files.open(path, Open::InPlace).ok()
+    }
+
+    fn heading(&self, folder: u128) -> Vec<u8> {
+        [self.boot, folder].map(u128::to_be_bytes).concat()
+    }
+
+    /// Returns the noted mount and position, if the note is of this boot and this folder.
+    fn read(&self, folder: u128) -> Option<([u64; 2], Position)> {
+        let mut bytes = [0; BYTES];
+        self.file.as_ref()?.read_at(&mut bytes, 0).ok()?;
+        let mut body = Reader(record::body_at(&bytes, 0)?.strip_prefix(&*self.heading(folder))?);
+        let mut number = || body.number().ok();
+        let mount = [number()?, number()?];
+        let (term, last_term, entries) = (number()?, number()?, number()?);
+        let last = entries.checked_sub(1).map(|index| EntryId { term: last_term, index });
+        Some((mount, Position { term, last }))
+    }
+}

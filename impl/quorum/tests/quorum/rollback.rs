@@ -1,0 +1,152 @@
+//! A voter's disk silently goes back, or the voter cannot tell because its machine has restarted.
+
+use std::fs;
+use std::sync::atomic::Ordering::SeqCst;
+
+use crate::admission::{assert_waits, with_a_command};
+use crate::cluster::{Cluster, until};
+use crate::recovery::recover;
+use crate::sessions::DEFAULT;
+
+const REMEDY: &str = "run `klog quorum recover`";
+
+fn stopped(count: u64) -> Cluster {
+    let mut cluster = with_a_command(count);
+    cluster.running.clear();
+    cluster
+}
+
+/// Starts these voters, commits "b", stops them, and rolls the first one's disk back.
+fn commit_and_roll_back(cluster: &mut Cluster, ids: &[u64]) {
+    let files = ["log", "folder-ids"].map(|name| cluster.file(ids[0], name));
+    let snapshot = files.map(|path| (fs::read(&path).unwrap(), path));
+    for &id in ids {
+        cluster.start(id);
+    }
+    let leader = until("a leader", || ids.iter().find(|&&id| cluster.voter(id).heard().is_some()));
+    cluster.propose(*leader, "b");
+    cluster.running.retain(|id, _| !ids.contains(id));
+    for (bytes, path) in snapshot {
+        fs::write(path, bytes).unwrap();
+    }
+}
+
+fn start_after_a_reboot(cluster: &mut Cluster, ids: &[u64]) {
+    for &id in ids {
+        cluster.reboot(id);
+        cluster.start(id);
+    }
+}
+
+#[test]
+fn a_folder_behind_its_note_counts_as_restored() {
+    let mut cluster = stopped(3);
+    commit_and_roll_back(&mut cluster, &[1, 2]);
+    cluster.start(1);
+    cluster.start(3);
+    assert_waits(&cluster, 1, "restored folder");
+    cluster.start(2);
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn a_bare_majority_waits_after_a_reboot_and_a_further_restart() {
+    let mut cluster = stopped(3);
+    commit_and_roll_back(&mut cluster, &[1, 2]);
+    start_after_a_reboot(&mut cluster, &[1]);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.start(3);
+    assert_waits(&cluster, 1, REMEDY);
+    cluster.start(2);
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn a_rebooted_voter_does_not_follow_the_leader_that_it_has_deposed() {
+    let mut cluster = Cluster::new(3, DEFAULT);
+    let cuts = cluster.add_relays();
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.propose(1, "a");
+    let [deposed, wrong, whole] = cluster.roles();
+    cuts[&deposed].store(true, SeqCst);
+    cluster.running.retain(|&id, _| id == deposed);
+    commit_and_roll_back(&mut cluster, &[wrong, whole]);
+    cuts[&deposed].store(false, SeqCst);
+    start_after_a_reboot(&mut cluster, &[wrong]);
+    assert!(cluster.voter(deposed).propose("stale".into(), 6 * DEFAULT).is_err());
+    cluster.start(whole);
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn four_of_five_voters_outvote_a_wrong_disk() {
+    let mut cluster = stopped(5);
+    commit_and_roll_back(&mut cluster, &[1, 2, 3]);
+    start_after_a_reboot(&mut cluster, &[1, 4, 5]);
+    assert_waits(&cluster, 1, REMEDY);
+    cluster.start(3);
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn four_of_five_rebooted_voters_do_without_their_leader() {
+    let mut cluster = with_a_command(5);
+    let leader = cluster.leader();
+    cluster.running.clear();
+    let others: Vec<_> = (1..=5).filter(|&id| id != leader).collect();
+    start_after_a_reboot(&mut cluster, &others);
+    cluster.assert_all_have(&["a"]);
+    cluster.await_admissions();
+}
+
+#[test]
+fn a_reboot_of_all_voters_needs_no_operator_and_is_no_restore() {
+    for ids in [&[1][..], &[1, 2], &[1, 2, 3]] {
+        let mut cluster = stopped(ids.len() as u64);
+        start_after_a_reboot(&mut cluster, ids);
+        cluster.await_admissions();
+        assert!(ids.iter().all(|&id| !cluster.voter(id).quorum.was_restored()));
+        cluster.running.clear();
+        ids[..=ids.len() / 2].iter().for_each(|&id| cluster.start(id));
+        cluster.assert_all_have(&["a"]);
+    }
+}
+
+#[test]
+fn an_operator_can_go_on_with_a_bare_majority() {
+    let mut cluster = stopped(3);
+    commit_and_roll_back(&mut cluster, &[2, 1]);
+    start_after_a_reboot(&mut cluster, &[2]);
+    assert!(recover(&cluster, true).is_err());
+    cluster.start(3);
+    assert!(recover(&cluster, false).unwrap().source.is_some());
+    assert_waits(&cluster, 2, REMEDY);
+    assert!(recover(&cluster, true).unwrap().is_done);
+    cluster.propose(2, "c");
+    assert!(recover(&cluster, true).is_err(), "a working majority must not begin a new history");
+    cluster.start(1);
+    until("the new history", || (cluster.commands(1) == ["a", "fork", "c"]).then_some(()));
+}
+
+#[test]
+fn rebooted_voters_stop_waiting_for_an_uncommitted_entry_that_is_gone() {
+    let mut cluster = with_a_command(3);
+    let [holder, one, other] = cluster.roles();
+    cluster.running.retain(|&id, _| id == holder);
+    assert!(cluster.voter(holder).propose("uncommitted".into(), DEFAULT).is_err());
+    cluster.kill(holder);
+    // The holder responds, but reaches nobody, and so is not elected.
+    let (config, nowhere) = (cluster.configs[&holder].clone(), cluster.reserve_address());
+    for address in cluster.configs.get_mut(&holder).unwrap().voters.values_mut() {
+        address.clone_from(&nowhere);
+    }
+    start_after_a_reboot(&mut cluster, &[holder, one, other]);
+    for id in [one, other] {
+        assert_waits(&cluster, id, "waits for a leader");
+    }
+    cluster.wipe(holder);
+    cluster.configs.insert(holder, config);
+    cluster.start(holder);
+    cluster.assert_all_have(&["a"]);
+}

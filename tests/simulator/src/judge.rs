@@ -49,6 +49,8 @@
 //!   included. Its high watermark may be any up to the highest that it has had. That may happen in
 //!   any later process, and counts as a loss of records even if the broker has registered as
 //!   intact.
+//! - If that log began within a batch, it may start at that batch's base (a "regained front"). It
+//!   may be compacted as far as any replica compacts during the run (an "inherited compaction").
 //! - Such a replica may lead without acknowledged records, if a later leader follows and no other
 //!   replica's log continues what it has appended.
 //!
@@ -142,6 +144,12 @@ pub struct Allowed {
     /// from outside the ISR and ELR came after the acknowledgement, or if at least min ISR brokers
     /// have lost records to power losses or disk failures.
     pub lost: u64,
+    /// The altered logs that were allowed the gaps of another compacted log.
+    #[serde(skip)]
+    pub(crate) inherited_compactions: u64,
+    /// The altered logs that regained the front of their first batch.
+    #[serde(skip)]
+    pub(crate) regained_fronts: u64,
 }
 
 /// Why a run is not allowed.

@@ -150,6 +150,9 @@ impl<'a> Simulation<'a> {
         let at_risk = runs(|survival| survival.batches_at_risk_in_a_reassignment);
         let after_destroyed = runs(|survival| survival.records_after_a_destroyed_batch);
         let lowered = runs(|survival| survival.lowered_log_starts);
+        let claimed = runs(|survival| survival.claimed_tails);
+        let compacted = runs(|survival| survival.inherited_compactions);
+        let regained = runs(|survival| survival.regained_fronts);
         let told = (self.args.format == Format::Human).then(|| self.tell(all, first));
         let failures = match told.transpose() {
             Ok(text) => text.unwrap_or_default(),
@@ -180,6 +183,9 @@ impl<'a> Simulation<'a> {
             "runs_with_batches_at_risk": at_risk,
             "runs_with_records_after_a_destroyed_batch": after_destroyed,
             "runs_with_lowered_log_start": lowered,
+            "runs_with_claimed_tail": claimed,
+            "runs_with_inherited_compaction": compacted,
+            "runs_with_regained_front": regained,
             "runs_with_lost_majority": unjudged,
             "runs": all,
             "seconds": seconds,

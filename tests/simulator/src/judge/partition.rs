@@ -53,6 +53,8 @@ pub struct Partition {
     lowest_min_isr: Option<usize>,
     /// The brokers that have recovered a log which only an altered disk explains.
     have_altered_logs: BTreeSet<BrokerId>,
+    inherited_compactions: u64,
+    regained_fronts: u64,
 }
 
 impl Partition {
@@ -80,7 +82,7 @@ impl Partition {
         match (event, event.index()) {
             (Event::Line(Line::Step(step)), _) => self.step(broker, step, place),
             (Event::Line(Line::Read { request, batches, .. }), _) => {
-                Ok(self.read(broker, *request, batches)?)
+                Ok(self.read(broker, *request, batches, place)?)
             }
             (Event::Line(Line::Restored(restored)), _) => self.restore(broker, restored),
             (Event::Compacted(compacted), _) => self.compact(broker, compacted.upto),
@@ -126,10 +128,11 @@ impl Partition {
         replica.newest_image = at;
         let (is_vouched_for, before) = (replica.is_vouched_for, replica.state.log.clone());
         let was_altered = replica.is_disk_altered();
-        let found = replica.restore(restored)?;
-        if was_altered && self.is_compactable {
+        let found = replica.restore(restored, &self.records)?;
+        if was_altered && self.is_compactable && replica.state.log.cleaned < restored.log.leo {
             // The batches may come from a backup, or from the replicas that repaired the log.
             replica.note_cleaned(restored.log.leo);
+            self.inherited_compactions += 1;
         }
         match found {
             Found::Whole => return Ok(()),
@@ -139,7 +142,10 @@ impl Partition {
                     return Err(what.to_owned().into());
                 }
             }
-            Found::Altered => _ = self.have_altered_logs.insert(broker),
+            Found::Altered { regains_front } => {
+                self.have_altered_logs.insert(broker);
+                self.regained_fronts += u64::from(regains_front);
+            }
         }
         self.have_lost_records.insert(broker);
         Ok(())
@@ -150,6 +156,7 @@ impl Partition {
             return Err(Objection::NotYet("it compacts a topic that has compaction off"));
         }
         let replica = self.replicas.get_mut(&broker).filter(|it| it.runs());
+        self.records.compact(upto);
         Ok(replica.ok_or_else(|| NOT_RESTORED.to_owned())?.compact(upto)?)
     }
 
@@ -277,7 +284,13 @@ impl Partition {
         Ok(())
     }
 
-    fn read(&mut self, broker: BrokerId, of: RequestId, batches: &[Batch]) -> Result<(), String> {
+    fn read(
+        &mut self,
+        broker: BrokerId,
+        of: RequestId,
+        batches: &[Batch],
+        place: Place,
+    ) -> Result<(), String> {
         match self.to_read.remove(&broker) {
             Some((fetch, response @ Effect::AnswerFetch { request, read: Some(range), .. }))
                 if request == of =>
@@ -286,6 +299,7 @@ impl Partition {
                     &self.replicas[&broker].state.log,
                     (range, fetch.replica_id.is_some()),
                     batches,
+                    place,
                 )?;
                 self.network.respond(broker, &fetch, &response, batches);
                 Ok(())
@@ -558,6 +572,9 @@ impl Partition {
     /// the cases that [`Allowed::lost`] lists.
     pub fn conclude(&self, allowed: &mut Allowed) -> Result<(), (Place, String)> {
         let acknowledged = self.records.acknowledged(&self.unclean_epochs);
+        self.records.check_gaps()?;
+        allowed.inherited_compactions += self.inherited_compactions;
+        allowed.regained_fronts += self.regained_fronts;
         allowed.elections += self.elections;
         allowed.acknowledged += acknowledged.all;
         allowed.lost += acknowledged.lost;

@@ -3,6 +3,7 @@
 use klog::types::{Epoch, Offset};
 use klog::witness::line::Offsets;
 
+use super::records::Records;
 use super::state::Log;
 
 /// Every log that a replica has had is a part of one of these, or of its present log with its
@@ -39,20 +40,36 @@ impl Past {
     }
 
     /// Returns each log from `start` to `leo` that the replica has had. `last` is its present log.
-    pub fn cut_to(&self, last: &Log, start: Offset, leo: Offset) -> Vec<Log> {
+    /// The flag marks a regained front, and such logs come last.
+    pub fn cut_to(
+        &self,
+        last: &Log,
+        start: Offset,
+        leo: Offset,
+        records: &Records,
+    ) -> Vec<(Log, bool)> {
         let offsets = Offsets { start, leo, hw: start, flushed: start };
         if start == leo {
-            return vec![Log { offsets, ..Log::default() }];
+            return vec![(Log { offsets, ..Log::default() }, false)];
         }
         let cut = |log: &Log| {
             // A log may have begun within a batch, whose first records are on the disk too.
+            let &(epoch, began) = log.epochs.first()?;
+            let regains_front = start < began;
+            if regains_front && start < records.produced(epoch, began)?.base {
+                return None;
+            }
             let first = log.epochs.iter().rposition(|entry| entry.1 <= start).unwrap_or(0);
             let mut epochs = log.epochs[first..].to_vec();
-            epochs.first_mut()?.1 = start;
+            epochs[0].1 = start;
             epochs.retain(|entry| entry.1 < leo);
             let cleaned = log.cleaned.min(leo);
-            (leo <= log.offsets.leo).then(|| Log { offsets, epochs: epochs.into(), cleaned })
+            (leo <= log.offsets.leo)
+                .then(|| (Log { offsets, epochs: epochs.into(), cleaned }, regains_front))
         };
-        [self.whole(last)].iter().chain(self.truncated.iter().rev()).filter_map(cut).collect()
+        let mut logs: Vec<_> =
+            [self.whole(last)].iter().chain(self.truncated.iter().rev()).filter_map(cut).collect();
+        logs.sort_by_key(|(_, regains_front)| *regains_front);
+        logs
     }
 }

@@ -16,6 +16,10 @@ use super::{Place, same};
 #[derive(Default)]
 pub struct Records {
     epochs: BTreeMap<Epoch, LeaderEpoch>,
+    /// The highest offset up to which any replica has compacted.
+    compacted: Offset,
+    /// The highest offset up to which a read has shown compaction, and that read.
+    read_as_compacted: (Offset, Place),
 }
 
 struct LeaderEpoch {
@@ -117,7 +121,7 @@ impl Records {
         self.produced(log.epoch_at(offset)?, offset)
     }
 
-    fn produced(&self, epoch: Epoch, offset: Offset) -> Option<Batch> {
+    pub fn produced(&self, epoch: Epoch, offset: Offset) -> Option<Batch> {
         let batches = &self.epochs.get(&epoch)?.batches;
         let &Produced { base, next, crc, .. } =
             batches.get(batches.partition_point(|it| it.next <= offset))?;
@@ -128,10 +132,11 @@ impl Records {
     /// produced. In the compacted part of a log, a batch may be rewritten or missing, but a
     /// follower must get each epoch's first batch.
     pub fn check_read(
-        &self,
+        &mut self,
         log: &Log,
         (range, is_followers): (ReadRange, bool),
         read: &[Batch],
+        place: Place,
     ) -> Result<(), String> {
         let mut offset = range.from;
         for batch in read {
@@ -142,16 +147,40 @@ impl Records {
                 {
                     return Err(format!("it reads past the first batch of leader epoch {epoch}"));
                 }
+                self.note_gap(batch.base, place);
                 offset = batch.base;
             }
             let mut expected = self.at(log, offset).filter(|it| it.next <= range.upto);
             if let Some(expected) = expected.as_mut().filter(|it| it.base < log.cleaned) {
+                if expected.crc != batch.crc {
+                    self.note_gap(Offset(batch.base.0 + 1), place);
+                }
                 expected.crc = batch.crc;
             }
             same("reads the batch", &Some(*batch), &expected)?;
             offset = batch.next;
         }
         Ok(())
+    }
+
+    pub fn compact(&mut self, upto: Offset) {
+        self.compacted = self.compacted.max(upto);
+    }
+
+    fn note_gap(&mut self, upto: Offset, place: Place) {
+        if self.read_as_compacted.0 < upto {
+            self.read_as_compacted = (upto, place);
+        }
+    }
+
+    /// Checks that some replica's compaction explains every missing or rewritten batch. This waits
+    /// for the end of the run, because no logged message orders a repair after that compaction.
+    pub fn check_gaps(&self) -> Result<(), (Place, String)> {
+        let (upto, place) = self.read_as_compacted;
+        if upto <= self.compacted {
+            return Ok(());
+        }
+        Err((place, format!("its log lacks records below {upto} that no replica has compacted")))
     }
 
     /// Returns the end offset of the last gap or rewritten batch among `batches`, or 0 if there is
@@ -239,7 +268,10 @@ impl Records {
 
 #[cfg(test)]
 mod tests {
+    use klog::witness::line::Offsets;
+
     use super::*;
+    use crate::judge::past::Past;
 
     /// Epoch 1 has one record. The leader of epoch 2 lacks it, and the leader of epoch 3
     /// acknowledges it.
@@ -254,6 +286,47 @@ mod tests {
         let is_excused =
             |unclean| run(2).acknowledged(&[Epoch(unclean)].into()).first_loss.is_none();
         assert_eq!([2, 3, 4].map(is_excused), [false, false, true]);
+    }
+
+    #[test]
+    fn an_altered_log_inherits_only_the_compaction_of_some_replica() {
+        let is_allowed = |(compacted, read)| {
+            let (mut records, log) = three_batches(0);
+            let log = Log { cleaned: log.offsets.leo, ..log };
+            let range = ReadRange { from: Offset(3), upto: Offset(9) };
+            records.check_read(&log, (range, false), &[read], Place::default()).unwrap();
+            records.compact(Offset(compacted));
+            records.check_gaps().is_ok()
+        };
+        let rewritten = Batch { crc: 1, ..batch(3) };
+        assert_eq!([(0, batch(3)), (6, batch(6)), (6, rewritten)].map(is_allowed), [true; 3]);
+        assert_eq!([(5, batch(6)), (3, rewritten)].map(is_allowed), [false; 2]);
+    }
+
+    #[test]
+    fn an_altered_log_regains_only_the_front_of_its_first_batch() {
+        let regains = |(began, start)| {
+            let (records, log) = three_batches(began);
+            let logs = Past::default().cut_to(&log, Offset(start), Offset(9), &records);
+            logs.first().map(|(_, regains_front)| *regains_front)
+        };
+        assert_eq!([(4, 4), (4, 3)].map(regains), [Some(false), Some(true)]);
+        assert_eq!([(4, 2), (3, 0)].map(regains), [None; 2]);
+    }
+
+    fn batch(base: u64) -> Batch {
+        Batch { base: Offset(base), next: Offset(base + 3), epoch: Epoch(1), crc: 0 }
+    }
+
+    /// Returns three batches of three records, and a log that has them from `start` on.
+    fn three_batches(start: u64) -> (Records, Log) {
+        let mut records = Records::default();
+        records.begin(Epoch(1), (&Log::default(), false), Place::default()).unwrap();
+        for base in [0, 3, 6] {
+            records.append(batch(base));
+        }
+        let offsets = Offsets { start: Offset(start), leo: Offset(9), ..Offsets::default() };
+        (records, Log { offsets, epochs: [(Epoch(1), offsets.start)].into(), ..Log::default() })
     }
 
     fn run(last_follows: i32) -> Records {

@@ -6,6 +6,7 @@ use klog_protocol::node::Event;
 use klog_terms::action::CONTROLLER;
 
 use super::past::Past;
+use super::records::Records;
 use super::same;
 use super::state::{Log, State};
 
@@ -30,7 +31,7 @@ pub enum Found {
     /// A log without its last writes.
     Shorter,
     /// A log that only an altered disk explains.
-    Altered,
+    Altered { regains_front: bool },
 }
 
 /// The progress of a log's deletion.
@@ -51,27 +52,32 @@ impl Disk {
         (id, last): (BrokerId, &Log),
         ending: Ending,
         restored: &Restored,
+        records: &Records,
     ) -> Result<(State, Found), String> {
         match self.recover_unaltered((id, last), ending, restored) {
             Ok((state, false)) => Ok((state, Found::Whole)),
             Ok((state, true)) if !self.is_altered => Ok((state, Found::Shorter)),
-            Ok((state, true)) => Ok((state, Found::Altered)),
-            Err(why) => {
-                let state = self.recover_altered((id, last), restored).ok_or(why)?;
-                Ok((state, Found::Altered))
-            }
+            Ok((state, true)) => Ok((state, Found::Altered { regains_front: false })),
+            Err(why) => self.recover_altered((id, last), restored, records).ok_or(why),
         }
     }
 
-    fn recover_altered(&self, (id, last): (BrokerId, &Log), restored: &Restored) -> Option<State> {
+    fn recover_altered(
+        &self,
+        (id, last): (BrokerId, &Log),
+        restored: &Restored,
+        records: &Records,
+    ) -> Option<(State, Found)> {
         let Offsets { start, leo, hw, .. } = restored.log;
         if !self.is_altered || start > leo {
             return None;
         }
-        let logs = self.past.cut_to(last, start, leo).into_iter();
-        logs.map(|log| recovered(id, log, Ending::Crash, leo, hw.min(self.highest_hw))).find(
-            |state| (state.log.offsets, state.standing.epochs) == (restored.log, restored.epochs),
-        )
+        self.past.cut_to(last, start, leo, records).into_iter().find_map(|(log, regains_front)| {
+            let state = recovered(id, log, Ending::Crash, leo, hw.min(self.highest_hw));
+            let fits =
+                (state.log.offsets, state.standing.epochs) == (restored.log, restored.epochs);
+            fits.then_some((state, Found::Altered { regains_front }))
+        })
     }
 
     /// Returns the model's state, and whether the replica lost records that it had not meant to

@@ -11,6 +11,7 @@ use klog::witness::line::{Ending, Offsets, Restored, Role, Standing, Step};
 use klog_protocol::rules::starts::Tail;
 
 use super::images::Extras;
+use super::records::Records;
 use super::recovery::{Disk, Found, Removal};
 use super::same;
 use super::state::{Log, State};
@@ -253,7 +254,7 @@ impl Replica {
     }
 
     /// Checks the replica's recovery from disk.
-    pub fn restore(&mut self, restored: &Restored) -> Result<Found, String> {
+    pub fn restore(&mut self, restored: &Restored, records: &Records) -> Result<Found, String> {
         let Restored { broker_epoch, lag_max_ms, fetch_max_bytes, .. } = *restored;
         let is_hosted_again =
             broker_epoch == self.state.broker_epoch && self.disk.removal == Some(Removal::Begun);
@@ -262,12 +263,12 @@ impl Replica {
         }
         let ending = self.ending.ok_or("it is restored while it runs")?;
         let (state, found) =
-            self.disk.recover((self.state.id, &self.state.log), ending, restored)?;
+            self.disk.recover((self.state.id, &self.state.log), ending, restored, records)?;
         let (before, state) = (std::mem::take(self), State { broker_epoch, lag_max_ms, ..state });
         let Disk { highest_hw, is_altered, mut past, .. } = before.disk;
         past.follow(&before.state.log, &state.log);
         let highest_hw = highest_hw.max(state.log.offsets.hw);
-        let is_altered = is_altered && found != Found::Altered;
+        let is_altered = is_altered && !matches!(found, Found::Altered { .. });
         let disk = Disk { highest_hw, is_altered, past, ..Disk::default() };
         let (newest_image, logged) = (before.newest_image, state.standing.clone());
         *self = Self { state, logged, fetch_max_bytes, disk, newest_image, ..Self::default() };

@@ -50,6 +50,12 @@ pub struct Survival {
     pub lowered_log_starts: u64,
     /// 1 if most voters have lost the metadata log. The model does not judge such a run.
     pub lost_majorities: u64,
+    /// How often a new leader claimed a tail that failures had destroyed, and that no disk had.
+    pub claimed_tails: u64,
+    /// How often the model's judge let an altered log have the gaps of another compacted log.
+    pub inherited_compactions: u64,
+    /// How often that judge let an altered log regain the front of its first batch.
+    pub regained_fronts: u64,
 }
 
 /// A loss of committed records from the end of a partition's log. No broker is at fault, so the
@@ -144,6 +150,7 @@ struct Partition {
     dropped_batches: u64,
     after_destroyed: u64,
     lowered_starts: u64,
+    claimed_tails: u64,
 }
 
 impl Copies {
@@ -332,7 +339,8 @@ impl Copies {
             records_with_no_copy: lost(false),
             forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
             records_given_up: lost(true),
-            lost_majorities: 0,
+            claimed_tails: total(|partition| partition.claimed_tails),
+            ..Survival::default()
         }
     }
 
@@ -388,6 +396,7 @@ impl Partition {
         let reach = copies.map(|log| self.reach(log)).max().unwrap_or(0);
         if reach < self.end && loss.offsets.contains(&reach) {
             self.destroyed.insert((reach, self.end.min(loss.offsets.end)));
+            self.claimed_tails += 1;
         }
     }
 

@@ -103,18 +103,18 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let name = |(topic, index)| Some(format!("{}-{index}", state.names.get(&topic)?));
     story.notes.extend(lock(&copies.losses).iter().filter(|it| !it.offsets.is_empty()).map(note));
     report.findings.splice(..0, copies.finding(name));
+    let mut survival =
+        Survival { lost_majorities: state.has_lost_majority.into(), ..copies.survival() };
     let judged = if state.has_lost_majority {
         Ok(None)
     } else {
-        quietly(|| judge(&logs, copies.offsets_excused(), &mut report))
+        quietly(|| judge(&logs, copies.offsets_excused(), &mut report, &mut survival))
     };
     story.refusal = judged.map_err(|why| format!("the judge {why}"))?.map(|(log, event)| {
         (times[log][event], logs[log].events[event].partition().and_then(name))
     });
     report.findings.sort_by_key(|it| it.kind);
     let tally = clients.get().map(Clients::tally).unwrap_or_default();
-    let survival =
-        Survival { lost_majorities: state.has_lost_majority.into(), ..copies.survival() };
     let mut reach = std::mem::take(&mut state.reach);
     reach.planned.extend(plan.failures.iter().map(|failure| failure.what.kind()));
     for broker in cluster.brokers() {
@@ -144,12 +144,19 @@ fn given_up(Said { place, line, .. }: &Said) -> Option<Finding> {
 
 /// Validates the logs against the model, and adds the result to `report`. At most `excused` records
 /// may be lost. Returns the indexes of the log and event that the model rejects, if any.
-fn judge(logs: &[ProcessLog], excused: u64, report: &mut Report) -> Option<(usize, usize)> {
+fn judge(
+    logs: &[ProcessLog],
+    excused: u64,
+    report: &mut Report,
+    survival: &mut Survival,
+) -> Option<(usize, usize)> {
     report.counts.records_cut = records_cut(logs);
     match judge_in_memory(logs) {
         Ok(allowed) => {
             report.note_losses(allowed.lost.saturating_sub(excused));
             (report.counts.events, report.counts.elections) = (allowed.events, allowed.elections);
+            survival.inherited_compactions = allowed.inherited_compactions;
+            survival.regained_fronts = allowed.regained_fronts;
             None
         }
         Err(JudgeError::Refused(at) | JudgeError::Unreadable(at)) => {

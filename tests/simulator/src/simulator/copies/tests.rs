@@ -84,7 +84,9 @@ fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() 
         partition.commit(1, Epoch(4), 4);
         let disks = || ["", now, "11", "", ""].map(disk).into();
         partition.recount_lost_tail(OF, &lock(&copies.losses), disks);
-        partition.first_destroyed()
+        let destroyed = partition.first_destroyed();
+        assert_eq!(copies.survival().claimed_tails, u64::from(destroyed.is_some()));
+        destroyed
     };
     assert_eq!(excused("113", "113"), Some(3));
     assert_eq!(excused("113", "1133"), None);

@@ -774,6 +774,9 @@ rows! {
     "acknowledged-on-own-disk" "storage/data/acknowledged.rs"
         "root.system().memory()?" => "(if $on { root.root().to_owned() } else { $was })";
 
+    "voter-trusts-its-disk" "note.rs"
+        "-> Comparison {" => "$was if $on { return Comparison::Reached; }";
+
     "hole-in-unflushed-records" "storage/data/folder.rs"
         "|| survey.is_hole" => "$was && !$on";
 

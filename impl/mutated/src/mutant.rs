@@ -19,6 +19,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "controller-that-nobody-reaches",
     "no-election-on-slow-disks",
     "acknowledged-on-own-disk",
+    "voter-trusts-its-disk",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

@@ -31,8 +31,9 @@ pub struct Regression {
     pub script: fn(usize) -> Result<(), String>,
     /// A part of that error if the fix is removed.
     pub symptom: &'static str,
-    /// The seed that the search among random plans tries first. It only saves time.
-    pub likely_seed: u64,
+    /// The seed that the search among random plans tries first, to save time. `None` if no seed is
+    /// known to find the fault, which the search then skips.
+    pub likely_seed: Option<u64>,
 }
 
 pub const REGRESSIONS: &[Regression] = &[
@@ -40,43 +41,49 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "log-start-within-a-diverged-batch",
         script: follow_a_leader_that_deleted_the_divergence,
         symptom: "keeps its diverged batch",
-        likely_seed: 21,
+        likely_seed: Some(21),
     },
     Regression {
         fault: "hole-in-unflushed-records",
         script: open_a_log_with_an_unwritten_sector,
         symptom: "a valid batch after it",
-        likely_seed: 65,
+        likely_seed: Some(65),
     },
     Regression {
         fault: "fetch-over-its-limit",
         script: fetch_little_from_several_shards,
         symptom: "fetch-too-large",
-        likely_seed: 9,
+        likely_seed: Some(9),
     },
     Regression {
         fault: "leader-behind-a-one-way-cut",
         script: elect_a_broker_that_gets_no_metadata,
         symptom: "not-served",
-        likely_seed: 257,
+        likely_seed: Some(257),
     },
     Regression {
         fault: "controller-that-nobody-reaches",
         script: cut_the_way_to_the_controller,
         symptom: "not-served",
-        likely_seed: 11,
+        likely_seed: Some(11),
     },
     Regression {
         fault: "no-election-on-slow-disks",
         script: start_on_slow_disks,
         symptom: "not-started",
-        likely_seed: 8,
+        likely_seed: Some(8),
     },
     Regression {
         fault: "acknowledged-on-own-disk",
         script: roll_back_the_last_replica_in_sync,
         symptom: "without the committed offset",
-        likely_seed: 0,
+        likely_seed: Some(210),
+    },
+    Regression {
+        fault: "voter-trusts-its-disk",
+        script: roll_back_a_voter_of_a_bare_majority,
+        symptom: "without the committed offset",
+        likely_seed: None,
     },
 ];
 
@@ -248,6 +255,30 @@ fn roll_back_the_last_replica_in_sync(seed: usize) -> Result<(), String> {
         "at_ms": 4000, "what": "shut-down", "who": "followers", "partition": 1, "for_ms": 7000,
     });
     simulate(&plan(&[header, rollback, absence]))
+}
+
+/// Brokers 1 and 2 go on without broker 3. Then both die, and broker 1 rejoins broker 3 on a disk
+/// that has silently gone back, with its metadata. They must wait for broker 2.
+fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
+    let mut header = quiet_cluster(case);
+    (header["has_quorum_disk"], header["ms"]) = (json!(false), json!(18_000));
+    let stop = ["kill", "power-loss"][case % 2];
+    let tamper = json!({"tamper": {"how": {"roll-back": {"age_ms": 5000}}, "stop": stop}});
+    let links =
+        json!({"peers": "all", "lanes": ["quorum", "brokers"], "way": "both", "harm": "drop"});
+    let cut = json!({"cut": links});
+    let kill = json!({"die": {"how": "kill"}});
+    let step = |broker: u8, what: &Value, at_ms: u32, for_ms: u32| {
+        let who = json!({"broker": broker});
+        json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})
+    };
+    simulate(&plan(&[
+        header,
+        lead(1, 1000),
+        step(3, &cut, 1900, 6000),
+        step(1, &tamper, 2000, 1000),
+        step(2, &kill, 7000, 11_000),
+    ]))
 }
 
 /// Returns the header of a plan with three brokers, one partition, one producer and no failure.

@@ -66,6 +66,8 @@ pub struct Disk {
     pub drops_pages: bool,
     /// Whether the disk confirms the flushes of segments without doing them, until it loses power.
     pub fakes_flushes: bool,
+    /// The quorum's log, if the disk does the same to it.
+    pub faked_quorum_log: Option<PathBuf>,
     /// The numbers of the files that were opened as segments.
     segments: BTreeSet<usize>,
     /// The free space in bytes, if it is limited.
@@ -90,6 +92,7 @@ impl Disk {
             good_flushes: None,
             drops_pages: false,
             fakes_flushes: false,
+            faked_quorum_log: None,
             segments: BTreeSet::new(),
             room: None,
             makes_holes: false,
@@ -99,9 +102,14 @@ impl Disk {
 
     pub fn lose_power(&mut self) {
         (self.boots, self.booted) = (self.boots + 1, None);
-        self.fakes_flushes = false;
+        (self.fakes_flushes, self.faked_quorum_log) = (false, None);
         self.suffered.insert(if self.makes_holes { "holes" } else { "power-loss" });
         self.store.lose_power(&mut self.rng, std::mem::take(&mut self.makes_holes));
+    }
+
+    fn fakes_flush_of(&self, file: usize) -> bool {
+        let quorum_log = self.faked_quorum_log.as_ref().and_then(|path| self.store.find(path));
+        self.fakes_flushes && self.segments.contains(&file) || quorum_log == Some(Node::File(file))
     }
 
     fn require_room(&self, bytes: u64) -> io::Result<()> {
@@ -164,7 +172,7 @@ impl Mount {
     }
 
     fn flush_file(&self, file: usize) -> io::Result<()> {
-        if self.disk().is_ok_and(|disk| disk.fakes_flushes && disk.segments.contains(&file)) {
+        if self.disk().is_ok_and(|disk| disk.fakes_flush_of(file)) {
             return Ok(());
         }
         let flushed = self.flush_by(|store| {

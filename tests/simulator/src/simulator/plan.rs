@@ -218,13 +218,12 @@ pub(super) enum Tamper {
         age_ms: u32,
         is_snapshot: bool,
     },
-    /// The data folders go back by `age_ms`, without a remount and without the quorum's folder.
-    /// Nobody knows of it.
+    /// The data folders go back by `age_ms`, without a remount. Nobody knows of it.
     RollBack {
         age_ms: u32,
     },
-    /// For `age_ms` the disk confirms flushes of segments that it has not done. It loses power once
-    /// the broker is down.
+    /// For `age_ms` the disk confirms flushes of logs that it has not done. It loses power once the
+    /// broker is down.
     FakeFlushes {
         age_ms: u32,
     },

@@ -24,7 +24,7 @@ pub struct Snapshot {
 
 impl Disk {
     /// Takes a snapshot of these folders, apart from what is at `spared`.
-    pub fn snapshot(&self, folders: &[PathBuf], spared: &Path) -> Snapshot {
+    pub fn snapshot(&self, folders: &[PathBuf], spared: Option<&Path>) -> Snapshot {
         let mut snapshot = Snapshot::default();
         for folder in folders {
             snapshot.folders.push((folder.clone(), self.store.find(folder)));
@@ -38,8 +38,8 @@ impl Disk {
         snapshot.folders.iter().all(|(path, node)| self.store.find(path) == *node)
     }
 
-    fn add_to_snapshot(&self, path: &Path, spared: &Path, snapshot: &mut Snapshot) {
-        match self.store.find(path).filter(|_| path != spared) {
+    fn add_to_snapshot(&self, path: &Path, spared: Option<&Path>, snapshot: &mut Snapshot) {
+        match self.store.find(path).filter(|_| Some(path) != spared) {
             Some(Node::File(file)) => snapshot.files.push((file, self.store.files[file].clone())),
             Some(Node::Directory(directory)) => {
                 let names = self.store.directories[directory].names.clone();
@@ -53,8 +53,8 @@ impl Disk {
     }
 
     /// Goes back to a snapshot, with the same inodes and change times. No process may be running.
-    pub fn roll_back(&mut self, snapshot: Snapshot, spared: &Path) {
-        let kept = self.store.find(spared);
+    pub fn roll_back(&mut self, snapshot: Snapshot, spared: Option<&Path>) {
+        let kept = spared.map(|path| (path, self.store.find(path)));
         for (file, content) in snapshot.files {
             self.store.files[file] = content.restored(None);
         }
@@ -64,7 +64,9 @@ impl Disk {
             directory.change(names.into_iter().map(|(name, node)| (name, Some(node))).collect());
             directory.flush();
         }
-        self.link(spared, kept);
+        if let Some((path, node)) = kept {
+            self.link(path, node);
+        }
     }
 
     /// Returns the sorted names in a directory, or none if it does not exist.

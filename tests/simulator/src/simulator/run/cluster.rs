@@ -85,6 +85,8 @@ pub struct Seat {
     pub more_settings: String,
     /// Whether anything but the broker has ever changed its files.
     pub is_altered: bool,
+    /// Whether its disk may be faking the flushes of the quorum's log.
+    pub fakes_quorum_log: bool,
     /// The number of this broker's processes that began before it last lost the quorum's log.
     with_former_log: usize,
 }
@@ -93,7 +95,7 @@ impl Seat {
     /// Whether the broker may lack the quorum's log. It has copied that log once it starts serving.
     pub fn is_empty_voter(&self) -> bool {
         let mut since = self.incarnations[self.with_former_log..].iter();
-        !since.any(|incarnation| incarnation.has_started.load(Relaxed))
+        self.fakes_quorum_log || !since.any(|incarnation| incarnation.has_started.load(Relaxed))
     }
 
     fn has_cause_to_refuse(&self) -> bool {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use klog::server::recover_quorum;
 use klog::storage::data::layout::{ACKNOWLEDGED_FILE, parse_directory};
 
-use super::cluster::{Cluster, TICK};
+use super::cluster::{Cluster, Seat, TICK};
 use super::failures::names;
 use crate::simulator::clients::Clients;
 use crate::simulator::disk::{Backup, Disk};
@@ -66,15 +66,21 @@ async fn roll_back(
     cluster.note(format!("{}: a snapshot of the data folders is taken", names(brokers)));
     let take = |broker: &Place| {
         let (folders, quorum) = (cluster.folders(*broker), cluster.quorum_folder(*broker));
-        let snapshot = cluster.world.disk(*broker).snapshot(&folders, &quorum);
-        (*broker, snapshot, quorum)
+        let disk = cluster.world.disk(*broker);
+        (*broker, [None, Some(&*quorum)].map(|spared| disk.snapshot(&folders, spared)), quorum)
     };
     let snapshots: Vec<_> = brokers.iter().map(take).collect();
     cluster.pass(millis(age_ms)).await;
     let restore = async {
-        for (broker, snapshot, quorum) in snapshots {
-            if cluster.world.disk(broker).has_folders_of(&snapshot) {
-                cluster.change(broker, |disk| disk.roll_back(snapshot, &quorum));
+        for (broker, [whole, partial], quorum) in snapshots {
+            if cluster.world.disk(broker).has_folders_of(&whole) {
+                if cluster.may_deceive_voter(broker) {
+                    cluster.state().seat(broker).loses_quorum_log();
+                    cluster.change(broker, |disk| disk.roll_back(whole, None));
+                    cluster.note(format!("b{broker}: its metadata log silently goes back"));
+                } else {
+                    cluster.change(broker, |disk| disk.roll_back(partial, Some(&quorum)));
+                }
                 cluster
                     .note(format!("b{broker}: its data folders silently go back to the snapshot"));
                 cluster.note_tried(Tamper::RollBack { age_ms }.kind());
@@ -95,12 +101,22 @@ async fn fake_flushes(
     for broker in brokers {
         cluster.change(*broker, |disk| disk.fakes_flushes = true);
     }
+    let voter = brokers.iter().copied().find(|broker| cluster.may_deceive_voter(*broker));
+    if let Some(voter) = voter {
+        cluster.note(format!("b{voter}: the disk also fakes the flushes of the metadata log"));
+        cluster.state().seat(voter).fakes_quorum_log = true;
+        cluster.world.disk(voter).faked_quorum_log = Some(cluster.quorum_folder(voter).join("log"));
+    }
     cluster.pass(millis(age_ms)).await;
     let lose_power = async {
         cluster.note(format!("{}: the disk loses power", names(brokers)));
         cluster.note_tried(Tamper::FakeFlushes { age_ms }.kind());
         for broker in brokers {
             cluster.world.power_off(*broker);
+        }
+        if let Some(voter) = voter {
+            cluster.state().seat(voter).fakes_quorum_log = false;
+            cluster.state().seat(voter).loses_quorum_log();
         }
         cluster.pass(time).await;
     };
@@ -123,6 +139,17 @@ impl Cluster {
 
     pub fn quorum_folder(&self, broker: Place) -> PathBuf {
         self.stage.quorum_folder(&self.folders(broker))
+    }
+
+    /// Whether a wrong data disk may take the metadata log with it. That happens to one voter at a
+    /// time, and never undoes a recovery of the quorum.
+    fn may_deceive_voter(&self, broker: Place) -> bool {
+        let is_whole = !self.state().seats.iter().any(Seat::is_empty_voter);
+        let has_lost_majority = self.state().has_lost_majority;
+        is_whole
+            && !has_lost_majority
+            && !self.stage.has_quorum_disk
+            && self.keeps_quorum_without(&[broker])
     }
 
     fn back_up(&self, broker: Place) -> Backups {

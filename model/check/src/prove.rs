@@ -52,8 +52,8 @@ pub const EVERY_STEP: [&str; 8] = [
 /// Returns small models that together exercise every step of [`KLOG`], with their scenarios' names.
 pub fn models_of_every_step() -> Vec<(&'static str, System)> {
     let scope = |name| by_name(name).expect("a scenario").scope();
-    let plain = |name| (name, System::new(Protocol::klog().named("plain-isr"), scope(name)));
-    let mut outage = scope("both-lose-power").with_wrong_disks(Some(0));
+    let plain = |name| (name, System::new(Protocol::plain(), scope(name)));
+    let mut outage = scope("both-lose-power");
     outage.bounds.records = 1;
     let shipped = ("both-lose-power", System::new(Protocol::klog(), outage));
     EVERY_STEP.into_iter().map(plain).chain([shipped]).collect()
@@ -61,7 +61,7 @@ pub fn models_of_every_step() -> Vec<(&'static str, System)> {
 
 /// Whether these are the rules that `klog serve` runs, so that [`KLOG`] specifies them.
 pub fn is_shipped(protocol: &Protocol) -> bool {
-    protocol.name == Protocol::klog().name && protocol.fault_names().is_empty()
+    protocol.is_klog() && protocol.fault_names().is_empty()
 }
 
 /// Builds the specification of the plain ISR protocol, with the one-line rules in `changed`.

@@ -14,10 +14,6 @@ use klog_search::system::scope::Scope;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::Property::CandidatesComplete;
 
-fn plain() -> Protocol {
-    Protocol::klog().named("plain-isr")
-}
-
 /// A model with epoch starts and objections, unless a fault removes them.
 fn shipped(faults: &[Fault], bounds: Bounds) -> System {
     System::new(Protocol::klog_with(faults), Scope::from(bounds).with_wrong_disks(Some(0)))
@@ -45,7 +41,7 @@ fn the_models_edges_are_proved_steps_and_take_every_one() {
 #[ignore = "slow"]
 fn the_edges_after_a_broken_assumption_are_counted() {
     let bounds = Bounds { deletions: 1, ..by_name("unclean").unwrap().bounds };
-    let tied = tie(&PLAIN, &System::new(plain(), bounds)).unwrap();
+    let tied = tie(&PLAIN, &System::new(Protocol::plain(), bounds)).unwrap();
     assert!(tied.left_out.keys().eq(&["unclean-keeps-all"]), "{:?}", tied.left_out);
 }
 
@@ -96,7 +92,7 @@ fn a_deletion_is_tied_with_its_permission() {
 #[test]
 fn a_guard_that_is_too_strong_is_noticed() {
     let never = spec(&["joins: false".into()]).unwrap();
-    let mismatch = tied(&never, &plain(), "lag").unwrap_err();
+    let mismatch = tied(&never, &Protocol::plain(), "lag").unwrap_err();
     assert_eq!(mismatch.why, "the guard `joins` of `propose` is false");
 }
 

@@ -63,7 +63,7 @@ fn only_the_shipped_rules_have_the_theorems_of_epoch_starts() {
     let own = vec!["committed-is-valid", "one-copy-suffices", "no-false-alarm"];
     assert_eq!(names(&KLOG), [names(&PLAIN), own].concat());
     assert!(is_shipped(&Protocol::klog()));
-    assert!(!is_shipped(&Protocol::klog().named("plain-isr")));
+    assert!(!is_shipped(&Protocol::plain()));
     assert!(!is_shipped(&Protocol::klog_with(&[Fault::UnrecordedEpochStart])));
 }
 

@@ -53,15 +53,14 @@ async fn recover_and_start(
     failure: Failure,
 ) -> io::Result<Arc<Voter>> {
     let (stored, writer) = open(config.clone(), failure.clone()).await?;
-    let Stored { log, image, cluster, memory, note, is_verified, accepts_loss, has_history, notes } =
-        stored;
+    let Stored { log, image, cluster, memory, note, is_verified, accepts_loss, notes, .. } = stored;
     let (first_voters, path) = (log.voters.clone(), config.folder.join(SNAPSHOT));
     let machine =
         Machine::new(machine, image, first_voters.clone(), writer.clone(), failure.clone())
             .map_err(|error| invalid(format!("{}: cannot be restored: {error}", path.display())))?;
     let log = LogStore::new(log, note, writer, Truce::new(config.election_timeout));
     let admission = Arc::new(Admission::new(log, memory, is_verified, accepts_loss));
-    admission.has_history.store(has_history, Relaxed);
+    admission.has_history.store(stored.has_history, Relaxed);
     let is_dynamic = (!first_voters.contains(&config.id)).into();
     let voter =
         start(Caller { config, cluster, admission, first_voters, is_dynamic }, machine, notes)

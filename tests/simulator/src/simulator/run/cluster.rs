@@ -74,6 +74,7 @@ pub struct State {
 
 /// The state of one broker across its restarts.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Seat {
     pub incarnations: Vec<Arc<Incarnation>>,
     /// The number of failures that currently prevent a restart.

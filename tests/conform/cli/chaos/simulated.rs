@@ -150,6 +150,7 @@ impl<'a> Simulation<'a> {
         let at_risk = runs(|survival| survival.batches_at_risk_in_a_reassignment);
         let after_destroyed = runs(|survival| survival.records_after_a_destroyed_batch);
         let lowered = runs(|survival| survival.lowered_log_starts);
+        let lowered_end = runs(|survival| survival.lowered_log_ends);
         let claimed = runs(|survival| survival.claimed_tails);
         let compacted = runs(|survival| survival.inherited_compactions);
         let regained = runs(|survival| survival.regained_fronts);
@@ -183,6 +184,7 @@ impl<'a> Simulation<'a> {
             "runs_with_batches_at_risk": at_risk,
             "runs_with_records_after_a_destroyed_batch": after_destroyed,
             "runs_with_lowered_log_start": lowered,
+            "runs_with_lowered_log_end": lowered_end,
             "runs_with_claimed_tail": claimed,
             "runs_with_inherited_compaction": compacted,
             "runs_with_regained_front": regained,

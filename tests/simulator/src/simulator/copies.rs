@@ -52,6 +52,8 @@ pub struct Survival {
     pub lost_majorities: u64,
     /// How often a new leader claimed a tail that failures had destroyed, and that no disk had.
     pub claimed_tails: u64,
+    /// How often a leader lacked only deleted records, at offsets that were in use a second time.
+    pub lowered_log_ends: u64,
     /// How often the model's judge let an altered log have the gaps of another compacted log.
     pub inherited_compactions: u64,
     /// How often that judge let an altered log regain the front of its first batch.
@@ -151,6 +153,9 @@ struct Partition {
     after_destroyed: u64,
     lowered_starts: u64,
     claimed_tails: u64,
+    lowered_ends: u64,
+    /// Offsets below this one were deleted, and are written again after a loss.
+    reused: u64,
 }
 
 impl Copies {
@@ -203,6 +208,9 @@ impl Copies {
                         }
                         lock(&self.losses)
                             .push(Loss { is_forced, ..partition.cut((now, of), end) });
+                    } else if partition.recovered.1 && partition.is_emptied_at_reused_offsets() {
+                        partition.lowered_ends += 1;
+                        lock(&self.losses).push(partition.cut((now, of), end));
                     } else {
                         self.given_up.get_or_insert((now, of, text));
                     }
@@ -339,6 +347,7 @@ impl Copies {
             records_with_no_copy: lost(false),
             forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
             records_given_up: lost(true),
+            lowered_log_ends: total(|partition| partition.lowered_ends),
             claimed_tails: total(|partition| partition.claimed_tails),
             ..Survival::default()
         }
@@ -462,6 +471,12 @@ impl Partition {
         self.deleted < start && self.first_destroyed().is_some_and(|hole| hole < start)
     }
 
+    /// Whether every committed record is deleted, and a log from before a loss could look the same.
+    /// An election by logs then prefers a shorter log that has records.
+    fn is_emptied_at_reused_offsets(&self) -> bool {
+        self.end <= self.deleted.min(self.reused)
+    }
+
     /// Tracks a broker's log and role. Returns the leader epoch if it becomes leader in this step.
     fn follow(&mut self, broker: Place, step: &Step) -> Option<Epoch> {
         self.ends.insert(broker, step.log.leo.0);
@@ -562,6 +577,9 @@ impl Partition {
             batches.split_off(&(end, 0));
         }
         (self.start, self.end) = (start.min(end), end);
+        if end < self.deleted {
+            self.reused = self.reused.max(self.deleted);
+        }
         self.deleted = self.deleted.min(end);
         Loss {
             at,

@@ -131,3 +131,15 @@ fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
     assert!(is_excused((true, 2, 2)));
     assert_eq!([(false, 2, 2), (true, 5, 2), (true, 2, 5)].map(is_excused), [false; 3]);
 }
+
+#[test]
+fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
+    let is_excused = |(deleted_before, end, deleted)| {
+        let mut partition = Partition { end: 9, deleted: deleted_before, ..Partition::default() };
+        partition.cut((Duration::ZERO, OF), 2);
+        (partition.end, partition.deleted) = (end, deleted);
+        partition.is_emptied_at_reused_offsets()
+    };
+    assert!(is_excused((5, 5, 5)));
+    assert_eq!([(5, 5, 4), (5, 6, 6), (2, 2, 2)].map(is_excused), [false; 3]);
+}

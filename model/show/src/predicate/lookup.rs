@@ -75,7 +75,7 @@ impl<'p> Serializer for Lookup<'p> {
     type SerializeTupleVariant = Impossible<Value, Error>;
     type SerializeMap = Impossible<Value, Error>;
     type SerializeStruct = Fields<'p>;
-    type SerializeStructVariant = Impossible<Value, Error>;
+    type SerializeStructVariant = Variant<'p>;
 
     numbers!(
         serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64,
@@ -136,7 +136,7 @@ impl<'p> Serializer for Lookup<'p> {
         fields.end()
     }
 
-    // Serializing a state never calls the following methods.
+    // Of the following methods, serializing a state calls only the last.
 
     fn serialize_f32(self, _: f32) -> Result<Value, Error> {
         Err(Error)
@@ -196,10 +196,11 @@ impl<'p> Serializer for Lookup<'p> {
         self,
         _: &'static str,
         _: u32,
-        _: &'static str,
-        _: usize,
+        name: &'static str,
+        len: usize,
     ) -> Result<Self::SerializeStructVariant, Error> {
-        Err(Error)
+        let (step, steps) = (self.steps.first(), self.steps.get(1..).unwrap_or_default());
+        Ok(Variant { name, step, fields: Lookup { steps, ..self }.serialize_struct(name, len)? })
     }
 }
 
@@ -273,5 +274,33 @@ impl SerializeStruct for Fields<'_> {
 
     fn end(self) -> Result<Value, Error> {
         Ok(if self.lookup.steps.is_empty() { Value::Fields(self.all) } else { self.found })
+    }
+}
+
+/// Visits the fields of an enum's variant. `step` must name that variant.
+struct Variant<'p> {
+    name: &'static str,
+    step: Option<&'p Step>,
+    fields: Fields<'p>,
+}
+
+impl serde::ser::SerializeStructVariant for Variant<'_> {
+    type Ok = Value;
+    type Error = Error;
+
+    fn serialize_field<T: Serialize + ?Sized>(
+        &mut self,
+        key: &'static str,
+        value: &T,
+    ) -> Result<(), Error> {
+        self.fields.serialize_field(key, value)
+    }
+
+    fn end(self) -> Result<Value, Error> {
+        match self.step {
+            None => Ok(Value::Fields(vec![(self.name, self.fields.end()?)])),
+            Some(Step::Field(name)) if name == self.name => self.fields.end(),
+            Some(_) => Ok(Value::None),
+        }
     }
 }

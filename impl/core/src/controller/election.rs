@@ -62,7 +62,9 @@ impl Controller {
         }
         if last_epoch < self.unclean_epoch() {
             let newer = if has_starts { self.unclean_epoch() } else { Epoch(last_epoch.0 + 1) };
-            return Some(newer) <= log.last_epoch();
+            // A log that is older than every recorded start may itself have been given up since.
+            let first = self.epoch_starts().and_then(|starts| starts.entries.first());
+            return Some(newer).max(first.map(|(epoch, _)| *epoch)) <= log.last_epoch();
         }
         let is_superseded = Some(last_epoch) < log.committed().last_epoch();
         is_superseded && log.continues(&other.committed())

@@ -92,6 +92,7 @@ pub(super) fn winner(
         unclean_epoch: history.unclean_epoch.into(),
         has_forked: history.has_forked,
         reused: super::starts::are_recorded(actor).then_some(history.reused.into()),
+        first_started: controller.image.epoch_starts.first().map(|start| start.epoch.into()),
         ..Election::default()
     };
     if let Some(dispute) = controller.dispute {

@@ -40,6 +40,8 @@ pub struct Election {
     /// The offsets below this one were deleted, and then written again. It is `None` unless the
     /// controller records epoch starts (rule EP3).
     pub reused: Option<usize>,
+    /// The earliest leader epoch whose start the controller still knows.
+    pub first_started: Option<i32>,
 }
 
 impl ReportedLog {
@@ -89,7 +91,8 @@ impl Election {
         let is_superseded = match theirs {
             None => false,
             Some(epoch) if epoch < self.unclean_epoch => {
-                theirs < own && (self.reused.is_none() || Some(self.unclean_epoch) <= own)
+                let is_current = Some(self.unclean_epoch) <= own && self.first_started <= own;
+                theirs < own && (self.reused.is_none() || is_current)
             }
             Some(_) => {
                 theirs < log.committed().last_epoch() && log.holding.continues(&other.committed())
@@ -113,5 +116,27 @@ impl Election {
             .map(|log| &log.holding)
             .min_by_key(|log| (Reverse(log.end()), log.replica() == self.accused))
             .map(Holding::replica)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::recovery::Standing;
+
+    #[test]
+    fn only_a_log_that_the_starts_cover_replaces_one_from_before_an_unclean_election() {
+        let log = |id, epoch, hw| {
+            ReportedLog::new(Holding::new(id, Standing::Outside, vec![Some(epoch)]), 0, hw)
+        };
+        for (first_started, elected) in [(Some(1), Some(2)), (Some(4), None)] {
+            let election = Election {
+                unclean_epoch: 1,
+                reused: Some(0),
+                first_started,
+                ..Election::default()
+            };
+            assert_eq!(election.elects(&[log(1, 0, 1), log(2, 1, 0)]), elected);
+        }
     }
 }

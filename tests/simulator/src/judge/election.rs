@@ -123,6 +123,7 @@ impl Election {
         case.lacks = lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
         case.reused = reused.map(|offset| rank(&starts, offset));
         case.deletable = history.deletable.map(|offset| rank(&starts, offset));
+        case.first_started = self.epoch_starts.first().map(|(epoch, _)| epoch.0);
         case.unclean_epoch = history.unclean_epoch.0;
         case.has_forked = self.has_forked;
         let log = |(node, id)| Some(exhibit(node, self.reports.get(id)?, &starts));

@@ -226,18 +226,40 @@ fn an_old_tail_never_wins_even_once_its_end_is_forgotten() {
             begin(&mut controller, 2 + epoch % 2, (start, 0, epoch - 1));
             log.push((epoch, start));
         }
-        let brokers = [3, 2, 1].map(BrokerId);
-        for broker in brokers {
-            controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
-        }
-        for broker in brokers {
-            controller
-                .step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
-            let epoch = controller.brokers[&broker].epoch;
-            controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
-        }
+        lose_power(&mut controller);
         report(&mut controller, 1, (900, 0, &[(2, 0)]));
         report(&mut controller, 2, (100, hw, &log));
+        assert_eq!(report(&mut controller, 3, (0, 0, &[])), elected);
+    }
+}
+
+fn lose_power(controller: &mut Controller) {
+    let brokers = [3, 2, 1].map(BrokerId);
+    for broker in brokers {
+        controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
+    }
+    for broker in brokers {
+        controller
+            .step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
+        let epoch = controller.brokers[&broker].epoch;
+        controller.step(ControllerInput::Unfence { broker, epoch }, &mut Vec::new());
+    }
+}
+
+/// Broker 2 was elected uncleanly in epoch 3. If broker 1 has led since, it has committed the older
+/// records again.
+#[test]
+fn records_that_were_committed_again_after_an_unclean_election_are_not_passed_over() {
+    for (has_led, elected) in [(false, Some(2)), (true, None)] {
+        let mut controller = three().with_epoch_starts();
+        begin(&mut controller, 2, (0, 0, 2));
+        controller.history_mut().unwrap().unclean_epoch = Epoch(3);
+        if has_led {
+            assert_eq!(begin(&mut controller, 1, (10, 10, 2)), 10);
+        }
+        lose_power(&mut controller);
+        report(&mut controller, 1, (10, 10, &[(2, 0)]));
+        report(&mut controller, 2, (10, 0, &[(3, 0)]));
         assert_eq!(report(&mut controller, 3, (0, 0, &[])), elected);
     }
 }

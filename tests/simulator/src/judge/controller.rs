@@ -11,7 +11,7 @@ use klog::replica::Grounds;
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use klog::witness::line::ControllerState;
-use klog_protocol::controller::checks::sustains;
+use klog_protocol::controller::checks::objection_counts;
 use klog_protocol::controller::on_event;
 use klog_protocol::controller::reassignment::relied_on;
 use klog_protocol::node::{Event, NodeActor, Outbox};
@@ -221,8 +221,8 @@ fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffec
         (view, window.node(broker), window.epochs.small(leader_epoch), window.grounds(grounds))
     });
     let is_current = image.brokers.get(&broker).is_some_and(|known| known.epoch == broker_epoch);
-    let small =
-        small.filter(|small| is_current && sustains(&view.image, from, Some(epoch), *small));
+    let small = small
+        .filter(|small| is_current && objection_counts(&view.image, from, Some(epoch), *small));
     let Some((small, accused)) = small.zip(image.partition.leader) else {
         return Err(format!("this objection is not valid in {}", super::json(image)));
     };

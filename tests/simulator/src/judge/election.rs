@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use klog::controller::LogReport;
 use klog::replica::io::{BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerId, Epoch, Offset};
-use klog_protocol::rules::dispute::{Case, Exhibit};
+use klog_protocol::rules::dispute::{self, ReportedLog};
 use klog_protocol::rules::recovery::{self, Holding, Standing};
 use klog_protocol::rules::starts::Tail;
 use klog_terms::Image;
@@ -89,14 +89,14 @@ impl Election {
     /// Whether the accused leader's own process has reported the record that it is said to lack
     /// (rule W8).
     pub fn refutes(&self, dispute: Dispute) -> bool {
-        let Some((log, (epoch, end))) = self.testimony(dispute).zip(dispute.lacks) else {
+        let Some((log, (epoch, end))) = self.deposed_leaders_log(dispute).zip(dispute.lacks) else {
             return false;
         };
         let starts = self.starts([end]);
-        exhibit(1, log, &starts).has((epoch.0, rank(&starts, end)))
+        reported_log(1, log, &starts).has((epoch.0, rank(&starts, end)))
     }
 
-    fn testimony(&self, dispute: Dispute) -> Option<&LogReport> {
+    fn deposed_leaders_log(&self, dispute: Dispute) -> Option<&LogReport> {
         self.reports.get(&dispute.accused).filter(|log| log.broker_epoch == dispute.broker_epoch)
     }
 
@@ -115,19 +115,19 @@ impl Election {
         let reused = history.begun.map(|_| history.reused);
         let starts =
             self.starts([history.deletable, lacks.unzip().1, reused].into_iter().flatten());
-        let mut case = Case::default();
+        let mut election = dispute::Election::default();
         if let Some(dispute) = history.dispute {
-            case.accused = (1..).zip(replicas).find(|(_, id)| **id == dispute.accused)?.0;
-            case.epoch = self.testimony(dispute).map(|_| dispute.epoch.0);
+            election.accused = (1..).zip(replicas).find(|(_, id)| **id == dispute.accused)?.0;
+            election.epoch = self.deposed_leaders_log(dispute).map(|_| dispute.epoch.0);
         }
-        case.lacks = lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
-        case.reused = reused.map(|offset| rank(&starts, offset));
-        case.deletable = history.deletable.map(|offset| rank(&starts, offset));
-        case.first_started = self.epoch_starts.first().map(|(epoch, _)| epoch.0);
-        case.unclean_epoch = history.unclean_epoch.0;
-        case.has_forked = self.has_forked;
-        let log = |(node, id)| Some(exhibit(node, self.reports.get(id)?, &starts));
-        case.elects(&(1..).zip(replicas).map(log).collect::<Option<Vec<_>>>()?)
+        election.lacks = lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
+        election.reused = reused.map(|offset| rank(&starts, offset));
+        election.deletable = history.deletable.map(|offset| rank(&starts, offset));
+        election.first_started = self.epoch_starts.first().map(|(epoch, _)| epoch.0);
+        election.unclean_epoch = history.unclean_epoch.0;
+        election.has_forked = self.has_forked;
+        let log = |(node, id)| Some(reported_log(node, self.reports.get(id)?, &starts));
+        election.elects(&(1..).zip(replicas).map(log).collect::<Option<Vec<_>>>()?)
     }
 
     /// Runs the model's election by logs. Rule Y9 applies only to a safeguarded partition.
@@ -187,8 +187,8 @@ fn epochs_of(log: &LogReport, starts: &BTreeSet<Offset>) -> Vec<Option<i32>> {
     starts.range(..log.leo).map(epoch).collect()
 }
 
-fn exhibit(node: Node, log: &LogReport, starts: &BTreeSet<Offset>) -> Exhibit {
+fn reported_log(node: Node, log: &LogReport, starts: &BTreeSet<Offset>) -> ReportedLog {
     let (start, hw) = log.committed.unwrap_or_default();
     let holding = Holding::new(node, Standing::Outside, epochs_of(log, starts));
-    Exhibit::new(holding, rank(starts, start), rank(starts, hw))
+    ReportedLog::new(holding, rank(starts, start), rank(starts, hw))
 }

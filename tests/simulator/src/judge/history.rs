@@ -25,7 +25,7 @@ pub fn tail_of(LogEnd { last_epoch, leo, hw, .. }: LogEnd) -> Tail<Epoch, Offset
     Tail { last_epoch, leo, hw }
 }
 
-/// A sustained objection.
+/// An accepted objection.
 #[derive(Clone, Copy)]
 pub struct Dispute {
     pub objector: BrokerId,

@@ -11,6 +11,7 @@ use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
 use klog_sim::rng::XorShift;
 use klog_terms::bounds::{Bounds, Budget, Unclean};
+use klog_terms::ghost::Exemption;
 use klog_terms::property::Property;
 use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 
@@ -76,6 +77,40 @@ fn a_late_response_truncates_a_last_copy_only_without_epoch_starts() {
     };
     assert!(is_given_up(&[Fault::UnrecordedEpochStart]));
     assert!(!is_given_up(&[]));
+}
+
+/// Both brokers have a committed record. Under the fault, broker 2 then leads without it.
+#[test]
+fn a_wrong_disk_excuses_only_an_altered_log_or_the_last_copy() {
+    let fetch = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
+    let response = Action::DeliverFetchAnswer { from: 1, to: 2 };
+    let apply = Action::ApplyMetadata { broker: 2, records: 1 };
+    let [crash, fence]: [fn(u8) -> Action; 2] =
+        [|broker| Action::Crash { broker }, |broker| Action::Fence { broker }];
+    let replaced = |broker| Action::RollBack { broker, end: 0 };
+    let failures = Bounds { min_isr: 2, crashes: 2, ..Bounds::NOTHING };
+    let scope = Scope::from(Bounds { records: 1, acks: vec![Acks::All], ..failures });
+    let system =
+        System::new(Protocol::klog_with(&[Fault::TrustOwnDisk]), scope.with_wrong_disks(Some(2)));
+    for (disks, excuse) in [
+        (vec![replaced(2)], None),
+        (vec![replaced(2), replaced(1)], Some(Exemption::LastCopyOnWrongDisk)),
+        (vec![Action::AlterDisk { broker: 2, start: 0, end: 0 }], Some(Exemption::AlteredLog)),
+    ] {
+        let script = [
+            &[Action::Produce { broker: 1, acks: Acks::All }, fetch, response, fetch][..],
+            &[crash(1), crash(2), fence(1), fence(2)],
+            &disks,
+            &[Action::Restart { broker: 2 }, apply, Action::Unfence { broker: 2 }, apply],
+            &[Action::BeginEpoch { broker: 2 }, apply],
+        ]
+        .concat();
+        assert_eq!(split_enabled(&system, &script).1, []);
+        let end =
+            script.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
+        assert_eq!(Property::OneCopySuffices.check(&system.view(&end)).is_some(), excuse.is_none());
+        assert!(excuse.is_none_or(|excuse| end.ghost().has_exempted(excuse)));
+    }
 }
 
 #[test]

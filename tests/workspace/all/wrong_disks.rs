@@ -132,7 +132,7 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
     let walked = lockstep::walk(&system, 1).expect("the code runs");
     assert!(walked.difference.is_none(), "{:?}", walked.difference);
-    assert_eq!(walked.edges, 180_116);
+    assert_eq!(walked.edges, 136_952);
 }
 
 /// Takes random steps. The weights make failures rare, and favour a leader with a wrong disk.

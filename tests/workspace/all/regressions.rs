@@ -268,16 +268,16 @@ fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
         json!({"peers": "all", "lanes": ["quorum", "brokers"], "way": "both", "harm": "drop"});
     let cut = json!({"cut": links});
     let kill = json!({"die": {"how": "kill"}});
-    let step = |broker: u8, what: &Value, at_ms: u32, for_ms: u32| {
+    let planned = |broker: u8, what: &Value, at_ms: u32, for_ms: u32| {
         let who = json!({"broker": broker});
         json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})
     };
     simulate(&plan(&[
         header,
         lead(1, 1000),
-        step(3, &cut, 1900, 6000),
-        step(1, &tamper, 2000, 1000),
-        step(2, &kill, 7000, 11_000),
+        planned(3, &cut, 1900, 6000),
+        planned(1, &tamper, 2000, 1000),
+        planned(2, &kill, 7000, 11_000),
     ]))
 }
 

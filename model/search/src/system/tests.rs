@@ -6,7 +6,6 @@ use std::ops::ControlFlow::Continue;
 use klog_protocol::Protocol;
 use klog_terms::bounds::{Bounds, Interleaving};
 use klog_terms::{Acks, Action};
-use levelwise::Space as _;
 use levelwise::fingerprint::of_value;
 
 use super::System;
@@ -39,8 +38,8 @@ fn outcomes(system: &System, is_allowed: Filter) -> (BTreeSet<u64>, usize) {
     (outcomes, steps)
 }
 
-fn klog(failures: Bounds) -> System {
-    let bounds = Bounds { records: 1, acks: vec![Acks::All], ..failures };
+fn klog(failures: &Bounds) -> System {
+    let bounds = Bounds { records: 1, acks: vec![Acks::All], ..*failures };
     System::up_to_symmetry(Protocol::klog(), bounds, 0)
 }
 
@@ -53,8 +52,8 @@ fn a_report_of_records_changes_nothing_once_no_power_loss_is_left() {
         Bounds { fences: 1, deletions: 1, ..power_loss.clone() },
         Bounds { reassignments: 1, ..power_loss },
     ] {
-        let all = outcomes(&klog(failures.clone()), |_, _| true);
-        let fewer = outcomes(&klog(failures.clone()).skipping_idle_reports(), |_, _| true);
+        let all = outcomes(&klog(&failures), |_, _| true);
+        let fewer = outcomes(&klog(&failures).skipping_idle_reports(), |_, _| true);
         assert!(all.0 == fewer.0 && fewer.1 < all.1, "{failures:?}");
     }
 }
@@ -70,7 +69,7 @@ fn a_report_after_its_senders_death_is_like_one_before_it() {
         _ => true,
     };
     let system =
-        klog(Bounds { power_losses: 2, interleaving: Interleaving::Full, ..Bounds::NOTHING });
+        klog(&Bounds { power_losses: 2, interleaving: Interleaving::Full, ..Bounds::NOTHING });
     let (all, timely) = (outcomes(&system, |_, _| true), outcomes(&system, is_timely));
     assert!(all.0 == timely.0 && timely.1 < all.1);
     let silent = outcomes(&system, |_, action| !matches!(action, Action::BeginEpoch { .. }));

@@ -185,7 +185,8 @@ fn the_comparison_of_models_has_the_counts_of_the_suite() {
         run("check", &["list", "models"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
     let counts = read("model/check/state-counts.csv");
     for name in ["reassign", "put-back", "reassign-twice"] {
-        let row = counts.lines().find(|row| row.starts_with(&format!("{name},klog,"))).unwrap();
+        let row =
+            counts.lines().find(|row| row.starts_with(&format!("{name},plain-isr,"))).unwrap();
         let states = text::thousands(row.split(',').nth(3).unwrap().parse().unwrap());
         assert!(listed.contains(&format!("{name} ({states} states)")), "{row}");
     }

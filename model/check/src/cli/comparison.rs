@@ -45,7 +45,7 @@ pub const MODELS: &[PublicModel] = &[
                   committed-survives; ValidControllerIsrAndElr and the ISR half of \
                   ReplicationQuorumSuperset are isr-sound; that a reassignment completes, and a \
                   write is answered and reaches every replica, is no-fair-livelock. These hold \
-                  within the guarantee under klog, exhausted without symmetry, in reassign \
+                  within the guarantee under plain-isr, exhausted without symmetry, in reassign \
                   (157,684 states), put-back (202,206 states) and reassign-twice (16,683 states). \
                   Not checked as such: NoCommittedRecordLostGlobally, MinIsrRecoveryQuorum, the \
                   other liveness properties. TLC was not run on these bounds",

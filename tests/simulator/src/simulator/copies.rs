@@ -156,6 +156,9 @@ struct Partition {
     lowered_ends: u64,
     /// Offsets below this one were deleted, and are written again after a loss.
     reused: u64,
+    /// What `committed` and `deleted` were before each loss of deleted records. A later snapshot can
+    /// bring the same records back, and their deletion then still counts.
+    lost_deletions: Vec<(Epochs, u64)>,
 }
 
 impl Copies {
@@ -513,7 +516,17 @@ impl Partition {
             let later = written.0.range(self.end..high_watermark).map(|it| (*it.0, *it.1));
             first.into_iter().chain(later).for_each(|it| self.committed.write(it.0, it.1));
             (self.end, self.committed_in) = (high_watermark, epoch.max(self.committed_in));
+            self.deleted = self.deleted.max(self.deleted_before_losses());
         }
+    }
+
+    /// The offset below which the very records that are committed now were deleted before a loss.
+    fn deleted_before_losses(&self) -> u64 {
+        let shared_end = |(epochs, deleted): &(Epochs, u64)| {
+            let is_same = |offset: &u64| epochs.at(*offset) == self.committed.at(*offset);
+            (self.deleted..self.end.min(*deleted)).take_while(is_same).last().map(|last| last + 1)
+        };
+        self.lost_deletions.iter().filter_map(shared_end).max().unwrap_or(0)
     }
 
     /// Checks that a new leader's log has the committed records. A broker that learns of its
@@ -579,6 +592,7 @@ impl Partition {
         (self.start, self.end) = (start.min(end), end);
         if end < self.deleted {
             self.reused = self.reused.max(self.deleted);
+            self.lost_deletions.push((self.committed.clone(), self.deleted));
         }
         self.deleted = self.deleted.min(end);
         Loss {

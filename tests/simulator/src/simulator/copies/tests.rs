@@ -121,6 +121,19 @@ fn a_log_start_from_before_a_loss_deletes_no_later_record() {
 }
 
 #[test]
+fn a_deletion_outlasts_a_loss_only_for_the_records_that_return() {
+    let deleted = |returned| {
+        let mut partition = after("1133", ["1133"; 4]).partitions.remove(&OF).unwrap();
+        partition.deleted = 3;
+        partition.cut((Duration::ZERO, OF), 1);
+        partition.written.insert(2, epochs(returned));
+        partition.commit(2, Epoch(5), 4);
+        partition.deleted
+    };
+    assert_eq!(["1133", "1155", "1555"].map(deleted), [3, 2, 1]);
+}
+
+#[test]
 fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
     let is_excused = |(is_hit, recovered, now)| {
         let mut partition = Partition { starts: [(1, 5)].into(), ..Partition::default() };

@@ -219,13 +219,13 @@ impl Controller {
     fn settle_on(&mut self, leader: BrokerId) {
         let start = self.report_of(leader).map_or(Offset(0), LogReport::log_start);
         let next_epoch = Epoch(self.partition.leader_epoch.0 + 1);
-        let overruled = self.false_alarm().map(|(_, objector)| (objector, next_epoch));
-        let is_refuted = overruled.is_some();
+        let must_follow = self.false_alarm().map(|(_, objector)| (objector, next_epoch));
+        let is_refuted = must_follow.is_some();
         let Some(history) = self.history_mut() else { return };
         if history.dispute.take().is_none() {
             return;
         }
-        history.must_follow = overruled;
+        history.must_follow = must_follow;
         if !is_refuted {
             history.deletable = history.deletable.map(|deletable| deletable.max(start));
         }

@@ -14,7 +14,7 @@ pub struct History {
     pub had_records: bool,
     pub dispute: Option<Dispute>,
     /// The replica whose objection was refuted, and the leader epoch in which it must obey.
-    pub overruled: Option<(BrokerId, Epoch)>,
+    pub must_follow: Option<(BrokerId, Epoch)>,
     /// From metadata version 4 on, the latest epoch whose leader may lead, and its recorded start.
     pub begun: Option<(Epoch, Option<Offset>)>,
     /// The offsets below this one were deleted, and then written again.
@@ -42,7 +42,7 @@ impl History {
     pub fn checks_of(&self, broker: BrokerId, partition: &PartitionImage) -> Checks {
         let is_candidate = partition.isr.contains(&broker) || partition.elr.contains(&broker);
         let mut checks = Checks::default();
-        if self.overruled != Some((broker, partition.leader_epoch)) {
+        if self.must_follow != Some((broker, partition.leader_epoch)) {
             checks.defends_from = Some(if is_candidate { Epoch(0) } else { self.unclean_epoch });
         }
         checks.deletable = self.deletable;
@@ -57,7 +57,7 @@ impl History {
     /// Ends the dispute, if there is one, with the election of this log in `epoch`.
     pub fn settle(&mut self, winner: &LogReport, is_refuted: bool, epoch: Epoch) {
         let Some(dispute) = self.dispute.take() else { return };
-        self.overruled = is_refuted.then_some((dispute.objector, epoch));
+        self.must_follow = is_refuted.then_some((dispute.objector, epoch));
         if let Some((start, _)) = winner.committed.filter(|_| !is_refuted) {
             self.deletable = self.deletable.map(|deletable| deletable.max(start));
         }

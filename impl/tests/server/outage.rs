@@ -180,7 +180,10 @@ fn the_forced_elections_of_one_request_are_committed_together() {
     fleet.start(&[1, 2]);
     eventually("every partition waits for broker 3", || {
         let described = fleet.json("describe partitions t");
-        let waits = |partition: &Value| partition["awaited"] == json!([3]);
+        let waits = |partition: &Value| {
+            let ends = partition["log_ends"].as_array().into_iter().flatten();
+            partition["awaited"] == json!([3]) && ends.filter(|end| end.is_u64()).count() == 2
+        };
         described["partitions"].as_array()?.iter().all(waits).then_some(())
     });
     let entries = || fleet.json("quorum describe")["high_watermark"].as_u64().unwrap() as usize;

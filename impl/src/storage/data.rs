@@ -348,7 +348,7 @@ impl LogDirs {
         }
         self.checkpoint(logs)?;
         for folder in &mut self.folders {
-            checkpoint::write_clean_shutdown(&mut folder.root, epoch)?;
+            folder.mark_clean(epoch, logs.iter().map(|(log, _)| &**log))?;
         }
         self.folders.iter_mut().try_for_each(Folder::remove_acknowledged)
     }

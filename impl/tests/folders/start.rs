@@ -44,7 +44,10 @@ fn a_clean_shutdown_leaves_kafkas_layout_and_nothing_else() {
     assert_eq!(
         all,
         [
-            (".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":42}"),
+            (
+                ".kafka_cleanshutdown",
+                r#"{"version":0,"brokerEpoch":42,"logEnds":{"orders-0":[4,0]}}"#
+            ),
             ("log-start-offset-checkpoint", "0\n1\norders 0 1"),
             ("meta.properties", "version=1\ncluster.id=c\nnode.id=3\nklog.crc32c=f0534183"),
             ("orders-0/leader-epoch-checkpoint", "0\n1\n0 0"),
@@ -110,6 +113,25 @@ fn evidence_of_a_loss_makes_a_start_unclean_in_spite_of_the_marker() {
         assert!(out.ends_with("was unclean\n") && err.contains(note), "{note}: {err}");
         assert!(!folder.path().join(".kafka_cleanshutdown").exists());
     }
+}
+
+/// The backup is whole in itself, and has no marker that would replace the later one.
+#[test]
+fn a_backup_under_a_later_marker_is_clean_only_if_it_has_the_same_log() {
+    let starts_clean = |(epoch, batches)| {
+        let [folder, backup] = [(); 2].map(|()| tempdir().unwrap());
+        stopped(folder.path());
+        let (dirs, mut log) = create(backup.path());
+        append(&mut log, epoch, batches);
+        dirs.shut_down(&mut [(&mut log, Offset(0))], EPOCH).unwrap();
+        let marker = ".kafka_cleanshutdown";
+        fs::copy(folder.path().join(marker), backup.path().join(marker)).unwrap();
+        let (_, started) = start(backup.path()).unwrap();
+        let is_told = started.notes.concat().contains("is not the log that ended at offset 10");
+        assert_eq!(is_told, started.clean_shutdown.is_none(), "{:?}", started.notes);
+        started.clean_shutdown.is_some()
+    };
+    assert_eq!([(0, 5), (0, 4), (0, 0), (1, 5)].map(starts_clean), [true, false, false, false]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -11,12 +11,12 @@ use super::acknowledged::{Former, entries_path};
 use super::layout::{self, Directory, Identity, Purpose, TopicPartition, parse_directory};
 use super::{Damaged, DataError, Opened, Options, Started, Starter, trust};
 use crate::storage::disk::{Disk as _, FsDisk, Lock};
-use crate::storage::log::checkpoint::{self, Offsets};
+use crate::storage::log::checkpoint::{self, EpochStart, LogEnds, Offsets};
 use crate::storage::log::{
     Checkpoints, Log, LogConfig, LogError, SUMMARY_FILE, StoredBatch, Survey, is_segment,
     split_name,
 };
-use crate::types::{BrokerEpoch, Offset};
+use crate::types::{BrokerEpoch, Epoch, Offset};
 use crate::wire::TopicId;
 
 /// The lock file, which has the same name as in Kafka.
@@ -174,7 +174,10 @@ impl Folder {
         // marker.
         let inner = inner_markers.first().copied().flatten();
         let inner = inner.filter(|_| inner_markers.iter().all(|it| *it == inner));
-        let marker = checkpoint::read_clean_shutdown(&self.root)?.or(inner);
+        let (marker, log_ends) = checkpoint::read_clean_shutdown_at(&self.root)?.unzip();
+        let moved = self.moved_ends(&log_ends.unwrap_or_default(), surveyed);
+        let marker = marker.or(inner).filter(|_| moved.is_empty());
+        notes.extend(moved);
         let gone = layout::gone(&self.root, &self.checkpoints, &names);
         // Ignore the marker if `.klog_acknowledged` exists, because a clean shutdown removes that
         // file. Both can exist if a backup of a running broker was restored over this folder.
@@ -187,6 +190,38 @@ impl Folder {
             names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();
         self.checkpoints.retain(|partition, _| present.contains(partition));
         Ok(marker)
+    }
+
+    /// Describes each log that looks whole, but does not end where the clean shutdown left it.
+    fn moved_ends(
+        &self,
+        log_ends: &LogEnds,
+        surveyed: &BTreeMap<TopicPartition, Surveyed>,
+    ) -> Vec<String> {
+        let describe = |((topic, index), log): (&TopicPartition, &Surveyed)| {
+            let (name, survey) = (format!("{topic}-{index}"), &log.survey);
+            let former = log_ends.get(&name).filter(|_| survey.is_whole())?;
+            let path = self.root.path(&name);
+            (*former != end_of(survey.start..survey.leo, &survey.epochs)).then(|| {
+                let (path, end) = (path.display(), former.0);
+                format!("{path} is not the log that ended at offset {end} at the clean shutdown")
+            })
+        };
+        surveyed.iter().filter_map(describe).collect()
+    }
+
+    /// Writes the clean shutdown marker, with the ends of those logs that are in this folder.
+    pub fn mark_clean<'a>(
+        &mut self,
+        epoch: BrokerEpoch,
+        logs: impl Iterator<Item = &'a Log<FsDisk>>,
+    ) -> Result<(), LogError> {
+        let entry = |log: &Log<FsDisk>| {
+            let (topic, index) = self.partition_at(log.disk().root())?;
+            Some((format!("{topic}-{index}"), end_of(log.start()..log.leo(), log.epochs())))
+        };
+        let log_ends = logs.filter_map(entry).collect();
+        checkpoint::write_clean_shutdown_at(&mut self.root, epoch, log_ends)
     }
 
     /// Scans one log. An invalid last batch normally counts as a torn tail, but counts as
@@ -324,4 +359,10 @@ impl Surveyed {
         notes.extend(survey.losses.iter().cloned());
         Ok(Self { disk: disk.clone(), topic_id, survey })
     }
+}
+
+/// The LEO of a log with these offsets, and the epoch of its last record.
+fn end_of(offsets: Range<Offset>, epochs: &[EpochStart]) -> (Offset, Option<Epoch>) {
+    let last = epochs.iter().rfind(|entry| entry.start < offsets.end);
+    (offsets.end, last.filter(|_| !offsets.is_empty()).map(|entry| entry.epoch))
 }

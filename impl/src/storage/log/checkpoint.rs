@@ -8,7 +8,7 @@ mod text;
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::LogError;
 use crate::storage::disk::Disk;
@@ -313,17 +313,34 @@ pub const SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 
 const SHUTDOWN_VERSION: u32 = 0;
 
-#[derive(Deserialize)]
+/// The LEO and the last epoch of each log in a data folder, by the name of its directory.
+pub(crate) type LogEnds = BTreeMap<String, (Offset, Option<Epoch>)>;
+
+#[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct CleanShutdown {
     version: u32,
     broker_epoch: i64,
+    /// Kafka ignores this field. A backup that is copied over the folder leaves the marker in
+    /// place, so the marker must say which logs it describes.
+    #[serde(default, skip_serializing_if = "LogEnds::is_empty")]
+    log_ends: LogEnds,
 }
 
 /// Writes [`SHUTDOWN_FILE`] atomically and durably (rule D3).
 pub fn write_clean_shutdown<D: Disk>(disk: &mut D, epoch: BrokerEpoch) -> Result<(), LogError> {
-    let text = format!("{{\"version\":{SHUTDOWN_VERSION},\"brokerEpoch\":{epoch}}}");
-    Ok(disk.replace(SHUTDOWN_FILE, text.as_bytes())?)
+    write_clean_shutdown_at(disk, epoch, LogEnds::new())
+}
+
+/// Like [`write_clean_shutdown`], for a data folder whose logs have these ends.
+pub(crate) fn write_clean_shutdown_at<D: Disk>(
+    disk: &mut D,
+    epoch: BrokerEpoch,
+    log_ends: LogEnds,
+) -> Result<(), LogError> {
+    let marker = CleanShutdown { version: SHUTDOWN_VERSION, broker_epoch: epoch.0, log_ends };
+    let text = serde_json::to_vec(&marker).expect("its keys are strings");
+    Ok(disk.replace(SHUTDOWN_FILE, &text)?)
 }
 
 /// Returns the broker epoch in [`SHUTDOWN_FILE`], and durably removes the file (rule D3). A missing
@@ -339,12 +356,19 @@ pub fn take_clean_shutdown<D: Disk>(disk: &mut D) -> Result<Option<BrokerEpoch>,
 
 /// The broker epoch in [`SHUTDOWN_FILE`]; `None` if it is missing or corrupt.
 pub fn read_clean_shutdown<D: Disk>(disk: &D) -> Result<Option<BrokerEpoch>, LogError> {
-    Ok(disk.read_file(SHUTDOWN_FILE)?.and_then(|bytes| parse_clean_shutdown(&bytes)))
+    Ok(read_clean_shutdown_at(disk)?.map(|(epoch, _)| epoch))
 }
 
-fn parse_clean_shutdown(bytes: &[u8]) -> Option<BrokerEpoch> {
-    let CleanShutdown { version, broker_epoch } = serde_json::from_slice(bytes).ok()?;
-    (version == SHUTDOWN_VERSION && broker_epoch >= 0).then_some(BrokerEpoch(broker_epoch))
+/// Like [`read_clean_shutdown`], with the log ends that the marker lists.
+pub(crate) fn read_clean_shutdown_at<D: Disk>(
+    disk: &D,
+) -> Result<Option<(BrokerEpoch, LogEnds)>, LogError> {
+    let marker =
+        disk.read_file(SHUTDOWN_FILE)?.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let Some(CleanShutdown { version: SHUTDOWN_VERSION, broker_epoch, log_ends }) = marker else {
+        return Ok(None);
+    };
+    Ok((broker_epoch >= 0).then_some((BrokerEpoch(broker_epoch), log_ends)))
 }
 
 // ---- Damaged files ----

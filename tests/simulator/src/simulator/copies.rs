@@ -156,8 +156,8 @@ struct Partition {
     lowered_ends: u64,
     /// Offsets below this one were deleted, and are written again after a loss.
     reused: u64,
-    /// What `committed` and `deleted` were before each loss of deleted records. A later snapshot can
-    /// bring the same records back, and their deletion then still counts.
+    /// What `committed` and `deleted` were before each loss of deleted records. A later snapshot
+    /// can bring the same records back, and their deletion then still counts.
     lost_deletions: Vec<(Epochs, u64)>,
 }
 

@@ -661,3 +661,31 @@ where
     let too_big = |_| AdapterError::hidden(format!("{what} {number} does not fit a trace"));
     number.try_into().map_err(too_big)
 }
+
+#[cfg(test)]
+mod tests {
+    use klog::controller::Elr;
+
+    use super::*;
+
+    #[test]
+    fn a_wrong_value_in_a_controller_field_that_no_view_has_is_a_difference() {
+        const ID: BrokerId = BrokerId(1);
+        const REPORT: &str =
+            r#"{"broker": 1, "broker_epoch": 1, "leader_epoch": 0, "leo": 0, "epochs": []}"#;
+        let errors: [fn(&mut WholeController); 5] = [
+            |whole| whole.brokers.get_mut(&ID).unwrap().state = BrokerState::Fenced,
+            |whole| whole.reports = [(ID, serde_json::from_str(REPORT).unwrap())].into(),
+            |whole| whole.flushing = [(ID, whole.partition.partition_epoch)].into(),
+            |whole| whole.restored = [ID].into(),
+            |whole| whole.must_follow = Some((ID, Epoch(0))),
+        ];
+        for plant in errors {
+            let mut whole = Controller::new(vec![ID], 1, Elr::On).whole();
+            whole.sessions.insert(ID, 0);
+            assert!(check_unshown(&whole).is_ok());
+            plant(&mut whole);
+            assert!(check_unshown(&whole).is_err(), "{whole:?}");
+        }
+    }
+}

@@ -60,7 +60,8 @@ fn the_committed_traces_replay() {
         let rows = lines.iter().filter(|it| it.contains(&format!(" steps  {result}"))).count();
         assert!(summary[line].starts_with(&format!("{} {result}", rows / 2)), "{}", below.out);
     }
-    assert_fits(&below.out, 4);
+    assert!(summary[3].contains("of all traces are based on plain-isr"), "{}", below.out);
+    assert_fits(&below.out, 5);
 }
 
 fn assert_fits(text: &str, lines: usize) {
@@ -78,7 +79,8 @@ fn a_few_traces_are_explained_in_plain_words() {
         "under a broken rule, truncate-to-hw: a follower truncates to its own high watermark",
         "replica.rs does not follow it in step 7",
         "The trace truncates b2's log from LEO 1 to 0; replica.rs keeps it.",
-        "under the correct rules. replica.rs agrees with the model in all 7 steps.",
+        "under plain-isr, so the code runs without epoch starts and objections.",
+        "replica.rs agrees with the model in all 7 steps.",
     ] {
         assert_eq!(words.matches(sentence).count(), 1, "{sentence}: {}", ran.out);
     }

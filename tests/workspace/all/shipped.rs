@@ -28,8 +28,19 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
         assert_eq!(search["protocol"], name, "{flags}");
         assert_eq!(search["actions"]["begin-epoch"].as_u64() > Some(0), name == "klog", "{flags}");
     }
-    let refused = run("check", &["run", "--protocol", "plain-isr", "--wrong-disks", "0"]);
-    assert!(refused.err.contains("use --protocol klog"), "{}", refused.err);
+    for protocol in ["plain-isr", "plain-isr+truncate-to-hw"] {
+        let refused = run("check", &["run", "--protocol", protocol, "--wrong-disks", "0"]);
+        assert!(refused.err.contains("use --protocol klog"), "{}", refused.err);
+    }
+}
+
+#[test]
+fn no_comparison_takes_klog_and_plain_isr_for_the_same() {
+    let trace = "--trace=traces/diverge/unrecorded-epoch-start.jsonl";
+    let refused = run("check", &["compare", "klog", "plain-isr", trace]);
+    assert!(refused.code == Some(2) && refused.err.contains("klog+unrecorded-epoch-start"));
+    let advised = run("check", &["compare", "klog", "klog+unrecorded-epoch-start", trace]);
+    assert!(advised.out.contains(" diverge at "), "{}", advised.out);
 }
 
 #[test]

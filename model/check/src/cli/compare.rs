@@ -36,6 +36,13 @@ pub fn compare(command: &Compare) -> CommandResult {
         Ok::<_, String>((name, CachingNavigator::new(side)))
     };
     let (one, other) = (resolve(&command.one)?, resolve(&command.other)?);
+    let bases = [&command.one, &command.other].map(|typed| parts(typed)[0]);
+    if one.0 == other.0 && bases.contains(&KLOG) && bases.contains(&PLAIN) {
+        return Err(format!(
+            "{KLOG} and {PLAIN} elect in different steps, so no trace fits both; compare {KLOG} \
+             with {KLOG}+unrecorded-epoch-start along a trace of {KLOG}"
+        ));
+    }
     let names = [one.0.as_str(), other.0.as_str()];
     let sides: [&dyn Navigator; 2] = [&one.1, &other.1];
     let comparison = Comparison::of(sides, &path);

@@ -325,8 +325,8 @@ impl ModelArgs {
 
     /// Refuses wrong disks, which bring in klog's rules, if the user has left them out.
     pub fn allow_wrong_disks(&self, budget: Option<u8>) -> Result<(), UsageError> {
-        let is_plain = names::protocol(&self.protocol)
-            .is_ok_and(|named| named.name == PLAIN && named.is_correct());
+        let is_plain =
+            names::protocol(names::parts(&self.protocol)[0]).is_ok_and(|base| base.name == PLAIN);
         if is_plain && budget.is_some() {
             return Err(format!("{PLAIN} has no rules for wrong disks; use --protocol klog"));
         }

@@ -46,6 +46,10 @@ pub fn origin(header: &Header) -> Vec<String> {
     let Header { faults, property, verdict, .. } = header;
     let protocol = header.protocol_name();
     let mut sentences = match &faults[..] {
+        [] if protocol == klog_terms::PLAIN => vec![format!(
+            "The model recorded this trace under {protocol}, so the code runs without epoch starts \
+             and objections."
+        )],
         [] => vec!["The model recorded this trace under the correct rules.".to_owned()],
         [fault] => {
             vec![format!("The model recorded this trace under a broken rule, {}", describe(fault))]

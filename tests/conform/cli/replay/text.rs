@@ -64,12 +64,18 @@ fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
     let (diverging, agreeing): (Vec<_>, Vec<_>) = passed.partition(|it| it.parted.is_some());
     let steps: usize = agreeing.iter().map(|it| it.steps).sum();
     let mut text = String::new();
+    let headers = all.iter().filter_map(|replayed| Some(&replayed.trace.as_ref()?.header));
+    let plain = headers.filter(|header| header.wrong_disks.is_none()).count();
     for (count, what) in [
         (agreeing.len(), format!("agree: the real code follows the model in all {steps} steps")),
         (
             diverging.len(),
             "diverge as predicted: recorded under a broken rule, which the code does not follow"
                 .to_owned(),
+        ),
+        (
+            plain,
+            "of all traces are based on plain-isr, without epoch starts and objections".to_owned(),
         ),
         (failures.len(), "failed, the earliest step first:".to_owned()),
     ] {

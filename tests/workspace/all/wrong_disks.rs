@@ -12,6 +12,7 @@ use klog_search::system::state::StateExt as _;
 use klog_sim::rng::XorShift;
 use klog_terms::bounds::{Bounds, Budget, Unclean};
 use klog_terms::ghost::Exemption;
+use klog_terms::progress::Progress;
 use klog_terms::property::Property;
 use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
 
@@ -147,6 +148,7 @@ fn walk(system: &System, alters: bool, rng: &mut XorShift) -> Vec<Action> {
             Action::Snapshot { .. } => usize::from(!alters) * 10,
             Action::RollBack { .. } => usize::from(step > 40 && !alters) * 10,
             Action::Move { .. } if is_altered => 15,
+            Action::Reassign { to } if to.nodes().count() == 1 => 0,
             Action::Produce { .. } => 6,
             Action::Object { .. } | Action::ReportRecords { .. } => 4,
             _ if Budget::spent_by(action).is_some() => 1,
@@ -188,4 +190,63 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
     }
     println!("{objections} objections");
     assert!(objections > 20, "{objections}");
+}
+
+/// After a rollback, `one-copy-suffices` excuses a last copy on a replica that is being added or
+/// removed. The guarantee does not, so with min ISR 2 and two replicas no run may need that excuse.
+#[test]
+#[ignore = "slow"]
+fn one_rollback_lets_no_reassignment_take_a_last_copy() {
+    let (mut rng, mut with_both) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let failures = Bounds { crashes: 4, power_losses: 3, fences: 2, ..Bounds::NOTHING };
+    let cluster = Bounds { brokers: 3, min_isr: 2, reassignments: 4, ..failures };
+    let bounds = Bounds { records: 12, acks: vec![Acks::All], ..cluster };
+    for _ in 0..5000 {
+        let scope = Scope::from(bounds.clone()).with_wrong_disks(Some(1));
+        let system = System::new(Protocol::klog(), scope);
+        let (mut state, mut has_both) = (system.initial(), false);
+        let path = walk(&system, false, &mut rng);
+        for step in &path {
+            state = system.step(&state, *step).row;
+            assert!(Property::OneCopySuffices.check(&system.view(&state)).is_none(), "{path:?}");
+            assert!(!state.ghost().has_exempted(Exemption::LastCopyReassigned), "{path:?}");
+            has_both |= *step == Action::CompleteReassignment && state.ghost().disks.has_gone_back;
+        }
+        with_both += usize::from(has_both);
+    }
+    assert!(with_both > 100, "{with_both}");
+}
+
+/// Whether `can-settle` requires nothing once two brokers have a committed record, and then fail.
+fn need_not_settle(wrong_disks: u8, failures: &[Action]) -> bool {
+    let fetch = Action::DeliverFetch { from: 2, to: 1, connection: Connection::Open };
+    let response = Action::DeliverFetchAnswer { from: 1, to: 2 };
+    let budgets = Bounds { min_isr: 2, crashes: 1, power_losses: 2, ..Bounds::NOTHING };
+    let scope = Scope::from(Bounds { records: 1, acks: vec![Acks::All], ..budgets });
+    let system = System::new(Protocol::klog(), scope.with_wrong_disks(Some(wrong_disks)));
+    let produce = Action::Produce { broker: 1, acks: Acks::All };
+    let commit = [produce, fetch, response, fetch, Action::ReportRecords { broker: 1 }];
+    let script = [&commit, failures].concat();
+    assert_eq!(split_enabled(&system, &script).1, []);
+    let end = script.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
+    Progress::CanSettle.is_done(&system.view(&end))
+}
+
+#[test]
+fn after_power_losses_a_partition_must_settle_unless_it_has_lost_every_record() {
+    let is_exempt = |keep| {
+        let outage = [
+            [Action::PowerLoss { broker: 1, keep: 0 }, Action::PowerLoss { broker: 2, keep }],
+            [1, 2].map(|broker| Action::Fence { broker }),
+            [1, 2].map(|broker| Action::Restart { broker }),
+        ];
+        need_not_settle(0, &outage.concat())
+    };
+    assert_eq!([0, 1].map(is_exempt), [true, false]);
+}
+
+#[test]
+fn after_a_rollback_a_partition_with_an_eligible_replica_must_settle() {
+    let rollback = [Action::Crash { broker: 1 }, Action::RollBack { broker: 1, end: 0 }];
+    assert!(!need_not_settle(1, &rollback));
 }

@@ -141,7 +141,7 @@ impl Progress {
 /// one that has lost every record, since it waits for an operator (rule W3).
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
-    if world.ghost().disks.is_altered {
+    if world.ghost().disks.is_any_wrong() {
         return !image.has_no_candidate();
     }
     let had_records = image.history.is_some_and(|history| history.had_records);

@@ -740,6 +740,10 @@ impl<D: Disk> Log<D> {
     pub(crate) fn first_base(&self) -> Result<Option<Offset>, LogError> {
         for (at, segment) in self.segments.iter().enumerate() {
             if let (_, Some(header)) = self.locate(at, self.start().max(segment.base))? {
+                // A corrupt base offset looks like a gap that compaction has left.
+                if header.base_offset > self.start() {
+                    self.check(self.start()..header.next_offset())?;
+                }
                 return Ok(Some(header.base_offset));
             }
         }

@@ -186,6 +186,16 @@ fn tombstones_and_pinned_headers_stay_if_the_policy_says_so() {
 }
 
 #[test]
+fn a_corrupt_first_offset_is_not_taken_for_a_gap() {
+    for byte in [3, 7] {
+        let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
+        assert_eq!(log.first_base().unwrap(), Some(Offset(0)));
+        log.disk_mut().flip(super::FIRST_LOG, byte, 1);
+        assert!(log.first_base().is_err(), "byte {byte}");
+    }
+}
+
+#[test]
 fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
     let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
     let (cleaning, old) = (log.plan_cleaning(Offset(0), log.leo()).unwrap(), log.disk().clone());

@@ -463,10 +463,12 @@ impl Partition {
         log.good_batches().filter(is_committed).map(offsets).collect()
     }
 
-    /// Returns the first committed batch that has no good copy, and that no leader has deleted. The
-    /// records after it count as lost too.
+    /// Returns the first committed batch that has no good copy, and that no replica knows to be
+    /// deleted. The records after it count as lost too.
     fn first_destroyed(&self) -> Option<u64> {
-        self.destroyed.iter().find(|(_, next)| self.deleted < *next).map(|(base, _)| *base)
+        let starts = self.replicas.1.iter().filter_map(|broker| self.starts.get(broker));
+        let deleted = starts.max().map_or(self.deleted, |start| self.deleted.min(*start));
+        self.destroyed.iter().find(|(_, next)| deleted < *next).map(|(base, _)| *base)
     }
 
     /// Whether a log starts above the deleted records because failures have destroyed its front.

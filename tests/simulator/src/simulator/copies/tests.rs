@@ -134,6 +134,17 @@ fn a_deletion_outlasts_a_loss_only_for_the_records_that_return() {
 }
 
 #[test]
+fn a_deleted_batch_counts_as_destroyed_only_if_no_replica_knows_of_the_deletion() {
+    let destroyed = |start| {
+        let mut partition = after("1133", ["1133"; 4]).partitions.remove(&OF).unwrap();
+        (partition.deleted, partition.destroyed) = (4, [(3, 4)].into());
+        partition.starts = [(1, 0), (2, start), (3, 0)].into();
+        partition.first_destroyed()
+    };
+    assert_eq!([3, 4].map(destroyed), [Some(3), None]);
+}
+
+#[test]
 fn a_lower_log_start_is_excused_only_while_a_damaged_file_explains_it() {
     let is_excused = |(is_hit, recovered, now)| {
         let mut partition = Partition { starts: [(1, 5)].into(), ..Partition::default() };

@@ -366,6 +366,10 @@ impl<D: Disk> Log<D> {
                     || batch::unpack(bytes, *header).map_or(true, |it| it.records().any(is_ahead)));
             if has_one { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
+        // Damage can make a batch look empty, or look as if it came after a gap.
+        if found > from {
+            self.check(from..found)?;
+        }
         Ok(found)
     }
 

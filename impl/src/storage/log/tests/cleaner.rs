@@ -196,6 +196,16 @@ fn a_corrupt_first_offset_is_not_taken_for_a_gap() {
 }
 
 #[test]
+fn a_consumer_skips_no_batch_that_damage_has_emptied_or_moved() {
+    for (field, byte) in [("record count", 60), ("base offset", 7)] {
+        let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
+        assert_eq!(log.next_records(Offset(0), log.leo()).unwrap(), Offset(0));
+        log.disk_mut().flip(super::FIRST_LOG, byte, 1);
+        assert!(log.next_records(Offset(0), log.leo()).is_err(), "{field}");
+    }
+}
+
+#[test]
 fn a_damaged_segment_is_not_cleaned_and_a_deleted_one_not_brought_back() {
     let mut log = log_of(MemDisk::new(), SMALL, "a a a a b");
     let (cleaning, old) = (log.plan_cleaning(Offset(0), log.leo()).unwrap(), log.disk().clone());

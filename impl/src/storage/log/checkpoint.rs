@@ -196,6 +196,10 @@ pub(super) const TRUNCATED_FILE: &str = "truncated-to";
 /// If the file is empty, every gap is attributed to compaction, even a gap between segments.
 pub(super) const COMPACTED_FILE: &str = "compacted";
 
+/// What replaces a damaged [`COMPACTED_FILE`]. It explains any gap but one before the log's last
+/// batch, whose base offset no other batch limits.
+pub(super) const COMPACTED_ANYWHERE: Offset = Offset(i64::MAX as u64);
+
 /// Holds a new log start offset until the next write of [`LOG_START_FILE`] (rules G5, D5). This
 /// keeps deleted records from reappearing after a crash, as they can in Kafka.
 pub(super) const START_FILE: &str = "log-start";
@@ -390,7 +394,7 @@ pub(crate) fn reset_damaged<D: Disk>(
     } else if let Some(name) = [START_FILE, TRUNCATED_FILE].into_iter().find(is_file) {
         write_offset(disk, name, Offset(0))?;
     } else if is_file(&COMPACTED_FILE) {
-        write_offset(disk, COMPACTED_FILE, Offset(i64::MAX as u64))?;
+        write_offset(disk, COMPACTED_FILE, COMPACTED_ANYWHERE)?;
     } else {
         return Ok(None);
     }

@@ -53,6 +53,8 @@ struct Run {
     next: Offset,
     /// Whether records may be missing since `next`.
     is_broken: bool,
+    /// Whether the last batch overlaps the next one. Either of them may have the wrong offset.
+    is_overlapped: bool,
 }
 
 impl<'a, D: Disk> Salvage<'a, D> {
@@ -76,7 +78,7 @@ impl<'a, D: Disk> Salvage<'a, D> {
     pub fn read(&self, from: Offset) -> Salvaged {
         let first = self.segments.partition_point(|segment| segment.base <= from).saturating_sub(1);
         let next = from.min(self.segments.get(first).map_or(from, |segment| segment.base));
-        let mut run = Run { from, bytes: Vec::new(), next, is_broken: false };
+        let mut run = Run { from, bytes: Vec::new(), next, is_broken: false, is_overlapped: false };
         for number in first..self.segments.len() {
             let base = self.segments[number].base;
             run.is_broken |= base != run.next && (number == first || !self.has_any_gap);
@@ -142,8 +144,9 @@ impl<'a, D: Disk> Salvage<'a, D> {
         &self,
         reader: &mut SegmentReader<'_, D>,
         (number, position): (usize, u64),
-        run: &Run,
+        run: &mut Run,
     ) -> Result<Option<BatchHeader>, DiskError> {
+        let is_overlapped = std::mem::take(&mut run.is_overlapped);
         let Ok(header) = reader.verified(position)? else { return Ok(None) };
         let (base, next) = (header.base_offset, header.next_offset());
         let is_legacy = batch::is_legacy(reader.bytes(position, header.bytes)?);
@@ -151,7 +154,7 @@ impl<'a, D: Disk> Salvage<'a, D> {
         if base < run.next || !is_legacy && epoch.is_some() && epoch != header.leader_epoch {
             return Ok(None);
         }
-        if base == run.next {
+        if base == run.next && !is_overlapped {
             return Ok(Some(header));
         }
         let following = if position + header.bytes < self.segments[number].bytes {
@@ -159,9 +162,19 @@ impl<'a, D: Disk> Salvage<'a, D> {
         } else {
             self.segments.get(number + 1).map(|segment| segment.base)
         };
-        let has_reason_for_gap = run.is_broken || self.is_compacted_below(base);
-        let fits = following.is_none_or(|following| following >= next);
-        Ok((following == Some(next) || has_reason_for_gap && fits).then_some(header))
+        if following == Some(next) {
+            return Ok(Some(header));
+        }
+        if following.is_some_and(|following| following < next) {
+            // Without compaction, the gap before this batch shows that it is the wrong one.
+            let may_be_right = run.is_broken || self.is_compacted_below(base);
+            run.is_overlapped =
+                may_be_right && position + header.bytes < self.segments[number].bytes;
+            return Ok(None);
+        }
+        let is_unbounded = following.is_none() && self.compacted == checkpoint::COMPACTED_ANYWHERE;
+        let has_reason_for_gap = run.is_broken || self.is_compacted_below(base) && !is_unbounded;
+        Ok((has_reason_for_gap && !is_overlapped).then_some(header))
     }
 
     /// Returns the position of the next valid batch, or the segment's size. The damaged batch's own

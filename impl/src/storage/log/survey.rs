@@ -472,7 +472,11 @@ impl<D: Disk> Scanner<'_, D> {
                 // segment, because the cleaner compacts only whole segments.
                 self.gaps.is_compacted(end.unwrap_or(base));
             }
-            self.gaps.is_unconfirmed = base > next && Some(base) > self.gaps.followed;
+            let is_last = end.is_none() && position + header.bytes == segment.bytes;
+            let is_unbounded =
+                is_last && self.gaps.followed == Some(checkpoint::COMPACTED_ANYWHERE);
+            self.gaps.is_unconfirmed =
+                base > next && (Some(base) > self.gaps.followed || is_unbounded);
             if self.gaps.is_unconfirmed && base > self.start {
                 self.gaps.found(|| at(offsets(), Some(GAP)), next);
             }
@@ -555,6 +559,8 @@ impl<D: Disk> Scanner<'_, D> {
             ));
             built.bytes += reader.skip(&header);
         }
-        Ok((built, next))
+        // A log that ends below its recovery point was not flushed after all.
+        let is_last = self.files.segments.last().is_some_and(|last| last.base == segment.base);
+        Ok(if is_last && next < point { nothing } else { (built, next) })
     }
 }

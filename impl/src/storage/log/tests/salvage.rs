@@ -1,6 +1,7 @@
 //! No flipped bit makes a checkpoint say something else, or a damaged log yield a wrong batch.
 
 use super::*;
+use crate::storage::log::batch;
 use crate::storage::log::checkpoint::{self, LOG_START_FILE, Offsets};
 use crate::storage::log::salvage::{Salvage, Salvaged};
 
@@ -55,6 +56,50 @@ fn a_flipped_bit_in_a_segment_costs_only_its_own_batch() {
             assert!(good_batches(flipped) == expected, "byte {byte} of {name}");
         });
     }
+}
+
+/// Returns a follower's log with a batch of four records at each offset, and the size of a batch.
+fn with_batches_at(bases: &[u64]) -> (MemDisk, u64) {
+    let (mut log, _) = open(MemDisk::new(), LogConfig::default());
+    let mut bytes = batch::build(&[(); 4].map(|()| batch::NewRecord::default())).unwrap();
+    for base in bases {
+        batch::stamp(&mut bytes, Offset(*base), Epoch(1));
+        log.append_follower(&bytes).unwrap();
+    }
+    (log.into_disk(), bytes.len() as u64)
+}
+
+fn good_bases(disk: &MemDisk) -> Vec<u64> {
+    let bytes = good_batches(disk);
+    crate::partition::records::headers(&bytes).map(|header| header.base_offset.0).collect()
+}
+
+#[test]
+fn of_two_compacted_batches_that_overlap_neither_is_good() {
+    let (mut disk, size) = with_batches_at(&[0, 8, 26, 40, 44]);
+    assert_eq!(good_bases(&disk), [0, 8, 26, 40, 44]);
+    TestDisk::flip(&mut disk, FIRST_LOG, 2 * size + 7, 16);
+    assert_eq!(good_bases(&disk), [0, 40, 44]);
+}
+
+#[test]
+fn a_forgotten_compaction_does_not_explain_a_gap_before_the_last_batch() {
+    let (mut disk, size) = with_batches_at(&[0, 8, 12]);
+    checkpoint::write_offset(&mut disk, checkpoint::COMPACTED_FILE, checkpoint::COMPACTED_ANYWHERE)
+        .unwrap();
+    assert!(Log::open(disk.clone(), LogConfig::default()).is_ok());
+    TestDisk::flip(&mut disk, FIRST_LOG, 2 * size + 5, 1);
+    assert_eq!(good_bases(&disk), [0, 8]);
+    assert!(Log::open(disk, LogConfig::default()).is_err());
+}
+
+#[test]
+fn a_log_that_ends_below_its_recovery_point_does_not_end_within_a_batch() {
+    const LAST_OFFSET_DELTA: u64 = 26;
+    let (mut disk, size) = with_batches_at(&[0, 4]);
+    TestDisk::flip(&mut disk, FIRST_LOG, size + LAST_OFFSET_DELTA, 3);
+    let opened = Log::open(disk, LogConfig { recovery_point: Offset(8), ..LogConfig::default() });
+    assert!(opened.ok().is_none_or(|(log, _)| log.leo() == Offset(4)));
 }
 
 fn good_batches(disk: &MemDisk) -> Vec<u8> {

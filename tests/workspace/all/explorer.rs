@@ -375,7 +375,8 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     ];
     let places = parts.map(|part| page.find(part).unwrap_or_else(|| panic!("no {part}: {page}")));
     assert!(places.is_sorted(), "{places:?}");
-    let searched = run("check", &["run", "--scenario", question::SCENARIO]).out;
+    let searched =
+        run("check", &["run", "--scenario", question::SCENARIO, "--protocol=plain-isr"]).out;
     let states = between(&searched, "exhausted: ", " states");
     assert_eq!(states, "229,722", "the manual quotes this count");
     assert!(page.contains(&format!(" in all {states} states")), "{page}");

@@ -47,7 +47,11 @@ fn ten_lines_have_the_counts_and_lengths_of_the_built_in_rules() {
             Some((name, Detection::By(scenario, goal, steps))) => {
                 (scenario, vec!["--fault", name], json!([goal.row().0, "violated", steps]))
             }
-            _ => ("one-crash", Vec::new(), json!(["committed-survives", "holds", null])),
+            _ => (
+                "one-crash",
+                vec!["--protocol", "plain-isr"],
+                json!(["committed-survives", "holds", null]),
+            ),
         };
         let by_line = found(scenario, &["--rule", &line]);
         assert_eq!(by_line, found(scenario, &flags), "{line}");

@@ -132,20 +132,24 @@ fn no_rule_can_tell_which_of_two_diverged_logs_outside_the_isr_is_committed() {
 #[test]
 #[ignore = "slow"]
 fn the_stale_truncation_is_the_only_violation_and_is_reported_by_name() {
-    let command = "check run --scenario stale-truncation --verbose";
+    let command = "check run --scenario stale-truncation --protocol plain-isr";
     assert!(read("docs/recovery.md").contains(command));
-    let result = run("check", &command.split(' ').skip(1).collect::<Vec<_>>());
+    let search: Vec<_> = command.split(' ').skip(1).collect();
+    let result = run("check", &[&search[..], &["--verbose"]].concat());
     let out = unwrapped(&result.out);
     assert_eq!(result.code, Some(12), "{out}");
     assert!(out.contains("VIOLATED no-stale-truncation in 14 steps"), "{out}");
     assert!(out.contains("exhausted: ") && !out.contains("Also violated"), "{out}");
 
-    let alone = ["run", "--scenario", "stale-truncation", "--property", OneCopySuffices.id()];
+    let alone = [&search[..], &["--property", OneCopySuffices.id()]].concat();
     assert!(run("check", &alone).out.contains("VIOLATED one-copy-suffices in 14 steps"));
 
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
-    run("check", &[&alone[..4], &["no-stale-truncation", "--record", folder]].concat());
+    run(
+        "check",
+        &[&search[..], &["--property", "no-stale-truncation", "--record", folder]].concat(),
+    );
     let replay = run("conform", &["replay", folder]);
     assert!(replay.code == Some(0) && replay.out.contains("all 14 steps"), "{}", replay.out);
 }

@@ -169,7 +169,7 @@ fn an_outage_with_new_disks_is_counted_by_the_copies_that_it_leaves() {
 /// Broker 1 keeps records that were never committed, and broker 2 keeps those that replaced them.
 #[test]
 #[ignore = "slow"]
-fn the_operator_elects_where_only_diverging_logs_are_left() {
+fn the_epoch_starts_decide_where_only_diverging_logs_are_left() {
     let (kill, replace) = (json!({"die": {"how": "kill"}}), json!("replace-disk"));
     let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});
     let lead = json!("lead");
@@ -181,7 +181,8 @@ fn the_operator_elects_where_only_diverging_logs_are_left() {
     ];
     let report =
         survive(5, &[&first[..], &[3, 4, 5].map(|it| (12_000, &replace, it, 100))].concat());
-    assert_eq!(report["runs_with_forced_election"], 1, "{report}");
+    assert_eq!(report["runs_with_one_copy"], 1, "{report}");
+    assert_eq!(report["runs_with_forced_election"], 0, "{report}");
 }
 
 /// On disks that never finish a flush, a broker that was killed does not come back.

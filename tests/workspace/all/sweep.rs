@@ -41,7 +41,7 @@ fn the_textbook_bug_loses_a_record_as_a_fault_and_as_a_rule() {
         let out = unwrapped(&ran.out);
         assert!(out.starts_with("elr under plain-isr+") && out.contains(cause), "{}", ran.out);
         assert!(out.contains("VIOLATED committed-survives in 11 steps"), "{}", ran.out);
-        assert!(out.contains("replay conform replay out/elr-klog+"), "{}", ran.out);
+        assert!(out.contains("replay conform replay out/elr-plain-isr+"), "{}", ran.out);
         assert_eq!(run_in(folder.path(), "conform", &["replay", "out"]).code, Some(0));
     }
 }
@@ -97,7 +97,7 @@ fn a_rule_cannot_pass_by_leaving_the_claim() {
     // election.
     let rule = ["run", "--rule=eligible_after: false", "--fault=elect-last-known-leader"];
     for (flags, code, words) in [
-        (&["--property", "data-loss"][..], 14, "Unchanged, klog has no such loss here."),
+        (&["--property", "data-loss"][..], 14, "Unchanged, plain-isr has no such loss here."),
         (&[], 12, "VIOLATED one-copy-suffices"),
     ] {
         let ran = run("check", &[&rule[..], &["--max-states", "60000"], flags].concat());

@@ -152,7 +152,7 @@ fn replayed(
 ) -> (usize, usize) {
     let (mut steps, mut diverged) = (0, 0);
     for bounds in all {
-        let correct = System::new(Protocol::klog(), bounds.clone());
+        let correct = System::new(protocol.keeping(|_| false), bounds.clone());
         let system = System::new(protocol.clone(), bounds);
         for seed in 1..=seeds {
             let mut stream = XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -209,7 +209,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     };
     // `replayed` skips the walks on which a fault has no effect. Cover those walks once here, under
     // the correct protocol.
-    assert!(!diverges(Protocol::klog()));
+    assert!(!diverges(Protocol::klog()) && !diverges(Protocol::plain()));
     // Split the faults across all cores. This test is among the last to start, so the other cores
     // would be idle.
     let cores = available_parallelism().map_or(1, NonZero::get);

@@ -61,7 +61,7 @@ fn a_flipped_bit_in_a_segment_costs_only_its_own_batch() {
 /// Returns a follower's log with a batch of four records at each offset, and the size of a batch.
 fn with_batches_at(bases: &[u64]) -> (MemDisk, u64) {
     let (mut log, _) = open(MemDisk::new(), LogConfig::default());
-    let mut bytes = batch::build(&[(); 4].map(|()| batch::NewRecord::default())).unwrap();
+    let mut bytes = build(&[(); 4].map(|()| NewRecord::default())).unwrap();
     for base in bases {
         batch::stamp(&mut bytes, Offset(*base), Epoch(1));
         log.append_follower(&bytes).unwrap();

@@ -154,8 +154,6 @@ struct Partition {
     lowered_starts: u64,
     claimed_tails: u64,
     lowered_ends: u64,
-    /// Offsets below this one were deleted, and are written again after a loss.
-    reused: u64,
     /// What `committed` and `deleted` were before each loss of deleted records. A later snapshot
     /// can bring the same records back, and their deletion then still counts.
     lost_deletions: Vec<(Epochs, u64)>,
@@ -479,7 +477,8 @@ impl Partition {
     /// Whether every committed record is deleted, and a log from before a loss could look the same.
     /// An election by logs then prefers a shorter log that has records.
     fn is_emptied_at_reused_offsets(&self) -> bool {
-        self.end <= self.deleted.min(self.reused)
+        let reused = self.lost_deletions.iter().map(|(_, deleted)| *deleted).max().unwrap_or(0);
+        self.end <= self.deleted.min(reused)
     }
 
     /// Tracks a broker's log and role. Returns the leader epoch if it becomes leader in this step.
@@ -593,7 +592,6 @@ impl Partition {
         }
         (self.start, self.end) = (start.min(end), end);
         if end < self.deleted {
-            self.reused = self.reused.max(self.deleted);
             self.lost_deletions.push((self.committed.clone(), self.deleted));
         }
         self.deleted = self.deleted.min(end);

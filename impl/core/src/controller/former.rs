@@ -1,6 +1,6 @@
 //! The election by logs below metadata version 4 (rules Y5 to Y7, Y9, W10).
 //!
-//! It trusts the log of a former ISR member, so a disk that has gone back can mislead log. It stays
+//! It trusts the log of a former ISR member, so a disk that has gone back can mislead it. It stays
 //! because every broker must apply the older entries of the metadata log as their release did.
 
 use std::cmp::Reverse;

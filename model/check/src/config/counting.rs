@@ -62,7 +62,7 @@ fn agrees(racks: &[&str], largest: usize) {
     let each_min_isr = |racks| (1..=placed(racks, 1).replicas).map(move |it| placed(racks, it));
     let settings = racks.iter().copied().flat_map(each_min_isr);
     for settings in settings.flat_map(|it| [it, Settings { flushes: true, ..it }]) {
-        let protocols = [KAFKA, "plain-isr"].map(|it| Protocol::by_name(it).unwrap());
+        let protocols = [KAFKA, "plain-isr"].map(|name| Protocol::by_name(name).unwrap());
         let trials = protocols.each_ref().map(|it| Trial::new(it, settings, &Failures::plenty()));
         let mut runs = trials.each_ref().map(Orderly::new);
         let sets = (1..=5).flat_map(|size| Failures::all(size, settings));

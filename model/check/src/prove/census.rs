@@ -130,7 +130,7 @@ fn mutants(survive: bool, scenarios: impl Fn(&Protocol) -> Vec<Scenario> + Sync,
 /// Finds a one-line rule that is equivalent to the mutant. Builds candidates by mutating the result
 /// or one input of the correct rule. Picks one that agrees with the mutant on all small arguments.
 fn line_of(mutant: &Mutant) -> Option<String> {
-    let form = Form::of(mutant.rule).filter(|it| PLAIN.rules.contains(it.name))?;
+    let form = Form::of(mutant.rule).filter(|form| PLAIN.rules.contains(form.name))?;
     let mutated = |it: &str| match mutant.name.rsplit('/').next().unwrap() {
         "one-more" => format!("(({it}) + 1)"),
         "one-less" => format!("max(({it}) - 1, 0)"),

@@ -197,6 +197,15 @@ impl<D: Disk> Shard<D> {
         hosted
     }
 
+    /// Carries out a deletion that has waited for the controller. If retention planned it, the time
+    /// that it takes counts as a retention run.
+    pub fn delete_if_allowed(&mut self, id: PartitionId, round: &mut Round<'_>) {
+        let Some(hosted) = self.touch(id) else { return };
+        if hosted.delete_if_allowed(round) {
+            self.timers.retaining_since.get_or_insert(round.now_ms);
+        }
+    }
+
     /// Drops the parked fetch of a closed connection.
     pub fn forget(&mut self, connection: u64) {
         self.fetches.forget(connection);
@@ -273,7 +282,9 @@ impl<D: Disk> Shard<D> {
         // As in Kafka, check for lag twice per `replica.lag.time.max.ms` (rule S1).
         let checks_lag = is_due(&mut timers.lag_check_at, config.lag_max_ms / 2, now_ms);
         let retains = is_due(&mut timers.retention_at, config.retention_interval_ms, now_ms);
-        timers.retaining_since = retains.then_some(now_ms);
+        if retains {
+            timers.retaining_since.get_or_insert(now_ms);
+        }
         timers.tick_at = timers.lag_check_at.min(now_ms + TICK_MS);
         for (id, hosted) in &mut self.hosted {
             if hosted.tick(checks_lag, round) || retains {

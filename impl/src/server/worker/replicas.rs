@@ -159,8 +159,8 @@ impl Worker {
             let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
             if is_new || known.is_none_or(differs) {
                 hosted.step(ReplicaInput::metadata(now_ms, image, notice), round);
-                hosted.delete_if_allowed(round);
                 hosted.doubt_start();
+                self.shard.delete_if_allowed(id, round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);

@@ -323,7 +323,9 @@ impl<D: Storage> Cluster<D> {
             )));
         }
         let (replica, below) = (self.running(id)?.replica(), Offset(to.into()));
-        if let Some(partition) = replica.registration().filter(|_| self.wrong_disks.is_some()) {
+        // As a broker does, ask only for committed records. The replica must refuse the others.
+        let asks = self.wrong_disks.is_some() && below <= replica.hw();
+        if let Some(partition) = replica.registration().filter(|_| asks) {
             let leader_epoch = partition.leader_epoch;
             self.accepts(CheckInput::AllowDeletion { leader_epoch, below });
             if self.controller.controller().deletable() < Some(below) {

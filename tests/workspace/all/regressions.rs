@@ -47,7 +47,7 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "hole-in-unflushed-records",
         script: open_a_log_with_an_unwritten_sector,
         symptom: "a valid batch after it",
-        likely_seed: Some(65),
+        likely_seed: Some(39),
     },
     Regression {
         fault: "fetch-over-its-limit",

@@ -31,6 +31,8 @@ pub use checkpoint::{Checkpoint, ResumeError};
 pub use compat::root::*;
 pub use disk::DiskError;
 pub use graph::{Answer, Graph, explore_graph};
+#[doc(hidden)]
+pub use memory::prefetch;
 pub use model_space::{Codec, InternedSpace, ModelSpace, PackedSpace, ReducedSpace, Symmetric};
 pub use options::{Limits, Options, OptionsError, Until};
 pub use outcome::{Bound, Counts, Hit, Outcome, Panic, Verdict, panic_message};

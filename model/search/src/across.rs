@@ -94,6 +94,8 @@ pub(super) fn search(system: &System, target: Target, limits: &Limits) -> Search
     SearchResult {
         paths,
         unled,
+        reached: Vec::new(),
+        is_symbolic: false,
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: tally.copied().unwrap_or(0),

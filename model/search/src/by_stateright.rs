@@ -126,6 +126,8 @@ impl Search {
         SearchResult {
             paths,
             unled: Vec::new(),
+            reached: Vec::new(),
+            is_symbolic: false,
             rounds: Vec::new(),
             open: Vec::new(),
             outside_claim,

@@ -16,6 +16,7 @@ use crate::system::System;
 use crate::system::scope::Scope;
 use crate::{
     Checks, Engine, Files, Goal, Identity, Limits, Reductions, SearchResult, Target, search_for,
+    symbolic,
 };
 
 /// What to run.
@@ -42,7 +43,23 @@ pub struct Job {
     /// For some invariants, the number of states at which the search ends once that invariant is
     /// violated. Such a search is bounded by `violation`.
     pub limits_after: Vec<(Goal, u64)>,
+    pub method: Method,
 }
+
+/// Whether a search stores each state, or sets of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Method {
+    /// Each state, with the [`Engine`] of the limits.
+    Explicit,
+    /// Sets, unless there is an [obstacle](Job::obstacle_to_sets).
+    Symbolic,
+    /// Like `Symbolic`, but only if the search turns out to be large.
+    Automatic,
+}
+
+/// An automatic search becomes symbolic at this many states.
+const LARGE: u64 = 2_000_000;
 
 impl Job {
     /// A search for every safety property and witness, without reductions or expectations.
@@ -59,6 +76,7 @@ impl Job {
             symmetry: false,
             expected: None,
             limits_after: Vec::new(),
+            method: Method::Explicit,
         }
     }
 
@@ -84,6 +102,59 @@ impl Job {
     #[must_use]
     pub fn expected(self, expected: Option<Expectation>) -> Self {
         Self { expected, ..self }
+    }
+
+    /// Sets how states are stored.
+    #[must_use]
+    pub fn method(self, method: Method) -> Self {
+        Self { method, ..self }
+    }
+
+    /// Names what this search needs, and a symbolic one cannot do.
+    pub fn obstacle_to_sets(&self, limits: &Limits, files: &Files) -> Option<&'static str> {
+        let is_unbounded = self.protocol.faults.iter().any(|fault| fault.info().is_unbounded);
+        let obstacles = [
+            (self.target().needs_graph(), "check progress"),
+            (matches!(self.target(), Target::One(Goal::Witness(_))), "find the path to a witness"),
+            (limits.states.is_some() || limits.depth.is_some(), "stop at a state or a depth"),
+            (files.spill.is_some() || files.kept.is_some(), "keep states in files"),
+            (limits.engine != Engine::Levelwise, "run on several machines"),
+            (is_unbounded, "search a fault that has infinitely many states"),
+        ];
+        obstacles.into_iter().find_map(|(applies, obstacle)| applies.then_some(obstacle))
+    }
+
+    /// Whether the search is symbolic, at least if it is large. It then uses one thread.
+    pub fn may_use_sets(&self, limits: &Limits, files: &Files) -> bool {
+        // These reductions serve only the explicit engine.
+        let is_reduced =
+            self.symmetry && self.can_rename_brokers() || self.target().goal() == Some(ONE_COPY);
+        let wants_sets =
+            self.method == Method::Symbolic || self.method == Method::Automatic && !is_reduced;
+        wants_sets && self.obstacle_to_sets(limits, files).is_none()
+    }
+
+    pub(crate) fn system(&self, is_audit: bool) -> System {
+        let is_erased = self.protocol.asymmetric_rule().is_none() || !self.can_rename_brokers();
+        let make =
+            if self.symmetry && is_erased { System::up_to_symmetry } else { System::with_seed };
+        let system = make(self.protocol.clone(), self.scope(), is_audit.into());
+        let target = self.target();
+        let keeps_produces = self.symmetry && !target.reads_completed_produces();
+        let system = if keeps_produces { system.keeping_produces() } else { system };
+        let checks_all = self.symmetry && self.only.is_none();
+        let system = if checks_all { system.skipping_idle_reports() } else { system };
+        // Asked for alone, `one-copy-suffices` includes the stale truncation.
+        let is_alone = target.goal() == Some(ONE_COPY);
+        let system = if is_alone { system } else { system.naming_stale_truncation() };
+        // The other reductions read the queued records, and fairness counts their steps.
+        let reduces_loss =
+            may_hide_a_loss(target) && self.reductions(Target::One(DATA_LOSS)).is_some();
+        let keeps_records =
+            is_alone || reduces_loss || self.can_rename_brokers() || target.needs_graph();
+        let system = if keeps_records { system } else { system.erasing_unread() };
+        let system = system.with_limits_after(&self.limits_after);
+        if is_audit { system.without_step_memo() } else { system }
     }
 
     /// What the search covers.
@@ -191,22 +262,15 @@ pub fn search(
     files: &Files,
     is_audit: bool,
 ) -> Result<(Vec<Goal>, SearchResult), ResumeError> {
-    let is_erased = job.protocol.asymmetric_rule().is_none() || !job.can_rename_brokers();
-    let make = if job.symmetry && is_erased { System::up_to_symmetry } else { System::with_seed };
-    let system = make(job.protocol.clone(), job.scope(), is_audit.into());
-    let target = job.target();
-    let keeps_produces = job.symmetry && !target.reads_completed_produces();
-    let system = if keeps_produces { system.keeping_produces() } else { system };
-    let checks_all = job.symmetry && job.only.is_none();
-    let system = if checks_all { system.skipping_idle_reports() } else { system };
-    // Asked for alone, `one-copy-suffices` includes the stale truncation.
-    let is_alone = matches!(target, Target::One(Goal::Violate(Property::OneCopySuffices)));
-    let system = if is_alone { system } else { system.naming_stale_truncation() };
-    let system = system.with_limits_after(&job.limits_after);
-    let system = Arc::new(if is_audit { system.without_step_memo() } else { system });
+    let (system, target) = (Arc::new(job.system(is_audit)), job.target());
     let mut goals = target.goals(&system);
     let reduces = job.symmetry && limits.engine == Engine::Levelwise && files.kept.is_none();
+    let uses_sets = job.may_use_sets(limits, files);
     let search = |target, files: &Files| {
+        if uses_sets {
+            let head_start = if job.method == Method::Symbolic { 1 } else { LARGE };
+            return Ok(symbolic::search(&system, target, limits, head_start));
+        }
         let reductions = job.reductions(target).filter(|_| reduces);
         search_for(&system, (target, reductions), limits, files)
     };
@@ -217,16 +281,19 @@ pub fn search(
     if may_hide_a_loss(target) && may_lose && found.figures.bound.is_none() {
         let files = Files { kept: None, ..files.clone() };
         let second = search(Target::One(DATA_LOSS), &files)?;
-        if second.length(DATA_LOSS).is_some() {
+        if second.has_hit(DATA_LOSS) {
             goals.push(DATA_LOSS);
         }
         found.figures.bound = second.figures.bound.filter(|bound| *bound != Bound::Goal);
         found.paths.extend(second.paths);
+        found.reached.extend(second.reached);
         found.unled.extend(second.unled);
     }
+    found.paths.iter_mut().for_each(|(_, path)| system.restore_records(path));
     Ok((goals, found))
 }
 
+const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);
 const DATA_LOSS: Goal = Goal::Violate(Property::DataLoss);
 
 /// Whether the target is a single property that can hold although a record is lost.

@@ -8,6 +8,7 @@
 pub mod across;
 pub mod bfs;
 pub mod by_stateright;
+mod diagram;
 pub mod distinct;
 #[cfg(test)]
 mod exact;
@@ -16,6 +17,7 @@ pub mod job;
 pub mod record;
 mod reduced;
 pub mod scenario;
+mod symbolic;
 pub mod system;
 pub mod twin;
 mod undecided;
@@ -292,6 +294,10 @@ pub struct SearchResult {
     pub paths: Vec<(Goal, Vec<Action>)>,
     /// Goals whose path is unknown because a worker was lost, each with the length of that path.
     pub unled: Vec<(Goal, usize)>,
+    /// The goals that a symbolic search has hit. It looks for no path to a witness.
+    pub reached: Vec<Goal>,
+    /// Whether the search was symbolic. Its counts of levels and steps are then lower bounds.
+    pub is_symbolic: bool,
     /// For each path that ends in a cycle, the number of steps before the cycle.
     pub rounds: Vec<(Goal, usize)>,
     /// Goals that an exhausted search leaves undecided, since they depend on states out of bounds.
@@ -310,6 +316,11 @@ impl SearchResult {
     /// The path to a goal.
     pub fn path(&self, goal: Goal) -> Option<&Vec<Action>> {
         self.paths.iter().find(|(hit, _)| *hit == goal).map(|(_, path)| path)
+    }
+
+    /// Whether a state or a step has hit the goal.
+    pub fn has_hit(&self, goal: Goal) -> bool {
+        self.length(goal).is_some() || self.reached.contains(&goal)
     }
 
     /// The length of the path to a goal, even if the path itself is unknown.
@@ -448,6 +459,8 @@ fn result_of(
     SearchResult {
         paths: safety_goals(system).filter_map(path).collect(),
         unled: Vec::new(),
+        reached: Vec::new(),
+        is_symbolic: false,
         rounds: Vec::new(),
         open: Vec::new(),
         outside_claim: outcome.counts.tallies.get(Partition::OUTSIDE_CLAIM).copied().unwrap_or(0),

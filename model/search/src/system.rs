@@ -9,21 +9,22 @@
 //! | `enabled.rs` | lists the actions that are enabled, and that the [`budgets`] allow |
 //! | `step.rs` | turns an action into an event for an actor |
 //! | `transport.rs` | delivers it, and puts the actor's output into the [`network`] |
-//! | `reduce.rs`, `symmetry.rs` | drop what cannot matter |
+//! | `reduce.rs`, `symmetry.rs`, `unread.rs` | drop what cannot matter |
 
 pub mod budgets;
-mod enabled;
+pub(crate) mod enabled;
 mod footprint;
 pub mod network;
 mod partition;
 mod reduce;
 pub mod scope;
 pub mod state;
-mod step;
+pub(crate) mod step;
 pub(crate) mod symmetry;
 #[cfg(test)]
 mod tests;
 mod transport;
+pub(crate) mod unread;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -123,6 +124,13 @@ impl System {
         Self::of(self.protocol, partition, self.space.seed())
     }
 
+    /// See [`Partition::erasing_unread`].
+    #[must_use]
+    pub(crate) fn erasing_unread(self) -> Self {
+        let partition = self.space.system().clone().erasing_unread();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
     /// See [`Partition::naming_stale_truncation`].
     #[must_use]
     pub(crate) fn naming_stale_truncation(self) -> Self {
@@ -157,6 +165,12 @@ impl System {
         let space = Arc::new(Actors::new(partition, seed));
         let worker = Mutex::new(space.worker());
         Self { protocol, bounds, space, worker, former: OnceLock::new() }
+    }
+
+    /// Returns the same system with nothing interned, so that its numbers do not depend on what was
+    /// searched before.
+    pub(crate) fn afresh(&self) -> Self {
+        Self::of(self.protocol.clone(), self.space.system().clone(), self.space.seed())
     }
 
     /// Returns a handle for another thread. Handles share their interned values, so an encoded

@@ -378,7 +378,7 @@ fn the_first_page_answers_the_question_before_the_stories_and_the_gaps() {
     let searched =
         run("check", &["run", "--scenario", question::SCENARIO, "--protocol=plain-isr"]).out;
     let states = between(&searched, "exhausted: ", " states");
-    assert_eq!(states, "229,722", "the manual quotes this count");
+    assert_eq!(states, "215,462", "the manual quotes this count");
     assert!(page.contains(&format!(" in all {states} states")), "{page}");
     // Both buttons play the trace that `check` prints by default. Only the first ends in data loss.
     let printed = Trace::parse(&read(question::TRACE_WITHOUT_EPOCHS)).expect("a trace");

@@ -47,7 +47,7 @@ fn the_whole_screen_fits_and_tells_one_story() {
     let ran = run("check", &[]);
     assert_eq!(ran.code, Some(0), "{}", ran.out);
     assert_fits(&ran.out);
-    for said in ["An acknowledged record is LOST in 14 steps", "2 crashes, in all 229,722 states"] {
+    for said in ["An acknowledged record is LOST in 14 steps", "2 crashes, in all 215,462 states"] {
         assert!(ran.out.contains(said), "{said}: {}", ran.out);
     }
     let lines = |start| {

@@ -221,7 +221,7 @@ fn the_command_line_the_explorer_and_the_exports_give_one_account() {
         "An acknowledged record is lost",
         "Step 12: truncated",
         "b1 and b2 have it on disk",
-        "in all 229,722 states",
+        "in all 215,462 states",
         "Step 12: kept",
         "How replication works",
     ];

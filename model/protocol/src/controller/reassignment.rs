@@ -2,7 +2,7 @@
 
 use klog_terms::action::Node;
 use klog_terms::assignment::{Assignment, BrokerSet};
-use klog_terms::{BrokerView, ControllerView, Image};
+use klog_terms::{ControllerView, Image};
 
 use super::{Election, change_to, minus};
 use crate::node::NodeActor;
@@ -97,22 +97,6 @@ pub fn relied_on(actor: &NodeActor, image: &Image) -> Vec<Node> {
         return Vec::new();
     }
     minus(&image.isr, &assignment.removing)
-}
-
-/// Whether every replica that the reassignment relies on can report that it flushes (rule J12). A
-/// report counts only for the current partition epoch.
-#[doc(hidden)]
-pub fn has_flushed<'a>(
-    actor: &NodeActor,
-    image: &Image,
-    broker: impl Fn(Node) -> &'a BrokerView,
-) -> bool {
-    let reports = |n: &Node| {
-        let broker = broker(*n);
-        broker.flushes_appends && broker.partition_epoch == image.partition_epoch
-    };
-    let remaining = relied_on(actor, image);
-    !remaining.is_empty() && remaining.iter().all(reports)
 }
 
 /// Drops the replicas that are being removed (rule J12).

@@ -39,6 +39,7 @@ klog_terms::closed! {
         expected: Option<Expectation> as open,
     } else {
         limits_after: Vec::new(),
+        method: today::Method::Explicit,
         failures: None,
         wrong_disks: None,
     }

@@ -11,7 +11,7 @@ use super::scope::Scope;
 ///
 /// It has one byte for each [`Budget`], then three that are 0 unless the [`Scope`] has a total, and
 /// one for its wrong disks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budgets([u8; Budgets::BYTES]);
 
 /// The byte with the number of failures that remain of the total.
@@ -31,6 +31,9 @@ impl Budgets {
     /// The number of words that the budgets occupy in a state.
     pub const WORDS: usize = (WRONG_DISKS + 1).div_ceil(4);
     const BYTES: usize = Self::WORDS * 4;
+
+    /// Nothing can fail any more.
+    pub(crate) const NONE: Self = Self([0; Self::BYTES]);
 
     /// The initial budgets.
     pub fn of(bounds: &Bounds) -> Self {

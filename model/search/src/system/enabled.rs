@@ -2,6 +2,8 @@
 //!
 //! Disruptions (crashes, fences, ...) are limited by budgets; deliveries and recovery are not.
 
+use std::ops::RangeInclusive;
+
 use klog_protocol::broker::disk::{alterations, rollbacks};
 use klog_protocol::broker::{isr, leader, leo, log_report, report};
 use klog_protocol::controller::checks::effect_of;
@@ -11,9 +13,10 @@ use klog_protocol::rules::BrokerFacts;
 use klog_protocol::{controller, producers};
 use klog_terms::action::{Connection, Node};
 use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
+use klog_terms::checks::Report;
 use klog_terms::message::Kind;
 use klog_terms::view::{ProcessState, Session};
-use klog_terms::{Action, BrokerView, Envelope, Image, Record};
+use klog_terms::{Action, BrokerView, ControllerView, Envelope, Image, Record};
 
 use super::Partition;
 use super::budgets::Budgets;
@@ -40,30 +43,49 @@ impl Partition {
             if broker.life == ProcessState::Up {
                 self.enabled_up(state, budgets, n, broker, each);
             } else {
-                let registered = state.controller().image.registered(n).state;
-                if self.actor.rules.may_register(registered) {
+                if self.may_restart(&state.controller().image, n) {
                     each(Action::Restart { broker: n });
                 }
                 self.enabled_locally(budgets, n, broker, each);
             }
         }
-        self.enabled_controller(state, each);
-        if self.wrong_disks.is_some() {
-            for n in 1..=self.bounds.brokers {
-                self.enabled_disk(state, n, each);
-                self.enabled_report(state, n, each);
+        let is_up = |n| state.is_reachable(n);
+        self.enabled_controller(state.controller(), budgets, is_up, &mut |action| {
+            if self.do_brokers_allow(state, action) {
+                each(action);
+            }
+        });
+        if self.wrong_disks.is_none() {
+            return;
+        }
+        let image = &state.controller().image;
+        for n in 1..=self.bounds.brokers {
+            if self.may_go_wrong(budgets, n, |other| state.broker(other).snapshot.is_some()) {
+                self.enabled_disk(n, state.broker(n), each);
+            }
+            if let Some(report) = report(state.broker(n)) {
+                self.arrival(image, budgets, n, &report).into_iter().for_each(&mut *each);
             }
         }
     }
 
-    fn enabled_disk(&self, state: &State<'_>, n: Node, each: &mut dyn FnMut(Action)) {
-        let broker = state.broker(n);
-        // A snapshot reserves the next wrong disk for its broker.
-        let reserved = (1..=self.bounds.brokers)
-            .filter(|other| *other != n && state.broker(*other).snapshot.is_some());
-        if usize::from(state.budgets().wrong_disks()) <= reserved.count() {
-            return;
-        }
+    pub(crate) fn may_restart(&self, image: &Image, n: Node) -> bool {
+        self.actor.rules.may_register(image.registered(n).state)
+    }
+
+    /// Whether a wrong disk is left for this broker. A snapshot reserves one for its own broker.
+    pub(crate) fn may_go_wrong(
+        &self,
+        budgets: Budgets,
+        n: Node,
+        has_snapshot: impl Fn(Node) -> bool,
+    ) -> bool {
+        let reserved =
+            (1..=self.bounds.brokers).filter(|other| *other != n && has_snapshot(*other));
+        usize::from(budgets.wrong_disks()) > reserved.count()
+    }
+
+    pub(crate) fn enabled_disk(&self, n: Node, broker: &BrokerView, each: &mut dyn FnMut(Action)) {
         if broker.life != ProcessState::Up {
             rollbacks(broker).for_each(|end| each(Action::RollBack { broker: n, end }));
         }
@@ -92,14 +114,27 @@ impl Partition {
     }
 
     /// The arrival of a broker's report, unless the controller would ignore it.
-    fn enabled_report(&self, state: &State<'_>, broker: Node, each: &mut dyn FnMut(Action)) {
-        let Some(report) = report(state.broker(broker)) else { return };
-        let is_idle = self.skips_idle_reports && !state.budgets().has(Budget::PowerLosses);
-        match effect_of(&state.controller().image, broker, &report) {
-            Some(Event::Object(_)) => each(Action::Object { broker }),
-            Some(Event::BeginEpoch { .. }) => each(Action::BeginEpoch { broker }),
-            Some(Event::HasRecords) if !is_idle => each(Action::ReportRecords { broker }),
-            _ => {}
+    pub(crate) fn arrival(
+        &self,
+        image: &Image,
+        budgets: Budgets,
+        broker: Node,
+        report: &Report,
+    ) -> Option<Action> {
+        let is_idle = self.skips_idle_reports && !budgets.has(Budget::PowerLosses);
+        match effect_of(image, broker, report)? {
+            Event::Object(_) => Some(Action::Object { broker }),
+            Event::BeginEpoch { .. } => Some(Action::BeginEpoch { broker }),
+            Event::HasRecords if !is_idle => Some(Action::ReportRecords { broker }),
+            _ => None,
+        }
+    }
+
+    /// The numbers of records that a broker can apply in one step.
+    pub(crate) fn batches(&self, unread: usize) -> RangeInclusive<u8> {
+        match self.bounds.metadata {
+            Metadata::Coalesced => 1..=unread as u8,
+            Metadata::OneByOne => 1..=unread.min(1) as u8,
         }
     }
 
@@ -111,20 +146,17 @@ impl Partition {
         broker: &BrokerView,
         each: &mut dyn FnMut(Action),
     ) {
-        let unread = network::unread(state, n).count() as u8;
-        let unread = match self.bounds.metadata {
-            Metadata::Coalesced => unread,
-            Metadata::OneByOne => unread.min(1),
-        };
-        (1..=unread).for_each(|records| each(Action::ApplyMetadata { broker: n, records }));
+        for records in self.batches(network::unread(state, n).count()) {
+            each(Action::ApplyMetadata { broker: n, records });
+        }
         let has_more = state.client().produced < self.bounds.plain_records();
         if broker.leads().is_some() && has_more {
             self.bounds.acks.iter().for_each(|&acks| each(Action::Produce { broker: n, acks }));
         }
-        let image = &state.controller().image;
-        self.enabled_locally(budgets, n, broker, &mut |action| match action {
-            Action::DeleteRecords { to, .. } if !may_delete(broker, image, to) => {}
-            _ => each(action),
+        self.enabled_locally(budgets, n, broker, &mut |action| {
+            if self.do_brokers_allow(state, action) {
+                each(action);
+            }
         });
         if budgets.has(Budget::Resets) {
             let others = (0..n).filter(|other| state.is_reachable(*other));
@@ -134,7 +166,7 @@ impl Partition {
     }
 
     /// The actions that depend on nothing but this broker and the budgets.
-    pub(super) fn enabled_locally(
+    pub(crate) fn enabled_locally(
         &self,
         budgets: Budgets,
         n: Node,
@@ -207,13 +239,19 @@ impl Partition {
         }
     }
 
-    fn enabled_controller(&self, state: &State<'_>, each: &mut dyn FnMut(Action)) {
-        let image = &state.controller().image;
-        let budgets = state.budgets();
+    /// The actions that the controller's state and the budgets allow. Some also have
+    /// [conditions](Self::conditions) on brokers, and an election by logs needs their reports.
+    pub(crate) fn enabled_controller(
+        &self,
+        controller: &ControllerView,
+        budgets: Budgets,
+        is_up: impl Fn(Node) -> bool,
+        each: &mut dyn FnMut(Action),
+    ) {
+        let image = &controller.image;
         for n in 1..=self.bounds.brokers {
-            let broker = state.broker(n);
             let registered = image.registered(n);
-            let up = broker.life == ProcessState::Up;
+            let up = is_up(n);
             let in_session = registered.state != Session::Fenced;
             let active = registered.state == Session::Active;
             if in_session && !up {
@@ -222,15 +260,13 @@ impl Partition {
             if in_session && up && budgets.has(Budget::Fences) {
                 each(Action::FenceRunning { broker: n });
             }
-            if !in_session && up && state.has_metadata(n) && registered.epoch == broker.broker_epoch
-            {
+            if !in_session && up {
                 each(Action::Unfence { broker: n });
             }
             if active && up && budgets.has(Budget::Shutdowns) {
                 each(Action::ShutDown { broker: n });
             }
-            let leads = image.leader == Some(n) || broker.leads().is_some();
-            if registered.state == Session::ShuttingDown && up && !leads {
+            if registered.state == Session::ShuttingDown && up && image.leader != Some(n) {
                 each(Action::Stop { broker: n });
             }
             let movable =
@@ -239,10 +275,7 @@ impl Partition {
                 each(Action::Move { to: n });
             }
         }
-        if image.has_no_candidate()
-            && controller::awaited_logs(&self.actor, state.controller(), &self.log_reports(state))
-                .is_some()
-        {
+        if image.has_no_candidate() {
             each(Action::ElectByLogs);
         }
         if budgets.has(Budget::MinIsrChanges) {
@@ -254,10 +287,10 @@ impl Partition {
         }
         // The reports and the completion are one step. A change of the partition voids a report,
         // and a failure that the controller has not noticed commutes with the completion.
-        if reassignment::has_flushed(&self.actor, image, |n| state.broker(n)) {
+        if !reassignment::relied_on(&self.actor, image).is_empty() {
             each(Action::CompleteReassignment);
         }
-        match state.controller().old {
+        match controller.old {
             Some(_) => each(Action::StepDown),
             None if budgets.has(Budget::ControllerFailovers) => each(Action::ControllerFailover),
             None => {}
@@ -270,6 +303,37 @@ impl Partition {
                 each(Action::ClockSetback);
             }
         }
+    }
+
+    /// What an action requires of brokers, given the controller's image.
+    pub(crate) fn conditions(&self, image: &Image, action: Action) -> Vec<(Node, Condition)> {
+        match action {
+            Action::Unfence { broker } => {
+                vec![(broker, Condition::HasMetadata { epoch: image.registered(broker).epoch })]
+            }
+            Action::Stop { broker } => vec![(broker, Condition::HasResigned)],
+            Action::DeleteRecords { broker, to } => {
+                vec![(broker, Condition::MayDelete { to, leader_epoch: image.leader_epoch })]
+            }
+            Action::CompleteReassignment => {
+                let flushes = Condition::Flushes { partition_epoch: image.partition_epoch };
+                let remaining = reassignment::relied_on(&self.actor, image);
+                remaining.into_iter().map(|n| (n, flushes)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn do_brokers_allow(&self, state: &State<'_>, action: Action) -> bool {
+        if action == Action::ElectByLogs {
+            return self.has_all_logs(state.controller(), &self.log_reports(state));
+        }
+        let conditions = self.conditions(&state.controller().image, action);
+        conditions.iter().all(|(n, condition)| condition.holds(state.broker(*n)))
+    }
+
+    pub(crate) fn has_all_logs(&self, controller: &ControllerView, reports: &[LogReport]) -> bool {
+        controller::awaited_logs(&self.actor, controller, reports).is_some()
     }
 
     /// The log reports that are on their way. They arrive in one step, because only the last of
@@ -302,11 +366,42 @@ impl Partition {
     }
 }
 
-/// Rule W2: whether a leader knows that it may delete the records below `to`, or the controller
-/// would allow it.
-fn may_delete(leader: &BrokerView, image: &Image, to: u8) -> bool {
-    let is_allowed = leader.checks.is_none_or(|checks| Some(to) <= checks.deletable);
-    is_allowed || leader.leads() == Some(image.leader_epoch)
+/// The part of a guard that reads a broker, if the rest reads the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Condition {
+    /// The incarnation with this broker epoch has applied metadata.
+    HasMetadata {
+        epoch: u8,
+    },
+    HasResigned,
+    /// Rule W2: the leader knows that it may delete the records below `to`, or the controller would
+    /// allow it.
+    MayDelete {
+        to: u8,
+        leader_epoch: u8,
+    },
+    /// Rule J12: the replica can report that it flushes in the current partition epoch.
+    Flushes {
+        partition_epoch: u8,
+    },
+}
+
+impl Condition {
+    pub(crate) fn holds(self, broker: &BrokerView) -> bool {
+        match self {
+            Self::HasMetadata { epoch } => {
+                broker.role.epoch().is_some() && broker.broker_epoch == epoch
+            }
+            Self::HasResigned => broker.leads().is_none(),
+            Self::MayDelete { to, leader_epoch } => {
+                let is_allowed = broker.checks.is_none_or(|checks| Some(to) <= checks.deletable);
+                is_allowed || broker.leads() == Some(leader_epoch)
+            }
+            Self::Flushes { partition_epoch } => {
+                broker.flushes_appends && broker.partition_epoch == partition_epoch
+            }
+        }
+    }
 }
 
 /// Returns how many records of a dead broker are durable, or `None` if a power loss cannot destroy
@@ -325,7 +420,8 @@ pub(super) fn deliveries(state: &State<'_>) -> impl Iterator<Item = Action> {
     network::heads(state).filter(|message| state.is_reachable(message.envelope.to)).map(delivery)
 }
 
-fn delivery(message: &InFlight) -> Action {
+/// The action that delivers a message.
+pub(crate) fn delivery(message: &InFlight) -> Action {
     let Envelope { from, to, .. } = message.envelope;
     let connection = message.connection;
     match message.kind() {

@@ -53,7 +53,10 @@ impl Partition {
                 let reads_again = !self.actor.rules.sends_what_was_read();
                 (node(to) | u64::from(reads_again) << from, link(from, to))
             }
-            Action::DeliverAlterPartitionAnswer { to } => (node(to), link(CONTROLLER, to)),
+            Action::DeliverAlterPartitionAnswer { to } => {
+                let overtaken = if self.erases_unread { link(to, to) } else { 0 };
+                (node(to), link(CONTROLLER, to) | overtaken)
+            }
             Action::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
             Action::BeginEpoch { broker }
             | Action::Object { broker }
@@ -305,7 +308,11 @@ mod tests {
         compare_in(|| System::new(protocol.clone(), scope.clone()), max_states);
         let max_states = max_states.min(50_000);
         if protocol.asymmetric_rule().is_none() {
-            compare_in(|| System::up_to_symmetry(protocol.clone(), scope.clone(), 0), max_states);
+            let reduced = || System::up_to_symmetry(protocol.clone(), scope.clone(), 0);
+            compare_in(reduced, max_states);
+            if protocol.is_correct() {
+                compare_in(|| reduced().erasing_unread(), max_states);
+            }
         }
     }
 

@@ -40,6 +40,15 @@ pub enum QueueItem {
     Applied(Node, LastImage),
 }
 
+/// What becomes of a message when connections break.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Kept,
+    Lost,
+    /// The request may still arrive, but its response will be lost.
+    Orphaned,
+}
+
 /// What the network needs of a queued item.
 pub trait Queued: From<InFlight> + 'static {
     /// Returns the message, if the item is one.
@@ -66,16 +75,58 @@ impl InFlight {
         Kind::of(&self.envelope.message)
     }
 
+    /// The same message on a broken connection.
+    pub(crate) fn broken(&self) -> Self {
+        Self { connection: Connection::Broken, ..self.clone() }
+    }
+
+    /// See [`disconnect`].
+    pub(crate) fn fate_at_exit(&self, broker: Node, reaches: impl Fn(Node) -> bool) -> Fate {
+        let Envelope { from, to, .. } = self.envelope;
+        let is_open = self.connection == Connection::Open;
+        if from == broker && is_open && self.kind().is_request() {
+            return if reaches(to) { Fate::Orphaned } else { Fate::Lost };
+        }
+        if to != broker || is_open && self.kind() == Kind::Fetch { Fate::Kept } else { Fate::Lost }
+    }
+
+    /// See [`reset`].
+    pub(crate) fn fate_at_reset(&self, one: Node, other: Node) -> Fate {
+        if self.connection != Connection::Open || !self.is_between(one, other) {
+            return Fate::Kept;
+        }
+        if self.kind().is_request() { Fate::Orphaned } else { Fate::Lost }
+    }
+
+    pub(crate) fn is_between(&self, one: Node, other: Node) -> bool {
+        let Envelope { from, to, .. } = self.envelope;
+        (from, to) == (one, other) || (to, from) == (one, other)
+    }
+
+    /// See [`read_again`]. Returns `None` if the message stays as it is.
+    pub(crate) fn reread<'b>(&self, broker: impl Fn(Node) -> &'b BrokerView) -> Option<Self> {
+        let Envelope { from, to, ref message } = self.envelope;
+        let mut response = Message::clone(message);
+        let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return None };
+        let sender = broker(from);
+        if records.is_empty() || self.is_out || *of_offset < sender.log_start {
+            return None;
+        }
+        let now = sender.log.iter().skip((*of_offset).into());
+        *records = now.take(records.len()).copied().collect();
+        Some(Self::open(from, to, response.into()))
+    }
+
     fn channel(&self) -> u64 {
         channel(self.envelope.from, self.envelope.to, self.connection, self.kind())
     }
 }
 
-/// Cache keys for the rewrites of a queued message: `BROKEN` for `put_broken`, and `FROZEN` for
-/// `freeze_responses`. Symmetry reduction uses the keys from `RENAMED` on.
+/// Cache keys for the rewrites of a queued item. Symmetry reduction uses those from `RENAMED` on.
 const BROKEN: u64 = 0;
 const FROZEN: u64 = 1;
-pub(super) const RENAMED: u64 = 2;
+pub(super) const READ: u64 = 2;
+pub(super) const RENAMED: u64 = 3;
 
 /// The queue key of a connection. Messages are sorted by it.
 fn channel(from: Node, to: Node, connection: Connection, kind: Kind) -> u64 {
@@ -220,16 +271,8 @@ pub fn read_again<'a, 'b, S: Networked>(
     broker: impl Fn(Node) -> &'b BrokerView,
 ) -> Flight<'a, S::Message> {
     let Some(in_flight) = flight.message().message() else { return flight };
-    let Envelope { from, to, ref message } = in_flight.envelope;
-    let mut response = Message::clone(message);
-    let Message::FetchAnswer { of_offset, records, .. } = &mut response else { return flight };
-    let sender = broker(from);
-    if records.is_empty() || in_flight.is_out || *of_offset < sender.log_start {
-        return flight;
-    }
-    let now = sender.log.iter().skip((*of_offset).into());
-    *records = now.take(records.len()).copied().collect();
-    let sent = step.intern_message(InFlight::open(from, to, response.into()).into());
+    let Some(response) = in_flight.reread(broker) else { return flight };
+    let sent = step.intern_message(response.into());
     step.send(sent);
     let at = step.state.in_flight().iter().rposition(|flight| flight.number() == sent);
     step.remove(at.expect("it was put there"))
@@ -282,46 +325,19 @@ pub fn disconnect<S: Networked>(
     broker: Node,
     reaches: impl Fn(Node) -> bool,
 ) {
-    let mut orphaned = Vec::new();
-    step.retain(|flight| {
-        let Some(in_flight) = flight.message().message() else {
-            return flight.key() != records_of(broker) && flight.key() != applied_by(broker);
-        };
-        let Envelope { from, to, .. } = in_flight.envelope;
-        let open = in_flight.connection == Connection::Open;
-        if from == broker && open && in_flight.kind().is_request() {
-            if reaches(to) {
-                orphaned.push(flight.number());
-            }
-            return false;
-        }
-        to != broker || open && in_flight.kind() == Kind::Fetch
-    });
-    put_broken(step, orphaned);
+    step.retain(|flight| flight.key() != records_of(broker) && flight.key() != applied_by(broker));
+    break_connections(step, |message| message.fate_at_exit(broker, &reaches));
 }
 
 /// Breaks the connections between two running nodes. Undelivered responses are lost. A request may
 /// still be handled at any later time, but its response is lost.
 pub fn reset<S: Networked>(step: &mut Step<'_, '_, S>, one: Node, other: Node) {
-    let mut orphaned = Vec::new();
-    step.retain(|flight| {
-        let Some(in_flight) = flight.message().message() else { return true };
-        let open = in_flight.connection == Connection::Open;
-        if !open || !between(in_flight, one, other) {
-            return true;
-        }
-        if in_flight.kind().is_request() {
-            orphaned.push(flight.number());
-        }
-        false
-    });
-    put_broken(step, orphaned);
+    break_connections(step, |message| message.fate_at_reset(one, other));
 }
 
 /// Whether a message is in flight on an open connection between two nodes.
 pub fn is_busy<S: Networked>(state: &State<'_, S>, one: Node, other: Node) -> bool {
-    messages(state)
-        .any(|in_flight| in_flight.connection == Connection::Open && between(in_flight, one, other))
+    messages(state).any(|message| message.fate_at_reset(one, other) != Fate::Kept)
 }
 
 /// Whether a fetch of this follower, or its response, is in flight.
@@ -335,17 +351,17 @@ pub(crate) fn is_fetching<S: Networked>(
     state.in_flight().iter().any(|flight| flight.key() == requests || flight.key() == responses)
 }
 
-fn between(in_flight: &InFlight, one: Node, other: Node) -> bool {
-    let Envelope { from, to, .. } = in_flight.envelope;
-    (from, to) == (one, other) || (to, from) == (one, other)
-}
-
-/// Moves messages to the broken connection's queue, behind those of earlier incarnations.
-fn put_broken<S: Networked>(step: &mut Step<'_, '_, S>, orphaned: Vec<u32>) {
+/// Moves orphans to the broken connection's queue, behind those of earlier incarnations.
+fn break_connections<S: Networked>(step: &mut Step<'_, '_, S>, fate: impl Fn(&InFlight) -> Fate) {
+    let mut orphaned = Vec::new();
+    step.retain(|flight| {
+        let fate = flight.message().message().map_or(Fate::Kept, &fate);
+        orphaned.extend((fate == Fate::Orphaned).then(|| flight.number()));
+        fate == Fate::Kept
+    });
     for number in orphaned {
         let broken = step.map_message(number, BROKEN, |item| {
-            let in_flight = item.message().expect("only messages have a connection").clone();
-            InFlight { connection: Connection::Broken, ..in_flight }.into()
+            item.message().expect("only messages have a connection").broken().into()
         });
         step.send(broken);
     }

@@ -8,7 +8,7 @@ use klog_protocol::goal::Goal;
 use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use klog_protocol::order::Order;
 use klog_terms::action::Node;
-use klog_terms::bounds::{Bounds, Elr, Interleaving};
+use klog_terms::bounds::{Bounds, Elr, Interleaving, Metadata};
 use klog_terms::ghost::Exemption;
 use klog_terms::property::{Checked, Kind, Property};
 use klog_terms::view::Policy;
@@ -21,9 +21,9 @@ use levelwise::system::{
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Out};
 
-use super::footprint;
 use super::scope::Scope;
 use super::symmetry::{self, Renaming};
+use super::{footprint, unread};
 use crate::system::budgets::Budgets;
 use crate::system::network::{self, InFlight, Networked, QueueItem, Queued as _};
 use crate::system::state::{State, StateExt as _, StateView};
@@ -36,7 +36,7 @@ pub struct Partition {
     /// See [`Scope::failures`].
     pub(super) failures: Option<u8>,
     /// See [`Scope::wrong_disks`].
-    pub(super) wrong_disks: Option<u8>,
+    pub(crate) wrong_disks: Option<u8>,
     pub(crate) actor: NodeActor,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
@@ -45,9 +45,9 @@ pub struct Partition {
     /// See [`World::elects_only_intact_logs`](klog_terms::World::elects_only_intact_logs).
     pub(super) elects_only_intact_logs: bool,
     /// Whether no rule is changed.
-    pub(super) is_correct: bool,
+    pub(crate) is_correct: bool,
     /// See [`World::drops_after_flush`](klog_terms::World::drops_after_flush).
-    pub(super) drops_after_flush: bool,
+    pub(crate) drops_after_flush: bool,
     /// See [`World::names_stale_truncation`](klog_terms::World::names_stale_truncation).
     pub(super) names_stale_truncation: bool,
     /// Whether each step canonicalizes its result.
@@ -55,6 +55,8 @@ pub struct Partition {
     pub(super) memoizes_steps: bool,
     /// See [`Self::keeping_produces`].
     keeps_produces: bool,
+    /// See [`Self::erasing_unread`].
+    pub(super) erases_unread: bool,
     /// See [`Self::skipping_idle_reports`].
     pub(super) skips_idle_reports: bool,
     /// Whether a follower reads that the partition has had records in a step of its own, as in
@@ -63,7 +65,7 @@ pub struct Partition {
     /// The goals that a search can look for. The engine numbers them after the tallies.
     goals: Vec<Goal>,
     /// For some goals, the number of states at which a search ends once that goal is hit.
-    pub(super) limits_after: Vec<(Goal, u64)>,
+    pub(crate) limits_after: Vec<(Goal, u64)>,
     /// The goals that are checked on steps rather than states, one bit each.
     step_goals: u64,
     /// The progress properties, one bit each.
@@ -186,6 +188,7 @@ impl Partition {
             up_to_symmetry: false,
             memoizes_steps: brokers <= footprint::MAX_BROKERS,
             keeps_produces: false,
+            erases_unread: false,
             skips_idle_reports: false,
             tells_followers_of_records: is_former,
             goals: Vec::new(),
@@ -292,6 +295,15 @@ impl Partition {
     pub(super) fn skipping_idle_reports(self) -> Self {
         let is_safe = self.is_correct && self.actor.elects_by_logs() && self.wrong_disks == Some(0);
         Self { skips_idle_reports: is_safe, ..self }
+    }
+
+    /// Turns on the reductions of `unread.rs`, if they are sound. Dropping a record keeps the
+    /// lengths of paths only if a broker can apply several at once.
+    #[must_use]
+    pub(super) fn erasing_unread(self) -> Self {
+        let merges_steps = self.bounds.interleaving == Interleaving::Merged
+            && self.bounds.metadata == Metadata::Coalesced;
+        Self { erases_unread: self.up_to_symmetry && self.is_correct && merges_steps, ..self }
     }
 
     /// Tells the stale truncation apart from other violations of `one-copy-suffices`, if klog's
@@ -495,6 +507,9 @@ impl System for Partition {
         let mut out = Out::new();
         actor.on_msg(id(me), &mut state, id(src), event, &mut out);
         self.push_effects(me, out, effects);
+        if let (true, Cow::Owned(NodeState::Broker(broker))) = (self.erases_unread, &mut state) {
+            unread::forget_fetches(broker);
+        }
         let local = match state {
             Cow::Owned(state) if !is_kept => Some(state),
             _ => None,

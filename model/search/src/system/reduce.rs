@@ -35,6 +35,7 @@ impl Partition {
     /// Takes an enabled action and updates the history variables, but keeps stale messages.
     pub(super) fn step_keeping_stale(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         self.act(step, action);
+        self.drop_overtaken(step, action);
         if self.bounds.interleaving == Interleaving::Merged
             && let Action::DeliverFetch { from: follower, to: leader, .. } = action
         {
@@ -73,15 +74,20 @@ impl Partition {
     /// leader. So is one that changes the broker's checks, and one before or after which a
     /// reassignment relies on the broker. A follower does not act on other records.
     pub(crate) fn concerns(&self, step: &PartitionStep<'_, '_>, n: Node, image: &Image) -> bool {
-        let before = &step.before.controller().image;
+        step.state.last_published(n) != Some(image.leader_epoch)
+            || self.concerns_within_epoch(n, &step.before.controller().image, image)
+    }
+
+    /// Like [`Self::concerns`], for a broker that knows the record's leader epoch.
+    pub(crate) fn concerns_within_epoch(&self, n: Node, before: &Image, image: &Image) -> bool {
         let checks = |image| {
             let mut checks = checks_of(image, n)?;
             checks.had_records &= self.tells_followers_of_records;
             Some(checks)
         };
+        let is_news = || !self.erases_unread || self.read_by(n, before) != self.read_by(n, image);
         self.bounds.interleaving == Interleaving::Full
-            || image.leader == Some(n)
-            || step.state.last_published(n) != Some(image.leader_epoch)
+            || image.leader == Some(n) && is_news()
             || before.is_replica(n) != image.is_replica(n)
             || checks(before) != checks(image)
             || [before, image].iter().any(|image| relied_on(&self.actor, image).contains(&n))

@@ -5,7 +5,8 @@ use klog_protocol::node::{Event, LastImage};
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::Budget;
 use klog_terms::message::Kind;
-use klog_terms::{Action, Ghost, World as _};
+use klog_terms::{Action, Ghost, Image, World as _};
+use smallvec::{SmallVec, smallvec};
 
 use super::budgets::Budgets;
 use super::network::{self, QueueItem};
@@ -14,7 +15,6 @@ use super::{Partition, PartitionStep, footprint};
 
 impl Partition {
     /// Takes an enabled action, without reductions or updates to the history variables.
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn act(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
         match action {
             Action::Produce { broker: to, acks } => {
@@ -35,47 +35,11 @@ impl Partition {
                 self.deliver(step, CONTROLLER, to, Connection::Open, kind);
             }
             Action::ApplyMetadata { broker, records } => self.apply(step, broker, records),
-            Action::Send { broker, value } => {
-                self.react(step, broker, broker, Event::Send { value });
-            }
-            Action::Verdict { broker } => self.react(step, broker, broker, Event::Verdict),
-            Action::LagCheck { broker } => self.react(step, broker, broker, Event::LagCheck),
-            Action::Checkpoint { broker } => self.react(step, broker, broker, Event::Checkpoint),
-            Action::Crash { broker } => self.die(step, broker, Event::Crash),
-            Action::PowerLoss { broker, keep } => {
-                self.die(step, broker, Event::PowerLoss { keep });
-            }
-            Action::Stop { broker } => self.die(step, broker, Event::Stop),
-            Action::Restart { broker } => self.restart(step, broker),
-            Action::Resend { broker } => self.react(step, broker, broker, Event::Resend),
-            Action::TimeOut { broker } => self.react(step, broker, broker, Event::TimeOut),
-            Action::Truncate { broker } => self.react(step, broker, broker, Event::Truncate),
             Action::Reset { one, other } => self.reset(step, one, other),
-            Action::Fence { broker } | Action::FenceRunning { broker } => {
-                self.react_electing(step, Event::Fence { broker });
-            }
-            Action::Unfence { broker } => self.react_controller(step, Event::Unfence { broker }),
-            Action::ShutDown { broker } => self.react_electing(step, Event::ShutDown { broker }),
-            Action::Move { to } => self.react_controller(step, Event::Move { to }),
-            Action::ChangeMinIsr { to } => self.react_controller(step, Event::ChangeMinIsr { to }),
+            Action::AskOldController { from } => self.ask_old_controller(step, from),
             Action::ElectByLogs => {
                 let reports = self.log_reports(step.before);
                 self.react_electing(step, Event::ElectByLogs(reports));
-            }
-            Action::Tick { broker } => self.react(step, broker, broker, Event::Tick),
-            Action::ClockJump => self.react_brokers(step, &Event::ClockJump),
-            Action::ClockSetback => self.react_brokers(step, &Event::ClockSetback),
-            Action::DeleteRecords { broker, to } => self.delete_records(step, broker, to),
-            Action::ControllerFailover => self.react_controller(step, Event::TakeOver),
-            Action::AskOldController { from } => self.ask_old_controller(step, from),
-            Action::StepDown => self.react_controller(step, Event::StepDown),
-            Action::Flush { broker } => self.react(step, broker, broker, Event::Flush),
-            Action::Reassign { to } => self.react_controller(step, Event::Reassign { to }),
-            Action::CompleteReassignment => {
-                self.react_controller(step, Event::CompleteReassignment);
-            }
-            Action::AlterDisk { broker, start, end } => {
-                self.react(step, broker, broker, Event::AlterDisk { start, end });
             }
             Action::Object { broker }
             | Action::ReportRecords { broker }
@@ -83,13 +47,51 @@ impl Partition {
                 let report = report(step.before.broker(broker)).expect("one is on its way");
                 self.react(step, CONTROLLER, broker, Event::Report(report));
             }
-            Action::Snapshot { broker } => self.react(step, broker, broker, Event::Snapshot),
-            Action::RollBack { broker, end } => {
-                self.react(step, broker, broker, Event::RollBack { end });
+            _ => {
+                for (node, event) in self.events(&step.before.controller().image, action) {
+                    self.raise(step, node, event);
+                }
             }
-            _ => unreachable!("the system has no step for `{action}`"),
         }
         Self::spend(step, action);
+    }
+
+    /// The events of an action that carries no message, each with the node that it reaches.
+    pub(crate) fn events(&self, image: &Image, action: Action) -> SmallVec<[(Node, Event); 2]> {
+        let everywhere = |event: Event| (1..=self.bounds.brokers).map(move |n| (n, event.clone()));
+        let is_allowed = |to| image.history.is_none_or(|history| Some(to) <= history.deletable);
+        match action {
+            Action::ClockJump => everywhere(Event::ClockJump).collect(),
+            Action::ClockSetback => everywhere(Event::ClockSetback).collect(),
+            // The controller's permission and the deletion are one step (rule W2). A permission
+            // that its leader does not use only excuses more.
+            Action::DeleteRecords { to, .. } if !is_allowed(to) => {
+                smallvec![(CONTROLLER, Event::AllowDeletion { below: to }), event_of(action)]
+            }
+            // Rule BR1: a rejected registration changes nothing, and the broker retries.
+            Action::Restart { broker } if !self.may_restart(image, broker) => SmallVec::new(),
+            _ => smallvec![event_of(action)],
+        }
+    }
+
+    fn raise(&self, step: &mut PartitionStep<'_, '_>, node: Node, event: Event) {
+        match event {
+            Event::Fence { .. } | Event::ShutDown { .. } => self.react_electing(step, event),
+            _ if ends_process(&event) => self.die(step, node, event),
+            _ => self.react(step, node, node, event),
+        }
+    }
+
+    /// Whether a rule depends on the image that a broker has applied before.
+    pub(crate) fn applies_deltas(&self) -> bool {
+        let rules = &self.actor.rules;
+        let applies_min_isr = rules.applies_lower_min_isr() && rules.applies_higher_min_isr();
+        !applies_min_isr || !rules.reads_whole_image()
+    }
+
+    /// What a broker has applied before its first metadata record.
+    pub(crate) fn first_image(&self) -> LastImage {
+        LastImage { partition_epoch: 0, min_isr: self.bounds.min_isr }
     }
 
     /// Charges a disruption to its budget.
@@ -106,26 +108,14 @@ impl Partition {
 
     fn apply(&self, step: &mut PartitionStep<'_, '_>, broker: Node, records: u8) {
         let newest = network::read(step, broker, records).expect("a record to apply");
-        let rules = &self.actor.rules;
-        let applies_min_isr = rules.applies_lower_min_isr() && rules.applies_higher_min_isr();
-        if applies_min_isr && rules.reads_whole_image() {
+        if !self.applies_deltas() {
             let reaction = step.react_to_message(broker.into(), newest);
             return self.send_all(step, broker, reaction);
         }
         let QueueItem::Record(_, image) = newest.message() else { unreachable!("it is a record") };
-        let at_start = LastImage { partition_epoch: 0, min_isr: self.bounds.min_isr };
+        let at_start = self.first_image();
         let before = network::replace_applied(step, broker, at_start, LastImage::in_image(image));
         self.react(step, broker, CONTROLLER, Event::Delta(before, image.clone()));
-    }
-
-    /// The controller's permission and the deletion are one step (rule W2). A permission that its
-    /// leader does not use only excuses more.
-    fn delete_records(&self, step: &mut PartitionStep<'_, '_>, broker: Node, to: u8) {
-        let history = self.wrong_disks.and_then(|_| step.before.controller().image.history);
-        if history.is_some_and(|history| history.deletable < Some(to)) {
-            self.react_controller(step, Event::AllowDeletion { below: to });
-        }
-        self.react(step, broker, broker, Event::DeleteRecords { to });
     }
 
     fn die(&self, step: &mut PartitionStep<'_, '_>, broker: Node, event: Event) {
@@ -137,14 +127,6 @@ impl Partition {
             network::freeze_responses(step, broker);
         }
         self.react(step, broker, broker, event);
-    }
-
-    fn restart(&self, step: &mut PartitionStep<'_, '_>, broker: Node) {
-        let registered = step.before.controller().image.registered(broker);
-        // Rule BR1: a rejected registration (error 101) changes nothing, and the broker retries.
-        if self.actor.rules.may_register(registered.state) {
-            self.react(step, broker, broker, Event::Restart);
-        }
     }
 
     fn reset(&self, step: &mut PartitionStep<'_, '_>, one: Node, other: Node) {
@@ -174,4 +156,44 @@ impl Partition {
             step.set_world(ghost);
         }
     }
+}
+
+/// The event of an action that concerns one node, with that node.
+pub(crate) fn event_of(action: Action) -> (Node, Event) {
+    match action {
+        Action::Send { broker, value } => (broker, Event::Send { value }),
+        Action::Verdict { broker } => (broker, Event::Verdict),
+        Action::TimeOut { broker } => (broker, Event::TimeOut),
+        Action::LagCheck { broker } => (broker, Event::LagCheck),
+        Action::Tick { broker } => (broker, Event::Tick),
+        Action::Resend { broker } => (broker, Event::Resend),
+        Action::Truncate { broker } => (broker, Event::Truncate),
+        Action::Checkpoint { broker } => (broker, Event::Checkpoint),
+        Action::Flush { broker } => (broker, Event::Flush),
+        Action::Crash { broker } => (broker, Event::Crash),
+        Action::Stop { broker } => (broker, Event::Stop),
+        Action::Restart { broker } => (broker, Event::Restart),
+        Action::Snapshot { broker } => (broker, Event::Snapshot),
+        Action::PowerLoss { broker, keep } => (broker, Event::PowerLoss { keep }),
+        Action::DeleteRecords { broker, to } => (broker, Event::DeleteRecords { to }),
+        Action::AlterDisk { broker, start, end } => (broker, Event::AlterDisk { start, end }),
+        Action::RollBack { broker, end } => (broker, Event::RollBack { end }),
+        Action::Fence { broker } | Action::FenceRunning { broker } => {
+            (CONTROLLER, Event::Fence { broker })
+        }
+        Action::Unfence { broker } => (CONTROLLER, Event::Unfence { broker }),
+        Action::ShutDown { broker } => (CONTROLLER, Event::ShutDown { broker }),
+        Action::Move { to } => (CONTROLLER, Event::Move { to }),
+        Action::ChangeMinIsr { to } => (CONTROLLER, Event::ChangeMinIsr { to }),
+        Action::Reassign { to } => (CONTROLLER, Event::Reassign { to }),
+        Action::CompleteReassignment => (CONTROLLER, Event::CompleteReassignment),
+        Action::ControllerFailover => (CONTROLLER, Event::TakeOver),
+        Action::StepDown => (CONTROLLER, Event::StepDown),
+        _ => unreachable!("the system has no step for `{action}`"),
+    }
+}
+
+/// Whether a broker is down after this event, so that its connections break.
+pub(crate) fn ends_process(event: &Event) -> bool {
+    matches!(event, Event::Crash | Event::PowerLoss { .. } | Event::Stop)
 }

@@ -32,6 +32,7 @@ use levelwise::system::{CanonicalForm, Component, RowView, Start, Step};
 use crate::system::budgets::Budgets;
 use crate::system::network::{self, Flight, QueueItem};
 use crate::system::state::{State, StateExt as _};
+use crate::system::unread::is_brief;
 use crate::system::{LocalEvent, Partition};
 use renaming::REGISTERED;
 pub use renaming::Renaming;
@@ -138,6 +139,7 @@ impl Partition {
     pub(crate) fn history(&self, flags: u64, budgets: Budgets) -> CanonicalForm {
         let drops_losses = flags & LOSSES != 0 && !budgets.has(Budget::PowerLosses);
         let by = Renaming {
+            base: 0,
             oldest: flags.trailing_zeros() as u8,
             registered: (flags >> JUST_REGISTERED) as Node & 7,
             forgets_checkpoints: flags & CHECKPOINT != 0 && self.are_checkpoints_dead(budgets),
@@ -169,6 +171,7 @@ impl Partition {
     fn renaming(&self, state: &State<'_>) -> Renaming {
         let mut brokers = (1..=self.bounds.brokers).map(|n| state.broker(n));
         Renaming {
+            base: 0,
             oldest: oldest_partition_epoch(state),
             registered: just_registered(state.controller()),
             forgets_checkpoints: self.are_checkpoints_dead(state.budgets())
@@ -177,7 +180,7 @@ impl Partition {
     }
 
     /// Whether no running broker reads its checkpoint again. A clean shutdown overwrites it.
-    fn are_checkpoints_dead(&self, budgets: Budgets) -> bool {
+    pub(crate) fn are_checkpoints_dead(&self, budgets: Budgets) -> bool {
         let readers = [Budget::Crashes, Budget::PowerLosses, Budget::Checkpoints];
         self.is_correct
             && budgets.wrong_disks() == 0
@@ -187,8 +190,7 @@ impl Partition {
     /// Whether this is one of the [`ignored_fetches`].
     fn is_ignored(state: &State<'_>, flight: Flight<'_>) -> bool {
         let mut queue = state.in_flight().iter().filter(|other| other.key() == flight.key());
-        !may_break(state.budgets())
-            && !is_shutting_down(state.controller())
+        is_quiet(state.controller(), state.budgets())
             && queue.all(|other| is_rejected(other.message(), |n| state.local(n)))
     }
 }
@@ -217,10 +219,15 @@ pub(super) fn ignored_fetches(state: &RowView<'_, Partition>) -> u64 {
 
 /// Whether this is a fetch on a broken connection that the leader will reject for its stale broker
 /// epoch (rule U1).
-fn is_rejected<'a>(item: &QueueItem, node: impl Fn(usize) -> &'a NodeState) -> bool {
+pub(crate) fn is_rejected<'a>(item: &QueueItem, node: impl Fn(usize) -> &'a NodeState) -> bool {
     let Some((to, from, epoch)) = broken_fetch(item) else { return false };
     let role = node(to.into()).broker().map(|broker| &broker.role);
     matches!(role, Some(Role::Leader { known, .. }) if epoch < known[usize::from(from) - 1].epoch)
+}
+
+/// Whether no connection can break any more.
+pub(crate) fn is_quiet(controller: &ControllerView, budgets: Budgets) -> bool {
+    !may_break(budgets) && !is_shutting_down(controller)
 }
 
 /// Whether the budgets let a connection break. So does a shutdown that has already begun.
@@ -234,7 +241,7 @@ fn is_shutting_down(controller: &ControllerView) -> bool {
 }
 
 /// The broker whose new broker epoch has not been renumbered yet, or 0.
-fn just_registered(controller: &ControllerView) -> Node {
+pub(crate) fn just_registered(controller: &ControllerView) -> Node {
     let mut brokers = (1..).zip(&controller.image.brokers);
     brokers.find(|(_, broker)| broker.epoch > REGISTERED).map_or(0, |(n, _)| n)
 }
@@ -284,10 +291,11 @@ fn has_harmless_losses(ghost: &Ghost) -> bool {
 /// Returns the ghost state without its power-loss history, if no further power loss is possible and
 /// replication tolerates the losses so far.
 fn without_losses(state: &State<'_>) -> Option<Ghost> {
-    if state.budgets().has(Budget::PowerLosses) || !has_harmless_losses(state.ghost()) {
-        return None;
-    }
-    let mut ghost = state.ghost().clone();
+    if state.budgets().has(Budget::PowerLosses) { None } else { forget_losses(state.ghost()) }
+}
+
+pub(crate) fn forget_losses(ghost: &Ghost) -> Option<Ghost> {
+    let mut ghost = has_harmless_losses(ghost).then(|| ghost.clone())?;
     ghost.lost.clear();
     Some(ghost)
 }
@@ -295,7 +303,7 @@ fn without_losses(state: &State<'_>) -> Option<Ghost> {
 /// The oldest partition epoch in a queued item, if it has any.
 fn partition_epoch_of(item: &QueueItem) -> Option<u8> {
     match item {
-        QueueItem::Record(_, image) => Some(image.partition_epoch),
+        QueueItem::Record(_, image) => (!is_brief(image)).then_some(image.partition_epoch),
         QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
         QueueItem::Message(in_flight) => match *in_flight.envelope.message {
             Message::AlterPartition { partition_epoch, .. } => Some(partition_epoch),

@@ -54,14 +54,6 @@ impl Partition {
         self.send_all(step, me, reaction);
     }
 
-    pub(super) fn react_brokers(&self, step: &mut PartitionStep<'_, '_>, event: &Event) {
-        (1..=self.bounds.brokers).for_each(|n| self.react(step, n, n, event.clone()));
-    }
-
-    pub(super) fn react_controller(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
-        self.react(step, CONTROLLER, CONTROLLER, event);
-    }
-
     /// Delivers an event to the controller, whose election then follows the step's order.
     pub(super) fn react_electing(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
         let event = LocalEvent::Protocol { peer: CONTROLLER, event, order: step.told.order };
@@ -102,7 +94,8 @@ impl Partition {
             // The controller publishes a record to every running broker.
             QueueItem::Record(n, image) => {
                 if step.state.is_reachable(*n) && self.concerns(step, *n, image) {
-                    step.send(number);
+                    let read = step.map_message(number, network::READ, |all| self.as_read(all));
+                    step.send(read);
                     step.told.published_to.push(*n);
                 }
             }

@@ -9,6 +9,7 @@ use klog_terms::view::{BrokerState, Role};
 use klog_terms::{BrokerView, ControllerView, Image, Message, ProcessState};
 
 use crate::system::network::QueueItem;
+use crate::system::unread::is_brief;
 
 /// The broker epoch of every registered incarnation, if broker epochs are renumbered. The
 /// incarnation before it has one less, and so on.
@@ -18,12 +19,14 @@ pub(super) const REGISTERED: u8 = 100;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Renaming {
-    /// The partition epoch that becomes 0.
+    /// The partition epoch that becomes `base`.
     pub(crate) oldest: u8,
+    /// Only a symbolic search sets it, and does not use [`Self::key`].
+    pub(crate) base: u8,
     /// The broker that has just registered, or 0. Each of its broker epochs becomes one less.
-    pub(super) registered: Node,
+    pub(crate) registered: Node,
     /// Whether no running broker can read its checkpoint again.
-    pub(super) forgets_checkpoints: bool,
+    pub(crate) forgets_checkpoints: bool,
 }
 
 impl Renaming {
@@ -39,6 +42,11 @@ impl Renaming {
             | u32::from(self.forgets_checkpoints)
     }
 
+    fn rebase(self, epoch: &mut u8) {
+        let rebased = i16::from(*epoch) - i16::from(self.oldest) + i16::from(self.base);
+        *epoch = rebased.try_into().expect("the partition epochs in use are close together");
+    }
+
     /// Returns a node's canonical state.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn node(self, me: Node, local: &NodeState) -> NodeState {
@@ -47,7 +55,7 @@ impl Renaming {
         match &mut local {
             NodeState::Controller(ControllerView { image, old, last_broker_epoch, .. }) => {
                 let images = iter::once(image).chain(old);
-                images.for_each(|image| image.partition_epoch -= self.oldest);
+                images.for_each(|image| self.rebase(&mut image.partition_epoch));
                 *last_broker_epoch -= u8::from(self.registered != CONTROLLER);
             }
             NodeState::Broker(broker) => self.broker(broker),
@@ -57,7 +65,7 @@ impl Renaming {
         local
     }
 
-    fn broker(self, broker: &mut BrokerView) {
+    pub(crate) fn broker(self, broker: &mut BrokerView) {
         if self.forgets_checkpoints && broker.life == ProcessState::Up {
             broker.hw_checkpoint = 0;
         }
@@ -66,10 +74,13 @@ impl Renaming {
             checks.had_records &= leads;
         }
         if let Some((_, version)) = &mut broker.proposed_at {
-            *version -= self.oldest;
+            self.rebase(version);
         }
-        broker.partition_epoch =
-            if reads_partition_epoch(broker) { broker.partition_epoch - self.oldest } else { 0 };
+        if reads_partition_epoch(broker) {
+            self.rebase(&mut broker.partition_epoch);
+        } else {
+            broker.partition_epoch = 0;
+        }
         let Role::Leader { isr, pending, followers, .. } = &mut broker.role else { return };
         let proposed =
             |n| pending.iter().flat_map(|proposal| &proposal.isr).any(|member| member.0 == n);
@@ -81,22 +92,25 @@ impl Renaming {
     }
 
     /// Returns the canonical form of a message or metadata record.
-    pub(super) fn item(self, item: &QueueItem) -> QueueItem {
+    pub(crate) fn item(self, item: &QueueItem) -> QueueItem {
         let mut item = with_broker_epochs(item, &|n, epoch| epoch - u8::from(n == self.registered));
         match &mut item {
             QueueItem::Applied(..) => unreachable!("only faults use metadata deltas"),
-            QueueItem::Record(_, image) => Arc::make_mut(image).partition_epoch -= self.oldest,
+            QueueItem::Record(_, image) if is_brief(image) => {}
+            QueueItem::Record(_, image) => self.rebase(&mut Arc::make_mut(image).partition_epoch),
             QueueItem::Message(in_flight) => match Arc::make_mut(&mut in_flight.envelope.message) {
-                Message::AlterPartition { partition_epoch, .. } => *partition_epoch -= self.oldest,
+                Message::AlterPartition { partition_epoch, .. } => self.rebase(partition_epoch),
                 Message::AlterPartitionAnswer {
                     of_partition_epoch,
                     error,
                     partition_epoch,
                     ..
                 } => {
-                    *of_partition_epoch -= self.oldest;
+                    self.rebase(of_partition_epoch);
                     // A rejection carries no partition epoch.
-                    *partition_epoch -= if *error == 0 { self.oldest } else { 0 };
+                    if *error == 0 {
+                        self.rebase(partition_epoch);
+                    }
                 }
                 _ => {}
             },

@@ -1,0 +1,363 @@
+//! Sets of vectors as multi-valued decision diagrams. Nothing here knows about Kafka.
+//!
+//! All vectors have the same length, and a position in them is a *level*. A set is a node, with one
+//! edge for each value at its level. Equal sets are the same node.
+
+mod cache;
+mod programs;
+mod saturation;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use levelwise::prefetch;
+use rustc_hash::FxHashMap;
+
+use cache::{Cache, scatter};
+pub use saturation::{Branch, Call, Explorer, Operations};
+
+pub type Level = usize;
+pub type Value = u32;
+/// The position of a node in its [`Forest`].
+pub type Set = u32;
+/// A value, and the set of what follows it.
+pub type Edge = (Value, Set);
+
+pub const EMPTY: Set = 0;
+/// The set of the one vector of length 0.
+const LEAF: Set = HEADER as Set;
+const UNKNOWN: Set = Set::MAX;
+/// The cells before a node's edges: its length and closure, then its exits and its new position.
+const HEADER: usize = 2;
+/// These bits mark the cache keys of two operations, so no node may have them.
+const UNION: u32 = 1 << 31;
+const MINUS: u32 = 1 << 30;
+
+/// The nodes of many sets.
+pub struct Forest {
+    cells: Vec<Edge>,
+    /// An open-addressed table of every node, with its hash.
+    unique: Vec<(u32, Set)>,
+    nodes: usize,
+    cache: Cache,
+    /// The edges of the nodes under construction.
+    stack: Vec<Edge>,
+}
+
+impl Forest {
+    /// The most that a forest can address, less a margin.
+    pub const MAX_BYTES: u64 = 7 << 30;
+
+    pub fn new() -> Self {
+        Self {
+            cells: vec![(0, EMPTY), (EMPTY, EMPTY), (0, LEAF), (EMPTY, LEAF)],
+            unique: vec![(0, EMPTY); 1 << 10],
+            nodes: 0,
+            cache: Cache::new(),
+            stack: Vec::new(),
+        }
+    }
+
+    /// Reserves address space, if there is some, so that growing needs no second copy.
+    pub fn reserve(&mut self, bytes: u64) {
+        let _ = self.cells.try_reserve_exact(bytes as usize / size_of::<Edge>());
+    }
+
+    pub fn bytes(&self) -> u64 {
+        (size_of_val(&*self.cells) + size_of_val(&*self.unique) + self.cache.bytes()) as u64
+    }
+
+    /// The part of [`Self::bytes`] that a collection can free.
+    pub fn bytes_of_nodes(&self) -> u64 {
+        size_of_val(&*self.cells) as u64
+    }
+
+    // ---- Reading ----
+
+    fn span(&self, set: Set) -> Range<usize> {
+        let first = set as usize + HEADER;
+        first..first + self.cells[set as usize].0 as usize
+    }
+
+    /// The edges of a set, in the order of their values.
+    pub fn edges(&self, set: Set) -> &[Edge] {
+        &self.cells[self.span(set)]
+    }
+
+    pub fn contains(&self, set: Set, vector: &[Value]) -> bool {
+        let child = |set, value| {
+            let edges = self.edges(set);
+            edges.binary_search_by_key(value, |edge| edge.0).map_or(EMPTY, |at| edges[at].1)
+        };
+        vector.iter().fold(set, child) == LEAF
+    }
+
+    /// Visits every vector of a set, after `prefix`.
+    pub fn for_each(&self, set: Set, prefix: &mut Vec<Value>, visit: &mut impl FnMut(&[Value])) {
+        if set == LEAF {
+            visit(prefix);
+        }
+        for &(value, child) in self.edges(set) {
+            prefix.push(value);
+            self.for_each(child, prefix, visit);
+            prefix.pop();
+        }
+    }
+
+    /// Counts the vectors of a set by their value at one level.
+    pub fn count_by(&self, set: Set, level: Level) -> BTreeMap<Value, u64> {
+        let mut paths = FxHashMap::from_iter([(set, 1)]);
+        for _ in 0..level {
+            for (parent, count) in std::mem::take(&mut paths) {
+                for &(_, child) in self.edges(parent) {
+                    *paths.entry(child).or_default() += count;
+                }
+            }
+        }
+        let (mut counts, mut known) = (BTreeMap::new(), FxHashMap::from_iter([(LEAF, 1)]));
+        for (parent, count) in paths {
+            for &(value, child) in self.edges(parent) {
+                *counts.entry(value).or_default() += count * self.count(child, &mut known);
+            }
+        }
+        counts
+    }
+
+    fn count(&self, set: Set, known: &mut FxHashMap<Set, u64>) -> u64 {
+        if let Some(count) = known.get(&set) {
+            return *count;
+        }
+        let count = self.edges(set).iter().map(|edge| self.count(edge.1, known)).sum();
+        known.insert(set, count);
+        count
+    }
+
+    // ---- Building ----
+
+    pub fn single(&mut self, vector: &[Value]) -> Set {
+        self.prefixed(vector, LEAF)
+    }
+
+    /// Puts these values before each vector of a set.
+    pub fn prefixed(&mut self, prefix: &[Value], set: Set) -> Set {
+        prefix.iter().rfold(set, |child, value| self.of_edges([(*value, child)]))
+    }
+
+    /// The set with these edges, which may come in any order, and may repeat a value.
+    pub fn of_edges(&mut self, edges: impl IntoIterator<Item = Edge>) -> Set {
+        let base = self.stack.len();
+        self.stack.extend(edges.into_iter().filter(|edge| edge.1 != EMPTY));
+        self.pop_unsorted(base)
+    }
+
+    pub fn union(&mut self, one: Set, other: Set) -> Set {
+        let (one, other) = (one.min(other), one.max(other));
+        if one == EMPTY || one == other {
+            return other;
+        }
+        let key = (one, other | UNION);
+        prefetch(&self.cells[one as usize]);
+        prefetch(&self.cells[other as usize]);
+        if let Some((_, known)) = self.cache.get(key) {
+            return known;
+        }
+        let (mut left, mut right, base) = (self.span(one), self.span(other), self.stack.len());
+        while !left.is_empty() && !right.is_empty() {
+            let (a, b) = (self.cells[left.start], self.cells[right.start]);
+            let edge = if a.0 == b.0 { (a.0, self.union(a.1, b.1)) } else { a.min(b) };
+            left.start += usize::from(a.0 <= b.0);
+            right.start += usize::from(b.0 <= a.0);
+            self.stack.push(edge);
+        }
+        self.stack.extend_from_slice(&self.cells[if left.is_empty() { right } else { left }]);
+        let same = [one, other].into_iter().find(|set| self.edges(*set) == &self.stack[base..]);
+        let union = same.unwrap_or_else(|| self.pop_sorted(base));
+        self.stack.truncate(base);
+        if *self.closure(one) == one && *self.closure(other) == other {
+            *self.closure(union) = union;
+        }
+        self.cache.insert(key, (0, union));
+        union
+    }
+
+    pub fn minus(&mut self, set: Set, removed: Set) -> Set {
+        if set == removed || set == EMPTY {
+            return EMPTY;
+        }
+        if removed == EMPTY {
+            return set;
+        }
+        let key = (set, removed | MINUS);
+        if let Some((_, known)) = self.cache.get(key) {
+            return known;
+        }
+        let (mut others, base) = (self.span(removed), self.stack.len());
+        for at in self.span(set) {
+            let (value, mut child) = self.cells[at];
+            while !others.is_empty() && self.cells[others.start].0 < value {
+                others.start += 1;
+            }
+            if !others.is_empty() && self.cells[others.start].0 == value {
+                child = self.minus(child, self.cells[others.start].1);
+            }
+            if child != EMPTY {
+                self.stack.push((value, child));
+            }
+        }
+        let rest = self.pop_sorted(base);
+        self.cache.insert(key, (0, rest));
+        rest
+    }
+
+    /// The union of the children of these edges on the stack.
+    fn union_of(&mut self, edges: Range<usize>) -> Set {
+        if edges.len() == 1 {
+            return self.stack[edges.start].1;
+        }
+        let middle = edges.start.midpoint(edges.end);
+        let halves = (self.union_of(edges.start..middle), self.union_of(middle..edges.end));
+        self.union(halves.0, halves.1)
+    }
+
+    /// Makes a set of the edges on the stack from `base` on.
+    fn pop_unsorted(&mut self, base: usize) -> Set {
+        self.stack[base..].sort_unstable_by_key(|edge| pack(*edge));
+        let (mut read, mut written, end) = (base, base, self.stack.len());
+        while read < end {
+            let value = self.stack[read].0;
+            let next = (read + 1..end).find(|at| self.stack[*at].0 != value).unwrap_or(end);
+            self.stack[written] = (value, self.union_of(read..next));
+            (read, written) = (next, written + 1);
+        }
+        self.stack.truncate(written);
+        self.pop_sorted(base)
+    }
+
+    fn pop_sorted(&mut self, base: usize) -> Set {
+        let edges = &self.stack[base..];
+        if edges.is_empty() {
+            return EMPTY;
+        }
+        let (hash, mask) = (hash_of(edges), self.unique.len() - 1);
+        let mut slot = hash as usize & mask;
+        while let (known, set @ 1..) = self.unique[slot] {
+            if known == hash && self.edges(set) == edges {
+                self.stack.truncate(base);
+                return set;
+            }
+            slot = (slot + 1) & mask;
+        }
+        let set = self.pop_list(base);
+        self.unique[slot] = (hash, set);
+        self.nodes += 1;
+        if self.nodes * 3 > mask * 2 {
+            self.grow();
+        }
+        set
+    }
+
+    /// Stores pairs from the stack like the edges of a node, without looking for an equal one.
+    fn pop_list(&mut self, base: usize) -> Set {
+        if self.stack.len() == base {
+            return EMPTY;
+        }
+        let list = self.cells.len() as Set;
+        assert!(list < MINUS, "a search ends at MAX_BYTES");
+        self.cells.extend([((self.stack.len() - base) as u32, UNKNOWN), (UNKNOWN, UNKNOWN)]);
+        self.cells.extend_from_slice(&self.stack[base..]);
+        self.stack.truncate(base);
+        list
+    }
+
+    #[cold]
+    fn grow(&mut self) {
+        let larger = vec![(0, EMPTY); self.unique.len() * 2];
+        for (hash, set) in std::mem::replace(&mut self.unique, larger) {
+            if set != EMPTY {
+                self.register(hash, set);
+            }
+        }
+        self.cache.grow_for(self.unique.len());
+    }
+
+    fn register(&mut self, hash: u32, set: Set) {
+        let mask = self.unique.len() - 1;
+        let mut slot = hash as usize & mask;
+        while self.unique[slot].1 != EMPTY {
+            slot = (slot + 1) & mask;
+        }
+        self.unique[slot] = (hash, set);
+    }
+
+    // ---- What is remembered with a node ----
+
+    /// See [`Explorer::close`].
+    fn closure(&mut self, set: Set) -> &mut Set {
+        &mut self.cells[set as usize].1
+    }
+
+    /// See [`Explorer::exits`].
+    fn exits(&mut self, set: Set) -> &mut Set {
+        &mut self.cells[set as usize + 1].0
+    }
+
+    fn moved_to(&mut self, set: Set) -> &mut Set {
+        &mut self.cells[set as usize + 1].1
+    }
+
+    // ---- Freeing ----
+
+    /// Frees every node that these sets do not need, and updates their positions.
+    pub fn collect<'a>(&mut self, roots: impl IntoIterator<Item = &'a mut Set>) {
+        let roots: Vec<_> = roots.into_iter().collect();
+        let live = self.mark(roots.iter().map(|root| **root).collect());
+        // A child lies before its parents, so its new position is known when they need it.
+        let mut end = 2 * HEADER;
+        for &set in &live {
+            *self.moved_to(set) = end as Set;
+            end += HEADER + self.span(set).len();
+            for at in self.span(set) {
+                self.cells[at].1 = *self.moved_to(self.cells[at].1);
+            }
+        }
+        for root in roots {
+            *root = *self.moved_to(*root);
+        }
+        self.unique.fill((0, EMPTY));
+        self.cache.clear();
+        self.nodes = live.len();
+        for set in live {
+            let (moved, is_closed) = (*self.moved_to(set), *self.closure(set) == set);
+            let cells = set as usize..self.span(set).end;
+            self.cells.copy_within(cells, moved as usize);
+            *self.closure(moved) = if is_closed { moved } else { UNKNOWN };
+            *self.exits(moved) = UNKNOWN;
+            *self.moved_to(moved) = UNKNOWN;
+            self.register(hash_of(self.edges(moved)), moved);
+        }
+        self.cells.truncate(end);
+    }
+
+    /// Returns the nodes of these sets, in the order of their positions.
+    fn mark(&mut self, mut unvisited: Vec<Set>) -> Vec<Set> {
+        let mut live = Vec::new();
+        while let Some(set) = unvisited.pop() {
+            if std::mem::replace(self.moved_to(set), set) == UNKNOWN {
+                live.push(set);
+                unvisited.extend(self.edges(set).iter().map(|edge| edge.1));
+            }
+        }
+        live.sort_unstable();
+        live
+    }
+}
+
+fn pack((high, low): (u32, u32)) -> u64 {
+    u64::from(high) << 32 | u64::from(low)
+}
+
+fn hash_of(edges: &[Edge]) -> u32 {
+    edges.iter().fold(0, |hash, edge| scatter(hash ^ pack(*edge))) as u32
+}

@@ -1,0 +1,156 @@
+//! Compares diagrams with plain sets, on seeded random vectors and steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use levelwise::fingerprint::of_value;
+
+use super::*;
+
+const LEVELS: usize = 5;
+const VALUES: u64 = 4;
+
+type Plain = BTreeSet<Vec<Value>>;
+
+fn random_set(seed: u64) -> Plain {
+    let value = |n, level| (of_value(&(n, level), seed) % VALUES) as Value;
+    let vector = |n| (0..LEVELS).map(|level| value(n, level)).collect();
+    (0..of_value(&(), seed) % (1 << (seed % 11))).map(vector).collect()
+}
+
+fn build(forest: &mut Forest, plain: &Plain) -> Set {
+    plain.iter().fold(EMPTY, |set, vector| {
+        let single = forest.single(vector);
+        forest.union(set, single)
+    })
+}
+
+fn plain(forest: &Forest, set: Set) -> Plain {
+    let mut all = Plain::new();
+    forest.for_each(set, &mut Vec::new(), &mut |vector| assert!(all.insert(vector.to_vec())));
+    all
+}
+
+#[test]
+fn sets_behave_as_plain_ones_across_collections() {
+    let mut forest = Forest::new();
+    for seed in 0..200 {
+        let (one, other) = (random_set(seed), random_set(seed * 7 + 1000));
+        let mut sets = [build(&mut forest, &one), build(&mut forest, &other)];
+        if seed % 3 == 0 {
+            forest.collect(&mut sets);
+        }
+        let (union, rest) = (forest.union(sets[0], sets[1]), forest.minus(sets[0], sets[1]));
+        assert_eq!(plain(&forest, union), &one | &other);
+        assert_eq!(rest, build(&mut forest, &(&one - &other)), "equal sets are one node");
+        assert!(
+            other.iter().all(|vector| forest.contains(sets[0], vector) == one.contains(vector))
+        );
+        let (level, mut counts) = (seed as usize % LEVELS, BTreeMap::new());
+        for vector in &one {
+            *counts.entry(vector[level]).or_default() += 1;
+        }
+        assert_eq!(forest.count_by(sets[0], level), counts);
+    }
+    forest.collect([]);
+    assert_eq!(forest.bytes_of_nodes(), Forest::new().bytes_of_nodes());
+}
+
+/// Operation `n` runs at level `n % LEVELS`, and calls only higher numbers, so every step ends.
+#[derive(Clone, Copy)]
+struct RandomSteps(u64);
+
+fn call(operation: u32) -> Call {
+    Call { level: operation as usize % LEVELS, operation }
+}
+
+impl Operations for RandomSteps {
+    fn starts(&mut self) -> Vec<Call> {
+        (0..LEVELS as u32).map(call).collect()
+    }
+
+    fn apply(&mut self, operation: u32, value: Value) -> Vec<Branch> {
+        let draw =
+            |what: (u32, u32), end| (of_value(&(operation, value, what), self.0) % end) as u32;
+        let branch = |n| {
+            let next = (0..draw((n, 9), 3)).map(|at| operation + 5 + draw((n, at), 10));
+            Branch {
+                value: draw((n, 8), VALUES),
+                calls: next.filter(|n| *n < 25).map(call).collect(),
+            }
+        };
+        (0..[0, 1, 1, 2][draw((9, 9), 4) as usize]).map(branch).collect()
+    }
+
+    fn rank(&self, _: Level, value: Value) -> u32 {
+        of_value(&value, self.0) as u32
+    }
+
+    fn must_stop(&mut self, _: u64) -> bool {
+        false
+    }
+}
+
+impl RandomSteps {
+    /// Makes the calls on one vector, in the documented order.
+    fn run(mut self, vector: &[Value], level: Level, mut calls: Vec<Call>, all: &mut Plain) {
+        let levels = || calls.iter().map(|call| call.level);
+        let Some(level) = levels().filter(|at| *at >= level).min().or(levels().max()) else {
+            all.insert(vector.to_vec());
+            return;
+        };
+        let first = levels().position(|at| at == level).unwrap();
+        for branch in self.apply(calls.remove(first).operation, vector[level]) {
+            let mut next = vector.to_vec();
+            next[level] = branch.value;
+            self.run(&next, level, [calls.clone(), branch.calls].concat(), all);
+        }
+    }
+
+    fn successors(mut self, set: &Plain) -> Plain {
+        let mut all = Plain::new();
+        for start in self.starts() {
+            for vector in set {
+                self.run(vector, 0, vec![start], &mut all);
+            }
+        }
+        all
+    }
+}
+
+#[test]
+fn a_step_on_a_set_is_a_step_on_each_vector() {
+    for seed in 0..200 {
+        let (mut explorer, start) = (Explorer::stepwise(RandomSteps(seed)), random_set(seed));
+        let set = build(&mut explorer.forest, &start);
+        let edges = explorer.forest.edges(set).to_vec();
+        let edges: Vec<_> = edges.into_iter().flat_map(|edge| explorer.successors(edge)).collect();
+        let next = explorer.forest.of_edges(edges);
+        assert_eq!(plain(&explorer.forest, next), RandomSteps(seed).successors(&start), "{seed}");
+    }
+}
+
+#[test]
+fn saturation_reaches_what_single_steps_reach() {
+    let mut sizes = BTreeSet::new();
+    for seed in 0..200 {
+        let (mut expected, mut new) = (Plain::new(), Plain::from([vec![0; LEVELS]]));
+        while !new.is_empty() {
+            expected.extend(new.clone());
+            new = &RandomSteps(seed).successors(&new) - &expected;
+        }
+        let mut explorer = Explorer::saturating(RandomSteps(seed));
+        let mut waiting = vec![(0, explorer.forest.single(&[0; LEVELS - 1]))];
+        let mut reached = BTreeMap::new();
+        while let Some(edge) = waiting.pop() {
+            waiting.extend(explorer.absorb(edge, reached.entry(edge.0).or_default()));
+            if seed % 4 == 0 {
+                let waiting = waiting.iter_mut().map(|edge| &mut edge.1);
+                explorer.forest.collect(waiting.chain(reached.values_mut()));
+            }
+        }
+        let all = explorer.forest.of_edges(reached);
+        assert_eq!(plain(&explorer.forest, all), expected, "{seed}");
+        sizes.insert(expected.len());
+    }
+    assert!(sizes.len() > 50, "the systems differ");
+}

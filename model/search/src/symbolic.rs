@@ -1,0 +1,87 @@
+//! The symbolic search, which keeps sets of states as [diagrams](crate::diagram).
+//!
+//! It has the states and steps of [`crate::system`], and calls the same guards, actors and
+//! reductions. These files only say in which order a step visits the parts of a state:
+//!
+//! | file | job |
+//! |---|---|
+//! | `parts.rs` | splits a state into parts |
+//! | `controller.rs`, `queue.rs`, `broker.rs`, `history.rs` | the operations on each kind of part |
+//! | `views.rs` | checks the properties on what they read of a set |
+//! | `phases.rs` | reaches every state |
+//! | `shortest.rs` | finds a shortest path to what was reached |
+
+mod broker;
+mod controller;
+mod history;
+mod parts;
+mod phases;
+mod queue;
+mod shortest;
+#[cfg(test)]
+pub(crate) mod tests;
+mod views;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use levelwise::{Bound, Until};
+
+use crate::system::{Partition, System};
+use crate::{Files, Goal, Limits, SearchResult, Statistics, Target, exempt, search_for};
+
+/// Searches `head_start` states explicitly, and if there are more, all of them symbolically.
+pub(crate) fn search(
+    system: &Arc<System>,
+    target: Target,
+    limits: &Limits,
+    head_start: u64,
+) -> SearchResult {
+    let explicit = |states| {
+        let limits = Limits { states, ..limits.clone() };
+        search_for(system, (target, None), &limits, &Files::default()).expect("only files can fail")
+    };
+    let first = explicit(Some(head_start));
+    if first.figures.bound != Some(Bound::States) {
+        return first;
+    }
+    let system = target.goal().map_or_else(|| Arc::clone(system), |goal| system.with_goal(goal));
+    let rest = AssertUnwindSafe(|| complete(first, &system.afresh(), target, limits));
+    // Only the explicit search can show the path to a rule that panics.
+    catch_unwind(rest).unwrap_or_else(|_| explicit(None))
+}
+
+fn complete(first: SearchResult, system: &System, target: Target, limits: &Limits) -> SearchResult {
+    let SearchResult { mut paths, mut figures, .. } = first;
+    let found: Vec<Goal> = paths.iter().map(|(goal, _)| *goal).collect();
+    let mut open = target.goals(system);
+    open.retain(|goal| !found.contains(goal));
+    let ends_at_goal = target.mask(system).1 == Until::AllHit;
+    let is_enough = |hit: &[Goal], states: u64| {
+        let is_hit = |goal| hit.contains(goal) || found.contains(goal);
+        let mut after = system.space().system().limits_after.iter();
+        ends_at_goal && !hit.is_empty() || after.any(|(goal, most)| is_hit(goal) && states >= *most)
+    };
+    let reached = phases::reach(system, open, limits, &is_enough);
+    paths.extend(reached.paths);
+    for (kind, count) in figures.actions.iter_mut().enumerate() {
+        *count = (*count).max(reached.kinds >> kind & 1);
+    }
+    SearchResult {
+        paths,
+        reached: reached.goals,
+        is_symbolic: true,
+        outside_claim: reached.tallies[Partition::OUTSIDE_CLAIM].max(first.outside_claim),
+        exempt: exempt(&reached.tallies),
+        figures: Statistics {
+            unique: figures.unique.max(reached.states),
+            generated: figures.generated.max(reached.states),
+            bound: reached.bound,
+            left: reached.bound.is_none().then_some(0),
+            refused: Vec::new(),
+            memo: None,
+            ..figures
+        },
+        ..first
+    }
+}

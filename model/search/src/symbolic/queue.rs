@@ -1,0 +1,303 @@
+//! The parts that hold the network's queues. Every delivery begins here.
+
+use klog_protocol::node::{Event, LastImage};
+use klog_terms::action::{CONTROLLER, Connection, Node};
+use klog_terms::bounds::Interleaving;
+use klog_terms::message::Kind;
+use klog_terms::{Action, Envelope};
+
+use super::broker::AtBroker;
+use super::controller::{AtController, Brokers, take};
+use super::parts::{Item, Local, Next, Op, Parts};
+use crate::diagram::Value;
+use crate::system::Renaming;
+use crate::system::network::{Fate, InFlight, QueueItem};
+use crate::system::state::{State, StateExt as _};
+use crate::system::symmetry::{is_quiet, is_rejected};
+use crate::system::unread::Accepted;
+
+/// Only a rule that sends without end fills a part with this many items.
+const MAX_ITEMS: usize = 64;
+
+/// The queues of one part. A request and its response are on the same line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Line {
+    Records(Node),
+    Proposals(Node),
+    FetchesTo(Node),
+}
+
+impl Line {
+    pub fn of(item: &QueueItem) -> Self {
+        let message = match item {
+            QueueItem::Record(n, _) | QueueItem::Applied(n, _) => return Self::Records(*n),
+            QueueItem::Message(message) => message,
+        };
+        let Envelope { from, to, .. } = message.envelope;
+        match message.kind() {
+            Kind::Fetch => Self::FetchesTo(to),
+            Kind::FetchAnswer => Self::FetchesTo(from),
+            Kind::AlterPartition => Self::Proposals(from),
+            Kind::AlterPartitionAnswer => Self::Proposals(to),
+        }
+    }
+
+    /// The lines of the messages between a node and a broker.
+    pub fn between(node: Node, broker: Node) -> Vec<Self> {
+        match node {
+            CONTROLLER => vec![Self::Proposals(broker)],
+            _ => vec![Self::FetchesTo(node), Self::FetchesTo(broker)],
+        }
+    }
+
+    fn owner(self) -> Node {
+        let (Self::Records(n) | Self::Proposals(n) | Self::FetchesTo(n)) = self;
+        n
+    }
+}
+
+/// The value of the part.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Queue {
+    items: Vec<Item>,
+    /// Whether it has a fetch on a broken connection, and no other connection can break.
+    is_quiet: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum AtQueue {
+    Start,
+    Push(Item),
+    /// Queues a record, unless the broker has one of the same leader epoch.
+    PushUnlessKnown(Item),
+    Remove(Item),
+    /// This broker's process ends, while those others are down.
+    Exit(Node, Brokers),
+    ResetIfBusy(Node, Node),
+    Reset(Node, Node),
+    /// Drops the stale messages between these two nodes.
+    DropStale([(Node, Local); 2]),
+    DropOvertaken(Accepted),
+    Quieten,
+    /// Drops the fetches that this leader will ignore.
+    DropIgnored(Local),
+    Rename(Renaming),
+    Clear,
+}
+
+impl<'a> Parts<'a> {
+    pub fn queue_in(&mut self, state: &State<'_>, line: Line, by: Renaming) -> Value {
+        let flights = state.in_flight().iter().filter(|flight| Line::of(flight.message()) == line);
+        let items = flights.map(|flight| self.renamed(flight.number(), by)).collect();
+        let is_quiet = self.partition.up_to_symmetry
+            && matches!(line, Line::FetchesTo(_))
+            && is_quiet(state.controller(), state.budgets());
+        self.number_queue(Queue { items, is_quiet })
+    }
+
+    pub fn push(&self, item: QueueItem) -> Op {
+        Op::Queue(Line::of(&item), AtQueue::Push(self.space.intern_message(item)))
+    }
+
+    pub fn at_queue(&mut self, line: Line, value: Value, op: AtQueue) -> Vec<Next> {
+        let (mut queue, mut ops) = (self.queues.get(value).clone(), Vec::new());
+        match op {
+            AtQueue::Start if matches!(line, Line::Records(_)) => return self.read(line, &queue),
+            AtQueue::Start => return self.deliveries(line, &queue),
+            AtQueue::Push(item) => queue.items.push(item),
+            AtQueue::PushUnlessKnown(item) => {
+                if self.unread(&queue) == 0 {
+                    ops.push(Op::Broker(line.owner(), AtBroker::WantRecord(item)));
+                }
+            }
+            AtQueue::Remove(item) => queue.items.retain(|other| *other != item),
+            AtQueue::Exit(n, down) => self.exit(&mut queue, n, down),
+            AtQueue::ResetIfBusy(one, other) => {
+                if !self.cut(&mut queue, |message| message.fate_at_reset(one, other)) {
+                    return Vec::new();
+                }
+                return vec![(value, vec![take(Action::Reset { one, other })])];
+            }
+            AtQueue::Reset(one, other) => ops = self.reset(line, &mut queue, one, other),
+            AtQueue::DropStale(ends) => {
+                let (state, before) = (self.state_with(&ends), queue.items.len());
+                queue.items.retain(|item| {
+                    let message = self.message(*item);
+                    !message.is_between(ends[0].0, ends[1].0)
+                        || !self.partition.is_stale(&state, message)
+                });
+                ops.extend(self.review(line, &queue).filter(|_| queue.items.len() < before));
+            }
+            AtQueue::DropOvertaken(leader) => {
+                let mut records =
+                    queue.items.drain(..).map(|item| self.item(item).clone()).collect();
+                self.partition.overtake(&leader, &mut records);
+                queue.items.extend(records.into_iter().map(|item| self.space.intern_message(item)));
+            }
+            AtQueue::Quieten => {
+                queue.is_quiet = true;
+                ops.extend(self.review(line, &queue));
+            }
+            AtQueue::DropIgnored(_) if !queue.is_quiet => {}
+            AtQueue::DropIgnored(leader) => {
+                let leader = self.local(line.owner(), leader);
+                let is_ignored = |item: &Item| is_rejected(self.item(*item), |_| leader);
+                let kept = self.channels(&queue).filter(|channel| !channel.iter().all(is_ignored));
+                queue.items = kept.flatten().copied().collect();
+            }
+            AtQueue::Rename(by) => {
+                queue.items.iter_mut().for_each(|item| *item = self.renamed(*item, by));
+            }
+            AtQueue::Clear => queue.items.clear(),
+        }
+        vec![(self.number_queue(queue), ops)]
+    }
+
+    /// Hands a broker each batch of metadata records that it may apply.
+    fn read(&mut self, line: Line, queue: &Queue) -> Vec<Next> {
+        let read = |records: u8| {
+            let mut rest = queue.clone();
+            let newest = rest.items.drain(..usize::from(records)).next_back().expect("a record");
+            let op = if self.partition.applies_deltas() {
+                self.delta(&mut rest, newest)
+            } else {
+                AtBroker::Deliver(newest)
+            };
+            (rest, vec![Op::Broker(line.owner(), op)])
+        };
+        let batches: Vec<_> = self.partition.batches(self.unread(queue)).map(read).collect();
+        batches.into_iter().map(|(rest, ops)| (self.number_queue(rest), ops)).collect()
+    }
+
+    fn unread(&self, queue: &Queue) -> usize {
+        queue.items.iter().filter(|item| matches!(self.item(**item), QueueItem::Record(..))).count()
+    }
+
+    fn delta(&self, queue: &mut Queue, record: Item) -> AtBroker {
+        let &QueueItem::Record(broker, ref image) = self.item(record) else { unreachable!() };
+        let (first, now) = (self.partition.first_image(), LastImage::in_image(image));
+        let mut before = first;
+        if let Some(QueueItem::Applied(_, last)) = queue.items.last().map(|item| self.item(*item)) {
+            before = *last;
+            queue.items.pop();
+        }
+        if now != first {
+            queue.items.push(self.space.intern_message(QueueItem::Applied(broker, now)));
+        }
+        let action = Action::ApplyMetadata { broker, records: 1 };
+        AtBroker::React(action, CONTROLLER, Event::Delta(before, image.clone()))
+    }
+
+    /// Delivers the oldest message of each connection.
+    fn deliveries(&mut self, line: Line, queue: &Queue) -> Vec<Next> {
+        let (mut results, mut at) = (Vec::new(), 0);
+        for length in self.channels(queue).map(<[Item]>::len).collect::<Vec<_>>() {
+            let mut rest = queue.clone();
+            let item = rest.items.remove(at);
+            let mut ops = vec![self.delivery(item, &rest)];
+            ops.extend(self.review(line, &rest).filter(|_| self.is_broken(item)));
+            results.push((self.number_queue(rest), ops));
+            at += length;
+        }
+        results
+    }
+
+    fn delivery(&self, item: Item, rest: &Queue) -> Op {
+        let message = self.message(item);
+        let Envelope { from, to, .. } = message.envelope;
+        match message.kind() {
+            Kind::AlterPartition => Op::Controller(AtController::Deliver(item)),
+            Kind::FetchAnswer if !self.partition.actor.rules.sends_what_was_read() => {
+                Op::Broker(from, AtBroker::ReadAgain(item))
+            }
+            Kind::FetchAnswer | Kind::AlterPartitionAnswer => {
+                Op::Broker(to, AtBroker::Deliver(item))
+            }
+            Kind::Fetch => {
+                // A response is delivered at once only if it is the one on its connection.
+                let merges = self.partition.bounds.interleaving == Interleaving::Merged;
+                let mut earlier = rest.items.clone();
+                earlier.retain(|other| self.message(*other).envelope.to == from);
+                let is_alone = merges && earlier.len() == usize::from(self.is_broken(item));
+                let earlier = earlier.pop().filter(|_| is_alone);
+                Op::Broker(to, AtBroker::Serve { fetch: item, is_alone, earlier })
+            }
+        }
+    }
+
+    fn exit(&self, queue: &mut Queue, n: Node, down: Brokers) {
+        queue.items.retain(|item| self.item(*item).message().is_some());
+        self.cut(queue, |message| message.fate_at_exit(n, |other| !down.has(other)));
+        if self.partition.actor.rules.sends_what_was_read() {
+            return;
+        }
+        for item in &mut queue.items {
+            let mut message = self.message(*item).clone();
+            message.is_out |= message.envelope.from == n && message.kind() == Kind::FetchAnswer;
+            *item = self.space.intern_message(message.into());
+        }
+    }
+
+    fn reset(&self, line: Line, queue: &mut Queue, one: Node, other: Node) -> Vec<Op> {
+        let has_waited = self.cut(queue, |message| message.fate_at_reset(one, other));
+        let from = if one == CONTROLLER { CONTROLLER } else { line.owner() };
+        let client = if from == one { other } else { one };
+        let mut ops = vec![Op::Broker(client, AtBroker::Announce)];
+        if has_waited || self.partition.actor.rules.fetches_when_fenced() {
+            let (action, event) = (Action::Reset { one, other }, Event::Disconnected { from });
+            ops.push(Op::Broker(client, AtBroker::React(action, client, event)));
+        }
+        ops
+    }
+
+    /// Breaks connections, and returns whether a message was on one.
+    fn cut(&self, queue: &mut Queue, fate: impl Fn(&InFlight) -> Fate) -> bool {
+        let is_cut = |item: &mut Item| fate(self.message(*item)) != Fate::Kept;
+        let cut: Vec<_> =
+            queue.items.extract_if(.., is_cut).map(|item| self.message(item)).collect();
+        for orphan in cut.iter().filter(|message| fate(message) == Fate::Orphaned) {
+            queue.items.push(self.space.intern_message(orphan.broken().into()));
+        }
+        !cut.is_empty()
+    }
+
+    /// Asks the leader which fetches it will ignore, if some may be dropped.
+    fn review(&self, line: Line, queue: &Queue) -> Option<Op> {
+        let may_drop = queue.is_quiet && queue.items.iter().any(|item| self.is_broken(*item));
+        may_drop.then(|| Op::Broker(line.owner(), AtBroker::TellKnown))
+    }
+
+    /// Queues drain, except for proposals, which only the top part takes.
+    pub fn rank_of_queue(&self, value: Value) -> u32 {
+        let items = &self.queues.get(value).items;
+        let kinds = items.iter().filter_map(|item| Some(self.item(*item).message()?.kind()));
+        let proposals = kinds.filter(|kind| *kind == Kind::AlterPartition).count();
+        (MAX_ITEMS + 2 * proposals - items.len()) as u32
+    }
+
+    fn number_queue(&mut self, mut queue: Queue) -> Value {
+        assert!(queue.items.len() < MAX_ITEMS, "a queue grows without bound");
+        queue.items.sort_by_key(|item| self.item(*item).queue());
+        queue.is_quiet = queue.is_quiet && queue.items.iter().any(|item| self.is_broken(*item));
+        self.queues.number(queue)
+    }
+
+    fn channels<'q>(&self, queue: &'q Queue) -> impl Iterator<Item = &'q [Item]> {
+        queue.items.chunk_by(|one, next| self.item(*one).queue() == self.item(*next).queue())
+    }
+
+    fn renamed(&self, item: Item, by: Renaming) -> Item {
+        if by == Renaming::default() {
+            return item;
+        }
+        self.space.intern_message(by.item(self.item(item)))
+    }
+
+    pub fn message(&self, item: Item) -> &'a InFlight {
+        self.item(item).message().expect("the line has only messages")
+    }
+
+    pub fn is_broken(&self, item: Item) -> bool {
+        self.message(item).connection == Connection::Broken
+    }
+}

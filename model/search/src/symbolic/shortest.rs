@@ -1,0 +1,115 @@
+//! Finds shortest paths: forwards through sets, level by level, and then back from one state.
+
+use klog_terms::Action;
+use levelwise::system::System as _;
+
+use super::parts::Parts;
+use super::phases::{Collector, end_steps};
+use super::views::{Ghosts, Judge};
+use crate::diagram::{EMPTY, Explorer, Set, Value};
+use crate::system::System;
+use crate::{Goal, Limits};
+
+type Sets<'a> = Explorer<Parts<'a>>;
+
+/// Returns a shortest path to each of these reachable goals, as far as the limits allow. See
+/// [`Parts::doomed`] for the runs that are left out.
+pub fn paths(
+    system: &System,
+    mut open: Vec<Goal>,
+    doomed: Option<Ghosts>,
+    limits: &Limits,
+) -> Vec<(Goal, Vec<Action>)> {
+    let mut sets = Explorer::stepwise(Parts::new(system, limits));
+    sets.operations.doomed = doomed;
+    let start = sets.operations.split(&system.initial());
+    let mut all = sets.forest.single(&start);
+    let (mut layers, mut paths) = (vec![all], Vec::new());
+    let (mut judge, mut collector) = (Judge::default(), Collector::default());
+    loop {
+        let last = layers[layers.len() - 1];
+        for goal in judge.hits(&mut sets, last, &open) {
+            open.retain(|other| *other != goal);
+            let states = states_to(&mut sets, &layers, goal);
+            let path = states.map(|states| replay(system, &mut sets.operations, &states, goal));
+            paths.extend(path.map(|path| (goal, path)));
+        }
+        if open.is_empty() || sets.has_stopped {
+            return paths;
+        }
+        assert!(last != EMPTY, "saturation has reached {open:?}");
+        let next = successors(&mut sets, last);
+        layers.push(sets.forest.minus(next, all));
+        all = sets.forest.union(all, next);
+        collector.run_if_due(&mut sets, layers.iter_mut().chain(&mut judge.seen).chain([&mut all]));
+    }
+}
+
+pub fn successors(sets: &mut Sets<'_>, set: Set) -> Set {
+    let mut all = Vec::new();
+    for edge in sets.forest.edges(set).to_vec() {
+        let edges = sets.successors(edge);
+        all.extend(end_steps(sets, edge.0, edges));
+    }
+    sets.forest.of_edges(all)
+}
+
+/// Returns one state of each layer, each of which leads to the next. The last hits the goal.
+fn states_to(sets: &mut Sets<'_>, layers: &[Set], goal: Goal) -> Option<Vec<Vec<Value>>> {
+    let (last, earlier) = layers.split_last()?;
+    let hits = |sets: &mut Sets<'_>, set| !Judge::default().hits(sets, set, &[goal]).is_empty();
+    let mut states = vec![find(sets, *last, &[], hits)?];
+    for layer in earlier.iter().rev() {
+        let leads_there = |sets: &mut Sets<'_>, set| {
+            let next = successors(sets, set);
+            sets.forest.contains(next, &states[0])
+        };
+        let state = find(sets, *layer, &states[0], leads_there)?;
+        states.insert(0, state);
+    }
+    Some(states)
+}
+
+/// Narrows a set down to one state, given a test of whether a subset has a suitable one. A step
+/// changes few parts, so the values of the state `near` it are tried first.
+fn find<'a>(
+    sets: &mut Sets<'a>,
+    mut set: Set,
+    near: &[Value],
+    has_one: impl Fn(&mut Sets<'a>, Set) -> bool,
+) -> Option<Vec<Value>> {
+    let mut state = Vec::new();
+    for level in 0..sets.operations.order.len() {
+        let mut edges = sets.forest.edges(set).to_vec();
+        edges.sort_by_key(|edge| near.get(level) != Some(&edge.0));
+        let (value, child) = edges.into_iter().find(|edge| {
+            let subset = sets.forest.prefixed(&[&state[..], &[edge.0]].concat(), edge.1);
+            has_one(sets, subset)
+        })?;
+        state.push(value);
+        set = child;
+    }
+    Some(state)
+}
+
+/// Finds the actions with which the system itself passes through these states.
+fn replay(
+    system: &System,
+    parts: &mut Parts<'_>,
+    states: &[Vec<Value>],
+    goal: Goal,
+) -> Vec<Action> {
+    let (mut state, mut path) = (system.initial(), Vec::new());
+    for wanted in &states[1..] {
+        let mut enabled = Vec::new();
+        system.enabled(&state, &mut enabled);
+        let after = |action| system.step_with_witnesses(&state, action).0;
+        let action = enabled.into_iter().find(|action| parts.split(&after(*action)) == *wanted);
+        let action = action.expect("the system has every step of the symbolic search");
+        path.push(action);
+        state = after(action);
+    }
+    let bit = 1 << crate::number(system, goal);
+    assert!(parts.partition.judge(&mut (), &state, bit) == bit, "only a view hits {goal:?}");
+    path
+}

@@ -1,0 +1,270 @@
+//! Erases what the correct rules never read: fields of metadata records, records that would change
+//! nothing, and a leader's notes on its followers. docs/contributing/reductions.md has the reasons.
+
+use std::sync::Arc;
+
+use klog_protocol::controller::checks::checks_of;
+use klog_protocol::controller::reassignment::relied_on;
+use klog_terms::action::Node;
+use klog_terms::checks::Checks;
+use klog_terms::view::{BrokerState, Role, Session};
+use klog_terms::{Action, BrokerView, Image};
+
+use super::network::{self, QueueItem};
+use super::state::{State, StateExt as _};
+use super::{Partition, PartitionStep, Renaming, System};
+
+/// Whether a record has lost its registrations and its partition epoch, which only a leader reads.
+pub(super) fn is_brief(image: &Image) -> bool {
+    image.brokers.is_empty()
+}
+
+/// What a leader knows when the controller has accepted its proposal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Accepted {
+    leader_epoch: u8,
+    partition_epoch: u8,
+    flushes_appends: bool,
+    /// All that a record of an older partition epoch still sets.
+    cached: (Vec<BrokerState>, u8, Option<Checks>),
+}
+
+impl Partition {
+    /// Returns a record without the fields that its broker does not read.
+    pub(crate) fn as_read(&self, record: &QueueItem) -> QueueItem {
+        match record {
+            QueueItem::Record(n, image) if self.erases_unread => {
+                QueueItem::Record(*n, Arc::new(self.read_by(*n, image)))
+            }
+            _ => record.clone(),
+        }
+    }
+
+    pub(super) fn read_by(&self, n: Node, whole: &Image) -> Image {
+        let (mut image, history) = (whole.clone(), whole.history.unwrap_or_default());
+        let is_elected = whole.leader == Some(n);
+        image.last_leader = None;
+        image.elr.retain(|member| *member == n);
+        image.epoch_starts.retain(|start| is_elected && start.epoch == whole.leader_epoch);
+        if let Some(history) = &mut image.history {
+            history.awaits_start &= is_elected;
+            history.had_records &= is_elected;
+        }
+        fence_inactive(&mut image.brokers);
+        if is_elected && !history.awaits_start || relied_on(&self.actor, whole).contains(&n) {
+            return image;
+        }
+        // Being a candidate matters only after an unclean election (rules T11, W1).
+        let was_unclean = whole.had_unclean_election || history.unclean_epoch > 0;
+        image.elr = Vec::from_iter((was_unclean && whole.is_candidate(n)).then_some(n));
+        image.assignment.take_if(|_| whole.is_settled_replica(n));
+        image.partition_epoch = u8::MAX;
+        (image.isr, image.brokers, image.min_isr) = Default::default();
+        image
+    }
+
+    /// Returns what a leader knows, if this step has told it of a partition epoch before the
+    /// metadata did.
+    pub(crate) fn accepted(
+        &self,
+        action: Action,
+        [old, new]: [&BrokerView; 2],
+    ) -> Option<Accepted> {
+        let Role::Leader { epoch, known, min_isr, .. } = &new.role else { return None };
+        let is_response = matches!(action, Action::DeliverAlterPartitionAnswer { .. });
+        let is_news = is_response && new.partition_epoch > old.partition_epoch;
+        (self.erases_unread && is_news).then(|| Accepted {
+            leader_epoch: *epoch,
+            partition_epoch: new.partition_epoch,
+            flushes_appends: new.flushes_appends,
+            cached: (known.clone(), *min_isr, new.checks),
+        })
+    }
+
+    /// Erases the partition's state from the records that a response has overtaken (rule L1). Drops
+    /// those that then say nothing new.
+    pub(crate) fn overtake(&self, leader: &Accepted, records: &mut Vec<QueueItem>) {
+        let mut cached = leader.cached.clone();
+        records.retain_mut(|record| {
+            let QueueItem::Record(n, image) = record else { return true };
+            let sets_flush = leader.flushes_appends != relied_on(&self.actor, image).contains(n);
+            let newest = leader.partition_epoch - u8::from(sets_flush);
+            if image.leader_epoch != leader.leader_epoch || image.partition_epoch > newest {
+                return true;
+            }
+            let image = Arc::make_mut(image);
+            image.partition_epoch = leader.partition_epoch - 1;
+            image.isr = vec![*n];
+            image.assignment = None;
+            let told = (image.brokers.clone(), image.min_isr, checks_of(image, *n));
+            std::mem::replace(&mut cached, told) != cached
+        });
+    }
+
+    pub(super) fn drop_overtaken(&self, step: &mut PartitionStep<'_, '_>, action: Action) {
+        let Action::DeliverAlterPartitionAnswer { to } = action else { return };
+        let brokers = [step.before.broker(to), step.state.broker(to)];
+        let Some(leader) = self.accepted(action, brokers) else { return };
+        let queued = network::take_all(step, |_, flight| flight.key() == network::records_of(to));
+        let mut records = queued.iter().map(|number| step.message(*number).clone()).collect();
+        self.overtake(&leader, &mut records);
+        for record in records {
+            let number = step.intern_message(record);
+            step.send(number);
+        }
+    }
+}
+
+/// Clears what a leader with an exact clock will overwrite before it reads it.
+pub(super) fn forget_fetches(broker: &mut BrokerView) {
+    let Role::Leader { isr, pending, followers, known, .. } = &mut broker.role else { return };
+    for follower in followers {
+        let n = follower.broker;
+        let Some(heard) = &mut follower.heard else { return };
+        heard.previous.take_if(|_| heard.caught_up);
+        let mut proposed = pending.iter().flat_map(|proposal| &proposal.isr);
+        let is_member = isr.contains(&n) || proposed.any(|member| member.0 == n);
+        let has_restarted = follower.broker_epoch < Some(known[usize::from(n) - 1].epoch);
+        let lags = !heard.caught_up && follower.leo < Some(broker.log.len() as u8);
+        if !is_member && (has_restarted || lags) {
+            (follower.leo, follower.broker_epoch) = (None, None);
+        }
+    }
+}
+
+impl System {
+    fn keeping_unread(&self) -> Self {
+        let mut partition = self.space.system().clone();
+        partition.erases_unread = false;
+        Self::of(self.protocol.clone(), partition, 0)
+    }
+
+    /// Makes a path valid in a system that drops no records: its batches of metadata get larger.
+    pub(crate) fn restore_records(&self, path: &mut [Action]) {
+        if !self.space.system().erases_unread {
+            return;
+        }
+        let whole = self.keeping_unread();
+        let (mut erased, mut state) = (self.initial(), whole.initial());
+        for action in path {
+            erased = self.step_with_witnesses(&erased, *action).0;
+            let after = |action| whole.step_with_witnesses(&state, action).0;
+            if let Action::ApplyMetadata { broker, records } = *action {
+                let sizes = records..=network::unread(&state, broker).count() as u8;
+                let mut batches = sizes.map(|records| Action::ApplyMetadata { broker, records });
+                let wanted = comparable(&erased, broker);
+                let batch = batches.find(|batch| comparable(&after(*batch), broker) == wanted);
+                *action = batch.expect("only records without an effect are dropped");
+            }
+            state = after(*action);
+        }
+    }
+}
+
+/// A broker's state in a form that does not depend on what was erased.
+fn comparable(state: &State<'_>, n: Node) -> BrokerView {
+    let (oldest, mut broker) = (state.controller().image.partition_epoch, state.broker(n).clone());
+    Renaming { oldest, base: u8::MAX, ..Renaming::default() }.broker(&mut broker);
+    forget_fetches(&mut broker);
+    if let Role::Leader { known, .. } = &mut broker.role {
+        fence_inactive(known);
+    }
+    broker
+}
+
+/// A leader only asks whether a broker is active.
+fn fence_inactive(brokers: &mut [BrokerState]) {
+    for broker in brokers.iter_mut().filter(|broker| broker.state != Session::Active) {
+        broker.state = Session::Fenced;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use levelwise::fingerprint::of_value;
+
+    use super::*;
+    use crate::symbolic::tests::{pick, random_job};
+
+    /// Everything but the metadata queues.
+    fn outside_records(state: &State<'_>) -> u64 {
+        let oldest = state.controller().image.partition_epoch;
+        let by = Renaming { oldest, base: u8::MAX, ..Renaming::default() };
+        let brokers: Vec<_> =
+            (1..state.actors() as Node - 1).map(|n| comparable(state, n)).collect();
+        let messages = network::messages(state).map(|message| by.item(&message.clone().into()));
+        let others = (by.node(0, state.local(0)), state.client(), state.ghost(), state.budgets());
+        of_value(&(brokers, messages.collect::<Vec<_>>(), others), 0)
+    }
+
+    fn steps<'a>(system: &'a System, state: &State<'_>) -> Vec<(Action, State<'a>)> {
+        let mut enabled = Vec::new();
+        system.enabled(state, &mut enabled);
+        let step = |action| (action, system.step_with_witnesses(state, action).0);
+        enabled.into_iter().map(step).collect()
+    }
+
+    /// A broker's state, and those that its queued records lead to. A state can recur among them.
+    fn ahead(system: &System, state: &State<'_>, broker: Node) -> Vec<BrokerView> {
+        let mut all = vec![comparable(state, broker)];
+        for records in 1..=network::unread(state, broker).count() as u8 {
+            let batch = Action::ApplyMetadata { broker, records };
+            all.push(comparable(&system.step_with_witnesses(state, batch).0, broker));
+        }
+        all.dedup();
+        all
+    }
+
+    /// Walks through both systems together. Each must have every step of the other.
+    fn walk(erasing: &System, whole: &System, seed: u64) -> bool {
+        let (mut erased, mut state) = (erasing.initial(), whole.initial());
+        let (mut path, mut has_dropped) = (Vec::new(), false);
+        for _ in 0..80 {
+            let (ours, theirs) = (steps(erasing, &erased), steps(whole, &state));
+            let here = outside_records(&state);
+            let changes = |steps: &[(Action, State<'_>)]| {
+                let all = steps.iter().map(|(_, after)| outside_records(after));
+                all.chain([here]).collect::<std::collections::BTreeSet<_>>()
+            };
+            assert!(changes(&ours) == changes(&theirs), "{:?} after {path:?}", whole.scope());
+            has_dropped |= ours.len() < theirs.len();
+            let moving = ours.into_iter().filter(|(_, after)| *after != erased).collect();
+            let Some((action, after)) = pick(moving, seed, path.len()) else { break };
+            let is_twin = |(other, twin): &(Action, State<'_>)| match action {
+                Action::ApplyMetadata { broker, .. } => {
+                    (other.kind_index(), other.nodes()) == (action.kind_index(), action.nodes())
+                        && ahead(whole, twin, broker) == ahead(erasing, &after, broker)
+                }
+                _ => action == *other,
+            };
+            state = theirs.into_iter().find(is_twin).expect("the whole system has the step").1;
+            erased = after;
+            path.push(action);
+        }
+        has_dropped
+    }
+
+    fn compare(seeds: std::ops::Range<u64>) {
+        let (mut walks, mut dropping) = (0, 0);
+        for seed in seeds {
+            let erasing = random_job(seed, 2 + seed as u8 % 4).system(false);
+            if erasing.space.system().erases_unread {
+                let whole = erasing.keeping_unread();
+                dropping += (0..20).filter(|n| walk(&erasing, &whole, seed * 20 + n)).count();
+                walks += 20;
+            }
+        }
+        assert!(dropping * 10 > walks, "{dropping} of {walks} walks drop a record");
+    }
+
+    #[test]
+    fn erasing_changes_no_step() {
+        compare(0..200);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn erasing_changes_no_step_on_many_walks() {
+        compare(200..5000);
+    }
+}

@@ -25,6 +25,7 @@ mod record;
 mod run;
 mod site;
 pub mod suite;
+mod together;
 mod twin;
 
 // Output.

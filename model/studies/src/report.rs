@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::memory::peak_rss_bytes;
 pub use klog_search::Counts;
-pub use klog_search::job::{Expectation, Job, RunBounds, Subject};
+pub use klog_search::job::{Expectation, Job, Method, RunBounds, Subject};
 use klog_search::system::Partition;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Goal, Limits, ModelPanic, SearchResult, Statistics, job};
@@ -113,6 +113,9 @@ pub struct Report {
     pub wrong_disks: Option<u8>,
     /// Whether symmetry reduction was applied (`--symmetry`).
     pub symmetry: bool,
+    /// Whether the search kept sets of states. If so, `generated`, `depth` and `actions` are lower
+    /// bounds, and a witness may have no `steps`.
+    pub symbolic: bool,
     /// `exhausted` or `bounded`.
     pub verdict: &'static str,
     /// What ended a bounded search.
@@ -195,6 +198,7 @@ impl Report {
             failures,
             wrong_disks,
             symmetry: false,
+            symbolic: false,
             verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },
             bounded_by: figures.bound.map(Bound::name),
             generated: figures.generated,
@@ -331,6 +335,10 @@ fn run_once(
     if ended_at_violation {
         report.bounded_by = Some("violation");
     }
+    if found.is_symbolic {
+        report.symbolic = true;
+        report.collision_probability = 0.0;
+    }
     let SearchResult { outside_claim, exempt, .. } = found;
     Ok(Report { outside_claim, exempt, symmetry: job.symmetry, ..report })
 }
@@ -348,7 +356,7 @@ fn row(job: &Job, found: &SearchResult, goal: Goal) -> Row {
     Row {
         id,
         kind: kind.name(),
-        result: Outcome::of(kind, steps.is_some(), is_settled),
+        result: Outcome::of(kind, found.has_hit(goal), is_settled),
         expected: expected.map(|(outcome, _)| outcome),
         expected_steps: expected.and_then(|(_, steps)| steps),
         steps,

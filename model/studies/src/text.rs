@@ -150,6 +150,7 @@ pub fn details(report: &Report) -> String {
 fn row_text(row: &Row, exhausted: bool) -> String {
     let at = match row.steps {
         Some(n) => format!(" at step {n}"),
+        None if row.result == Outcome::Witnessed => String::new(),
         None => ", search for the shortest path not finished".into(),
     };
     match row.result {
@@ -167,7 +168,8 @@ fn row_text(row: &Row, exhausted: bool) -> String {
 /// Describes what was explored, within which bounds, and what was left out.
 fn statistics(report: &Report) -> String {
     let taken = report.actions.iter().filter(|a| *a.1 > 0);
-    let taken: Vec<String> = taken.map(|(k, n)| format!("{k} {}", thousands(*n))).collect();
+    let times = |n: u64| if report.symbolic { String::new() } else { format!(" {}", thousands(n)) };
+    let taken: Vec<String> = taken.map(|(kind, n)| format!("{kind}{}", times(*n))).collect();
     let never = report.actions.iter().filter(|a| *a.1 == 0);
     let never: Vec<&str> = never.map(|a| *a.0).collect();
     let rejected = report.refused.iter().map(|(guard, n)| format!("{guard} {}", thousands(*n)));
@@ -195,13 +197,16 @@ fn statistics(report: &Report) -> String {
 pub fn extent(report: &Report) -> String {
     let memory = Some(report.peak_rss_bytes >> 20).filter(|_| report.peak_rss_bytes > 0);
     let memory = memory.map(|mebibytes| format!(", {mebibytes} MiB")).unwrap_or_default();
+    let how = if report.symbolic {
+        "by the symbolic engine".into()
+    } else {
+        format!("{} generated, depth {}", thousands(report.generated), report.depth)
+    };
     format!(
-        "{}: {} states{}, {} generated, depth {}, {:.1} s{memory}",
+        "{}: {} states{}, {how}, {:.1} s{memory}",
         ending(report),
         thousands(report.unique),
         if report.symmetry { " up to symmetry" } else { "" },
-        thousands(report.generated),
-        report.depth,
         report.seconds,
     )
 }

@@ -405,7 +405,7 @@ fn a_trace_is_exported_in_each_format() {
 /// The keys of the JSON report, of a run in it, and of a result row. docs/check.schema.json
 /// describes them.
 pub const DOCUMENT: [&str; 5] = ["result", "schema", "runs", "answers", "exit"];
-pub const RUN: [&str; 27] = [
+pub const RUN: [&str; 28] = [
     "scenario",
     "protocol",
     "faults",
@@ -426,6 +426,7 @@ pub const RUN: [&str; 27] = [
     "outside_claim",
     "exempt",
     "symmetry",
+    "symbolic",
     "collision_probability",
     "memo_hit_rate",
     "audit",

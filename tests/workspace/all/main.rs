@@ -54,6 +54,7 @@ mod spellings;
 mod stages;
 mod support;
 mod sweep;
+mod symbolic;
 mod tidy;
 mod tie;
 mod trace_format;

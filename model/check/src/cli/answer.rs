@@ -203,8 +203,9 @@ fn cause(blame: &Blame) -> String {
 
 /// Describes a loss that violates none of the checked properties.
 fn loss(run: &Report, row: &Row) -> Vec<String> {
-    let (RunBounds::Scenario(bounds), Some(steps)) = (&run.bounds, row.steps) else {
-        return Vec::new();
+    let RunBounds::Scenario(bounds) = &run.bounds else { return Vec::new() };
+    let Some(steps) = row.steps else {
+        return vec!["A record is LOST, but a limit ended the search for its trace.".into()];
     };
     let weak = weak_acks(&bounds.acks).filter(|_| row.id == Property::DataLoss.id());
     let record = match weak {

@@ -327,7 +327,7 @@ pub struct SearchOptions {
         value_parser = clap::value_parser!(u16).range(1..=256), help_heading = ENGINE)]
     pub threads: Option<u16>,
     /// The search engine.
-    #[arg(long, value_enum, default_value_t = Engine::Levelwise, help_heading = ENGINE)]
+    #[arg(long, value_enum, default_value_t = Engine::Auto, help_heading = ENGINE)]
     pub engine: Engine,
     /// Search again with another hash seed and without memoized steps (exit 70 if the results
     /// differ).
@@ -357,12 +357,23 @@ pub enum ShowProgress {
 /// See [`klog_search::Engine`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Engine {
+    /// `symbolic` for a large search of `check run`, where it can serve. Otherwise `levelwise`.
+    Auto,
+    /// Keeps sets of states as decision diagrams (only for `check run`).
+    Symbolic,
     /// This project's parallel breadth-first checker.
     Levelwise,
     /// stateright's breadth-first checker, for comparison (not for `check twin`).
     Stateright,
     /// The same search as a timely dataflow. --hosts uses this engine.
     Timely,
+}
+
+impl Engine {
+    /// Whether levelwise runs whenever the search needs it.
+    pub fn allows_levelwise(self) -> bool {
+        matches!(self, Self::Auto | Self::Levelwise)
+    }
 }
 
 /// Spilling and checkpointing.

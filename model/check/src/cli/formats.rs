@@ -182,6 +182,8 @@ pub enum Line<'a> {
         failed: usize,
         /// Distinct states.
         unique: u64,
+        /// If true, `generated` and `depth` are lower bounds.
+        symbolic: bool,
         /// Generated states, the initial one included.
         generated: u64,
         /// The number of breadth-first levels. The initial state is level 1.
@@ -225,6 +227,7 @@ fn lines_of<'a>(results: &Results<'_>, number: usize, run: &'a Report) -> Vec<Li
         answer: answer(criterion, run).join("\n"),
         failed,
         unique: run.unique,
+        symbolic: run.symbolic,
         generated: run.generated,
         depth: run.depth,
         seconds: run.seconds,

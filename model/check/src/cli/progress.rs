@@ -255,7 +255,10 @@ impl Status<'_> {
         // A scenario may be searched twice, so the percentage can reach 100 before the end.
         let (percent, filled) = (percent.min(99), percent * BAR / 100);
         let bar: String = (0..BAR).map(|at| if at < filled { '#' } else { '.' }).collect();
-        let current = format!("{scenario}, {} states", abbreviate(*unique));
+        let mut current = format!("{scenario}, {} states", abbreviate(*unique));
+        if self.level == 0 {
+            current = format!("{current}, {} sets queued", abbreviate(self.queue));
+        }
         format!("[{bar}] {percent:>2} % in {seconds:.0} s; {}", note.unwrap_or(&current))
     }
 
@@ -264,13 +267,17 @@ impl Status<'_> {
             1 => String::new(),
             searches => format!(", {} of {searches} searches; {}", self.ended, self.scenario),
         };
+        let [generated, unique, queue] = [self.generated, self.unique, self.queue].map(abbreviate);
+        let counts = match self.level {
+            // A symbolic search has no levels.
+            0 => format!("{unique} states done, {queue} sets queued"),
+            level => {
+                format!("level {level}, {generated} generated, {unique} unique, {queue} queued")
+            }
+        };
         format!(
-            "{:.0} s{suite}: level {}, {} generated, {} unique, {} queued, {}/s, {} MiB",
+            "{:.0} s{suite}: {counts}, {}/s, {} MiB",
             self.seconds,
-            self.level,
-            abbreviate(self.generated),
-            abbreviate(self.unique),
-            abbreviate(self.queue),
             abbreviate(self.per_second),
             self.bytes >> 20
         )

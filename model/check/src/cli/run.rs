@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use klog_protocol::Protocol;
 use klog_search::across::Peers;
+use klog_search::job::Method;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
 use klog_studies::report::{Job, Report, run, run_twice};
 use klog_studies::suite;
@@ -15,12 +16,12 @@ use klog_terms::usage::print_error;
 use levelwise::ResumeError;
 use levelwise_timely::{Cluster, ClusterConfig, Hosts};
 
-use super::answer::has_unknown_violation;
 use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, CommandResult, UsageError};
 use super::formats::{Format, Results, colourize};
 use super::progress::ProgressReporter;
 use super::saving;
+use super::together::run_each;
 use super::verdict::{Criterion, Verdict, is_named_scenario};
 use crate::parallel::threads;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
@@ -37,7 +38,7 @@ const STATES_AFTER_A_LOSS: u64 = 200_000;
 const STATES_AFTER_A_VIOLATION: u64 = 2_000_000;
 
 pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
-    validate_engine(&command.options)?;
+    let method = method(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
     command.model.allow_wrong_disks(command.wrong_disks)?;
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
@@ -51,7 +52,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         let is_plain = scope.failures.is_none() && command.wrong_disks.is_none();
         let expected = expected.clone().filter(|_| is_plain);
         let job = Job::new(scenario.name, protocol.clone(), scope);
-        let job = job.only(only).asked(asked).expected(expected);
+        let job = job.only(only).asked(asked).expected(expected).method(method);
         let symmetry = uses_symmetry(command, &job)?;
         jobs.push(job.symmetry(symmetry));
     }
@@ -69,9 +70,12 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         saving::prepare(folder)?;
     }
     let mut limits = limits(&command.options, interrupted);
+    if let (Method::Symbolic, Some(obstacle)) = (method, job.obstacle_to_sets(&limits, &files)) {
+        return Err(format!("the symbolic engine cannot {obstacle}; remove --engine"));
+    }
     let run = if command.options.audit { run_twice } else { run };
     let search = |job: &Job, limits: &Limits| {
-        let mut job = job.clone();
+        let mut job = job.clone().method(method);
         job.limits_after = limits_after_a_violation(command);
         refusal::cut_short(&job, limits, &|limits| run(&job, limits, &files))
     };
@@ -100,7 +104,10 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
         conclude(command, &protocol, Criterion::Properties, runs, &[])
     };
     if jobs.len() > 1 {
-        return run_each(&jobs, mode, &limits, &search).map(answer);
+        // An explicit search uses all threads itself, and a limit on memory is for one search.
+        let is_narrow = jobs.iter().all(|job| job.may_use_sets(&limits, &files));
+        let width = if is_narrow && limits.memory.is_none() { limits.threads } else { 1 };
+        return run_each(&jobs, width, mode, &limits, &search).map(answer);
     }
     connect_hosts(&command.hosts, &command.options, &identity, &mut limits)?;
     limits.watch = ProgressReporter::new(mode).watch(&job.scenario);
@@ -129,30 +136,16 @@ fn needs_single_search(command: &args::Run) -> bool {
     [&files.checkpoint, &files.resume, &command.hosts.hosts].into_iter().any(Option::is_some)
 }
 
-/// Runs the searches of `--failures` in turn, until one finds a violation or its only goal.
-fn run_each(
-    jobs: &[Job],
-    mode: args::ShowProgress,
-    limits: &Limits,
-    search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
-) -> Result<Vec<Report>, UsageError> {
-    let mut runs = Vec::new();
-    for (number, job) in (1..).zip(jobs) {
-        let watch =
-            ProgressReporter::new(mode).watch(&format!("search {number} of {}", jobs.len()));
-        let report = search(job, &Limits { watch, ..limits.clone() });
-        let report = refusal::review(report.map_err(|error| error.to_string())?)?;
-        if let Some(error) = &report.disk {
-            print_error(&format!("check: {error}"));
+/// Chooses between single states and sets. An audit is about fingerprints, which sets do not have.
+fn method(options: &SearchOptions) -> Result<Method, UsageError> {
+    match (options.engine, options.audit) {
+        (args::Engine::Symbolic, true) => {
+            Err("the symbolic engine has no fingerprints to audit; remove --audit".into())
         }
-        let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
-        let is_last = !may_go_on || has_unknown_violation(&report);
-        runs.push(report);
-        if is_last {
-            break;
-        }
+        (args::Engine::Symbolic, false) => Ok(Method::Symbolic),
+        (args::Engine::Auto, false) => Ok(Method::Automatic),
+        _ => validate_engine(options).map(|()| Method::Explicit),
     }
-    Ok(runs)
 }
 
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
@@ -242,6 +235,9 @@ pub fn goal(id: &str) -> Result<(&'static str, Kind), UsageError> {
 /// Rejects flags that the engine does not support. stateright has no fingerprint seed, depth limit
 /// or memory limit.
 pub fn validate_engine(options: &SearchOptions) -> Result<(), UsageError> {
+    if options.engine == args::Engine::Symbolic {
+        return Err("only `check run` has the symbolic engine; remove --engine".into());
+    }
     let given = [
         ("--audit", options.audit),
         ("--max-depth", options.max_depth.is_some()),
@@ -268,10 +264,7 @@ fn validate_progress(
     let files = &command.files;
     let uses_files =
         [&files.spill, &files.checkpoint, &files.resume].into_iter().any(Option::is_some);
-    if command.options.engine == args::Engine::Levelwise
-        && !uses_files
-        && command.hosts.hosts.is_none()
-    {
+    if command.options.engine.allows_levelwise() && !uses_files && command.hosts.hosts.is_none() {
         return Ok(());
     }
     let reason = "progress properties need the state graph in the memory of one process";
@@ -283,8 +276,7 @@ fn validate_progress(
 /// same reduction when a search is resumed.
 fn uses_symmetry(command: &args::Run, job: &Job) -> Result<bool, UsageError> {
     let checkpoints = command.files.checkpoint.is_some() || command.files.resume.is_some();
-    let is_local =
-        command.options.engine == args::Engine::Levelwise && command.hosts.hosts.is_none();
+    let is_local = command.options.engine.allows_levelwise() && command.hosts.hosts.is_none();
     let goal = job.only.and_then(Goal::of);
     let obstacle = if command.progress || Goal::needs_graph(goal, Checks::Safety) {
         Some("progress properties need every state".to_owned())
@@ -315,7 +307,7 @@ pub fn search_files(
     };
     let flag = kept.map(|(flag, ..)| flag);
     let spill = flags.spill.as_ref().map(|_| "--spill");
-    if let (Some(flag), true) = (flag.or(spill), options.engine != args::Engine::Levelwise) {
+    if let (Some(flag), true) = (flag.or(spill), !options.engine.allows_levelwise()) {
         return Err(format!("{flag} requires the levelwise engine; remove --engine"));
     }
     if let (Some(flag), true) = (flag, options.audit) {
@@ -339,7 +331,9 @@ pub fn limits(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> Limits 
         memory: options.memory_limit,
         threads: threads(options.threads),
         engine: match options.engine {
-            args::Engine::Levelwise => Engine::Levelwise,
+            args::Engine::Auto | args::Engine::Symbolic | args::Engine::Levelwise => {
+                Engine::Levelwise
+            }
             args::Engine::Stateright => Engine::Stateright,
             args::Engine::Timely => Engine::Timely,
         },
@@ -361,7 +355,7 @@ pub fn connect_hosts(
     limits: &mut Limits,
 ) -> Result<(), UsageError> {
     let (Some(path), Some(process)) = (&flags.hosts, flags.process) else { return Ok(()) };
-    if options.engine == args::Engine::Stateright {
+    if matches!(options.engine, args::Engine::Stateright | args::Engine::Symbolic) {
         return Err("--hosts uses the timely engine; remove --engine".into());
     }
     if options.audit {

@@ -11,7 +11,7 @@ use klog_terms::usage::spelled;
 use super::args::{self, Engine};
 use super::exit::{CommandResult, UsageError};
 use super::progress::ProgressReporter;
-use super::run::{connect_hosts, evaluate, finish, limits, search_files};
+use super::run::{connect_hosts, evaluate, finish, limits, search_files, validate_engine};
 use super::verdict::Criterion;
 use crate::names::{hint, shown};
 
@@ -20,6 +20,7 @@ pub fn twin(command: &args::Twin, interrupted: &Arc<AtomicBool>) -> CommandResul
     if options.engine == Engine::Stateright {
         return Err("`check twin` is not supported by stateright; remove --engine".into());
     }
+    validate_engine(options)?;
     let job = job(command)?;
     let mut limits = limits(options, interrupted);
     let identity = job.identity();

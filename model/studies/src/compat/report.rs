@@ -76,6 +76,7 @@ klog_terms::closed! {
         levels: Option<u32>,
     } else {
         exempt: Counts::new(),
+        symbolic: false,
         tried: Vec::new(),
         unreached: Vec::new(),
         added: Vec::new(),

@@ -79,7 +79,8 @@ fn combination(run: &Report, row: &Row) -> Option<String> {
 }
 
 fn table(runs: &[Report], scopes: &[Scope]) -> String {
-    let mut rows = vec![["clock", "among them", "search", "states", "seconds"].map(String::from)];
+    let mut rows =
+        vec![["clock", "among them", "search", "states", "seconds", "engine"].map(String::from)];
     for (run, scope) in runs.iter().zip(scopes) {
         let clock = if scope.bounds.clock == Clock::Slow { "slow" } else { "exact" };
         let with = text::required(scope).unwrap_or("no retry or deletion".into());
@@ -90,7 +91,8 @@ fn table(runs: &[Report], scopes: &[Scope]) -> String {
             (false, _) => text::ending(run),
         };
         let seconds = format!("{:.1}", run.seconds);
-        rows.push([clock.into(), with, ending, thousands(run.unique), seconds]);
+        let engine = if run.symbolic { "symbolic" } else { "explicit" };
+        rows.push([clock.into(), with, ending, thousands(run.unique), seconds, engine.into()]);
     }
     let states = thousands(runs.iter().map(|run| run.unique).sum());
     let symmetry = if runs.iter().any(|run| run.symmetry) { " up to symmetry" } else { "" };

@@ -79,7 +79,7 @@ pub fn table(runs: &[Report], expectations: bool) -> String {
             format!("{status}{}; {}", findings(run), text::verdict(run)),
             thousands(run.unique),
             thousands(run.outside_claim),
-            run.depth.to_string(),
+            if run.symbolic { "-".into() } else { run.depth.to_string() },
             format!("{:.1}", run.seconds),
         ]
     };

@@ -1,0 +1,85 @@
+//! Runs the independent searches of `--failures`.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Duration;
+
+use klog_search::Limits;
+use klog_studies::report::{Job, Report};
+use klog_terms::usage::print_error;
+use levelwise::ResumeError;
+
+use super::answer::has_unknown_violation;
+use super::args::ShowProgress;
+use super::exit::UsageError;
+use super::progress::ProgressReporter;
+use crate::parallel::parallel_map;
+use crate::refusal;
+
+/// How often Ctrl-C is passed on to the searches.
+const POLL: Duration = Duration::from_millis(10);
+
+/// Runs `width` searches at a time. Returns their reports in order, up to the first that finds a
+/// violation or its only goal, so the result does not depend on `width`.
+pub fn run_each(
+    jobs: &[Job],
+    width: usize,
+    mode: ShowProgress,
+    limits: &Limits,
+    search: &(dyn Fn(&Job, &Limits) -> Result<Report, ResumeError> + Sync),
+) -> Result<Vec<Report>, UsageError> {
+    let stops: Vec<Arc<AtomicBool>> = jobs.iter().map(|_| Arc::default()).collect();
+    let stop_from = |first: usize| stops[first..].iter().for_each(|stop| stop.store(true, Relaxed));
+    let reporter = ProgressReporter::of_searches(mode, &vec![1; jobs.len()]);
+    let run = |at: usize| {
+        let task = reporter.start(&format!("search {}", at + 1), 1);
+        let interrupted = Arc::clone(&stops[at]);
+        let result =
+            search(&jobs[at], &Limits { interrupted, watch: task.watch(), ..limits.clone() });
+        if result.as_ref().map_or(true, is_last) {
+            stop_from(at + 1);
+        }
+        Some(result)
+    };
+    let order: Vec<usize> = (0..jobs.len()).collect();
+    let results = thread::scope(|scope| {
+        let all = scope.spawn(|| parallel_map(width, "search", &order, run));
+        while !all.is_finished() {
+            if limits.interrupted.load(Relaxed) {
+                stop_from(0);
+            }
+            #[expect(clippy::disallowed_methods, reason = "a signal only sets a flag")]
+            thread::sleep(POLL);
+        }
+        all.join().expect("a search catches the model's panics")
+    });
+    reporter.clear_line();
+    select(results)
+}
+
+fn is_last(report: &Report) -> bool {
+    let may_go_on = matches!(report.bounded_by, None | Some("states" | "depth" | "memory"));
+    !may_go_on || has_unknown_violation(report)
+}
+
+fn select(results: Vec<Result<Report, ResumeError>>) -> Result<Vec<Report>, UsageError> {
+    let (mut runs, mut results) = (Vec::new(), results.into_iter());
+    while !runs.last().is_some_and(is_last) {
+        let Some(result) = results.next() else { break };
+        let report = refusal::review(result.map_err(|error| error.to_string())?)?;
+        if let Some(error) = &report.disk {
+            print_error(&format!("check: {error}"));
+        }
+        runs.push(report);
+    }
+    // A later search may have found a violation before the time was up.
+    let is_cut = |run: &Report| matches!(run.bounded_by, Some("time" | "interruption"));
+    if runs.last().is_some_and(|run| is_cut(run) && !has_unknown_violation(run)) {
+        runs.extend(
+            results.flatten().find(has_unknown_violation).map(refusal::review).transpose()?,
+        );
+    }
+    Ok(runs)
+}

@@ -1,0 +1,81 @@
+//! `check run` with the symbolic engine: its verdicts, traces, limits and refusals.
+
+use serde_json::Value;
+
+use crate::check_cli::refused;
+use crate::support::run;
+
+const ENDLESS: &str = "--brokers 3 --records 3 --failures 4 --engine symbolic";
+
+fn searches(flags: &str, code: i32) -> Vec<Value> {
+    let line = format!("run {flags} --format json");
+    let ran = run("check", &line.split(' ').collect::<Vec<_>>());
+    assert_eq!(ran.code, Some(code), "{line}: {}", ran.err);
+    serde_json::from_str::<Value>(&ran.out).unwrap()["runs"].as_array().unwrap().clone()
+}
+
+/// What must not depend on the engine.
+fn results(run: &Value) -> Vec<Value> {
+    let rows = || run["properties"].as_array().unwrap().iter();
+    let traced = rows().filter(|row| row["kind"] == "always" || row["id"] == "data-loss");
+    let counts = ["unique", "outside_claim", "exempt", "tried", "verdict"].map(|field| &run[field]);
+    let results = rows().map(|row| &row["result"]).chain(traced.map(|row| &row["steps"]));
+    results.chain(counts).cloned().collect()
+}
+
+#[test]
+fn any_two_failures_give_the_same_results_with_any_engine_and_threads() {
+    let with = |engine: &str| {
+        let runs = searches(&format!("--brokers 2 --records 1 --failures 2 --engine {engine}"), 14);
+        assert!(runs.iter().all(|run| run["symbolic"] == engine.starts_with("symbolic")));
+        runs.iter().map(results).collect::<Vec<_>>()
+    };
+    let explicit = with("levelwise");
+    assert_eq!(with("symbolic --threads 1"), explicit);
+    assert_eq!(with("symbolic --threads 5"), explicit);
+}
+
+#[test]
+fn a_violation_has_a_trace_that_the_code_replays() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    let flags = "run --scenario shutdown --fault truncate-to-hw --engine symbolic --record";
+    let ran = run("check", &flags.split(' ').chain([folder]).collect::<Vec<_>>());
+    assert!(ran.out.contains("VIOLATED committed-survives in"), "{}{}", ran.out, ran.err);
+    assert!(ran.out.contains("by the symbolic engine"), "{}", ran.out);
+    let replay = run("conform", &["replay", folder]);
+    assert_eq!(replay.code, Some(0), "{}{}", replay.out, replay.err);
+}
+
+#[test]
+fn a_failure_that_cannot_happen_makes_the_search_vacuous() {
+    let runs = searches("--brokers 1 --records 1 --moves 1 --engine symbolic", 15);
+    assert_eq!(runs[0]["unreached"][0], "move");
+}
+
+#[test]
+fn a_limit_bounds_the_search() {
+    assert_eq!(searches(&format!("{ENDLESS} --max-seconds 1"), 3)[0]["bounded_by"], "time");
+    let one = "--clock slow --sends 0 --deletions 0 --power-losses 0";
+    let run = &searches(&format!("{ENDLESS} {one} --memory-limit 16M"), 3)[0];
+    assert!(run["bounded_by"] == "memory" && run["symbolic"] == true, "{run}");
+}
+
+#[test]
+fn what_it_cannot_do_is_refused() {
+    for flags in ["--max-depth 5", "--progress", "--audit", "--property truncation"] {
+        let line = format!("run --scenario one-crash --engine symbolic {flags}");
+        assert!(refused(&line.split(' ').collect::<Vec<_>>()).contains("; remove --"), "{flags}");
+    }
+    assert!(refused(&["--engine", "symbolic"]).contains("only `check run`"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_search_becomes_symbolic_by_itself() {
+    let flags = "--brokers 3 --records 1 --failures 2 --min-isr 2 --acks all";
+    let (chosen, explicit) =
+        (searches(flags, 14), searches(&format!("{flags} --engine levelwise"), 14));
+    assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
+    assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
+}

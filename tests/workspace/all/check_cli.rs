@@ -590,6 +590,8 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
         Some(name) if run["symmetry"] == true && run["failures"].is_null() => {
             let base = if run["wrong_disks"].is_null() { "plain-isr" } else { "klog" };
             let args = ["run", "--scenario", name, "--protocol", base, "--no-symmetry"];
+            // Only this engine counts the depth.
+            let args = [&args[..], &["--engine", "levelwise"]].concat();
             format!("{}\n{}", line(&self::document(&args)["runs"][0]), line(run))
         }
         _ => line(run),

@@ -311,11 +311,11 @@ impl<O: Operations> Explorer<O> {
     /// They have come from `origin`.
     fn group(&mut self, first: usize, origin: Set) {
         self.arrivals[first..].sort_unstable_by_key(|arrival| arrival.above);
-        for alike in self.arrivals[first..].chunk_by(|one, next| one.above == next.above) {
-            let edges = alike.iter().map(|arrival| arrival.edge);
+        for of_program in self.arrivals[first..].chunk_by(|one, next| one.above == next.above) {
+            let edges = of_program.iter().map(|arrival| arrival.edge);
             let is_unchanged = edges.clone().eq(self.forest.edges(origin).iter().copied());
             let set = if is_unchanged { origin } else { self.forest.of_edges(edges) };
-            self.forest.stack.push((alike[0].above, set));
+            self.forest.stack.push((of_program[0].above, set));
         }
         self.arrivals.truncate(first);
     }

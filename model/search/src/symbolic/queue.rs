@@ -232,9 +232,9 @@ impl<'a> Parts<'a> {
             return;
         }
         for item in &mut queue.items {
-            let mut message = self.message(*item).clone();
-            message.is_out |= message.envelope.from == n && message.kind() == Kind::FetchAnswer;
-            *item = self.space.intern_message(message.into());
+            if let Some(frozen) = self.message(*item).frozen(n) {
+                *item = self.space.intern_message(frozen.into());
+            }
         }
     }
 

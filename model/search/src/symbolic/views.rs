@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog_protocol::goal::Goal;
+use klog_protocol::rules::isr::maximal_isr;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::property::{Kind, Property};
 use klog_terms::view::{FollowerState, Role};
@@ -131,10 +132,7 @@ fn with_maximal_isr(whole: &Role) -> Role {
     let Role::Leader { epoch, isr, pending, .. } = whole else { return Role::None };
     let mut seen = leader_in(*epoch);
     if let Role::Leader { isr: maximal, .. } = &mut seen {
-        maximal.extend(isr);
-        maximal.extend(pending.iter().flat_map(|proposal| &proposal.isr).map(|member| member.0));
-        maximal.sort_unstable();
-        maximal.dedup();
+        *maximal = maximal_isr(isr, pending.as_ref());
     }
     seen
 }

@@ -80,6 +80,12 @@ impl InFlight {
         Self { connection: Connection::Broken, ..self.clone() }
     }
 
+    /// See [`freeze_responses`]. Returns `None` if the message stays as it is.
+    pub(crate) fn frozen(&self, broker: Node) -> Option<Self> {
+        let is_its_response = self.envelope.from == broker && self.kind() == Kind::FetchAnswer;
+        (is_its_response && !self.is_out).then(|| Self { is_out: true, ..self.clone() })
+    }
+
     /// See [`disconnect`].
     pub(crate) fn fate_at_exit(&self, broker: Node, reaches: impl Fn(Node) -> bool) -> Fate {
         let Envelope { from, to, .. } = self.envelope;
@@ -281,18 +287,9 @@ pub fn read_again<'a, 'b, S: Networked>(
 /// Marks a dying broker's responses as sent, so that its next incarnation cannot alter them
 /// (bug B08).
 pub fn freeze_responses<S: Networked>(step: &mut Step<'_, '_, S>, broker: Node) {
-    let is_its_response = |flight: Flight<'_, S::Message>| {
-        let message = flight.message().message();
-        message.is_some_and(|in_flight| {
-            in_flight.envelope.from == broker
-                && in_flight.kind() == Kind::FetchAnswer
-                && !in_flight.is_out
-        })
-    };
-    replace_all(step, FROZEN, is_its_response, |item| {
-        let in_flight = item.message().expect("a response is a message").clone();
-        InFlight { is_out: true, ..in_flight }.into()
-    });
+    let frozen = |item: &S::Message| item.message()?.frozen(broker);
+    let changes = |flight: Flight<'_, S::Message>| frozen(flight.message()).is_some();
+    replace_all(step, FROZEN, changes, |item| frozen(item).expect("it was selected").into());
 }
 
 /// Replaces each selected item with `make(item)`, at the back of its queue. The result is memoized

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klog_protocol::controller::checks::checks_of;
 use klog_protocol::controller::reassignment::relied_on;
+use klog_protocol::rules::isr::maximal_isr;
 use klog_terms::action::Node;
 use klog_terms::checks::Checks;
 use klog_terms::view::{BrokerState, Role, Session};
@@ -118,15 +119,14 @@ impl Partition {
 /// Clears what a leader with an exact clock will overwrite before it reads it.
 pub(super) fn forget_fetches(broker: &mut BrokerView) {
     let Role::Leader { isr, pending, followers, known, .. } = &mut broker.role else { return };
+    let members = maximal_isr(isr, pending.as_ref());
     for follower in followers {
         let n = follower.broker;
         let Some(heard) = &mut follower.heard else { return };
         heard.previous.take_if(|_| heard.caught_up);
-        let mut proposed = pending.iter().flat_map(|proposal| &proposal.isr);
-        let is_member = isr.contains(&n) || proposed.any(|member| member.0 == n);
         let has_restarted = follower.broker_epoch < Some(known[usize::from(n) - 1].epoch);
         let lags = !heard.caught_up && follower.leo < Some(broker.log.len() as u8);
-        if !is_member && (has_restarted || lags) {
+        if !members.contains(&n) && (has_restarted || lags) {
             (follower.leo, follower.broker_epoch) = (None, None);
         }
     }

@@ -25,10 +25,15 @@ mod views;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use klog_terms::property::Property;
 use levelwise::{Bound, Until};
 
 use crate::system::{Partition, System};
 use crate::{Files, Goal, Limits, SearchResult, Statistics, Target, exempt, search_for};
+
+/// After a lesser violation, a search looks for a loss in this many times as many states as an
+/// explicit one. It reaches the last failure late, even if the path is short.
+const PATIENCE: u64 = 50;
 
 /// Searches `head_start` states explicitly, and if there are more, all of them symbolically.
 pub(crate) fn search(
@@ -58,9 +63,13 @@ fn complete(first: SearchResult, system: &System, target: Target, limits: &Limit
     open.retain(|goal| !found.contains(goal));
     let ends_at_goal = target.mask(system).1 == Until::AllHit;
     let is_enough = |hit: &[Goal], states: u64| {
-        let is_hit = |goal| hit.contains(goal) || found.contains(goal);
-        let mut after = system.space().system().limits_after.iter();
-        ends_at_goal && !hit.is_empty() || after.any(|(goal, most)| is_hit(goal) && states >= *most)
+        let is_past = |(goal, most): &(Goal, u64)| {
+            let is_worst = *goal == Goal::Violate(Property::CommittedSurvives);
+            let factor = if is_worst { 1 } else { PATIENCE };
+            found.contains(goal) && states >= *most
+                || hit.contains(goal) && states >= most.saturating_mul(factor)
+        };
+        ends_at_goal && !hit.is_empty() || system.space().system().limits_after.iter().any(is_past)
     };
     let reached = phases::reach(system, open, limits, &is_enough);
     paths.extend(reached.paths);

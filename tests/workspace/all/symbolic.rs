@@ -14,6 +14,12 @@ fn searches(flags: &str, code: i32) -> Vec<Value> {
     serde_json::from_str::<Value>(&ran.out).unwrap()["runs"].as_array().unwrap().clone()
 }
 
+/// The human output of a symbolic search, in one line.
+fn text(flags: &str) -> String {
+    let line = format!("run --engine symbolic {flags}");
+    run("check", &line.split(' ').collect::<Vec<_>>()).out.replace('\n', " ")
+}
+
 /// What must not depend on the engine.
 fn results(run: &Value) -> Vec<Value> {
     let rows = || run["properties"].as_array().unwrap().iter();
@@ -78,4 +84,11 @@ fn a_large_search_becomes_symbolic_by_itself() {
         (searches(flags, 14), searches(&format!("{flags} --engine levelwise"), 14));
     assert!(chosen[0]["symbolic"] == true && chosen[1]["symbolic"] == false);
     assert!(chosen.iter().map(results).eq(explicit.iter().map(results)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_lesser_violation_does_not_hide_a_loss() {
+    let out = text("--scenario two-crashes --protocol kafka-0.10");
+    assert!(out.contains("VIOLATED committed-survives in 13 steps"), "{out}");
 }

@@ -51,20 +51,18 @@ pub fn ending(report: &Report) -> String {
 
 /// Summarizes a run's findings in a few words.
 pub fn findings(report: &Report) -> String {
-    let lost: Vec<String> = report
-        .violated()
-        .map(|r| format!("{} in {}", r.id, r.steps.map_or_else(|| "?".into(), |s| s.to_string())))
-        .collect();
+    let length = |row: &Row| row.steps.map_or("(no trace)".into(), |steps| format!("in {steps}"));
+    let lost: Vec<_> = report.violated().map(|row| format!("{} {}", row.id, length(row))).collect();
     if !lost.is_empty() {
         return format!("VIOLATED {}", lost.join(", "));
     }
     let held = report.properties.iter().filter(|r| r.result == Outcome::Holds).count();
     let is_open = held == 0 || report.properties.iter().any(Row::is_open);
-    match (is_open, report.loss().and_then(|row| row.steps)) {
+    match (is_open, report.loss().map(length)) {
         (true, None) => "no violation found".into(),
-        (true, Some(steps)) => format!("a record is LOST in {steps}; no violation found"),
+        (true, Some(length)) => format!("a record is LOST {length}; no violation found"),
         (false, None) => format!("all {held} properties hold"),
-        (false, Some(steps)) => format!("a record is LOST in {steps}, beyond the guarantee"),
+        (false, Some(length)) => format!("a record is LOST {length}, beyond the guarantee"),
     }
 }
 
@@ -88,12 +86,12 @@ pub fn status(report: &Report) -> &'static str {
 /// Summarizes in one line what a run explored and what it found.
 pub fn brief(report: &Report) -> String {
     let (states, outside) = (thousands(report.unique), thousands(report.outside_claim));
+    let level = if report.symbolic { String::new() } else { format!(" to level {}", report.depth) };
     format!(
-        "{}: {}, {states} states to level {}, {outside} of them outside the guarantee; {} \
+        "{}: {}, {states} states{level}, {outside} of them outside the guarantee; {} \
          (within {})",
         report.scenario,
         verdict(report),
-        report.depth,
         findings(report),
         bounds_text(report),
     )

@@ -68,6 +68,18 @@ fn a_limit_bounds_the_search() {
 }
 
 #[test]
+fn a_finding_without_a_trace_is_still_reported() {
+    let violation = "--scenario two-crashes --protocol kafka-0.10 --property candidates-complete";
+    for (flags, limit, finding) in [
+        ("--scenario both-lose-power", "8M", "consumers could read is LOST."),
+        (violation, "4M", "VIOLATED candidates-complete."),
+    ] {
+        let out = text(&format!("{flags} --memory-limit {limit}"));
+        assert!(out.contains(finding) && out.contains("ran out of time or memory"), "{out}");
+    }
+}
+
+#[test]
 fn what_it_cannot_do_is_refused() {
     for flags in ["--max-depth 5", "--progress", "--audit", "--property truncation"] {
         let line = format!("run --scenario one-crash --engine symbolic {flags}");

@@ -31,6 +31,9 @@ pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes 
     changes, as long as every later election is clean and fewer than min ISR copies of a record \
     lose power.";
 
+const NO_TRACE: &str = "The search for a trace ran out of time or memory; allow more, or try \
+    --engine levelwise.";
+
 const WITHOUT_EPOCH_STARTS: &str =
     "plain-isr leaves out the epoch starts, with which klog prevents this.";
 
@@ -131,9 +134,13 @@ pub fn changes(run: &Report) -> &[String] {
     &run.added
 }
 
+/// The length of a row's trace as a suffix, if it is known.
+fn length(row: &Row) -> String {
+    row.steps.map(|steps| format!(" in {}", counted(steps as u64, "steps"))).unwrap_or_default()
+}
+
 fn violation(run: &Report, row: &Row) -> Vec<String> {
-    let length = |row: &Row| row.steps.map_or("?".into(), |steps| counted(steps as u64, "steps"));
-    let mut lines = vec![format!("VIOLATED {} in {}{}.", row.id, length(row), meaning(run, row))];
+    let mut lines = vec![format!("VIOLATED {}{}{}.", row.id, length(row), meaning(run, row))];
     let blame = blame(run, row);
     let is_of_record = [CommittedSurvives, Property::OneCopySuffices, Property::NoStaleTruncation]
         .map(Property::id)
@@ -149,9 +156,13 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
         lines.push(format!("{release} fails without your change too; try the change on klog."));
     }
     let others = run.violated().filter(|other| other.id != row.id);
-    let others: Vec<String> = others.map(|it| format!("{} in {}", it.id, length(it))).collect();
+    let others: Vec<String> =
+        others.map(|other| format!("{}{}", other.id, length(other))).collect();
     if !others.is_empty() {
         lines.push(format!("Also violated: {}; see --property NAME.", others.join(", ")));
+    }
+    if run.symbolic && run.violated().any(|row| row.steps.is_none()) {
+        lines.push(NO_TRACE.into());
     }
     if run.bounded_by == Some("violation") {
         lines
@@ -205,7 +216,7 @@ fn cause(blame: &Blame) -> String {
 fn loss(run: &Report, row: &Row) -> Vec<String> {
     let RunBounds::Scenario(bounds) = &run.bounds else { return Vec::new() };
     let Some(steps) = row.steps else {
-        return vec!["A record is LOST, but a limit ended the search for its trace.".into()];
+        return vec!["A record is LOST.".into(), NO_TRACE.into()];
     };
     let weak = weak_acks(&bounds.acks).filter(|_| row.id == Property::DataLoss.id());
     let record = match weak {
@@ -223,9 +234,10 @@ fn loss(run: &Report, row: &Row) -> Vec<String> {
         lines.push("A reassignment can leave fewer replicas than the configured min ISR.".into());
     }
     let read = run.properties.iter().find(|it| it.id == Property::ReadDataLoss.id());
-    if let Some((read, steps)) = weak.and(read).and_then(|read| Some((read, read.steps?))) {
+    if let Some(read) = weak.and(read).filter(|read| read.result == Outcome::Witnessed) {
         let by = cause_of(run, read).map(|it| format!(" ({})", it.name())).unwrap_or_default();
-        lines.push(format!("A record that consumers could read is LOST in {steps} steps{by}."));
+        lines.push(format!("A record that consumers could read is LOST{}{by}.", length(read)));
+        lines.extend(read.steps.is_none().then(|| NO_TRACE.into()));
     }
     lines.extend(cause.map(|_| GUARANTEE.to_owned()));
     let keeps = |it: &Row| it.id == Property::OneCopySuffices.id() && it.result == Outcome::Holds;

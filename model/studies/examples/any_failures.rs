@@ -9,16 +9,17 @@ use std::process::ExitCode;
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
-use klog_search::system::scope::Scope;
+use klog_search::job::Method;
 use klog_search::{Checks, Files, Limits};
 use klog_studies::mutants::{Mutant, survivors};
 use klog_studies::report::{Job, Report, run};
-use klog_studies::suite::ANY_FAILURES;
+use klog_studies::suite::{ANY_FAILURES, any_failures, standard_topic};
 use rayon::prelude::*;
 
-/// The limit for one search, since a broken rule can make the states infinite. No search under the
-/// correct rules reaches it.
+/// The limits of an explicit search and of any search, since a broken rule can make the states
+/// infinite. The correct rules reach neither.
 const STATES: u64 = 4_000_000;
+const MEMORY: u64 = 2 << 30;
 
 enum Verdict {
     /// A property is violated, or the model panics, with this many failures.
@@ -30,24 +31,29 @@ enum Verdict {
 
 /// Searches as plain `check` does, fewest failures first. Progress is checked after one failure.
 fn verdict(protocol: &Protocol) -> Verdict {
-    let limits = Limits { states: Some(STATES), threads: 1, ..Limits::default() };
     let mut verdict = Verdict::Passes;
-    for (brokers, records, failures) in ANY_FAILURES {
-        let checks = if failures == 1 { Checks::Progress } else { Checks::Safety };
-        let is_reduced = checks == Checks::Safety && protocol.asymmetric_rule().is_none();
-        for scope in Scope::usual(brokers, records, failures) {
-            let job = Job::new(scope.name(), protocol.clone(), scope);
-            let job = job.asked(checks).symmetry(is_reduced);
-            let report = run(&job, &limits, &Files::default()).expect("it has no files");
-            if let Some(finding) = finding(&report) {
-                return Verdict::Caught(failures, format!("{finding} in {}", report.scenario));
-            }
-            if !report.exhausted() {
-                verdict = Verdict::Bounded;
-            }
+    for job in ANY_FAILURES.into_iter().flat_map(any_failures).chain(standard_topic()) {
+        let failures = job.failures.expect("it has a total");
+        let report = search(Job::new(job.scenario.clone(), protocol.clone(), job.scope()));
+        if let Some(finding) = finding(&report) {
+            return Verdict::Caught(failures, format!("{finding} in {}", report.scenario));
+        }
+        if !report.exhausted() {
+            verdict = Verdict::Bounded;
         }
     }
     verdict
+}
+
+fn search(job: Job) -> Report {
+    let checks = if job.failures == Some(1) { Checks::Progress } else { Checks::Safety };
+    let is_reduced = checks == Checks::Safety && job.protocol.asymmetric_rule().is_none();
+    let job = job.asked(checks).symmetry(is_reduced).method(Method::Symbolic);
+    let mut limits = Limits { memory: Some(MEMORY), threads: 1, ..Limits::default() };
+    if !job.may_use_sets(&limits, &Files::default()) {
+        limits.states = Some(STATES);
+    }
+    run(&job, &limits, &Files::default()).expect("it has no files")
 }
 
 fn finding(report: &Report) -> Option<&'static str> {

@@ -8,6 +8,7 @@ use klog_terms::property::Property;
 use klog_terms::witness::Witness;
 
 use crate::report::{Expectation, Job};
+use klog_search::job::Method;
 use klog_search::scenario::{self, Scenario, Suite, by_name};
 use klog_search::system::scope::Scope;
 use klog_search::{Checks, Goal};
@@ -90,8 +91,8 @@ pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
 /// The clusters in which the deep suite searches every combination of failures.
 pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
 
-/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, a wrong disk,
-/// and the one violation that is known under `plain-isr`.
+/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, any two
+/// failures of the standard topic, a wrong disk, and the violation that `plain-isr` has.
 pub fn standard() -> Vec<Job> {
     // Erased values change no step, and can only take states from the target of a progress
     // property. So a property that holds with them holds without them.
@@ -99,7 +100,14 @@ pub fn standard() -> Vec<Job> {
     let clusters = ANY_FAILURES.into_iter().filter(|cluster| !is_covered(*cluster));
     let wrong_disk = of_klog(&by_name("wrong-disk").expect("it exists"), Checks::Safety);
     let others = [wrong_disk.job().symmetry(true), stale_truncation()];
-    named.chain(clusters.flat_map(any_failures)).chain(others).collect()
+    let any = clusters.flat_map(any_failures).chain(standard_topic());
+    named.chain(any.map(|job| job.method(Method::Symbolic))).chain(others).collect()
+}
+
+/// Lists the searches for any two failures with three brokers, min ISR 2 and one record.
+#[doc(hidden)]
+pub fn standard_topic() -> impl Iterator<Item = Job> {
+    any_failures((3, 1, 2)).into_iter().filter(|job| job.bounds.min_isr == 2)
 }
 
 /// Lists the searches for every combination of failures in a cluster, under `klog`.

@@ -60,6 +60,13 @@ fn the_standard_suite_expects_no_violation_under_klog() {
     assert!(jobs.into_iter().all(|job| job.expected.unwrap().violated.is_empty()));
 }
 
+#[test]
+fn the_standard_suite_has_any_two_failures_of_the_standard_topic() {
+    let mut jobs = klog_studies::suite::standard();
+    jobs.retain(|job| (job.bounds.brokers, job.bounds.min_isr, job.failures) == (3, 2, Some(2)));
+    assert_eq!(jobs.len(), 8);
+}
+
 /// Takes random steps, and favours the death of a broker whose report has not arrived. Notes the
 /// kinds of report that arrive after it.
 fn walk(system: &System, rng: &mut XorShift, late: &mut BTreeSet<&'static str>) -> Vec<Action> {

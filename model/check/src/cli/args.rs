@@ -357,7 +357,7 @@ pub enum ShowProgress {
 /// See [`klog_search::Engine`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Engine {
-    /// `symbolic` for a large search of `check run`, where it can serve. Otherwise `levelwise`.
+    /// `symbolic` for a large search, where it can serve. Otherwise `levelwise`.
     Auto,
     /// Keeps sets of states as decision diagrams (only for `check run`).
     Symbolic,

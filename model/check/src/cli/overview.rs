@@ -157,7 +157,10 @@ fn is_of_klog(run: &Report) -> bool {
 
 fn klog(runs: &[Report]) -> String {
     let passed = runs.iter().filter(|run| run.protocol == KLOG && run.faults.is_empty()).count();
-    format!("klog, which adds two safeguards to the plain protocol, passes {passed} searches.")
+    format!(
+        "klog, with two more safeguards, passes {passed}, including any 2 failures with 3 brokers \
+         and min ISR 2."
+    )
 }
 
 fn bugs(runs: &[Report]) -> String {

@@ -236,7 +236,7 @@ pub fn goal(id: &str) -> Result<(&'static str, Kind), UsageError> {
 /// or memory limit.
 pub fn validate_engine(options: &SearchOptions) -> Result<(), UsageError> {
     if options.engine == args::Engine::Symbolic {
-        return Err("only `check run` has the symbolic engine; remove --engine".into());
+        return Err("only `check run` can force the symbolic engine; remove --engine".into());
     }
     let given = [
         ("--audit", options.audit),

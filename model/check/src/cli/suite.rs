@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicBool;
 
 use clap::{CommandFactory as _, Parser};
 use klog_protocol::PLAIN;
+use klog_search::job::Method;
 use klog_search::system::scope::Scope;
 use klog_search::{Files, Limits};
 use klog_studies::report::{Job, Outcome, Report, run, run_twice};
@@ -49,7 +50,7 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
             options.show_progress = ShowProgress::None;
         }
     }
-    let jobs = suite::standard();
+    let jobs: Vec<_> = suite::standard().into_iter().map(|job| as_asked(job, &options)).collect();
     let sizes: Vec<u64> = jobs.iter().map(size).collect();
     let mut reports = run_all(&|at| jobs[at].clone(), &sizes, &options, &limits);
     reports.iter_mut().for_each(subject::require_all);
@@ -58,6 +59,12 @@ pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, 
     }
     let verdict = Criterion::Expectations.verdict(&reports).min(of_question);
     (verdict.exit(), colourize(overview::rest(&reports, verdict, options.verbose)))
+}
+
+/// An audit and a named engine need single states.
+fn as_asked(job: Job, options: &SearchOptions) -> Job {
+    let is_free = options.engine == args::Engine::Auto && !options.audit;
+    if is_free { job } else { job.method(Method::Explicit) }
 }
 
 /// Estimates the state count of a search in the standard suite. A search for a fault is smaller,
@@ -70,7 +77,7 @@ fn size(job: &Job) -> u64 {
     if job.only.is_some() && job.protocol.name == PLAIN || job.symmetry { whole / 4 } else { whole }
 }
 
-/// Runs the deep suite sequentially: each search needs all threads and all memory.
+/// Runs the deep suite sequentially: a search may need all memory.
 pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
     let limits = limits(options, interrupted);
     let run = if options.audit { run_twice } else { run };
@@ -83,6 +90,7 @@ pub fn deep(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, Stri
     let reporter = ProgressReporter::of_searches(options.show_progress, &vec![1; rows.len()]);
     let mut reports = Vec::new();
     for (job, levels) in rows {
+        let job = as_asked(job.method(Method::Automatic), options);
         let depth = [limits.depth, levels].into_iter().flatten().min();
         let task = reporter.start(&job.scenario, 1);
         let limits = Limits { depth, watch: task.watch(), ..limits.clone() };

@@ -23,7 +23,7 @@ jobs:
           - workflow rustdoc api released packages
           - brokers clients upgrade browser tutorial
           - engine slow-config slow-model slow-code guides audit simulator results kafka
-          - mutants former-faults
+          - mutants planted former-faults
           - counts million
           - census
     steps:

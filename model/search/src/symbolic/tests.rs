@@ -189,6 +189,14 @@ fn searches_agree_within_small_random_bounds() {
     assert!(compared > 20, "{compared}");
 }
 
+/// A proposal outlives its connection only after a lag check and a reset, which few walks have.
+#[test]
+fn searches_agree_if_a_late_proposal_meets_an_old_controller() {
+    let cluster = Bounds { brokers: 2, min_isr: 1, acks: vec![Acks::All], ..Bounds::NOTHING };
+    let bounds = Bounds { lag_checks: 1, resets: 1, controller_failovers: 1, ..cluster };
+    assert!(compare_searches(&Job::new("late proposal", Protocol::klog(), bounds), 100_000));
+}
+
 #[test]
 #[ignore = "slow"]
 fn steps_and_views_agree_on_many_walks() {

@@ -15,6 +15,33 @@ const COUNT: Figure = Figure {
     table: None,
 };
 
+const ANY_FAILURES: Figure = Figure {
+    name: "run --failures",
+    commands: &[
+        "check run --brokers 2 --records 2 --failures 3 --min-isr 1 --acks all",
+        "check run --brokers 2 --records 2 --failures 3 --min-isr 2 --acks all",
+        "check run --brokers 3 --records 2 --failures 2 --min-isr 1 --acks all",
+        "check run --brokers 3 --records 2 --failures 2 --min-isr 2 --acks all",
+    ],
+    kind: Kind::Long,
+    // 14 is a loss outside the guarantee, which violates no property.
+    exits: &[0, 14],
+    reader: Reader::Json(reading::exhausted),
+    sentence: EXHAUSTED,
+    table: Some(Table {
+        list: "",
+        columns: &[
+            ("brokers", "/first/bounds/brokers"),
+            ("records", "/first/bounds/records"),
+            ("failures", "/first/failures"),
+            ("min ISR", "/first/bounds/min_isr"),
+            ("states", "/states"),
+        ],
+        sums: false,
+    }),
+    ..COUNT
+};
+
 const EXHAUSTED: &str = "All {rows} searches are **exhausted**, and find no violation.";
 
 /// The figures, in the order in which they are measured.
@@ -229,31 +256,14 @@ pub const FIGURES: &[Figure] = &[
                    generated, at depth {/0/first/depth}.",
         ..COUNT
     },
+    ANY_FAILURES,
     Figure {
-        name: "run --failures",
+        name: "standard topic",
         commands: &[
-            "check run --brokers 2 --records 2 --failures 3 --min-isr 1 --acks all",
-            "check run --brokers 2 --records 2 --failures 3 --min-isr 2 --acks all",
-            "check run --brokers 3 --records 2 --failures 2 --min-isr 1 --acks all",
-            "check run --brokers 3 --records 2 --failures 2 --min-isr 2 --acks all",
+            "check run --brokers 3 --records 1 --failures 3 --min-isr 2 --acks all",
+            "check run --brokers 3 --records 1 --failures 3 --min-isr 1 --acks all",
         ],
-        kind: Kind::Long,
-        // 14 is a loss outside the guarantee, which violates no property.
-        exits: &[0, 14],
-        reader: Reader::Json(reading::exhausted),
-        sentence: EXHAUSTED,
-        table: Some(Table {
-            list: "",
-            columns: &[
-                ("brokers", "/first/bounds/brokers"),
-                ("records", "/first/bounds/records"),
-                ("failures", "/first/failures"),
-                ("min ISR", "/first/bounds/min_isr"),
-                ("states", "/states"),
-            ],
-            sums: false,
-        }),
-        ..COUNT
+        ..ANY_FAILURES
     },
     Figure {
         name: "one-copy-suffices",

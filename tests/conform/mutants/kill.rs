@@ -65,14 +65,16 @@ impl Corpus {
         let (core, committed): (Vec<_>, Vec<_>) =
             files::committed(here)?.into_iter().partition(in_core);
         let (core, committed) = (read(&core)?, read(&committed)?);
-        let graphs = SCENARIOS.into_iter().map(graph).collect::<Result<Vec<_>, String>>()?;
+        let graphs = SCENARIOS.into_iter().map(|name| graph(name, Protocol::klog()));
+        let graphs = graphs.collect::<Result<Vec<_>, String>>()?;
         let reference = if core.is_empty() { &committed } else { &core };
         let random = random_walks(&graphs, total_steps(reference));
         Ok(Self { random, committed, core, graphs })
     }
 
-    /// The scenarios for a mutant, starting with the one that catches its fault in the model. A
-    /// mutant that no check is expected to kill runs only in [`SCENARIOS`].
+    /// The scenarios for a mutant, starting with the one that catches its fault in the model. Like
+    /// the fault, that one is under `plain-isr`, because epoch starts mask some faults. A mutant
+    /// that no check is expected to kill runs only in [`SCENARIOS`].
     pub fn graphs_for(&self, fault: Fault) -> Result<Vec<Graph>, String> {
         let own = match fault.info().caught {
             _ if reasons::of_survivor(fault.info().name).is_some() => {
@@ -81,14 +83,13 @@ impl Corpus {
             Detection::Never(tried, _) => tried.first().copied().unwrap_or(SCENARIOS[0]),
             caught => caught.scenario(),
         };
-        let others = self.graphs.iter().filter(|(name, _)| *name != own).cloned();
-        Ok(std::iter::once(graph(own)?).chain(others).collect())
+        Ok(std::iter::once(graph(own, Protocol::plain())?).chain(self.graphs.clone()).collect())
     }
 }
 
-fn graph(name: &'static str) -> Result<Graph, String> {
+fn graph(name: &'static str, protocol: Protocol) -> Result<Graph, String> {
     let scenario = scenario::by_name(name).ok_or(format!("there is no scenario {name}"))?;
-    Ok((name, Arc::new(System::new(Protocol::klog(), scenario.scope()))))
+    Ok((name, Arc::new(System::new(protocol, scenario.scope()))))
 }
 
 /// The total length of these traces.
@@ -253,9 +254,9 @@ fn in_states(graphs: &[Graph], threads: usize) -> Kill {
     Some(format!("{}: {how}", graphs[at].0))
 }
 
-/// For each scenario, the number of distinct states that the unmutated implementation reaches,
-/// ignoring the fields that no protocol rule reads.
-type StateCounts = BTreeMap<&'static str, u64>;
+/// For each scenario and protocol, the number of distinct states that the unmutated implementation
+/// reaches, ignoring the fields that no protocol rule reads.
+type StateCounts = BTreeMap<(&'static str, String), u64>;
 
 fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill {
     graphs.iter().find_map(|(name, system)| {
@@ -265,7 +266,8 @@ fn in_edges(graphs: &[Graph], threads: usize, counts: &mut StateCounts) -> Kill 
             }
             Ok(Ok(walked)) => {
                 let correct = || mutant::without(|| walk(system, threads)).map(|it| it.cores);
-                let known = counts.entry(name).or_insert_with(|| correct().unwrap_or_default());
+                let known = counts.entry((name, system.protocol.name.clone()));
+                let known = known.or_insert_with(|| correct().unwrap_or_default());
                 if *known == walked.cores {
                     return in_disabled(&(name, Arc::clone(system)));
                 }

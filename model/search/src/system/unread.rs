@@ -119,13 +119,16 @@ impl Partition {
 /// Clears what a leader with an exact clock will overwrite before it reads it.
 pub(super) fn forget_fetches(broker: &mut BrokerView) {
     let Role::Leader { isr, pending, followers, known, .. } = &mut broker.role else { return };
+    let leo = broker.log.len() as u8;
     let members = maximal_isr(isr, pending.as_ref());
     for follower in followers {
         let n = follower.broker;
         let Some(heard) = &mut follower.heard else { return };
-        heard.previous.take_if(|_| heard.caught_up);
+        // The witness `waited-for` notices the first fetch after an append that is not committed.
+        let is_noticed = heard.previous == Some(leo) && broker.hw < leo;
+        heard.previous.take_if(|_| heard.caught_up && !is_noticed);
         let has_restarted = follower.broker_epoch < Some(known[usize::from(n) - 1].epoch);
-        let lags = !heard.caught_up && follower.leo < Some(broker.log.len() as u8);
+        let lags = !heard.caught_up && follower.leo < Some(leo);
         if !members.contains(&n) && (has_restarted || lags) {
             (follower.leo, follower.broker_epoch) = (None, None);
         }

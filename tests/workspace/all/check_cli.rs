@@ -455,7 +455,8 @@ fn document(arguments: &[&str]) -> Value {
     for run in document["runs"].as_array_mut().expect("a list of runs") {
         for name in MEASURED {
             let measured = run.as_object_mut().expect("an object").remove(name);
-            assert!(measured.is_some_and(|v| v.is_number()), "{name} is not measured");
+            let has_value = name != "memo_hit_rate" || run["symbolic"] == false;
+            assert_eq!(measured.map(|value| value.is_number()), Some(has_value), "{name}");
         }
     }
     document
@@ -594,6 +595,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
             let args = [&args[..], &["--engine", "levelwise"]].concat();
             format!("{}\n{}", line(&self::document(&args)["runs"][0]), line(run))
         }
+        _ if run["symbolic"] == true => line(run).trim_end_matches(char::is_numeric).to_owned(),
         _ => line(run),
     });
     let lines: Vec<String> = [columns.join(",")].into_iter().chain(counted).collect();

@@ -199,6 +199,16 @@ fn search_progress_is_printed_on_standard_error_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn progress_numbers_the_searches_of_any_failures() {
+    let command = "run --brokers 3 --records 2 --failures 3 --threads 1 --max-seconds 3";
+    let command: Vec<_> = command.split(' ').chain(["--show-progress", "json"]).collect();
+    let (_, _, err) = check(&command);
+    let first: Value = serde_json::from_str(err.lines().next().expect("a line")).expect("JSON");
+    assert_eq!(first["scenario"], "search 1 of 8", "{err}");
+}
+
+#[test]
 fn a_clean_run_ends_with_0_and_says_that_it_saw_everything() {
     let (code, out, err) = check(&["run", "--scenario", "fast-failover"]);
     assert_eq!((code, err.as_str()), (Some(0), ""), "{out}");

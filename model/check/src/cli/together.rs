@@ -34,7 +34,7 @@ pub fn run_each(
     let stop_from = |first: usize| stops[first..].iter().for_each(|stop| stop.store(true, Relaxed));
     let reporter = ProgressReporter::of_searches(mode, &vec![1; jobs.len()]);
     let run = |at: usize| {
-        let task = reporter.start(&format!("search {}", at + 1), 1);
+        let task = reporter.start(&format!("search {} of {}", at + 1, jobs.len()), 1);
         let interrupted = Arc::clone(&stops[at]);
         let result =
             search(&jobs[at], &Limits { interrupted, watch: task.watch(), ..limits.clone() });

@@ -73,7 +73,7 @@ impl Corpus {
     }
 
     /// The scenarios for a mutant, starting with the one that catches its fault in the model. Like
-    /// the fault, that one is under `plain-isr`, because epoch starts mask some faults. A mutant
+    /// the fault, that one is under `plain-isr`, where the fault is known to show. A mutant
     /// that no check is expected to kill runs only in [`SCENARIOS`].
     pub fn graphs_for(&self, fault: Fault) -> Result<Vec<Graph>, String> {
         let own = match fault.info().caught {

@@ -52,8 +52,8 @@ def expect(holds: bool, what: str) -> None:
 
 
 class Cluster:
-    def __init__(self, options: argparse.Namespace, folder: Path) -> None:
-        self.program, self.folder, self.speed = options.klog, folder, options.speed
+    def __init__(self, program: str, folder: Path, speed: int = 1) -> None:
+        self.program, self.folder, self.speed = program, folder, speed
         self.origin = int(time.time() * 1000)
         # Reserve the ports, so that no other socket gets one while its broker is down.
         self.held = [socket.socket() for _ in range(9)]
@@ -70,6 +70,7 @@ class Cluster:
                 "log.dirs": folder / str(n),
                 "default.replication.factor": 3,
                 "min.insync.replicas": 2,
+                "auto.create.topics.enable": "false",
                 "group.initial.rebalance.delay.ms": 0,
                 "offsets.topic.num.partitions": 3,
                 "offsets.topic.segment.bytes": 64 << 10,
@@ -271,6 +272,15 @@ class Load:
         self.replace_member()
         counts["audits"] += 1
 
+    def finish(self) -> None:
+        self.audit()
+        deadline = time.time() + 60
+        while self.read != [self.sent["events", n] for n in range(6)] and time.time() < deadline:
+            self.consume(0.1)
+        expect(time.time() < deadline, "the consumer did not catch up")
+        expect(counts["records acknowledged"] == self.sent.total(), "a record is not acknowledged")
+        self.consumer.close()
+
     def compare(self, whose: str, found: dict[bytes, tuple[int, bytes | None]]) -> None:
         for key, last in self.state.items():
             is_gone = last[1] is None and key not in found
@@ -339,20 +349,24 @@ def every(seconds: float, work: Callable[[], None]) -> Callable[[], None]:
     return tick
 
 
+def create_topics(cluster: Cluster, kept_ms: float) -> None:
+    both = ["segment.bytes=1048588", f"segment.ms={kept_ms / 6:.0f}"]
+    cluster.await_all()
+    for topic, settings in {
+        "events": [f"retention.ms={kept_ms:.0f}", f"retention.bytes={12 << 20}"],
+        "state": ["cleanup.policy=compact", f"delete.retention.ms={kept_ms / 6:.0f}"],
+    }.items():
+        configs = [word for it in both + settings for word in ("--config", it)]
+        cluster.klog("topic", "create", topic, "--partitions", str(PARTITIONS[topic]), *configs)
+
+
 def run(options: argparse.Namespace, cluster: Cluster) -> None:
     seconds = options.minutes * 60
     samples: list[Counter[str]] = []
     # Choose the retention time so that the logs stop growing early in the run. Multiply it by
     # --speed, because records age that many times as fast.
     period, kept = min(20, seconds / 12), max(20, min(300, seconds / 8)) * 1000 * options.speed
-    both = ["segment.bytes=1048588", f"segment.ms={kept / 6:.0f}"]
-    cluster.await_all()
-    for topic, settings in {
-        "events": [f"retention.ms={kept:.0f}", f"retention.bytes={12 << 20}"],
-        "state": ["cleanup.policy=compact", f"delete.retention.ms={kept / 6:.0f}"],
-    }.items():
-        configs = [word for it in both + settings for word in ("--config", it)]
-        cluster.klog("topic", "create", topic, "--partitions", str(PARTITIONS[topic]), *configs)
+    create_topics(cluster, kept)
     load, began = Load(cluster), time.time()
     faults = threading.Thread(
         target=disturb, args=(cluster, began + seconds, period, samples), daemon=True
@@ -367,13 +381,7 @@ def run(options: argparse.Namespace, cluster: Cluster) -> None:
             chore()
     # After a failure the thread may still be restarting brokers.
     faults.join()
-    load.audit()
-    deadline = time.time() + 60
-    while load.read != [load.sent["events", n] for n in range(6)] and time.time() < deadline:
-        load.consume(0.1)
-    expect(time.time() < deadline, "the consumer did not catch up")
-    expect(counts["records acknowledged"] == load.sent.total(), "a record is not acknowledged")
-    load.consumer.close()
+    load.finish()
     hours = (cluster.now_ms() - cluster.origin) / 3_600_000
     print(f"{(time.time() - began) / 60:.1f} minutes, which were {hours:.1f} hours to the brokers")
     for process in cluster.processes.values():
@@ -387,6 +395,14 @@ def run(options: argparse.Namespace, cluster: Cluster) -> None:
     judge_growth(samples, options.minutes >= 5)
 
 
+def conclude(folder: Path) -> None:
+    """Prints the counts. After a failure it exits, and keeps the folder."""
+    print("\n".join(f"{count:,} {name}" for name, count in sorted(counts.items())))
+    if failures:
+        sys.exit("\n".join([*failures[:10], f"{len(failures)} failures; see {folder}"]))
+    subprocess.run(["rm", "-r", folder], check=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--klog", required=True, help="the program")
@@ -394,13 +410,11 @@ def main() -> None:
     parser.add_argument("--speed", type=int, default=1, help="how many times as fast records age")
     parser.add_argument("--rate", type=int, default=2000, help="records a second")
     options, folder = parser.parse_args(), Path(tempfile.mkdtemp(prefix="klog-soak-"))
-    cluster = Cluster(options, folder)
+    cluster = Cluster(options.klog, folder, options.speed)
     run(options, cluster)
-    print("\n".join(f"{count:,} {name}" for name, count in sorted(counts.items())))
-    if failures:
-        sys.exit("\n".join([*failures[:10], f"{len(failures)} failures; see {folder}"]))
-    subprocess.run(["rm", "-r", folder], check=True)
+    conclude(folder)
     print("nothing lost, nothing appended twice")
 
 
-main()
+if __name__ == "__main__":
+    main()

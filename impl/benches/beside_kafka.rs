@@ -4,6 +4,7 @@
 //! It needs Linux, a JDK 17, Maven and 5 GB of memory. `klog.bench` in `tests/java` takes the
 //! measurements, and prints its method below the table. `-- --help` shows how to run a subset.
 //! `-- --outage` shows what each system keeps when all brokers are killed and one disk is replaced.
+//! `-- --parts expiry` also needs `cc`, for a library that slows flushes down.
 
 use std::fs;
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ struct Options {
     /// The systems to measure.
     #[arg(long, value_delimiter = ',', value_parser = SYSTEMS, default_values = SYSTEMS)]
     systems: Vec<String>,
-    /// Multiplies the number of records.
+    /// Multiplies the number of records, and the partitions and the window of `expiry`.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
     /// The number of rounds that only warm up the JVMs.
@@ -62,7 +63,7 @@ struct Instead {
 }
 
 const MIRROR_MAKER: &str = "4.1.0";
-const PARTS: [&str; 4] = ["throughput", "latency", "failover", "partitions"];
+const PARTS: [&str; 5] = ["throughput", "latency", "failover", "partitions", "expiry"];
 const SYSTEMS: [&str; 2] = ["klog", "kafka"];
 
 fn main() -> ExitCode {

@@ -87,6 +87,9 @@ public final class Bench {
         bench.table.print();
       }
       System.out.print(METHOD.formatted(rounds, warm, arguments[1]));
+      if (arguments[5].contains("expiry")) {
+        System.out.print(Expiry.Size.scaled(bench.scale).method());
+      }
     } catch (Exception e) {
       e.printStackTrace();
       System.exit(1);
@@ -136,9 +139,31 @@ public final class Bench {
       }
       Collections.reverse(systems);
     }
-    if (!parts.contains("failover")) {
-      return;
+    if (parts.contains("failover")) {
+      failover();
     }
+    // This comes last, because it changes the brokers' settings.
+    if (parts.contains("expiry")) {
+      expiry(warm, rounds);
+    }
+  }
+
+  private void expiry(int warm, int rounds) throws Exception {
+    List<Expiry> expiries = new ArrayList<>();
+    for (Brokers brokers : systems) {
+      expiries.add(new Expiry(brokers, Expiry.Size.scaled(scale)));
+    }
+    for (int round = -warm; round < rounds; round++) {
+      System.err.println(round < 0 ? "expiry: warming up" : "expiry: round " + (round + 1));
+      for (Expiry expiry : expiries) {
+        awaitIdle();
+        expiry.measure(round < 0 ? new Table() : table);
+      }
+      Collections.reverse(expiries);
+    }
+  }
+
+  private void failover() throws Exception {
     // Measure SIGSTOP before SIGKILL, because a restarted JVM is no longer warmed up.
     for (String signal : List.of("STOP", "KILL")) {
       for (boolean isController : List.of(false, true)) {

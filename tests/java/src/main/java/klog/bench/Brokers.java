@@ -58,7 +58,7 @@ final class Brokers {
   final String name;
   private final List<Integer> members;
   private final Janitor janitor;
-  private final Launcher launcher;
+  private Launcher launcher;
   private final Path folder;
   private final Uuid cluster = Uuid.randomUuid();
   private final Map<Integer, String> addresses = new TreeMap<>();
@@ -158,9 +158,13 @@ final class Brokers {
     return folder.resolve("broker-" + id + suffix);
   }
 
+  Path sharedFile(String name) {
+    return folder.resolve(name);
+  }
+
   /** Returns the log file, which the brokers share so that their lines are in order. */
   private Path log() {
-    return folder.resolve("brokers.log");
+    return sharedFile("brokers.log");
   }
 
   String address(int id) {
@@ -237,6 +241,14 @@ final class Brokers {
   /** Adds a setting for the broker's next start. */
   void set(int id, String line) throws IOException {
     Files.writeString(file(id, ".properties"), line + "\n", StandardOpenOption.APPEND);
+  }
+
+  /** Adds variables, each as NAME=VALUE, for every broker's next start. */
+  void setEnvironment(String... variables) {
+    List<String> command = new ArrayList<>(List.of("env"));
+    command.addAll(List.of(variables));
+    command.addAll(launcher.command());
+    launcher = new Launcher(command);
   }
 
   private Process alive(int id) throws IOException {

@@ -32,6 +32,13 @@ record Clients(Brokers brokers) {
     return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
   }
 
+  /** Returns a producer with no linger and the default timeouts, so that it waits out a stall. */
+  Producer<byte[], byte[]> patientProducer() {
+    Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", brokers.servers()));
+    settings.putAll(Map.of("acks", "all", "enable.idempotence", true, "linger.ms", 0));
+    return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
   Producer<byte[], byte[]> bulkProducer() {
     Map<String, Object> settings =
         Map.of(

@@ -10,6 +10,9 @@ use std::process::Command;
 use klog_launch::maven;
 use klog_terms::usage::print_error;
 
+/// The folder of a download that is not yet complete.
+const PARTIAL: &str = "partial";
+
 /// Returns the `java` of `JAVA_HOME`, or else of `PATH`, if the system runs on it.
 pub fn find(system: &str, versions: &RangeInclusive<u32>) -> Result<PathBuf, String> {
     let home = env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
@@ -54,10 +57,25 @@ pub fn unwritable(folder: &Path, error: &io::Error) -> String {
 /// group, a name and a version.
 pub fn fetch(name: &str, artifacts: &[[&str; 3]]) -> Result<PathBuf, String> {
     let (folder, _lock) = cache(name)?;
-    let jars = folder.join("jars");
+    fill_once(&folder, || download(name, artifacts, &folder))
+}
+
+/// Returns the folder `jars`. If that is missing, `fill` creates [`PARTIAL`], to be renamed.
+fn fill_once(folder: &Path, fill: impl FnOnce() -> Result<(), String>) -> Result<PathBuf, String> {
+    let (jars, partial) = (folder.join("jars"), folder.join(PARTIAL));
     if jars.is_dir() {
         return Ok(jars);
     }
+    // Maven would keep a jar that an interrupted run has cut short.
+    if partial.exists() {
+        fs::remove_dir_all(&partial).map_err(|error| unwritable(folder, &error))?;
+    }
+    fill()?;
+    fs::rename(partial, &jars).map_err(|error| unwritable(folder, &error))?;
+    Ok(jars)
+}
+
+fn download(name: &str, artifacts: &[[&str; 3]], folder: &Path) -> Result<(), String> {
     print_error(&format!("conform: fetching {name} with Maven into {}", folder.display()));
     let dependency = |[group, artifact, version]: &[&str; 3]| {
         format!(
@@ -71,15 +89,35 @@ pub fn fetch(name: &str, artifacts: &[[&str; 3]]) -> Result<PathBuf, String> {
          <artifactId>drill</artifactId><version>1</version>\
          <dependencies>{dependencies}</dependencies></project>\n"
     );
-    fs::write(folder.join("pom.xml"), pom).map_err(|error| unwritable(&folder, &error))?;
-    let mut copy = maven::command(&folder, "dependency:copy-dependencies");
-    copy.arg("-DoutputDirectory=partial");
+    fs::write(folder.join("pom.xml"), pom).map_err(|error| unwritable(folder, &error))?;
+    let mut copy = maven::command(folder, "dependency:copy-dependencies");
+    copy.arg(format!("-DoutputDirectory={PARTIAL}"));
     // An old JDK in `JAVA_HOME` may be too old for Maven, or for a repository's certificate.
     if version(Path::new("java")).is_some() {
         copy.env_remove("JAVA_HOME");
     }
     let remedy = "check the release, and that Maven Central is reachable";
-    maven::run(copy, &folder, &format!("fetch {name}"), remedy)?;
-    fs::rename(folder.join("partial"), &jars).map_err(|error| unwritable(&folder, &error))?;
-    Ok(jars)
+    maven::run(copy, folder, &format!("fetch {name}"), remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_of_an_interrupted_download_is_cached() {
+        let cache = tempfile::tempdir().unwrap();
+        let partial = cache.path().join(PARTIAL);
+        let attempt = |jar: &str, outcome: Result<(), String>| {
+            fill_once(cache.path(), || {
+                fs::create_dir_all(&partial).unwrap();
+                fs::write(partial.join(jar), "").unwrap();
+                outcome
+            })
+        };
+        attempt("cut.jar", Err("interrupted".into())).unwrap_err();
+        let jars = attempt("whole.jar", Ok(())).unwrap();
+        assert!(jars.join("whole.jar").exists());
+        assert!(!jars.join("cut.jar").exists());
+    }
 }

@@ -1,7 +1,8 @@
-//! Unpacks the driver for Apache Fluss, which then runs like anybody's.
+//! Unpacks and builds the driver for Apache Fluss, which then runs like anybody's.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use super::java;
 
@@ -11,7 +12,7 @@ const FILES: [(&str, &str); 3] = [
     ("pom.xml", include_str!("fluss/pom.xml")),
 ];
 
-/// Checks the JDK, and returns the driver's script.
+/// Checks the JDK, builds the driver while the cache is locked, and returns its script.
 pub fn prepare() -> Result<PathBuf, String> {
     java::find("Fluss", &(17..=21))?;
     let (folder, _lock) = java::cache("fluss")?;
@@ -21,5 +22,47 @@ pub fn prepare() -> Result<PathBuf, String> {
             fs::write(file, text).map_err(|error| java::unwritable(&folder, &error))?;
         }
     }
-    Ok(folder.join(FILES[0].0))
+    let script = folder.join(FILES[0].0);
+    let status = build_command(&script).status();
+    if !status.map_err(|error| format!("`sh` does not start: {error}"))?.success() {
+        let remedy = "check that Maven is installed, and that Maven Central is reachable";
+        return Err(format!("{} could not build the driver; {remedy}", script.display()));
+    }
+    Ok(script)
+}
+
+fn build_command(script: &Path) -> Command {
+    let mut command = Command::new("sh");
+    command.arg(script).arg("build").stdin(Stdio::null());
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_build_drops_old_jars_and_does_not_start_the_driver() {
+        let cache = tempfile::tempdir().unwrap();
+        let folder = cache.path();
+        let (tools, jars) = (folder.join("bin"), folder.join("target/dependency"));
+        fs::create_dir_all(&tools).unwrap();
+        fs::create_dir_all(&jars).unwrap();
+        fs::write(jars.join("old.jar"), "").unwrap();
+        for (name, text) in FILES {
+            fs::write(folder.join(name), text).unwrap();
+        }
+        for (name, line) in [("mvn", "mkdir -p target"), ("javac", "true"), ("java", "false")] {
+            fs::write(tools.join(name), format!("#!/bin/sh\n{line}\n")).unwrap();
+            fs::set_permissions(tools.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let path = format!("{}:/usr/bin:/bin", tools.display());
+        let mut build = build_command(&folder.join("driver.sh"));
+        let output = build.env("PATH", path).env_remove("JAVA_HOME").output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert!(folder.join("target/built").exists());
+        assert!(!jars.join("old.jar").exists());
+    }
 }

@@ -92,6 +92,15 @@ impl Reader {
         self.take(length.into())
     }
 
+    /// Takes a compact string that is null, or so short that its length needs one byte.
+    fn compact_string(&mut self) -> io::Result<Vec<u8>> {
+        let prefix = self.take(1)?[0];
+        if prefix >= 0x80 {
+            return Err(io::Error::other("the broker responds with an unexpectedly long string"));
+        }
+        self.take(i32::from(prefix) - 1)
+    }
+
     fn list<T>(&mut self, item: impl Fn(&mut Self) -> io::Result<T>) -> io::Result<Vec<T>> {
         (0..self.i32()?).map(|_| item(self)).collect()
     }
@@ -101,6 +110,16 @@ impl Reader {
         self.i32()?;
         self.string()?;
         self.take(8)?;
+        self.success()
+    }
+
+    /// Fails if AlterPartitionReassignments has an error, as a whole or for its only partition.
+    fn reassignment(&mut self) -> io::Result<()> {
+        let _tags_and_throttle = self.take(5)?;
+        self.success()?;
+        let _message = self.compact_string()?;
+        let (_topics, _name) = (self.take(1)?, self.compact_string()?);
+        let _partitions_and_index = self.take(5)?;
         self.success()
     }
 
@@ -260,9 +279,7 @@ impl Client {
         let request = request.raw(&[one_item, TOPIC.len() as u8 + 1]).raw(TOPIC.as_bytes());
         let request = request.raw(&[one_item]).i32(0).raw(&[replicas.len() as u8 + 1]);
         let request = replicas.iter().fold(request, |request, replica| request.i32(*replica));
-        let mut response = self.call(request.raw(&[no_tags; 3]))?;
-        response.take(5)?;
-        response.success()
+        self.call(request.raw(&[no_tags; 3]))?.reassignment()
     }
 
     /// Elects the first replica (ElectLeaders).
@@ -309,4 +326,24 @@ fn batch_values(mut batches: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         batches = rest;
     }
     Ok(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reassignment(whole: i16, message: &[u8], partition: i16) -> Result<(), String> {
+        let frame = Writer::default().raw(&[0]).i32(0).i16(whole).raw(message);
+        let frame = frame.raw(b"\x02\x06drill\x02").i32(0).i16(partition).raw(&[0; 4]);
+        Reader(io::Cursor::new(frame.0)).reassignment().map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_reassignment_fails_if_the_request_or_its_partition_is_refused() {
+        for message in [b"\x00".as_slice(), b"\x01", b"\x03ok"] {
+            assert_eq!(reassignment(0, message, 0), Ok(()));
+            assert!(reassignment(41, message, 0).unwrap_err().ends_with("error 41"));
+            assert!(reassignment(0, message, 39).unwrap_err().ends_with("error 39"));
+        }
+    }
 }

@@ -27,7 +27,7 @@ jobs:
           - counts million
           - census
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           # The stages `released` and `upgrade` build earlier releases.
           fetch-depth: 0

@@ -5,6 +5,7 @@
 //! | file | job |
 //! |---|---|
 //! | `plan.rs`, `swarm.rs` | describe a run, and generate that plan from a seed |
+//! | `day.rs` | generates an ordinary day, on which nothing fails |
 //! | `kinds.rs` | names the kind of each failure, for the report of what was tried |
 //! | `run.rs` | starts the brokers, injects the failures, heals the cluster, and checks the run |
 //! | `clients.rs` | runs the workload, and finds anomalies in the responses |
@@ -18,6 +19,7 @@
 mod chance;
 pub(crate) mod clients;
 mod copies;
+mod day;
 mod disk;
 mod executor;
 mod kinds;

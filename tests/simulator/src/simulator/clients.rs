@@ -9,12 +9,14 @@
 //! | `consumer.rs`, `reads.rs` | consumers, and their requests |
 //! | `member.rs` | the members of groups |
 //! | `operator.rs`, `admin.rs` | the operator, and its requests |
+//! | `guest.rs` | the requests of an ordinary day's jobs |
 //! | `probe.rs` | whether the cluster serves in time |
 //! | `judge.rs` | finds anomalies in the responses |
 
 mod admin;
 mod client;
 mod consumer;
+mod guest;
 mod judge;
 mod member;
 mod operator;
@@ -25,6 +27,7 @@ mod records;
 mod scene;
 mod work;
 
+pub use guest::{Ending, Guest};
 pub use scene::Place;
 pub use work::Work;
 
@@ -178,6 +181,18 @@ impl Clients {
         self.scene.are_producing.store(is_on, Ordering::SeqCst);
     }
 
+    /// Pauses or resumes the operator's recurring operations.
+    pub fn set_chores(&self, is_on: bool) {
+        self.scene.has_chores.store(is_on, Ordering::SeqCst);
+    }
+
+    /// Starts a client for an ordinary day. From now on, no write of an idempotent producer may fail.
+    pub async fn guest(&self) -> Guest {
+        self.scene.is_ordinary.store(true, Ordering::SeqCst);
+        let seed = lock(&self.seeds).next_u64();
+        Guest::new(Client::new(&self.scene, seed, Habits::ordinary(100))).await
+    }
+
     /// Sends one record of this size to the partition's leader, and does not wait for the response.
     pub fn write_large(&self, place: Place, bytes: usize) {
         let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
@@ -236,7 +251,7 @@ impl Clients {
 /// while every broker is still up to host a replica.
 async fn found(mut client: Client) {
     let scene = client.scene.clone();
-    for topic in 0..scene.work.topics.len() {
+    for topic in scene.work.lasting() {
         client.provide(topic).await;
     }
     while !scene.work.groups.is_empty() {

@@ -22,6 +22,8 @@ use store::{Node, Store};
 
 /// The size of a disk, which also sets the size of a broker's reserve. Only a failure fills it.
 const SIZE: u64 = 16 << 20;
+/// The directory that stands for the machine's memory.
+pub const MEMORY: &str = "/memory";
 /// The error message of a failed flush.
 pub const FAILED_FLUSH: &str = "the disk has failed to flush";
 /// The error message of a write to a full disk.
@@ -54,8 +56,8 @@ pub struct Disk {
     booted: Option<Nanos>,
     locks: BTreeMap<PathBuf, (Arc<Life>, Weak<()>)>,
     rng: SplitMix64,
-    /// The maximum duration of a flush while no slowdown is active.
-    usual_flush: Nanos,
+    /// The least and the greatest duration of a flush while no slowdown is active.
+    pub usual_flush: [Nanos; 2],
     /// The active slowdowns. Each is a flush duration and the earliest time at which the slowdown
     /// can end. A flush takes 75 to 100 % of the longest of these durations.
     pub slow_flushes: Vec<(Nanos, Nanos)>,
@@ -80,12 +82,13 @@ pub struct Disk {
 
 impl Disk {
     pub fn new(mut rng: SplitMix64) -> Self {
+        let longest_flush = rng.one_of(&[MS / 10, MS / 2, 2 * MS]);
         Self {
             store: Store::default(),
             boots: 1,
             booted: None,
             locks: BTreeMap::new(),
-            usual_flush: rng.one_of(&[MS / 10, MS / 2, 2 * MS]),
+            usual_flush: [longest_flush / 4, longest_flush],
             rng,
             slow_flushes: Vec::new(),
             fuse: None,
@@ -112,8 +115,12 @@ impl Disk {
         self.fakes_flushes && self.segments.contains(&file) || quorum_log == Some(Node::File(file))
     }
 
-    fn require_room(&self, bytes: u64) -> io::Result<()> {
-        if self.room.is_some_and(|room| room < bytes) { Err(no_space()) } else { Ok(()) }
+    fn require_room(&mut self, bytes: u64) -> io::Result<()> {
+        if self.room.is_none_or(|room| room >= bytes) {
+            return Ok(());
+        }
+        self.suffered.insert("full-disk");
+        Err(no_space())
     }
 
     /// Gives back the room of a file that is about to be removed or replaced.
@@ -193,7 +200,7 @@ impl Mount {
             let (now, begins) = (self.executor.now(), self.executor.task_time());
             let slow = disk.slow_flushes.iter().filter(|it| begins <= it.1.max(now));
             self.executor.charge(match slow.map(|it| it.0).max() {
-                None => disk.rng.between(disk.usual_flush / 4, disk.usual_flush),
+                None => disk.rng.between(disk.usual_flush[0], disk.usual_flush[1]),
                 Some(slow) => disk.rng.between(slow / 4 * 3, slow),
             });
             let fails = disk.good_flushes == Some(0);
@@ -335,7 +342,7 @@ impl Files for Mount {
 
     /// No tampering touches this directory. The boot id shows when its files are from another boot.
     fn memory(&self) -> Option<PathBuf> {
-        let path = PathBuf::from("/memory");
+        let path = PathBuf::from(MEMORY);
         self.disk().ok()?.store.create_directory(&path).ok();
         Some(path)
     }
@@ -407,6 +414,7 @@ impl File for Handle {
             let content = &mut disk.store.files[self.file];
             let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
             if disk.room.is_some_and(|room| room < more) {
+                disk.suffered.insert("full-disk");
                 return Err(no_space());
             }
             if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {

@@ -75,7 +75,7 @@ impl Host for Machine {
         Box::pin(async move {
             let (route, mut is_repeated) = (route.ok_or(ErrorKind::HostUnreachable)?, false);
             loop {
-                let wait = world.network().handshake(is_repeated);
+                let wait = world.network().handshake(route, is_repeated);
                 world.executor.sleep_until(world.executor.now() + wait).await;
                 let attempt = world.network().connect(&life, route);
                 if let Some(id) = attempt.transpose()? {

@@ -82,6 +82,8 @@ pub struct Network {
     rng: SplitMix64,
     /// The maximum latency in the absence of network faults, in ticks.
     latency: u64,
+    /// What the distance adds to the way from one broker to another.
+    distance: Nanos,
     /// The capacity of a pipe, in bytes.
     buffer: usize,
     /// One in this many reads and writes is partial.
@@ -98,6 +100,7 @@ impl Network {
         Self {
             executor,
             latency: rng.one_of(&[2, 4, 8, 20]),
+            distance: 0,
             buffer: rng.one_of(&[4 << 10, 64 << 10, 1 << 20]),
             choppiness: rng.one_of(&[8, 64, 1024]),
             rng,
@@ -109,6 +112,15 @@ impl Network {
         }
     }
 
+    /// Moves the brokers apart. Their buffers grow, as those of TCP do.
+    pub fn stretch(&mut self, round_trip: Nanos) {
+        (self.distance, self.buffer) = (round_trip / 2, 1 << 20);
+    }
+
+    fn distance_of(&self, route: Route) -> Nanos {
+        if route.lane() == Lane::Clients { 0 } else { self.distance }
+    }
+
     fn next_id(&mut self) -> u64 {
         self.count += 1;
         self.count
@@ -117,6 +129,7 @@ impl Network {
     /// Picks the arrival time for bytes that this side sends now.
     fn arrival(&mut self, route: Route, side: Side) -> Nanos {
         let mut at = self.executor.now() + TICK * self.rng.between(1, self.latency);
+        at += self.distance_of(route);
         for cut in self.cuts.values().filter(|cut| (cut.applies)(route, side)) {
             match cut.harm {
                 Harm::Delay(ms) => at += MS * self.rng.between(0, ms.into()),
@@ -131,9 +144,9 @@ impl Network {
     }
 
     /// Picks the duration of a connection attempt, or the delay before a repeated attempt.
-    pub fn handshake(&mut self, is_repeated: bool) -> Nanos {
+    pub fn handshake(&mut self, route: Route, is_repeated: bool) -> Nanos {
         let ticks = if is_repeated { 1000 * MS / TICK } else { 2 * self.latency };
-        TICK * self.rng.between(1, ticks)
+        TICK * self.rng.between(1, ticks) + 2 * self.distance_of(route)
     }
 
     // ---- Ports ----

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::clients::Work;
+use super::day::Day;
 use super::executor::Place;
 use super::network::{Harm, Lane, QUORUM_PORT};
 use super::world::address;
@@ -20,7 +21,7 @@ use super::world::address;
 const FORMAT: &str = "klog-simulation";
 const VERSION: u32 = 1;
 const MAX_BYTES: u64 = 1 << 20;
-const MAX_MS: u32 = 600_000;
+pub const MAX_MS: u32 = 600_000;
 
 /// The folders that a broker's `log.dirs` can name.
 pub const FOLDERS: [&str; 3] = ["/data", "/data2", "/data3"];
@@ -57,6 +58,9 @@ pub(super) struct Stage {
     pub work: Work,
     pub slow_disks: Option<SlowDisks>,
     pub lasting_cut: Option<LastingCut>,
+    /// Takes the place of all failures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub day: Option<Day>,
 }
 
 /// Makes every disk slow until the cluster has shown that it still serves clients.
@@ -346,7 +350,7 @@ impl Stage {
         })
     }
 
-    fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         if !(3..=5).contains(&self.brokers) || self.ms > MAX_MS {
             return Err(format!("write 3 to 5 brokers, and at most {MAX_MS} ms"));
         }
@@ -366,6 +370,7 @@ impl Stage {
             let name: String = name.escape_default().take(60).collect();
             return Err(format!("only Kafka's settings can be set; remove `{name}`"));
         }
+        self.day.iter().try_for_each(|day| day.check(self))?;
         if let Some(cut) = &self.lasting_cut {
             [cut.who, cut.links.peers].iter().try_for_each(|who| who.check(self.brokers))?;
             cut.meanwhile.iter().try_for_each(|it| it.check(self.brokers))?;
@@ -450,6 +455,9 @@ impl Plan {
             let failure = parse::<Failure>(line).and_then(|it| {
                 let late = format!("the failures end at {} ms; write an earlier at_ms", stage.ms);
                 it.check(stage.brokers)?;
+                if stage.day.is_some() {
+                    return Err("an ordinary day has no failures; remove this line".to_owned());
+                }
                 if it.at_ms > stage.ms { Err(late) } else { Ok(it) }
             });
             failure.map_err(place(number))

@@ -1,8 +1,10 @@
 //! Runs a plan: injects its failures under client load, heals the cluster, and checks the result.
 
 mod cluster;
+mod day;
 mod failures;
 mod operator;
+mod peace;
 mod tampering;
 
 use std::collections::BTreeMap;
@@ -65,6 +67,7 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         patience,
         session: settings.session_timeout,
     };
+    plan.stage.day.iter().for_each(|day| day::prepare(&cluster, day));
     cluster.start(operator::remedy);
     let failures = plan.failures.clone();
     let ran = world.run(&machine, async move {
@@ -213,7 +216,7 @@ struct Run {
 }
 
 impl Run {
-    /// Runs the workload and the failures. Returns `None` if the cluster never started.
+    /// Runs the workload and the failures. Returns `None` if the cluster stalls before the end.
     async fn go(&self, failures: Vec<Failure>) -> Option<(Counts, Vec<Finding>)> {
         let (cluster, stage) = (&self.cluster, &self.cluster.stage);
         self.slow_down(stage.slow_disks.filter(|it| it.from_the_start));
@@ -225,6 +228,9 @@ impl Run {
         let clients = Clients::start(host, addresses, &stage.work, stage.seed, losses).await;
         let clients = self.clients.get_or_init(|| clients);
         cluster.state().began = cluster.host.now();
+        if let Some(day) = &stage.day {
+            return Box::pin(day::live(self, clients, day)).await;
+        }
         self.slow_down(stage.slow_disks.filter(|it| !it.from_the_start));
         self.suffer(clients, failures, millis(stage.ms)).await;
         cluster.note("the failures end".to_owned());

@@ -13,6 +13,12 @@ const RUNS: u32 = 60;
 /// smaller run was found.
 pub fn shrink(failed: &Outcome, patience: Duration) -> Option<Outcome> {
     let mut search = Search { failed, best: None, runs: RUNS, patience };
+    if let Some(day) = &failed.plan.stage.day {
+        for job in (0..day.jobs.len()).rev() {
+            search.stage(|stage| stage.day.iter_mut().for_each(|day| _ = day.jobs.remove(job)));
+        }
+        return search.best;
+    }
     // Failures after the finding cannot be its cause. Dropping them first shortens later runs.
     let ms = failed.found_at().saturating_sub(failed.story.began).as_millis() + 100;
     search.attempt(|plan| {
@@ -63,7 +69,7 @@ impl Search<'_> {
     fn attempt(&mut self, change: impl FnOnce(&mut Plan)) -> bool {
         let mut plan = self.plan().clone();
         change(&mut plan);
-        if self.runs == 0 || plan == *self.plan() {
+        if self.runs == 0 || plan == *self.plan() || plan.stage.check().is_err() {
             return false;
         }
         self.runs -= 1;

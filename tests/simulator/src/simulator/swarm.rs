@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::chance::{Chance as _, stream};
 use super::clients::Work;
+use super::day::{self, ORDINARY_DAY};
 use super::executor::Place;
 use super::network::{Harm, Lane};
 use super::plan::{Call, Cue, Death, Failure, LastingCut, Links, Plan, SlowDisks, Stage};
@@ -85,6 +86,10 @@ impl Plan {
     /// Generates a seed's plan with the named kinds of failure. If `names` is empty or contains
     /// `everything`, the seed chooses among all kinds. An unknown name yields a one-line error.
     pub fn of_seed(seed: u64, names: &[String]) -> Result<Self, String> {
+        if names.iter().any(|name| name == ORDINARY_DAY) {
+            let mixed = || format!("`{ORDINARY_DAY}` has no failures; give no other --episode");
+            return (names.len() == 1).then(|| day::plan(seed)).ok_or_else(mixed);
+        }
         let kinds = kinds(seed, names)?;
         let dice = |part| Dice { rng: stream(seed, part, 0), brokers: 0, timers: [0; 3] };
         let brokers = dice("brokers").rng.one_of(&[3, 3, 3, 3, 4, 5]);
@@ -106,6 +111,7 @@ impl Plan {
             work,
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
             lasting_cut: lanes.map(|lanes| dice("lasting cut").lasting_cut(lanes)),
+            day: None,
         };
         Ok(Self { stage, failures: dice("failures").failures(&kinds) })
     }
@@ -116,7 +122,7 @@ fn kinds(seed: u64, names: &[String]) -> Result<Vec<(u64, Kind)>, String> {
     let all = || KINDS.iter();
     let is_named = |name: &str| names.iter().any(|it| it == name);
     if let Some(name) = names.iter().find(|it| *it != EVERYTHING && all().all(|k| k.0 != *it)) {
-        let known: Vec<_> = all().map(|it| it.0).chain([EVERYTHING]).collect();
+        let known: Vec<_> = all().map(|it| it.0).chain([EVERYTHING, ORDINARY_DAY]).collect();
         let (name, known) = (name.escape_debug(), known.join(", "));
         return Err(format!("there is no kind of failure `{name}`; use one of {known}"));
     }

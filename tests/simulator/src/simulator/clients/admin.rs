@@ -63,13 +63,14 @@ impl Client {
         Some(self.decode::<wire::DeleteTopicsResponse<'_>>(&reply)?.topics.first()?.error)
     }
 
-    pub async fn set_min_isr(&mut self, broker: u8, topic: usize, to: u8) -> Option<ErrorCode> {
+    pub async fn configure(
+        &mut self,
+        broker: u8,
+        topic: usize,
+        (setting, to): (&str, u8),
+    ) -> Option<ErrorCode> {
         let (name, value) = (&Place::name(topic), to.to_string());
-        let configs = vec![wire::AlterConfig {
-            name: "min.insync.replicas",
-            operation: 0,
-            value: Some(&value),
-        }];
+        let configs = vec![wire::AlterConfig { name: setting, operation: 0, value: Some(&value) }];
         let resource = wire::AlterResource { resource_type: wire::TOPIC_RESOURCE, name, configs };
         let message = wire::IncrementalAlterConfigsRequest {
             resources: vec![resource],

@@ -233,7 +233,7 @@ impl Client {
     pub async fn reach(&mut self, broker: u8) -> Option<()> {
         let is_current = self.links.get(&broker).is_some_and(|link| {
             let has = |topic| link.incarnations.get(&topic).copied();
-            let mut topics = 0..self.scene.work.topics.len();
+            let mut topics = self.scene.work.lasting();
             self.scene.host.now() < link.looked + Duration::from_millis(200)
                 || self.scene.judge(|judge| topics.all(|it| has(it) == Some(judge.latest(it))))
         });

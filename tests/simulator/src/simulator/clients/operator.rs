@@ -2,6 +2,7 @@
 //! logged for the run's timeline.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use klog::types::ErrorCode;
 use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
@@ -21,7 +22,8 @@ impl Operator {
     pub async fn run(client: Client, chore: Chore) {
         let mut operator = Self { client, targets: BTreeMap::new() };
         while operator.client.pause().await {
-            if operator.client.scene.probed_for().is_none() {
+            let scene = &operator.client.scene;
+            if scene.probed_for().is_none() && scene.has_chores.load(Ordering::SeqCst) {
                 operator.round(chore).await;
             }
         }
@@ -31,13 +33,15 @@ impl Operator {
         let scene = self.client.scene.clone();
         let mut places = match chore {
             Chore::Reassign | Chore::Cancel | Chore::MoveLeader => scene.all_places(),
-            Chore::DeleteRecords | Chore::ChangeMinIsr | Chore::Recreate => scene.places.clone(),
+            Chore::DeleteRecords | Chore::Trim | Chore::ChangeMinIsr | Chore::Recreate => {
+                scene.places.clone()
+            }
         };
         places.retain(|it| chore != Chore::Recreate || it.topic > 0);
         places.retain(|place| !scene.work.is_scripted || place.topic == Work::TRIMMED);
         let place = *places.get(self.client.rng.below(places.len()))?;
-        if chore == Chore::DeleteRecords {
-            return self.delete_records(place).await;
+        if matches!(chore, Chore::DeleteRecords | Chore::Trim) {
+            return self.delete_records(place, chore).await;
         }
         let broker = self.client.any_broker();
         let layouts = self.client.look(broker).await?;
@@ -67,13 +71,14 @@ impl Operator {
         (error == ErrorCode::None).then(|| self.client.scene.note(what))
     }
 
-    async fn delete_records(&mut self, place: Place) -> Option<()> {
+    async fn delete_records(&mut self, place: Place, chore: Chore) -> Option<()> {
         let broker = self.client.route(place).await?;
         let before = self.client.look(broker).await?.remove(&place)?;
         let start = self.client.list_offset(broker, (place, &before), EARLIEST_TIMESTAMP).await?;
         let end = self.client.list_offset(broker, (place, &before), LATEST_TIMESTAMP).await?;
         let rng = &mut self.client.rng;
         let to = match rng.below(12) {
+            _ if chore == Chore::Trim => Some(start + rng.size(4) as u64),
             0 => None,
             1 => Some(end + rng.size(4) as u64),
             2..7 => Some(end.saturating_sub(rng.size(5) as u64)),
@@ -134,7 +139,7 @@ impl Operator {
     async fn change_min_isr(&mut self, broker: u8, topic: usize) -> Option<()> {
         let to = self.client.rng.one_of(&[2, 2, 3]);
         self.say(&format!("asks to set the min ISR of {} to {to}", Place::name(topic)));
-        let error = self.client.set_min_isr(broker, topic, to).await?;
+        let error = self.client.configure(broker, topic, ("min.insync.replicas", to)).await?;
         let changes = u64::from(error == ErrorCode::None);
         self.client.scene.judge(|it| it.verdict.counts.min_isr_changes += changes);
         Some(())

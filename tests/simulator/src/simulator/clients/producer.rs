@@ -30,6 +30,22 @@ pub struct Batch {
 pub type Outcome = Result<u64, ErrorCode>;
 
 impl Client {
+    pub async fn new_producer_id(&mut self) -> Option<i64> {
+        let message = wire::InitProducerIdRequest {
+            transactional_id: None,
+            transaction_timeout_ms: 0,
+            producer_id: -1,
+            producer_epoch: -1,
+        };
+        let version = self.rng.version(ApiId::InitProducerId.versions());
+        let broker = self.any_broker();
+        let reply = self.call(broker, Request::new(version, &message).waiting(1000)).await?;
+        let response: wire::InitProducerIdResponse = self.decode(&reply)?;
+        let id = (response.error == ErrorCode::None).then_some(response.producer_id)?;
+        self.scene.judge(|it| it.producer_id(id));
+        Some(id)
+    }
+
     pub fn batch(&self, place: Place, drafts: &[Draft], codec: u8, stamp: Option<Stamp>) -> Batch {
         self.scene.judge(|judge| {
             let (asked, verdict) = judge.asked(place);
@@ -70,7 +86,7 @@ impl Client {
         outcomes
     }
 
-    fn produce_request(&mut self, acks: i16, batches: &[Batch]) -> Request {
+    pub fn produce_request(&mut self, acks: i16, batches: &[Batch]) -> Request {
         self.scene.judge(|judge| {
             judge.verdict.note("produce requests");
             for it in batches {
@@ -94,7 +110,7 @@ impl Client {
         request
     }
 
-    fn produced(
+    pub fn produced(
         &self,
         reply: &Reply,
         acks: i16,
@@ -143,6 +159,8 @@ struct Stream {
     open: VecDeque<Batch>,
     /// How often the oldest unacknowledged batch was rejected as out of order.
     refusals: u8,
+    /// The last batch that was acknowledged before an older one.
+    overtaking: Option<usize>,
     acknowledged: VecDeque<Batch>,
 }
 
@@ -158,7 +176,7 @@ impl Producer {
 
     async fn round(&mut self) -> Option<()> {
         if self.plan.mode == Mode::Idempotent && self.id.is_none() {
-            self.id = Some(self.new_id().await?);
+            self.id = Some(self.client.new_producer_id().await?);
         }
         let place = self.client.rng.one_of(&self.client.scene.places);
         let broker = self.client.route(place).await?;
@@ -180,22 +198,6 @@ impl Producer {
             (self.id, self.streams) = (None, BTreeMap::new());
         }
         Some(())
-    }
-
-    async fn new_id(&mut self) -> Option<i64> {
-        let message = wire::InitProducerIdRequest {
-            transactional_id: None,
-            transaction_timeout_ms: 0,
-            producer_id: -1,
-            producer_epoch: -1,
-        };
-        let version = self.client.rng.version(ApiId::InitProducerId.versions());
-        let broker = self.client.any_broker();
-        let reply = self.client.call(broker, Request::new(version, &message).waiting(1000)).await?;
-        let response: wire::InitProducerIdResponse = self.client.decode(&reply)?;
-        let id = (response.error == ErrorCode::None).then_some(response.producer_id)?;
-        self.client.scene.judge(|it| it.producer_id(id));
-        Some(id)
     }
 
     fn once(&mut self, places: &[Place], count: usize, acks: &[i16]) -> Vec<(i16, Vec<Batch>)> {
@@ -238,7 +240,8 @@ impl Producer {
             // Use some keys for only a second, so that compaction has old records to preserve.
             let passing = 50 + (wall_ms / 500 % 199) as u8;
             let key = topic.keys.map(|keys| {
-                let (first, count) = rng.one_of(&[(0, keys), (0, keys), (passing, 2)]);
+                let third = if self.plan.has_fixed_keys { (0, keys) } else { (passing, 2) };
+                let (first, count) = rng.one_of(&[(0, keys), (0, keys), third]);
                 first + rng.below(count.into()) as u8
             });
             let bytes = rng.size(self.plan.value_bits).min(room);
@@ -265,6 +268,7 @@ impl Producer {
         match outcome {
             Ok(_) => {
                 stream.open.remove(at);
+                stream.overtaking = stream.overtaking.max((at > 0).then_some(batch.number));
                 stream.refusals = 0;
                 stream.acknowledged.push_back(batch.clone());
                 stream.acknowledged.drain(..stream.acknowledged.len().saturating_sub(KEPT));
@@ -277,6 +281,11 @@ impl Producer {
             }
             // Drop the unacknowledged batches, and bump the producer epoch (KIP-360).
             Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::RecordListTooLarge) if at == 0 => {
+                // Kafka's producer can renumber the batches, unless a later one is in the log.
+                let is_overtaken = stream.overtaking > Some(batch.number);
+                if is_overtaken && self.client.scene.is_ordinary.load(Ordering::SeqCst) {
+                    self.client.fail_write(&batch, "has been overtaken");
+                }
                 let (epoch, acknowledged) = (stream.epoch + 1, stream.acknowledged.split_off(0));
                 *stream = Stream { epoch, acknowledged, ..Stream::default() };
                 self.client.scene.note("producer epochs");

@@ -56,7 +56,7 @@ pub struct Scene {
     /// The brokers' addresses, starting with broker 1.
     pub brokers: Vec<String>,
     pub work: Work,
-    /// The partitions of the workload's topics.
+    /// The partitions of the workload's lasting topics.
     pub places: Vec<Place>,
     judge: Mutex<Judge>,
     losses: Losses,
@@ -65,13 +65,17 @@ pub struct Scene {
     /// When the current liveness probe began, if one is running.
     pub probed_since: Mutex<Option<Duration>>,
     pub are_producing: AtomicBool,
+    pub has_chores: AtomicBool,
+    /// Whether a write that an idempotent producer gives up is a finding.
+    pub is_ordinary: AtomicBool,
     pub is_over: AtomicBool,
 }
 
 impl Scene {
     pub fn new(host: Arc<dyn Host>, brokers: Vec<String>, work: &Work, losses: Losses) -> Self {
-        let places = work.topics.iter().enumerate().flat_map(|(topic, it)| {
-            (0..it.partitions.into()).map(move |partition| Place { topic, partition })
+        let places = work.lasting().flat_map(|topic| {
+            (0..work.topics[topic].partitions.into())
+                .map(move |partition| Place { topic, partition })
         });
         Self {
             host,
@@ -83,6 +87,8 @@ impl Scene {
             last_batches: Mutex::default(),
             probed_since: Mutex::default(),
             are_producing: AtomicBool::new(true),
+            has_chores: AtomicBool::new(true),
+            is_ordinary: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
         }
     }

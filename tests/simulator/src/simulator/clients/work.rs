@@ -1,5 +1,7 @@
 //! The workload of a run. A seed switches each feature on or off, and chooses its rate.
 
+mod ordinary;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -40,6 +42,9 @@ pub(super) struct Topic {
     pub keys: Option<u8>,
     /// `delete.retention.ms`. If it is `None`, no tombstone expires during the run.
     pub tombstone_ms: Option<u32>,
+    /// Whether only the jobs of an ordinary day create and use the topic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_passing: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +80,9 @@ pub(super) struct Producer {
     /// Values are smaller than `2^value_bits` bytes.
     pub value_bits: u8,
     pub compresses: bool,
+    /// Whether it overwrites all its keys again and again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_fixed_keys: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +119,8 @@ pub(super) struct Group {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Chore {
     DeleteRecords,
+    /// Deletes only a few of the oldest records.
+    Trim,
     Reassign,
     /// Starts a reassignment, and cancels it soon after.
     Cancel,
@@ -141,6 +151,7 @@ impl Work {
             retention: Retention::Forever,
             keys: None,
             tombstone_ms: None,
+            is_passing: false,
         };
         let habits = |pause_ticks: u32, timeout_ticks: u32, stubbornness| Habits {
             pause_ms: pause_ticks * tick_ms,
@@ -155,6 +166,7 @@ impl Work {
             records: 3,
             value_bits: 3,
             compresses: false,
+            has_fixed_keys: false,
         };
         let (hasty, patient, stubborn) = (habits(1, 2, 1), habits(2, 64, 1), habits(2, 64, 10));
         let producers = [
@@ -228,6 +240,7 @@ impl Work {
         let producers = |is_so: &dyn Fn(&Producer) -> bool| self.producers.iter().all(is_so);
         let bounds = [
             ((1..=100).contains(&self.topics.len()), "1 to 100 topics"),
+            (!self.is_passing(0), "a first topic that is not passing"),
             (topics(&|it| it.partitions > 0), "partitions of at least 1"),
             (topics(&|it| (2..=brokers).contains(&it.replicas)), "2 to `brokers` replicas"),
             (topics(&|it| (2..=3).contains(&it.min_isr)), "a min_isr of 2 or 3"),
@@ -324,7 +337,7 @@ impl fmt::Display for Work {
         let features = [
             (any(|it| it.keys.is_some()), "compaction"),
             (any(|it| it.retention != Retention::Forever), "retention"),
-            (self.does(Chore::DeleteRecords), "DeleteRecords"),
+            (self.does(Chore::DeleteRecords) || self.does(Chore::Trim), "DeleteRecords"),
             (self.does(Chore::Reassign) || self.does(Chore::Cancel), "reassignments"),
             (self.does(Chore::MoveLeader), "leader moves"),
             (self.does(Chore::ChangeMinIsr), "min ISR changes"),
@@ -359,6 +372,7 @@ impl Topic {
             retention,
             keys,
             tombstone_ms: keys.and(rng.one_of(&[None, Some(3000), Some(8000)])),
+            is_passing: false,
         }
     }
 
@@ -417,6 +431,7 @@ impl Producer {
             records: rng.one_of(&[1, 3, 8, 8, 30]),
             value_bits: rng.one_of(&[3, 6, 6, 9, 15]),
             compresses: rng.ratio(1, 5),
+            has_fixed_keys: false,
         }
     }
 }

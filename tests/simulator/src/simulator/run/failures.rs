@@ -222,7 +222,10 @@ impl Blow<'_> {
 
     /// Records the kinds of this failure, unless only the disk can tell whether it happens.
     fn note_kinds(&self, brokers: &[Place]) {
-        if matches!(self.what, What::Die { at_call: Some(_), .. } | What::FailFlush { .. }) {
+        if matches!(
+            self.what,
+            What::Die { at_call: Some(_), .. } | What::FailFlush { .. } | What::FillDisk { .. }
+        ) {
             return;
         }
         let mut state = self.cluster.state();

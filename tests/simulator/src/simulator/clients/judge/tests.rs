@@ -24,6 +24,7 @@ const PLAIN: Topic = Topic {
     retention: Retention::Forever,
     keys: None,
     tombstone_ms: None,
+    is_passing: false,
 };
 const COMPACTED: Topic = Topic { keys: Some(9), ..PLAIN };
 const EXPIRING: Topic = Topic { tombstone_ms: Some(1), ..COMPACTED };

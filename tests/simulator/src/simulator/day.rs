@@ -1,0 +1,138 @@
+//! The plan of an ordinary day. Nothing fails, and an operator does one job after another.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::chance::{Chance as _, stream};
+use super::clients::{Ending, Work};
+use super::executor::Place;
+use super::plan::{MAX_MS, Plan, Stage};
+
+/// The value of `--episode` that asks for such a day.
+pub const ORDINARY_DAY: &str = "ordinary-day";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Day {
+    /// What the distance adds to a round trip between two brokers.
+    pub round_trip_ms: u8,
+    /// A flush takes from 5 ms up to this long.
+    pub flush_ms: u8,
+    pub jobs: Vec<Job>,
+}
+
+/// A `topic` is the index of a passing topic of the workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Job {
+    /// Each broker in turn restarts in a new container.
+    RollingRestart { edit: Option<Edit> },
+    /// A broker is away for some time. Others stand in for it, and take over as leaders.
+    Maintenance { broker: Place, ms: u32 },
+    /// A topic is created, and a running producer writes to each of its partitions at once.
+    Create { topic: usize },
+    /// The records of that topic go, and then the topic does.
+    Remove { topic: usize, by: Ending },
+    /// A new topic fills the disk of one broker, or all disks. Later its records go.
+    Fill { topic: usize, only: Option<Place>, by: Ending },
+}
+
+/// A change to `log.dirs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Edit {
+    Reverse,
+    Prepend,
+    Append,
+}
+
+impl Job {
+    pub fn kind(self) -> &'static str {
+        match self {
+            Self::RollingRestart { edit: None } => "rolling-restart",
+            Self::RollingRestart { .. } => "edited-folders",
+            Self::Maintenance { .. } => "maintenance",
+            Self::Create { .. } => "new-topic",
+            Self::Remove { by: Ending::Deletion, .. } => "deleted-topic",
+            Self::Remove { by: Ending::Retention, .. } => "expired-topic",
+            Self::Remove { by: Ending::Compaction, .. } => "compacted-topic",
+            Self::Fill { only: Some(_), .. } => "full-broker",
+            Self::Fill { only: None, .. } => "full-cluster",
+        }
+    }
+}
+
+impl Day {
+    pub fn check(&self, stage: &Stage) -> Result<(), String> {
+        if self.flush_ms < 5 {
+            return Err("write a flush_ms of at least 5".to_owned());
+        }
+        let is_broker = |broker| (1..=stage.brokers).contains(&broker);
+        let mut is_there = BTreeMap::new();
+        for (number, job) in (1..).zip(&self.jobs) {
+            let mut changes = |topic, from, to| {
+                stage.work.is_passing(topic) && is_there.insert(topic, to) == from
+            };
+            let is_valid = match *job {
+                Job::RollingRestart { .. } => true,
+                Job::Maintenance { broker, ms } => is_broker(broker) && ms <= MAX_MS,
+                Job::Create { topic } => changes(topic, None, true),
+                Job::Remove { topic, .. } => changes(topic, Some(true), false),
+                Job::Fill { topic, only, .. } => {
+                    changes(topic, None, false) && only.is_none_or(is_broker)
+                }
+            };
+            if !is_valid {
+                return Err(format!(
+                    "job {number} is invalid; name an existing broker, at most {MAX_MS} ms, and a \
+                     passing topic that comes and goes once"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Generates a seed's ordinary day. The brokers' timeouts are the defaults.
+pub fn plan(seed: u64) -> Plan {
+    let rng = &mut stream(seed, ORDINARY_DAY, 0);
+    let brokers = rng.one_of(&[3, 3, 4, 4, 5]);
+    let (mut work, mut jobs) = (Work::of_day(rng), Vec::new());
+    for _ in 0..rng.between(2, 4) {
+        let broker = rng.between(1, brokers.into()) as Place;
+        let by = rng.one_of(&[Ending::Deletion, Ending::Retention, Ending::Compaction]);
+        let edit =
+            rng.one_of(&[None, Some(Edit::Reverse), Some(Edit::Prepend), Some(Edit::Append)]);
+        match rng.below(8) {
+            0 | 1 => jobs.push(Job::RollingRestart { edit }),
+            2 | 3 => jobs.push(Job::Maintenance { broker, ms: rng.between(2000, 15_000) as u32 }),
+            4 => {
+                let only = rng.ratio(1, 2).then_some(broker);
+                jobs.push(Job::Fill { topic: work.add_passing(1, brokers, by), only, by });
+            }
+            _ => {
+                let partitions =
+                    if rng.ratio(1, 24) { rng.between(200, 250) } else { rng.spread(1, 24) };
+                let topic = work.add_passing(partitions as u8, 3, by);
+                // The topic may be there during the previous job.
+                jobs.insert(jobs.len().saturating_sub(rng.below(2)), Job::Create { topic });
+                jobs.push(Job::Remove { topic, by });
+            }
+        }
+    }
+    let round_trip_ms = rng.one_of(&[0, 0, 10, 40, 80, 160, 200]);
+    let stage = Stage {
+        seed,
+        brokers,
+        ms: 0,
+        settings: [("num.io.threads".to_owned(), rng.one_of(&[1, 1, 2]))].into(),
+        has_quorum_disk: rng.ratio(1, 4),
+        more_folders: rng.one_of(&[0, 0, 1]),
+        work,
+        slow_disks: None,
+        lasting_cut: None,
+        day: Some(Day { round_trip_ms, flush_ms: rng.between(5, 20) as u8, jobs }),
+    };
+    Plan { stage, failures: Vec::new() }
+}

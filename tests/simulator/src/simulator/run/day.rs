@@ -1,0 +1,292 @@
+//! Does the jobs of an ordinary day, and checks that each has its effect in time.
+
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use klog_host::race;
+
+use super::Run;
+use super::cluster::{Cluster, TICK};
+use super::peace::{self, Cause, Peace};
+use crate::chaos::{Counts, Finding};
+use crate::simulator::chance::MS;
+use crate::simulator::clients::{self, Clients, Ending, Guest};
+use crate::simulator::day::{Day, Edit, Job, ORDINARY_DAY};
+use crate::simulator::disk::MEMORY;
+use crate::simulator::executor::Place;
+use crate::simulator::plan::{FOLDERS, Stop, millis};
+
+/// The free space of a disk when a topic begins to fill it.
+const ROOM: u64 = 2 << 20;
+/// How long an idle cluster must write no metadata.
+const IDLE: Duration = Duration::from_secs(10);
+/// The same for a full cluster. It is longer than a follower may lag.
+const FULL: Duration = Duration::from_secs(50);
+
+pub fn prepare(cluster: &Cluster, day: &Day) {
+    cluster.world.network().stretch(MS * u64::from(day.round_trip_ms));
+    for broker in cluster.brokers() {
+        cluster.world.disk(broker).usual_flush = [5 * MS, MS * u64::from(day.flush_ms)];
+    }
+    let Day { round_trip_ms, flush_ms, .. } = day;
+    cluster.note(format!("a round trip takes {round_trip_ms} ms, and a flush up to {flush_ms} ms"));
+}
+
+/// Returns the clients' results, or `None` if the cluster has stalled.
+pub async fn live(run: &Run, clients: &Clients, day: &Day) -> Option<(Counts, Vec<Finding>)> {
+    let (cluster, peace) = (&*run.cluster, &Peace::new(run.cluster.clone()));
+    let operator = Operator { run, cluster, clients, day, peace };
+    let result = beside(Box::pin(operator.work()), peace.watch()).await;
+    peace.look();
+    result
+}
+
+async fn beside<T>(work: impl Future<Output = T>, endless: impl Future<Output = Infallible>) -> T {
+    race(work, async { match endless.await {} }).await
+}
+
+struct Operator<'a> {
+    run: &'a Run,
+    cluster: &'a Cluster,
+    clients: &'a Clients,
+    day: &'a Day,
+    peace: &'a Peace,
+}
+
+impl Operator<'_> {
+    async fn work(&self) -> Option<(Counts, Vec<Finding>)> {
+        let guest = &mut self.guest().await?;
+        for &job in &self.day.jobs {
+            self.cluster.host.sleep(TICK * 40).await;
+            self.cluster.note(format!("job: {}", serde_json::json!(job)));
+            match job {
+                Job::RollingRestart { edit } => self.restart_all(edit).await,
+                Job::Maintenance { broker, ms } => self.maintain(guest, broker, ms).await,
+                Job::Create { topic } => self.create(guest, topic).await,
+                Job::Remove { topic, by } => self.unstalled(0, self.remove(guest, topic, by)).await,
+                Job::Fill { topic, only, by } => self.fill(guest, topic, only, by).await,
+            }?;
+            self.cluster.note_tried(job.kind());
+        }
+        self.cluster.note("the clients pause".to_owned());
+        self.set_busy(false);
+        self.falls_silent("idle", IDLE).await;
+        self.cluster.note_tried(ORDINARY_DAY);
+        let acknowledged = self.clients.counts().records_acknowledged;
+        self.cluster.state().reach.has_acknowledged = acknowledged > 0;
+        let result = self.clients.finish(self.run.patience).await;
+        self.ceases("leftover", || peace::leftover(self.cluster)).await;
+        Some(result)
+    }
+
+    // ---- Jobs ----
+
+    async fn restart_all(&self, edit: Option<Edit>) -> Option<()> {
+        for broker in self.cluster.brokers() {
+            self.restart(broker, async { edit.map(|edit| self.edit_folders(broker, edit)) })
+                .await?;
+        }
+        Some(())
+    }
+
+    fn edit_folders(&self, broker: Place, edit: Edit) {
+        let mut state = self.cluster.state();
+        let folders = &mut state.seat(broker).folders;
+        match (edit, FOLDERS.get(folders.len()).map(PathBuf::from)) {
+            (Edit::Prepend, Some(new)) => folders.insert(0, new),
+            (Edit::Append, Some(new)) => folders.push(new),
+            _ => folders.reverse(),
+        }
+    }
+
+    async fn maintain(&self, guest: &mut Guest, broker: Place, ms: u32) -> Option<()> {
+        let meanwhile = async {
+            self.cluster.host.sleep(millis(ms)).await;
+            self.in_time("a new replica does not lead", guest.stand_in_for(broker)).await
+        };
+        self.restart(broker, meanwhile).await?
+    }
+
+    /// A new container has nothing in its memory, and sets the group of every file.
+    async fn restart<T>(&self, broker: Place, meanwhile: impl Future<Output = T>) -> Option<T> {
+        let Self { cluster, peace, run, .. } = self;
+        let down = async {
+            let result = meanwhile.await;
+            let mut disk = cluster.world.disk(broker);
+            disk.remove(Path::new(MEMORY));
+            for file in disk.files_below(Path::new("/")) {
+                disk.touch(&file, cluster.world.executor.now());
+            }
+            result
+        };
+        let was_controller = cluster.controller() == Some(broker);
+        peace.set_cause(Some(Cause::Restart { broker, was_controller }));
+        let result = cluster.while_down(&[broker], Stop::ShutDown, down).await;
+        run.recovers("not-healed").await.then(|| peace.set_cause(None))?;
+        Some(result)
+    }
+
+    async fn create(&self, guest: &mut Guest, topic: usize) -> Option<()> {
+        self.in_time("a topic cannot be created", guest.create(topic)).await?;
+        self.in_time("a write is not acknowledged", guest.write(topic, 3, 200)).await?;
+        if self.sizes(topic).len() >= 600 {
+            self.cluster.note_tried("hundreds-of-partitions");
+        }
+        Some(())
+    }
+
+    async fn remove(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
+        self.free(guest, topic, by).await?;
+        self.free(guest, topic, Ending::Deletion).await
+    }
+
+    /// Waits until every replica of a topic is empty, or has shrunk if it is compacted.
+    async fn free(&self, guest: &mut Guest, topic: usize, by: Ending) -> Option<()> {
+        let largest = || self.sizes(topic).into_iter().max();
+        let limit = match by {
+            Ending::Deletion => None,
+            Ending::Retention => Some(0),
+            Ending::Compaction => largest().map(|bytes| bytes * 2 / 3),
+        };
+        self.in_time("a topic cannot be changed", guest.end(topic, by)).await?;
+        let stays = |bytes| format!("a replica of t{topic} still has {bytes} bytes");
+        self.ceases("not-freed", || largest().filter(|bytes| Some(*bytes) > limit).map(stays)).await
+    }
+
+    /// Returns the bytes in the segments of each replica of a topic.
+    fn sizes(&self, topic: usize) -> Vec<usize> {
+        let (prefix, mut sizes) = (clients::Place::name(topic) + "-", Vec::new());
+        for broker in self.cluster.brokers() {
+            let disk = self.cluster.world.disk(broker);
+            for folder in FOLDERS.map(Path::new) {
+                let is_log = |name: &String| name.starts_with(&prefix) && !name.contains('.');
+                for name in disk.names(folder).into_iter().filter(is_log) {
+                    let mut files = disk.files_below(&folder.join(name));
+                    files.retain(|file| file.to_string_lossy().contains(".log"));
+                    let lengths =
+                        files.iter().filter_map(|file| Some(disk.content(file)?.bytes.len()));
+                    sizes.push(lengths.sum());
+                }
+            }
+        }
+        sizes
+    }
+
+    async fn fill(
+        &self,
+        guest: &mut Guest,
+        topic: usize,
+        only: Option<Place>,
+        by: Ending,
+    ) -> Option<()> {
+        let Self { cluster, peace, run, .. } = self;
+        let brokers = || cluster.brokers().filter(|broker| only.is_none_or(|only| only == *broker));
+        self.set_busy(false);
+        self.in_time("a topic cannot be created", guest.create(topic)).await?;
+        peace.set_cause(Some(Cause::Full { only }));
+        brokers().for_each(|broker| cluster.world.disk(broker).room = Some(ROOM));
+        let mut flooder = self.guest().await?;
+        let flood = async {
+            loop {
+                flooder.write(topic, 3, 48 << 10).await;
+            }
+        };
+        let stays_full = async {
+            self.ceases("not-full", || (!peace.is_full()).then(|| "no disk is full".to_owned()))
+                .await?;
+            if only.is_none() {
+                self.falls_silent("full", FULL).await;
+            }
+            Some(())
+        };
+        beside(stays_full, flood).await?;
+        if only.is_some() {
+            self.clients.set_producing(true);
+            // The full broker may have to step back first.
+            self.unstalled(4000, async {
+                cluster.host.sleep(IDLE).await;
+                Some(())
+            })
+            .await?;
+        }
+        self.free(guest, topic, by).await?;
+        self.ceases("not-freed", || peace.is_full().then(|| "a disk stays full".to_owned()))
+            .await?;
+        self.in_time("a write is not acknowledged", guest.write(0, 1, 1)).await?;
+        brokers().for_each(|broker| cluster.world.disk(broker).room = None);
+        self.free(guest, topic, Ending::Deletion).await?;
+        run.recovers("not-healed").await.then(|| peace.set_cause(None))?;
+        self.set_busy(true);
+        Some(())
+    }
+
+    fn set_busy(&self, is_busy: bool) {
+        self.clients.set_producing(is_busy);
+        self.clients.set_chores(is_busy);
+    }
+
+    async fn guest(&self) -> Option<Guest> {
+        self.in_time("a new producer gets no id", self.clients.guest()).await
+    }
+
+    // ---- Deadlines ----
+
+    async fn in_time<T>(&self, otherwise: &str, work: impl Future<Output = T>) -> Option<T> {
+        let result = self.cluster.host.within(self.run.patience, Box::pin(work)).await;
+        if result.is_none() {
+            self.peace.report("not-served", otherwise);
+        }
+        result
+    }
+
+    /// Waits until there is no complaint, and reports one that lasts.
+    async fn ceases(
+        &self,
+        class: &'static str,
+        mut complaint: impl FnMut() -> Option<String>,
+    ) -> Option<()> {
+        let deadline = self.cluster.host.now() + self.run.patience * 2;
+        while let Some(text) = complaint() {
+            if self.cluster.host.now() >= deadline {
+                self.peace.report(class, &text);
+                return None;
+            }
+            self.cluster.host.sleep(TICK * 10).await;
+        }
+        Some(())
+    }
+
+    async fn falls_silent(&self, state: &str, silence: Duration) {
+        let (mut last, mut since) = (0, Duration::ZERO);
+        let complaint = || {
+            let (index, now) = (self.cluster.state().metadata().index, self.cluster.host.now());
+            if index != last {
+                (last, since) = (index, now);
+            }
+            (now < since + silence).then(|| format!("the {state} cluster keeps writing metadata"))
+        };
+        self.ceases("restless", complaint).await;
+    }
+
+    /// Times writes to the first topic during `work`. The limit is the same for any number of
+    /// partitions.
+    async fn unstalled(&self, more_ms: u32, work: impl Future<Output = Option<()>>) -> Option<()> {
+        let (host, mut guest) = (&self.cluster.host, self.guest().await?);
+        let [round_trip_ms, flush_ms] = [self.day.round_trip_ms, self.day.flush_ms].map(u32::from);
+        let limit_ms = 500 + 10 * round_trip_ms + 50 * flush_ms + more_ms;
+        let late = format!("a write to t0-0 takes more than {limit_ms} ms");
+        let probe = async {
+            loop {
+                let alarm = async {
+                    host.sleep(millis(limit_ms)).await;
+                    self.peace.report("write-stalled", &late);
+                    std::future::pending().await
+                };
+                beside(guest.write(0, 1, 1), alarm).await;
+                host.sleep(TICK * 8).await;
+            }
+        };
+        beside(Box::pin(work), Box::pin(probe)).await
+    }
+}

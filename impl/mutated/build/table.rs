@@ -790,7 +790,8 @@ rows! {
         "unreached >= UNREACHED" => "false";
 
     "no-election-on-slow-disks" "network.rs"
-        "self.patience.max(truce::LONGEST)" => "self.network.election_timeout * 3 / 10";
+        "self.network.election_timeout.max(truce::LONGEST)" =>
+        "self.network.election_timeout * 3 / 10";
     "no-election-on-slow-disks" "truce.rs"
         "flush: Duration) {" => "$was if $on { return; }";
 }

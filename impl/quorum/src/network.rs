@@ -1,8 +1,12 @@
 //! openraft's calls to the other voters.
+//!
+//! As openraft advises, a late call stays in flight, because dropping it would close its connection.
+//! Pings find a peer that has stopped responding, and then all calls to it fail together.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::future::select_all;
 use klog_host::race;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::v2::RaftNetworkV2;
@@ -19,11 +23,11 @@ use crate::messages::{Appended, Failed, Node, Request, Response, STOPPED};
 use crate::peer::{Peer, RETRY};
 use crate::peers::Peers;
 use crate::precedence::Precedence;
-use crate::runtime::{Instant, timeout};
+use crate::runtime::{Instant, sleep, spawn, timeout};
 use crate::truce::{self, Truce};
 use crate::types::{Snapshot, Types, Vote};
 
-/// The longest wait for a voter with a slow disk, in election timeouts.
+/// The longest wait for a voter that still responds to pings, in election timeouts.
 const SLOWEST: u32 = 16;
 
 #[derive(Clone)]
@@ -40,8 +44,7 @@ pub struct Network {
 pub struct Link {
     network: Network,
     target: u64,
-    /// The timeout for the next response.
-    patience: Duration,
+
     sends_heartbeats: bool,
 }
 
@@ -52,12 +55,7 @@ impl RaftNetworkFactory<Types> for Network {
         if self.peers.get(target).is_none() {
             self.peers.learn(target, node);
         }
-        Link {
-            network: self.clone(),
-            target,
-            patience: self.election_timeout,
-            sends_heartbeats: false,
-        }
+        Link { network: self.clone(), target, sends_heartbeats: false }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Link {
@@ -78,50 +76,73 @@ impl Link {
         let raft =
             self.network.raft.get().and_then(Weak::upgrade).ok_or_else(|| failed(STOPPED))?;
         let trigger = raft.trigger();
-        match timeout(self.patience, trigger.allow_next_revert(&self.target, true)).await {
+        match timeout(self.network.election_timeout, trigger.allow_next_revert(&self.target, true))
+            .await
+        {
             Ok(Ok(Ok(()))) => Ok(()),
             _ => Err(failed("its log has reverted")),
         }
     }
 
-    /// Sends a request. The timeout starts at one election timeout, plus a second per megabyte. It
-    /// grows after a slow or missed response, to allow for a voter whose disk is slow.
-    async fn call(
-        &mut self,
+    async fn call(&self, request: Request, bytes: &[u8]) -> Result<Response, Unreachable<Types>> {
+        call(self.peer()?, request.into(), bytes, self.network.election_timeout * SLOWEST).await
+    }
+
+    /// Sends a heartbeat once in each `interval` until a copy gets a response. openraft waits for that
+    /// before the next heartbeat, so a slow disk or a lost packet would make the leader seem silent.
+    async fn beat(
+        &self,
         request: Request,
-        bytes: &[u8],
+        interval: Duration,
     ) -> Result<Response, Unreachable<Types>> {
-        let peer = self.peer()?;
-        let (began, least) = (Instant::now(), self.network.election_timeout);
-        let patience = self.patience + Duration::from_micros(bytes.len() as u64);
-        let answer = timeout(patience, peer.call(&request, bytes)).await;
-        let needed = (began.elapsed() * 2).clamp(least, least * SLOWEST);
-        self.patience = match answer {
-            // A failed call says nothing about the speed of the voter's disk.
-            Ok(Err(_)) => least,
-            // An empty request may be fast even on a slow disk, so it must not lower the timeout.
-            _ if bytes.is_empty() => self.patience.max(needed),
-            _ => needed,
-        };
-        match answer {
-            Ok(Ok((response, _))) => Ok(response),
-            Ok(Err(error)) => Err(Unreachable::new(&error)),
-            Err(_) => Err(failed(LATE)),
+        let (request, mut copies) = (Arc::new(request), Vec::new());
+        loop {
+            copies.push(spawn(call(
+                self.peer()?,
+                request.clone(),
+                &[],
+                self.network.election_timeout * 3,
+            )));
+            if let Ok((response, ..)) = timeout(interval, select_all(&mut copies)).await {
+                return response.map_err(|_| failed(STOPPED))?;
+            }
         }
     }
 
     async fn ask_for_vote(
-        &mut self,
+        &self,
         request: Request,
+        limit: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         if !self.network.admission.is_complete() {
             return Err(failed("this voter has not caught up").into());
         }
-        match self.call(request, &[]).await? {
+        match call(self.peer()?, request.into(), &[], limit).await? {
             Response::Vote(verdict) => Ok(verdict.into()),
             _ => Err(failed(MISMATCH).into()),
         }
     }
+}
+
+/// Sends a request, and waits until the peer is lost, or at most for `limit`. Each megabyte adds a
+/// second, because a large request can delay the pings.
+async fn call(
+    peer: Arc<Peer>,
+    request: Arc<Request>,
+    bytes: &[u8],
+    limit: Duration,
+) -> Result<Response, Unreachable<Types>> {
+    let answered = async {
+        let (response, _) =
+            peer.call(&request, bytes).await.map_err(|error| Unreachable::new(&error))?;
+        Ok(response)
+    };
+    let given_up = async {
+        timeout(limit, peer.lost.notified()).await.ok();
+        sleep(Duration::from_micros(bytes.len() as u64)).await;
+        Err(failed(LATE))
+    };
+    race(answered, given_up).await
 }
 
 const LATE: &str = "no answer in time";
@@ -152,9 +173,7 @@ impl RaftNetworkV2<Types> for Link {
             acknowledged: peer.acknowledged(term),
         };
         let response = if self.sends_heartbeats {
-            // openraft sends one heartbeat at a time, and a follower responds only after its flush.
-            // Give up when the next is due, or a slow disk would make the leader seem silent.
-            timeout(option.hard_ttl(), self.call(request, &[])).await.map_err(|_| failed(LATE))?
+            self.beat(request, option.hard_ttl()).await
         } else {
             self.call(request, &entries).await
         };
@@ -179,11 +198,12 @@ impl RaftNetworkV2<Types> for Link {
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let (sent, recent) = (Instant::now(), self.network.election_timeout);
+        let mut response = self.ask_for_vote(Request::PreVote(request.into()), recent * 3).await?;
         // A late grant says nothing about the present, and could interrupt a slow election.
-        let asking = self.ask_for_vote(Request::PreVote(request.into()));
-        let mut response = timeout(option.hard_ttl(), asking).await.map_err(|_| failed(LATE))??;
+        response.vote_granted &= sent.elapsed() < recent;
         response.vote_granted &=
             !self.network.precedence.is_given() && self.network.truce.may_stand();
         Ok(response)
@@ -196,8 +216,8 @@ impl RaftNetworkV2<Types> for Link {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         // Extend the timeout, because the voter's flush can take longer. A late vote is still
         // useful, because it stays valid for its whole term.
-        self.patience = self.patience.max(truce::LONGEST);
-        self.ask_for_vote(Request::Vote(request.into())).await
+        let limit = self.network.election_timeout.max(truce::LONGEST);
+        self.ask_for_vote(Request::Vote(request.into()), limit).await
     }
 
     async fn full_snapshot(

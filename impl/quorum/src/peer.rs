@@ -45,8 +45,10 @@ pub struct Peer {
     acknowledged: Mutex<(u64, Option<EntryId>)>,
     /// The cluster id that the peer last reported.
     cluster: Mutex<Option<String>>,
-    /// The connection timeout.
+    /// The timeout of a ping, and of connecting, which takes three round trips with TLS.
     patience: Duration,
+    /// Notified when the peer has missed a ping, or cannot be reached.
+    pub lost: Notify,
     /// The idle connections, each with the time of its last use.
     idle: Mutex<Vec<(Stream, Instant)>>,
     is_refused: AtomicBool,
@@ -62,7 +64,8 @@ impl Peer {
         Self {
             id,
             address: Mutex::new(address),
-            patience: caller.config.election_timeout,
+            patience: caller.config.election_timeout * 2,
+            lost: Notify::new(),
             caller,
             folder: Mutex::default(),
             acknowledged: Mutex::default(),
@@ -118,7 +121,7 @@ impl Peer {
 
     /// Sends a request, with a timeout that allows for connecting and one round trip.
     pub async fn call_briefly(&self, request: &Request) -> Option<(Response, Vec<u8>)> {
-        timeout(self.patience * 2, self.call(request, &[])).await.ok()?.ok()
+        timeout(self.patience * 3 / 2, self.call(request, &[])).await.ok()?.ok()
     }
 
     /// Pings the peer. Returns `None` if it does not respond.
@@ -155,7 +158,8 @@ impl Peer {
                 }
                 Err(_) => {}
             }
-            // The idle connections are probably broken too.
+            // The other connections are probably broken too.
+            self.lost.notify_waiters();
             lock(&self.idle).clear();
             if self.is_refused() {
                 refusal.notify_one();
@@ -165,10 +169,11 @@ impl Peer {
     }
 
     async fn hold(&self, mut stream: Stream) {
-        let pause = self.patience.min(wire::IDLE / 2);
-        while let Ok(Ok((_, pong))) =
-            timeout(self.patience, exchange(&mut stream, &Request::Ping, &[])).await
-        {
+        let pause = self.caller.config.election_timeout.min(wire::IDLE / 2);
+        loop {
+            let (sent, pinging) = (Instant::now(), exchange(&mut stream, &Request::Ping, &[]));
+            let Ok(Ok((_, pong))) = timeout(self.patience, pinging).await else { return };
+            self.caller.admission.log.truce.note_round_trip(self.id, sent.elapsed());
             let Status { folder, durable, .. } = Status::read(&pong).unwrap_or_default();
             *lock(&self.folder) = Some(folder);
             if let Some(mark) = durable {

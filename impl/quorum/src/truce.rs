@@ -3,8 +3,10 @@
 //! An election takes three flushes in sequence: on the candidate, on a voter, and on the candidate
 //! again once it has won. openraft's election timer does not allow for them, so on slow disks each
 //! election would interrupt the previous one. After voting, a voter therefore waits before it
-//! grants a pre-vote or becomes a candidate. The wait grows with the voter's flush latency.
+//! grants a pre-vote or becomes a candidate. The wait grows with the voter's flush latency, and
+//! with its distance from the others.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -22,6 +24,8 @@ pub struct Truce {
     /// flush does not prove that the disk is slow, because the process may have been paused.
     first: Duration,
     state: Mutex<Option<State>>,
+    /// The time of the last ping to each member.
+    round_trips: Mutex<BTreeMap<u64, Duration>>,
 }
 
 struct State {
@@ -34,7 +38,11 @@ struct State {
 
 impl Truce {
     pub fn new(election_timeout: Duration) -> Self {
-        Self { first: election_timeout * 4, state: Mutex::default() }
+        Self { first: election_timeout * 4, state: Mutex::default(), round_trips: Mutex::default() }
+    }
+
+    pub fn note_round_trip(&self, member: u64, time: Duration) {
+        lock(&self.round_trips).insert(member, time);
     }
 
     /// Starts a backoff, during which this voter neither grants a pre-vote nor wins one. `flush` is
@@ -44,7 +52,9 @@ impl Truce {
         let mut state = lock(&self.state);
         let votes = state.as_ref().map_or(0, |state| state.votes);
         let time = (flush * 2).min(self.first).saturating_mul(2_u32.saturating_pow(votes));
-        let time = time.min(LONGEST);
+        let nearest = lock(&self.round_trips).values().min().copied().unwrap_or_default();
+        // The winner may need a new connection to announce itself.
+        let time = time.saturating_add(nearest * 3).min(LONGEST);
         let grants_from = Instant::now() + time;
         let stands_from = grants_from + time * (Chance.next_u32() % 1024) / 1024;
         *state = Some(State { votes: votes.saturating_add(1), grants_from, stands_from });

@@ -21,7 +21,7 @@ pub const CLUSTER: &str = "cluster";
 pub const CATCHING_UP: &str = "catching-up";
 /// The file that holds this folder's id and the terms and entry counts that other members reported.
 pub const IDS: &str = "folder-ids";
-/// A file that is never rewritten, so its ctime is the time when the folder was created.
+/// An empty file that tells a lost `folder-ids` from a folder of the first release, which had none.
 pub const ORIGIN: &str = "origin";
 /// The content of the file `catching-up` in a folder that was restored from a copy.
 pub const RESTORED: &[u8] = b"restored";
@@ -195,16 +195,6 @@ impl Folder {
             self.files.sync_directory(&self.path)
         });
         replaced.map_err(at(&path))
-    }
-
-    /// Returns the folder's creation time, which is the ctime of the file `origin`. Restoring the
-    /// folder from a copy changes that time. So does `chown`, which is mistaken for a restore.
-    pub fn origin(&self) -> io::Result<u128> {
-        if !self.has(ORIGIN)? {
-            self.replace(ORIGIN, &[])?;
-        }
-        let stamp = self.files.stamp(&self.path.join(ORIGIN)).map_err(at(&self.path))?;
-        Ok(stamp.changed.as_nanos())
     }
 
     pub fn has(&self, name: &str) -> io::Result<bool> {

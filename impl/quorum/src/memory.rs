@@ -2,8 +2,8 @@
 //!
 //! A folder gets a random id when it is created, and a new one when it turns out to be a copy. Each
 //! member periodically reports its durable term and entry count (a [`Mark`]), which the others
-//! store. A folder counts as restored if it is behind a stored mark, or if its creation time has
-//! changed. The same holds if the member has run on another folder in the meantime.
+//! store. A folder counts as restored if it is behind a stored mark, or if the member has run on
+//! another folder in the meantime.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,6 +24,7 @@ pub struct Memory(Mutex<State>);
 #[derive(Default, Serialize, Deserialize)]
 struct State {
     folder: u128,
+    /// Only earlier releases use this, and a downgrade needs it.
     origin: u128,
     others: BTreeMap<u64, Vec<Mark>>,
     /// A second copy of the file `catching-up`, so that losing that file admits nobody.
@@ -45,15 +46,11 @@ impl Memory {
         Ok(Self(Mutex::new(state.unwrap_or_default())))
     }
 
-    /// Whether the folder has its recorded creation time, and has not gone back.
-    pub fn fits(&self, origin: u128, position: Position) -> bool {
+    /// Whether the folder has not gone back.
+    pub fn fits(&self, position: Position) -> bool {
         let state = lock(&self.0);
         let now = Mark { folder: state.folder, term: position.term, entries: position.entries() };
-        state.origin == origin && !now.is_outdated(state.own.as_slice())
-    }
-
-    pub fn set_origin(&self, origin: u128) {
-        lock(&self.0).origin = origin;
+        !now.is_outdated(state.own.as_slice())
     }
 
     /// Gives the folder a new random id, and records why the member must catch up.

@@ -3,7 +3,7 @@
 //! | file | if it is damaged or missing |
 //! |---|---|
 //! | `log`, `snapshot` | both are set aside, and the member starts as an empty one |
-//! | `folder-ids`, `origin` | the folder counts as restored from a copy |
+//! | `folder-ids` | the folder counts as restored from a copy |
 //! | `catching-up` | `folder-ids` says the same |
 //! | `cluster` | the committed commands name the cluster again |
 
@@ -144,13 +144,11 @@ fn read_memory(
     notes: &mut Vec<String>,
 ) -> io::Result<Memory> {
     let had_origin = folder.has(ORIGIN)?;
-    let origin = folder.origin()?;
+
     let stored = read_small(folder, IDS, notes)?;
     let memory = Memory::read(stored.as_deref())?;
     let is_copy = match stored {
-        Some(_) => {
-            !memory.fits(origin, position) || note.compare(memory.folder()) == Comparison::Behind
-        }
+        Some(_) => !memory.fits(position) || note.compare(memory.folder()) == Comparison::Behind,
         // The first release had neither file.
         None => had_origin || folder.has(IDS)?,
     };
@@ -164,9 +162,11 @@ fn read_memory(
     let doubt = doubt.or(is_copy.then_some(Doubt::Restored));
     // A new id at each such start ensures that an id never outlives the state that it stood for.
     if doubt.is_some() || stored.is_none() {
-        memory.set_origin(origin);
         memory.renew(doubt)?;
         folder.replace(IDS, &memory.to_bytes())?;
+    }
+    if !had_origin {
+        folder.replace(ORIGIN, &[])?;
     }
     Ok(memory)
 }

@@ -16,7 +16,7 @@ use super::settings::Settings;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::hosted::Hosted;
 use super::worker::{Common, Damage, Storage, Worker};
-use super::{adoption, inventory, joining, profile, recovery, repair, room, session};
+use super::{adoption, inventory, joining, profile, recovery, repair, room, session, voter};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::Identity;
@@ -65,10 +65,11 @@ impl Process {
     }
 
     async fn recover_and_join(
-        settings: Settings,
+        mut settings: Settings,
         hosts: [Arc<dyn Host>; 2],
         witness: Option<Witness>,
     ) -> Result<Self, ServerError> {
+        voter::find_folder(&mut settings, &*hosts[0].files()).map_err(ServerError::Refused)?;
         let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
         let ports = Arc::new(Ports::bind(&settings, &*host).map_err(ServerError::Refused)?);
         let (folders, files) = (open_logs(&settings, &*host)?, host.files());
@@ -120,8 +121,8 @@ impl Process {
         }
         dirs.identify(&identity)?;
         let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
-        let is_copy = started.is_copy();
-        let Started { mut logs, mut damaged, clean_shutdown, .. } = started;
+
+        let Started { mut logs, mut damaged, clean_shutdown, crashed_in, .. } = started;
         inventory::drop_unknown(shared, &mut dirs, &mut logs)?;
         inventory::doubt_starts(shared, &mut logs, &mut damaged);
         let damage = Arc::<Damage>::default();
@@ -134,7 +135,8 @@ impl Process {
         // The logs may have gone back together with the quorum's folder.
         let was_restored = shared.quorum.was_restored();
         let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
-        let is_backup = clean_shutdown.map_or(is_copy || was_restored, is_older);
+        let is_backup =
+            clean_shutdown.map_or(was_restored || crashed_in.is_some_and(is_older), is_older);
         let intact = if was_restored {
             &intact.withdrawn("the quorum's folder was restored")
         } else if intact.epoch.is_some_and(is_older) {

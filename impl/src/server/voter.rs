@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use klog_host::Host;
+use klog_host::{Files, Host};
 use klog_quorum::{Config, Quorum, StateMachine};
 use tokio::sync::watch;
 
@@ -12,10 +12,41 @@ use super::error::ServerError;
 use super::metadata::{CommandV2, CommandV3, LATEST_VERSION, Metadata, Reply, Versioned as _};
 use super::settings::Settings;
 use crate::security::ClientAuth;
+use crate::storage::data::layout::QUORUM_DIRECTORY;
 use crate::witness::Witness;
 
 /// The first command of the history that begins after most voters were lost.
 const OPENING: CommandV3 = CommandV3::DistrustHistory;
+
+/// Points the settings at the quorum's folder, wherever in `log.dirs` it is. With a second folder, a
+/// later change of the settings could bring back old metadata.
+pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), String> {
+    let is_named = settings.wording.given.contains_key("metadata.log.dir");
+    if is_named && files.exists(&settings.quorum_dir) {
+        return Ok(());
+    }
+    let folders = settings.log_dirs.iter().map(|folder| folder.join(QUORUM_DIRECTORY));
+    let mut folders = folders.filter(|folder| files.exists(folder));
+    let Some(found) = folders.next() else { return Ok(()) };
+    let shown = found.display();
+    if let Some(other) =
+        folders.find(|other| files.canonical(other).ok() != files.canonical(&found).ok())
+    {
+        return Err(format!(
+            "{shown} and {} both hold metadata; keep the one that this broker used last, and move \
+             the other out of log.dirs",
+            other.display()
+        ));
+    }
+    if is_named {
+        let note = format!(
+            "the metadata stays in {shown}; to use metadata.log.dir, stop this broker and move it"
+        );
+        settings.wording.notes.push(note);
+    }
+    settings.quorum_dir = found;
+    Ok(())
+}
 
 /// Starts the member on `host`. `cluster` is the cluster id in the data folders, if they have one.
 pub async fn start(

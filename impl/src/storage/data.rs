@@ -88,6 +88,8 @@ pub struct Started {
     /// Whether a note reports lost records.
     pub has_losses: bool,
     pub(crate) damaged: BTreeMap<TopicPartition, Damaged>,
+    /// The broker epoch of the run that these folders are from, unless that ended cleanly.
+    pub(crate) crashed_in: Option<BrokerEpoch>,
     evidence: Evidence,
 }
 
@@ -165,9 +167,16 @@ impl LogDirs {
         who: Starter<'_>,
     ) -> Result<(Self, Started), DataError> {
         let mut dirs = Self { folders: Vec::new(), config: options.log };
-        let (clean_shutdown, logs, notes, damaged, evidence) = Default::default();
-        let mut started =
-            Started { clean_shutdown, logs, notes, has_losses: false, damaged, evidence };
+        let (clean_shutdown, logs, notes, damaged, crashed_in, evidence) = Default::default();
+        let mut started = Started {
+            clean_shutdown,
+            logs,
+            notes,
+            has_losses: false,
+            damaged,
+            crashed_in,
+            evidence,
+        };
         let (mut surveyed, mut markers) = (BTreeMap::new(), Vec::new());
         let mut identity = options.identity.clone();
         if let Some(path) = named_twice(&**files, paths) {
@@ -187,13 +196,23 @@ impl LogDirs {
             }
             Starter::Tool => None,
         };
-        let (mut former, mut doubt) = (None, None);
+        let mut doubt = None;
         for path in paths {
             let mut folder = Folder::open(FsDisk::open_on(files, path)?, &mut identity)?;
             doubt = doubt.or(folder.prepare(who, &mut started.notes)?);
-            let former = former.get_or_insert_with(|| Former::read(&folder.root)).as_ref().ok();
-            markers.push(folder.survey((options, who, former), &mut surveyed, &mut started)?);
             dirs.folders.push(folder);
+        }
+        let roots = dirs.folders.iter().map(|folder| &folder.root);
+        let last_used = roots.max_by_key(|root| Former::epoch_in(root));
+        started.crashed_in = last_used.and_then(Former::epoch_in);
+        let former = last_used.map(Former::read);
+        for folder in &mut dirs.folders {
+            let former = former.iter().flatten().next();
+            let marker = folder.survey((options, who, former), &mut surveyed, &mut started)?;
+            // A broker compares its logs with the metadata, and so notices any that were in there.
+            if who == Starter::Tool || !folder.is_new()? {
+                markers.push(marker);
+            }
         }
         let is_whole =
             doubt.is_none() && surveyed.values().all(|log: &Surveyed| log.survey.is_whole());

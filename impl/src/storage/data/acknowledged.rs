@@ -12,12 +12,11 @@ mod format;
 mod former;
 
 pub(super) use format::Entry;
-pub(super) use former::{CHANGED, Former};
+pub(super) use former::Former;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use klog_host::{File, Open};
 
@@ -26,10 +25,6 @@ use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
 use crate::storage::log::{Log, LogError};
 use crate::types::BrokerEpoch;
 use format::{BLOCK, Header, Place, Words};
-
-/// A write that takes longer than this is repeated, so that the time stored in a block stays close
-/// to the file's change time.
-const WRITE_TIME: Duration = Duration::from_millis(5);
 
 /// The open files, which all shards write to.
 #[derive(Debug)]
@@ -45,7 +40,8 @@ pub struct Acknowledged {
 #[derive(Debug, Default)]
 struct Blocks {
     last: u64,
-    free: Vec<u64>,
+    /// The blocks of removed logs. A log that returns gets its own, so that it has only one entry.
+    free: BTreeMap<[u64; 3], u64>,
     /// The entries written at startup for logs that do not have a `Slot` yet.
     inherited: BTreeMap<TopicPartition, (u64, Entry)>,
 }
@@ -62,7 +58,7 @@ pub struct Slot {
     is_settled: bool,
 }
 
-/// Where the entries of the broker with this first data folder are.
+/// Where the entries are, if this folder has `.klog_acknowledged`.
 pub(super) fn entries_path(root: &FsDisk) -> Option<PathBuf> {
     let folder = root.system().stamp(root.root()).ok()?;
     let [device, _] = folder.mount?;
@@ -101,7 +97,8 @@ impl Acknowledged {
         let boot = self.root.system().boot().map(|it| it.id);
         let header = Header { epoch, boot }.words();
         self.write(0, header)?;
-        self.write_header(header)?;
+        let written = self.file.write_at(&format::encode(header), 0);
+        written.map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))?;
         self.file.sync().map_err(|error| DiskError::new(DiskOp::SyncFile, self.path(), error))
     }
 
@@ -112,7 +109,8 @@ impl Acknowledged {
     ) -> Result<Slot, DiskError> {
         let (place, mut blocks) = (Place::of(name, log.disk())?, self.blocks());
         let (block, written) = blocks.inherited.remove(name).unzip();
-        let block = block.or_else(|| blocks.free.pop()).unwrap_or(blocks.last + 1);
+        let block = block.or_else(|| blocks.free.remove(&place.directory));
+        let block = block.or_else(|| Some(blocks.free.pop_last()?.1)).unwrap_or(blocks.last + 1);
         blocks.last = blocks.last.max(block);
         Ok(Slot { of: self.clone(), block, place, written, is_settled: false })
     }
@@ -131,24 +129,9 @@ impl Acknowledged {
     fn write(&self, block: u64, words: Words) -> Result<(), DiskError> {
         let Some(entries) = &self.entries else { return Ok(()) };
         entries
-            .write_at(&format::encode(words, Duration::ZERO), block * BLOCK as u64)
+            .write_at(&format::encode(words), block * BLOCK as u64)
             .or_else(|_| entries.truncate(0))
             .map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))
-    }
-
-    /// Writes the header on disk with the current time. A slow write is repeated, because startup
-    /// takes the file for a copy unless that time is close to its change time.
-    fn write_header(&self, words: Words) -> Result<(), DiskError> {
-        let system = self.root.system();
-        for _ in 0..3 {
-            let time = system.time();
-            let written = self.file.write_at(&format::encode(words, time), 0);
-            written.map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))?;
-            if system.time() <= time + WRITE_TIME {
-                break;
-            }
-        }
-        Ok(())
     }
 
     fn path(&self) -> PathBuf {
@@ -176,6 +159,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.of.blocks().free.push(self.block);
+        self.of.blocks().free.insert(self.place.directory, self.block);
     }
 }

@@ -62,6 +62,12 @@ impl Folder {
         Ok(Self { checkpoints: BTreeMap::new(), root, _lock: lock })
     }
 
+    /// Whether the folder has neither an identity nor a log.
+    pub fn is_new(&self) -> Result<bool, LogError> {
+        let has_log = self.root.directories()?.iter().any(|name| parse_directory(name).is_some());
+        Ok(!has_log && Identity::read(&self.root)?.is_none())
+    }
+
     /// Reads the checkpoints, and makes sure that the scan will see what the disk holds. Returns a
     /// reason why no log can count as intact, if there is one.
     pub fn prepare(

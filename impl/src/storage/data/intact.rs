@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::acknowledged::{Acknowledged, CHANGED, Entry, Former};
+use super::acknowledged::{Acknowledged, Entry, Former};
 use super::layout::TopicPartition;
 use super::{LogDirs, Started, Surveyed};
 use crate::storage::disk::DiskError;
@@ -17,8 +17,7 @@ const SHORTER: &str = "records are gone";
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     epoch: Option<BrokerEpoch>,
-    /// Whether that file itself is a copy.
-    is_copy: bool,
+
     logs: BTreeMap<TopicPartition, Result<Entry, &'static str>>,
 }
 
@@ -48,16 +47,9 @@ impl Evidence {
             if it.survey.losses.is_empty() { Ok(entry) } else { Err(SHORTER) }
         };
         let logs = surveyed.iter().map(|(name, it)| (name.clone(), entry(name, it))).collect();
-        let is_copy = former.as_ref().is_err_and(|doubt| *doubt == CHANGED);
-        let epoch = former.ok().map(|former| former.epoch);
-        Self { epoch, is_copy, logs }
-    }
-}
 
-impl Started {
-    /// Whether `.klog_acknowledged` exists, and is a copy.
-    pub(crate) fn is_copy(&self) -> bool {
-        self.evidence.is_copy
+        let epoch = former.ok().map(|former| former.epoch);
+        Self { epoch, logs }
     }
 }
 

@@ -1,9 +1,7 @@
 //! The format of what a broker has acknowledged: a header block, and one block for each log.
 //!
-//! A block has 16 big-endian 64-bit numbers: its content, the time of its write, and a checksum. It
+//! A block has 16 big-endian 64-bit numbers: its content, an unused number, and a checksum. It
 //! lies within one sector, so it reaches the disk whole or not at all.
-
-use std::time::Duration;
 
 use crate::storage::data::layout::{PARTITION_FILE, TopicPartition};
 use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
@@ -15,19 +13,19 @@ const VERSION: u64 = 1;
 
 pub type Words = [u64; 14];
 
-pub fn encode(words: Words, time: Duration) -> [u8; BLOCK] {
+pub fn encode(words: Words) -> [u8; BLOCK] {
     let mut bytes = [0; BLOCK];
-    let words = words.into_iter().chain([time.as_nanos() as u64]);
+
     bytes.as_chunks_mut().0.iter_mut().zip(words).for_each(|(to, word)| *to = word.to_be_bytes());
     let (content, checksum) = bytes.split_at_mut(BLOCK - 4);
     checksum.copy_from_slice(&crc_fast::crc32_iscsi(content).to_be_bytes());
     bytes
 }
 
-pub fn decode(bytes: &[u8; BLOCK]) -> Option<(Words, Duration)> {
-    let all: [u64; 15] = std::array::from_fn(|at| u64::from_be_bytes(bytes.as_chunks().0[at]));
-    let [words @ .., time] = all;
-    Some((words, Duration::from_nanos(time))).filter(|it| encode(it.0, it.1) == *bytes)
+pub fn decode(bytes: &[u8; BLOCK]) -> Option<Words> {
+    let (content, checksum) = bytes.split_at(BLOCK - 4);
+    let words = std::array::from_fn(|at| u64::from_be_bytes(content.as_chunks().0[at]));
+    (checksum == crc_fast::crc32_iscsi(content).to_be_bytes()).then_some(words)
 }
 
 fn padded(some: &[u64]) -> Words {
@@ -54,10 +52,9 @@ impl Header {
 /// Identifies the directory of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Identifies the log's directory by the checksum of the topic name, the partition index, and
-    /// the inode and change time of `partition.metadata`. That file is never rewritten, and a copy
-    /// of it has a different inode or change time.
-    pub directory: [u64; 4],
+    /// The checksum of the topic's name, the partition index, and the checksum of
+    /// `partition.metadata`, which has the topic id.
+    pub directory: [u64; 3],
     pub mount: Option<[u64; 2]>,
 }
 
@@ -67,7 +64,8 @@ impl Place {
         let stamp = disk.system().stamp(&path);
         let stamp = stamp.map_err(|error| DiskError::new(DiskOp::Read, path, error))?;
         let topic = crc_fast::crc32_iscsi(topic.as_bytes()).into();
-        let directory = [topic, *index as u64, stamp.inode, stamp.changed.as_nanos() as u64];
+        let id = crc_fast::crc32_iscsi(&disk.read_file(PARTITION_FILE)?.unwrap_or_default());
+        let directory = [topic, *index as u64, id.into()];
         Ok(Self { directory, mount: stamp.mount })
     }
 }
@@ -102,15 +100,15 @@ impl Entry {
 
     pub(super) fn words(&self) -> Words {
         let Self { place, end, epoch, bytes } = *self;
-        let [topic, index, inode, changed] = place.directory;
+        let [topic, index, id] = place.directory;
         let [device, mount] = place.mount.unwrap_or_default();
-        padded(&[topic, index, inode, changed, device, mount, end.0, epoch, bytes])
+        padded(&[topic, index, id, device, mount, end.0, epoch, bytes])
     }
 
     pub(super) fn from_words(words: Words) -> Self {
-        let [topic, index, inode, changed, device, mount, end, epoch, bytes, ..] = words;
+        let [topic, index, id, device, mount, end, epoch, bytes, ..] = words;
         let mount = Some([device, mount]).filter(|it| *it != [0; 2]);
-        let place = Place { directory: [topic, index, inode, changed], mount };
+        let place = Place { directory: [topic, index, id], mount };
         Self { place, end: Offset(end), epoch, bytes }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use klog_host::Open;
 
+use super::entries_path;
 use super::format::{self, Entry, Header, Place};
-use super::{WRITE_TIME, entries_path};
 use crate::storage::data::layout::{ACKNOWLEDGED_FILE, TopicPartition};
 use crate::storage::disk::{Disk as _, FsDisk};
 use crate::storage::log::is_segment;
@@ -19,45 +19,38 @@ const TAIL: u64 = 16;
 pub type Doubt = &'static str;
 
 const UNKNOWN: Doubt = "the broker's last run left no record of what it acknowledged";
-pub const CHANGED: Doubt = "the files are new, copied, restored or changed";
+const CHANGED: Doubt = "the log is not one that the broker's last run had";
 const REBOOTED: Doubt = "the machine has restarted";
 const REMOUNTED: Doubt = "the disk was mounted again";
 const UNTOLD: Doubt = "this system cannot distinguish a crash from a power loss";
 
 pub struct Former {
     pub epoch: BrokerEpoch,
-    entries: BTreeMap<[u64; 4], Entry>,
+    entries: BTreeMap<[u64; 3], Entry>,
 }
 
 impl Former {
+    /// Returns the broker epoch of the run that this folder is from, unless that ended cleanly.
+    pub fn epoch_in(root: &FsDisk) -> Option<BrokerEpoch> {
+        Some(Header::from_words(read_header(root)?)?.epoch)
+    }
+
     pub fn read(root: &FsDisk) -> Result<Self, Doubt> {
-        let bytes = root.read_file(ACKNOWLEDGED_FILE).ok().flatten().ok_or(UNKNOWN)?;
-        let (header, written) = bytes.first_chunk().and_then(format::decode).ok_or(UNKNOWN)?;
+        let header = read_header(root).ok_or(UNKNOWN)?;
         let Header { epoch, boot } = Header::from_words(header).ok_or(UNKNOWN)?;
         let (then, now) = boot.zip(root.system().boot()).ok_or(UNTOLD)?;
-        // No program can set a file's change time, so a later one shows a copy. Older releases also
-        // wrote their entries to this file.
-        let blocks = bytes.as_chunks().0.iter().filter_map(format::decode);
-        let written = blocks.map(|(_, time)| time).fold(written, Ord::max);
-        let stamp = root.system().stamp(&root.path(ACKNOWLEDGED_FILE)).or(Err(UNKNOWN))?;
-        let is_from_before_boot = then != now.id && stamp.changed < now.began;
-        if !stamp.is_written || stamp.changed > written + WRITE_TIME && !is_from_before_boot {
-            return Err(CHANGED);
-        }
         if then != now.id {
             return Err(REBOOTED);
         }
         let bytes = read_entries(root)?;
         let mut blocks = bytes.as_chunks().0.iter().map(format::decode);
-        if blocks.next().flatten().is_none_or(|(words, _)| words != header) {
+        if blocks.next().flatten() != Some(header) {
             return Err(UNKNOWN);
         }
         let mut entries = BTreeMap::new();
-        for (words, _) in blocks.flatten() {
+        for words in blocks.flatten() {
             let entry = Entry::from_words(words);
-            // Distrust the file if two entries identify the same directory. That can happen if a
-            // directory was replaced within one tick of the file system's clock, because the inode
-            // and the change time may then both repeat.
+
             if entries.insert(entry.place.directory, entry).is_some() {
                 return Err(UNKNOWN);
             }
@@ -85,6 +78,10 @@ impl Former {
         let is_written = tail.iter().any(|byte| *byte != 0);
         (is_written && lengths.iter().sum::<u64>() == entry.bytes).then_some(entry.end)
     }
+}
+
+fn read_header(root: &FsDisk) -> Option<format::Words> {
+    format::decode(root.read_file(ACKNOWLEDGED_FILE).ok()??.first_chunk()?)
 }
 
 fn read_entries(root: &FsDisk) -> Result<Vec<u8>, Doubt> {

@@ -264,7 +264,7 @@ impl Cluster {
                 disk.remove(&folders[0].join(ACKNOWLEDGED_FILE));
             }
             if is_snapshot && quorum.starts_with(&folders[0]) {
-                disk.files_below(&quorum).iter().for_each(|file| disk.touch(file, now));
+                disk.remove(&quorum.join("folder-ids"));
             }
         });
     }

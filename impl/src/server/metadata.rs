@@ -308,7 +308,10 @@ impl Metadata {
     /// Returns the highest producer id for which the partition may have lost producer state.
     pub(super) fn highest_forgotten_producer(&self, topic: &Topic, index: i32) -> i64 {
         let lost = self.forgotten.get(&topic.id).and_then(|it| it.get(&index));
-        lost.copied().unwrap_or(topic.highest_earlier_producer)
+        // A producer that has written to a deleted namesake must begin again at sequence 0, or else a
+        // second batch could overtake the first (KAFKA-15591).
+        let imported = self.legacy.topics.get(&topic.id).map(|_| topic.highest_earlier_producer);
+        lost.copied().or(imported).unwrap_or(-1)
     }
 
     /// Returns the current command's serial number, from which new ids are derived.

@@ -6,9 +6,9 @@
 //! (`files.rs`).
 //!
 //! Three kinds of batch keep their header even when all their records are removed. The last batch
-//! of a segment stays, so that there are no gaps between segments. The first batch of a leader
-//! epoch stays, so that a follower that copies the log gets the same epochs. A batch that a
-//! producer may still retry also stays. Consumer fetches skip ahead over such empty batches.
+//! of a segment stays, so that there are no gaps between segments. The first and the last batch
+//! of a leader epoch stay, so that a follower gets the same epochs wherever the log starts. A batch
+//! that a producer may still retry also stays. Consumer fetches skip ahead over such empty batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -227,7 +227,8 @@ impl Sieve<'_> {
         });
         let offsets = header.base_offset..header.next_offset();
         let is_pinned = policy.pinned.range(offsets.clone()).next().is_some()
-            || self.cleaning.epochs.iter().any(|entry| offsets.contains(&entry.start));
+            || self.cleaning.epochs.iter().any(|entry| offsets.contains(&entry.start))
+            || self.cleaning.epochs.iter().any(|entry| entry.start == offsets.end);
         if records.is_empty() && !is_last && !is_pinned {
             return Ok(None);
         }

@@ -161,8 +161,10 @@ impl Exchange {
                 let response = if acks == 0 {
                     Response { closes: failed > 0, ..Response::default() }
                 } else {
-                    let topics = deal(&shape, outcomes, produced)
-                        .map(|(name, _, partitions)| wire::ProducedTopic { name, partitions });
+                    let topics = deal(&shape, outcomes, |index, outcome| {
+                        produced(asked.version, index, outcome)
+                    })
+                    .map(|(name, _, partitions)| wire::ProducedTopic { name, partitions });
                     let topics = topics.collect();
                     asked.response(&wire::ProduceResponse { topics, throttle_time_ms }).into()
                 };
@@ -210,6 +212,9 @@ impl Records {
     /// them and split where they belong. The pieces and the record sets are then sent in turn.
     fn respond(mut self, asked: Asked, shape: &Shape) -> Response {
         self.fit();
+        for part in &mut self.parts {
+            part.error = known_error(part.error, asked.version < 6);
+        }
         let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };
         let is_small =
             self.bytes <= SMALL_BYTES && self.parts.iter().all(|it| it.records.bytes().is_some());
@@ -258,10 +263,19 @@ fn deal<R, P>(
     })
 }
 
-fn produced(partition: i32, outcome: &Outcome) -> wire::ProducedPartition<'static> {
+/// Replaces KAFKA_STORAGE_ERROR for a client that may be older than that error, and would not retry.
+fn known_error(error: ErrorCode, is_old: bool) -> ErrorCode {
+    if is_old && error == ErrorCode::KafkaStorageError {
+        ErrorCode::NotLeaderOrFollower
+    } else {
+        error
+    }
+}
+
+fn produced(version: i16, partition: i32, outcome: &Outcome) -> wire::ProducedPartition<'static> {
     wire::ProducedPartition {
         partition,
-        error: outcome.error,
+        error: known_error(outcome.error, version < 4),
         base_offset: outcome.offset,
         log_append_time_ms: outcome.timestamp_ms,
         log_start_offset: outcome.log_start,
@@ -275,7 +289,7 @@ fn listed(version: i16, partition: i32, outcome: &Outcome) -> wire::ListedPartit
         partition,
         error: match outcome.error {
             ErrorCode::OffsetNotAvailable if version < 5 => ErrorCode::LeaderNotAvailable,
-            error => error,
+            error => known_error(error, version < 3),
         },
         timestamp_ms: outcome.timestamp_ms,
         offset: outcome.offset,

@@ -1,12 +1,17 @@
 //! The broker's log on standard error. Each line is a text message, or a JSON object with the
 //! message, the event's name and its fields.
 
+mod repeats;
+
+pub use repeats::Repeats;
+
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use chrono::{DateTime, SecondsFormat};
 use serde_json::{Value, json};
 
+use super::frames::lock;
 use super::metadata::Topic;
 use super::shared::Shared;
 use super::steps::parts::Event;
@@ -26,13 +31,20 @@ impl Shared {
         self.say("warn", event, facts, message);
     }
 
-    /// Logs a warning at most once a second, so that no client can fill the operator's disk.
-    pub fn warn_seldom(&self, event: &str, facts: Value, message: &str) {
-        let now_ms = self.now_ms();
-        let next = |at| (now_ms >= at).then_some(now_ms + 1000);
-        if self.next_warning_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok() {
-            self.warn(event, facts, message);
+    /// Logs a warning at a falling rate for each event and topic, so that neither a client nor a
+    /// lasting problem can fill the operator's disk.
+    pub fn warn_seldom(&self, event: &str, mut facts: Value, message: &str) {
+        let subject = format!("{event} {}", facts["topic"]);
+        let Some(skipped) = lock(&self.repeats).admit(subject, self.now_ms()) else { return };
+        if skipped == 0 {
+            return self.warn(event, facts, message);
         }
+        facts["skipped"] = json!(skipped);
+        self.warn(
+            event,
+            facts,
+            &format!("{message} (and {skipped} more since the last such line)"),
+        );
     }
 
     /// Logs an [`info`](Self::info) line about one partition, unless `klog.log.partitions` is off.

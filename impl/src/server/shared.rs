@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::error::ServerError;
 use super::frames::{Frame, lock};
+use super::journal::Repeats;
 use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Topic, Versioned};
 use super::metrics::Metrics;
 use super::responses::Responses;
@@ -86,7 +87,7 @@ pub struct Shared {
     pub is_in_the_way: AtomicBool,
     /// Set while this broker leaves its partitions to the other replicas, because a disk is full.
     pub stays_fenced: AtomicBool,
-    pub next_warning_ms: AtomicI64,
+    pub repeats: Mutex<Repeats>,
     published: Arc<Published>,
     shards: Vec<UnboundedSender<Mail>>,
     failure: OnceLock<ServerError>,
@@ -118,7 +119,7 @@ impl Shared {
             has_ended: AtomicBool::new(false),
             is_in_the_way: AtomicBool::new(false),
             stays_fenced: AtomicBool::new(false),
-            next_warning_ms: AtomicI64::new(0),
+            repeats: Mutex::default(),
             published,
             shards,
             failure: OnceLock::new(),

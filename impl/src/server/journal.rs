@@ -6,7 +6,6 @@ mod repeats;
 pub use repeats::Repeats;
 
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 
 use chrono::{DateTime, SecondsFormat};
 use serde_json::{Value, json};
@@ -133,7 +132,7 @@ impl Shared {
                 self.of_partition(name, "compacted", facts, &message);
                 self.metrics.cleanings.inc();
             }
-            Event::InTheWay => self.is_in_the_way.store(true, Ordering::SeqCst),
+            Event::LacksRoom(id) => _ = lock(&self.lacking_room).insert(*id),
             Event::Uncleanable { name, error } => {
                 let message = format!("{}-{} is no longer compacted: {error}", name.0, name.1);
                 self.warn("uncleanable", about(name, json!({})), &message);

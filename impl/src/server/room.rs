@@ -11,17 +11,19 @@ use klog_host::{Files, Host, Listener, Socket, Task};
 use serde_json::json;
 
 use super::error::ServerError;
+use super::frames::lock;
 use super::metadata::Command;
 use super::settings::Settings;
 use super::shared::Shared;
 use crate::controller::Controller;
+use crate::replica::io::PartitionImage;
 use crate::replica::isr::effective_min_isr;
 use crate::storage::reserve::Reserves;
-use crate::types::BrokerEpoch;
+use crate::types::{BrokerEpoch, BrokerId};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The least time between two steps back. If every disk is full, they only move the leaders around.
+/// The least time between two steps back.
 const STEP_BACK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Returns the reserves of a broker's folders, and hosts whose writes draw on them.
@@ -49,31 +51,42 @@ pub async fn watch(
         if !told.is_empty() {
             reserves.refill();
         }
-        let steps_back = shared.host.now() >= may_step_back_at
-            && shared.is_in_the_way.swap(false, Ordering::SeqCst);
+        let steps_back =
+            shared.host.now() >= may_step_back_at && is_in_the_way(&shared) && !told.is_empty();
         let has_stepped_back = steps_back || shared.stays_fenced.load(Ordering::SeqCst);
         let stays_fenced = has_stepped_back && !told.is_empty() && !is_needed(&shared);
         shared.stays_fenced.store(stays_fenced, Ordering::SeqCst);
         if steps_back {
-            // A fenced broker leaves every ISR and hands over its partitions, but keeps fetching.
+            // A fenced broker leaves every ISR and hands over its partitions.
             let broker = shared.settings.node_id;
             shared.propose(&Command::Fence { broker, epoch }).await.ok();
-            shared.is_in_the_way.store(false, Ordering::SeqCst);
+            lock(&shared.lacking_room).clear();
             may_step_back_at = shared.host.now() + STEP_BACK_INTERVAL;
         }
     }
     Ok(())
 }
 
-/// Whether some partition of this broker would have fewer than min ISR replicas in sync without it.
+/// Whether a partition waits for this broker's disk, and could commit records without it.
+fn is_in_the_way(shared: &Shared) -> bool {
+    let (metadata, me) = (shared.metadata(), shared.settings.node_id);
+    std::mem::take(&mut *lock(&shared.lacking_room))
+        .into_iter()
+        .filter_map(|(topic, index)| Some(metadata.topic(topic)?.partition(index)?.partition()))
+        .any(|partition| partition.isr.contains(&me) && !needs(partition, me))
+}
+
 fn is_needed(shared: &Shared) -> bool {
     let (metadata, me) = (shared.metadata(), shared.settings.node_id);
-    let partitions =
+    let mut partitions =
         metadata.topics().flat_map(|topic| &topic.partitions).map(Controller::partition);
-    partitions.filter(|partition| partition.replicas.contains(&me)).any(|partition| {
-        let others = partition.isr.iter().filter(|broker| **broker != me).count();
-        others < effective_min_isr(partition.min_isr, partition.replicas.len()) as usize
-    })
+    partitions.any(|partition| partition.replicas.contains(&me) && needs(partition, me))
+}
+
+/// Whether a partition has fewer than min ISR replicas in sync without this broker.
+fn needs(partition: &PartitionImage, broker: BrokerId) -> bool {
+    let others = partition.isr.iter().filter(|other| **other != broker).count();
+    others < effective_min_isr(partition.min_isr, partition.replicas.len()) as usize
 }
 
 /// Logs each folder that has become full, or has room again.

@@ -1,6 +1,6 @@
 //! The state that all tasks of a broker share: host, quorum, metadata and the shards' inboxes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -83,8 +83,8 @@ pub struct Shared {
     pub is_leaving: AtomicBool,
     /// Set when all tasks must stop.
     pub has_ended: AtomicBool,
-    /// Set when a full disk of this broker holds up other replicas.
-    pub is_in_the_way: AtomicBool,
+    /// The replicas that have lately turned records away, because a disk is full.
+    pub lacking_room: Mutex<BTreeSet<PartitionId>>,
     /// Set while this broker leaves its partitions to the other replicas, because a disk is full.
     pub stays_fenced: AtomicBool,
     pub repeats: Mutex<Repeats>,
@@ -117,7 +117,7 @@ impl Shared {
             connections: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
-            is_in_the_way: AtomicBool::new(false),
+            lacking_room: Mutex::default(),
             stays_fenced: AtomicBool::new(false),
             repeats: Mutex::default(),
             published,

@@ -20,6 +20,8 @@ use super::log::SUMMARY_FILE;
 /// another program cannot take the whole reserve at once.
 const PIECES: u32 = 16;
 
+/// Copies and compaction may use up this many. The rest are for the metadata and the checkpoints.
+const LENT: u32 = 12;
 /// The size of each file, unless the reserve would then take more than a sixteenth of the disk.
 const PIECE_BYTES: u64 = 2 << 20;
 
@@ -64,7 +66,7 @@ impl Reserves {
         full.map(|reserve| reserve.folder.as_path()).collect()
     }
 
-    /// Creates the missing pieces of each folder that has room for them, and some room to spare.
+    /// Creates as many of the missing pieces as leave some room to spare.
     pub fn refill(&self) {
         for reserve in &self.folders {
             let used = reserve.used.load(Ordering::SeqCst);
@@ -80,12 +82,14 @@ impl Reserves {
         let bytes = piece_bytes(total);
         let is_missing =
             |path: &PathBuf| !matches!(self.files.entry(path), Ok(Some(Entry::File(1..))));
-        let mut missing: Vec<_> =
+        let missing: Vec<_> =
             (0..PIECES).map(|number| reserve.piece(number)).filter(is_missing).collect();
-        if usable >= (missing.len() as u64 + 2) * bytes {
-            missing.retain(|path| self.create_piece(path, bytes).is_err());
-        }
-        missing.len() as u32
+        let fitting = (usable / bytes.max(1)).saturating_sub(2).min(missing.len() as u64);
+        let created = missing
+            .iter()
+            .take(fitting as usize)
+            .filter(|path| self.create_piece(path, bytes).is_ok());
+        (missing.len() - created.count()) as u32
     }
 
     fn create_piece(&self, path: &Path, bytes: u64) -> io::Result<()> {
@@ -101,10 +105,17 @@ impl Reserves {
     fn retry<T>(&self, path: &Path, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match write() {
-                Err(error) if is_full(&error) && !can_wait(path) && self.release(path) => {}
+                Err(error) if is_full(&error) && self.may_draw(path) && self.release(path) => {}
                 done => return done,
             }
         }
+    }
+
+    /// A cache never draws on the reserve. A copy does if the folder is full already, because it may be
+    /// what frees the disk.
+    fn may_draw(&self, path: &Path) -> bool {
+        let used = self.of(path).map_or(0, |reserve| reserve.used.load(Ordering::SeqCst));
+        !path.ends_with(SUMMARY_FILE) && (!is_copy(path) || (1..LENT).contains(&used))
     }
 
     fn release(&self, path: &Path) -> bool {
@@ -118,11 +129,10 @@ fn piece_bytes(disk_bytes: u64) -> u64 {
     PIECE_BYTES.min(disk_bytes / u64::from(16 * PIECES))
 }
 
-/// Whether a file is a cache or a copy, which must not use up the reserve.
-fn can_wait(path: &Path) -> bool {
+fn is_copy(path: &Path) -> bool {
     let is_scratch = |path: &Path| path.to_string_lossy().ends_with("-delete");
     let is_cleaned = path.extension().is_some_and(|extension| extension == "cleaned");
-    is_cleaned || path.ends_with(SUMMARY_FILE) || path.parent().is_some_and(is_scratch)
+    is_cleaned || path.parent().is_some_and(is_scratch)
 }
 
 #[derive(Debug)]
@@ -152,13 +162,13 @@ impl Files for Protected {
         self.reserves.retry(path, || self.inner.lock(path))
     }
 
-    /// Gives up at most half of the reserve, and nothing unless that is enough.
+    /// Gives up nothing unless that is enough.
     fn make_room(&self, directory: &Path, bytes: u64) -> bool {
         let Ok([total, usable]) = self.inner.space(directory) else { return true };
         let pieces = bytes.saturating_sub(usable).div_ceil(piece_bytes(total).max(1));
         let used = |reserve: &Reserve| reserve.used.load(Ordering::SeqCst);
-        let spare = (PIECES / 2).saturating_sub(self.reserves.of(directory).map_or(PIECES, used));
-        pieces <= spare.into()
+        let spare = LENT.saturating_sub(self.reserves.of(directory).map_or(PIECES, used));
+        pieces < spare.into()
             && (0..pieces).all(|_| self.reserves.release(directory))
             && self.inner.make_room(directory, bytes)
     }

@@ -161,6 +161,10 @@ impl Files for OsFiles {
 
     fn space(&self, directory: &Path) -> io::Result<[u64; 2]> {
         let it = rustix::fs::statvfs(directory)?;
+        if it.f_blocks == 0 {
+            // The file system has no size, as tmpfs without a limit.
+            return Err(ErrorKind::Unsupported.into());
+        }
         Ok([it.f_blocks, it.f_bavail].map(|blocks| blocks * it.f_frsize))
     }
 }

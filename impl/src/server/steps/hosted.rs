@@ -23,6 +23,7 @@ mod upkeep;
 
 pub use deletion::unexplained_start;
 pub use keeping::Keeping;
+pub use room::Standing;
 
 use std::collections::BTreeMap;
 
@@ -61,6 +62,7 @@ pub struct Hosted<D> {
     /// The metadata that decides which records to back up before a truncation. It is `None` in a
     /// standalone `Node`, which makes no backups and treats a damaged log as fatal.
     pub keeping: Option<Keeping>,
+    pub standing: Standing,
     /// The first place where the log was found damaged.
     pub damage: Option<String>,
     /// Whether the log starts later than any deletion explains, because no replica has its front.
@@ -84,6 +86,8 @@ pub struct Hosted<D> {
     /// The fetch that is waiting for its backoff to end: when to send it, to which leader, and the
     /// request.
     backed_off: Option<(i64, BrokerId, FetchRequest)>,
+    /// The leader epoch of the last fetch, if the disk had no room for its records.
+    turned_away_in: Option<Epoch>,
     unflushed_since_ms: Option<i64>,
     /// Until this time, the replica flushes every write, because a reassignment may be removing
     /// another replica.
@@ -105,6 +109,7 @@ impl<D: Disk> Hosted<D> {
             was_truncated: false,
             written: Vec::new(),
             keeping: None,
+            standing: Standing::InSync,
             damage: None,
             has_lost_front: false,
             kept: Vec::new(),
@@ -120,6 +125,7 @@ impl<D: Disk> Hosted<D> {
             follower_starts: BTreeMap::new(),
             backoff_ms: 0,
             backed_off: None,
+            turned_away_in: None,
             unflushed_since_ms: None,
             relied_on_until_ms: None,
             has_deleted: false,
@@ -139,6 +145,7 @@ impl<D: Disk> Hosted<D> {
             was_truncated: self.was_truncated,
             written: self.written.clone(),
             keeping: self.keeping,
+            standing: self.standing,
             damage: self.damage.clone(),
             has_lost_front: self.has_lost_front,
             kept: self.kept.clone(),
@@ -154,6 +161,7 @@ impl<D: Disk> Hosted<D> {
             follower_starts: self.follower_starts.clone(),
             backoff_ms: self.backoff_ms,
             backed_off: self.backed_off,
+            turned_away_in: self.turned_away_in,
             unflushed_since_ms: self.unflushed_since_ms,
             relied_on_until_ms: self.relied_on_until_ms,
             has_deleted: self.has_deleted,
@@ -427,7 +435,11 @@ impl<D: Disk> Hosted<D> {
         }
         self.held = held;
         if let Some((_, to, fetch)) = self.backed_off.take_if(|it| it.0 <= round.now_ms) {
-            round.out.push(Output::Fetch(to, self.id, fetch));
+            if self.stays_out() {
+                self.backed_off = Some((round.now_ms + room::PAUSE_MS, to, fetch));
+            } else {
+                round.out.push(Output::Fetch(to, self.id, fetch));
+            }
         }
         if self.partition.failure.is_some() {
             // The replica state machine's response is discarded after a failed write, so respond

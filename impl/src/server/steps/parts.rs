@@ -157,8 +157,8 @@ pub enum Event {
         bytes_before: u64,
         bytes: u64,
     },
-    /// This replica's full disk holds up the other members of its ISR.
-    InTheWay,
+    /// This replica's disk is too full for its records.
+    LacksRoom(PartitionId),
     Uncleanable {
         name: TopicPartition,
         error: String,

@@ -109,7 +109,7 @@ impl Retention {
         self.active.is_some_and(is_old) && self.is_too_late(log, config, wall_ms)
     }
 
-    /// Returns the log start that retention allows: a segment's base or the LEO, never above `hw`.
+    /// Returns the log start that retention allows: a segment's base, or `hw` if all has expired.
     pub fn retained(
         &self,
         log: &Log<impl Disk>,
@@ -122,8 +122,9 @@ impl Retention {
         }
         let by_time = config.retention_ms.map(|ms| self.older_than(log, ms, wall_ms));
         let by_size = config.retention_bytes.map(|bytes| log.last_segments(bytes));
-        let to = by_time.max(by_size).unwrap_or_default().min(hw);
-        if to == log.leo() { to } else { log.segment_base(to) }
+        let expired = by_time.max(by_size).unwrap_or_default();
+        // Followers with full disks cannot copy an uncommitted tail until they have deleted the rest.
+        if expired == log.leo() { hw } else { log.segment_base(expired.min(hw)) }
     }
 
     fn older_than(&self, log: &Log<impl Disk>, age_ms: u64, wall_ms: i64) -> Offset {

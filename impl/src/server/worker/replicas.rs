@@ -15,7 +15,7 @@ use crate::server::frames::lock;
 use crate::server::journal::last_copy;
 use crate::server::metadata::Topic;
 use crate::server::settings::Cleanup;
-use crate::server::steps::hosted::{Hosted, Keeping};
+use crate::server::steps::hosted::{Hosted, Keeping, Standing};
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::types::BrokerId;
 use crate::witness::PartitionId;
@@ -137,8 +137,8 @@ impl Worker {
         let is_new = has_replica(controller) && self.shard.get(id).is_none();
         if is_new && !self.has_log(id, topic) {
             let has_room = self.has_room_for_log();
-            if !has_room && keeping.shares_isr {
-                round.out.push(Output::Event(Event::InTheWay));
+            if !has_room {
+                round.out.push(Output::Event(Event::LacksRoom(id)));
             }
             if self.creations == 0 || !has_room {
                 self.uncreated.insert(id);
@@ -156,6 +156,7 @@ impl Worker {
             let forgotten = self.metadata.highest_forgotten_producer(topic, id.1);
             hosted.partition.producers.may_have_forgotten(forgotten);
             hosted.keeping = Some(keeping);
+            hosted.standing = Standing::of(me, controller.partition());
             let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
             if is_new || known.is_none_or(differs) {
                 hosted.step(ReplicaInput::metadata(now_ms, image, notice), round);

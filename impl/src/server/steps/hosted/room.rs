@@ -4,11 +4,38 @@ use klog_host::Room;
 
 use super::{Hosted, Keeping};
 use crate::replica::follower::truncation_offset;
-use crate::replica::io::FetchResponse;
+use crate::replica::io::{FetchResponse, PartitionImage};
+use crate::server::settings::Cleanup;
 use crate::server::steps::fetcher::Answer;
 use crate::server::steps::parts::{Event, OFFSETS_TOPIC, Output, Round};
 use crate::storage::disk::Disk;
-use crate::types::{ErrorCode, Offset};
+use crate::types::{BrokerId, ErrorCode, Offset};
+
+/// How often a follower that [stays out](Hosted::stays_out) checks whether it still must.
+pub const PAUSE_MS: i64 = 250;
+
+/// A replica's place in the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Standing {
+    InSync,
+    /// It is in the ELR.
+    Eligible,
+    /// The others commit records without it.
+    Behind,
+    /// The partition waits for other replicas, which are in the ELR.
+    Spare,
+}
+
+impl Standing {
+    pub fn of(broker: BrokerId, partition: &PartitionImage) -> Self {
+        match () {
+            () if partition.isr.contains(&broker) => Self::InSync,
+            () if partition.elr.contains(&broker) => Self::Eligible,
+            () if partition.elr.is_empty() => Self::Behind,
+            () => Self::Spare,
+        }
+    }
+}
 
 impl<D: Disk> Hosted<D> {
     /// Whether records may be appended. Those of consumer groups may draw on the reserve, because
@@ -18,21 +45,48 @@ impl<D: Disk> Hosted<D> {
         self.log().disk().directory().is_none_or(|directory| directory.room() >= needed)
     }
 
-    /// Tells the broker if other replicas could commit records without this one.
+    /// A compacted log also rolls on a full disk, because only closed segments are compacted.
+    pub(super) fn has_room_to_roll(&self) -> bool {
+        self.has_room() || self.config.cleanup != Cleanup::Delete && self.make_room(COPY_OVERHEAD)
+    }
+
+    fn make_room(&self, bytes: u64) -> bool {
+        let directory = self.log().disk().directory();
+        directory.is_none_or(|directory| directory.system().make_room(directory.root(), bytes))
+    }
+
+    /// Tells the broker, which steps back if other replicas could commit records without this one.
     pub(super) fn note_lack_of_room(&self, round: &mut Round<'_>) {
-        if self.keeping.is_some_and(|keeping| keeping.shares_isr) {
-            round.out.push(Output::Event(Event::InTheWay));
+        round.out.push(Output::Event(Event::LacksRoom(self.id)));
+    }
+
+    /// Whether a follower holds back its fetch, which would bring it into the ISR only to leave again.
+    /// It does fetch to learn what it may delete or compact, and if the leader needs it to commit.
+    pub(super) fn stays_out(&self) -> bool {
+        let replica = self.replica();
+        let Some(partition) = replica.registration() else { return false };
+        if self.standing == Standing::InSync || self.has_room() {
+            return false;
         }
+        let deletable = replica.checks().and_then(|checks| checks.deletable);
+        let may_delete = deletable.is_none_or(|deletable| deletable > self.log().start());
+        let is_needed = self.standing == Standing::Eligible
+            && self.turned_away_in != Some(partition.leader_epoch);
+
+        let may_compact = self.standing == Standing::Behind && replica.hw() < replica.leo();
+        !(may_delete || may_compact || is_needed)
     }
 
     /// Takes from a fetch response what the disk has no room for. The log start stays in it, so
     /// that the leader's retention frees this disk too. Returns whether anything was taken.
-    pub(super) fn fit_to_disk(&self, answer: &mut Answer, round: &mut Round<'_>) -> bool {
+    pub(super) fn fit_to_disk(&mut self, answer: &mut Answer, round: &mut Round<'_>) -> bool {
         let Some(response) = &mut answer.response else { return false };
+        self.turned_away_in = None;
         if self.copied_from(response).is_some_and(|from| !self.has_room_to_copy_from(from)) {
             answer.response = None;
         } else if !response.batches.is_empty() && !self.has_room() {
             response.batches.clear();
+            self.turned_away_in = answer.request.current_epoch;
         } else {
             return false;
         }
@@ -57,9 +111,7 @@ impl<D: Disk> Hosted<D> {
     /// Whether the records that a truncation would remove can be copied first. A small copy may
     /// draw on the reserve, since the replica follows no deletion until it has truncated.
     fn has_room_to_copy_from(&self, from: Offset) -> bool {
-        let needed = self.log().disk().directory().zip(self.bytes_of_copy(from));
-        needed
-            .is_none_or(|(directory, bytes)| directory.system().make_room(directory.root(), bytes))
+        self.bytes_of_copy(from).is_none_or(|bytes| self.make_room(bytes))
     }
 
     /// Returns `None` if a truncation to `from` removes no record, as for an epoch without any.

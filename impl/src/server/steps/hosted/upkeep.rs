@@ -78,7 +78,9 @@ impl<D: Disk> Hosted<D> {
     }
 
     pub(super) fn roll_if_due(&mut self, wall_ms: i64) {
-        if self.retention.must_roll(&self.partition.log, self.config, wall_ms) && self.has_room() {
+        if self.retention.must_roll(&self.partition.log, self.config, wall_ms)
+            && self.has_room_to_roll()
+        {
             let rolled = self.partition.log.roll_now();
             self.check(rolled);
         }

@@ -176,6 +176,9 @@ pub struct Metadata {
     /// For each partition, the last epoch whose leader came from outside the ISR and the ELR.
     #[serde(default)]
     unclean: Arc<BTreeMap<TopicId, BTreeMap<i32, Epoch>>>,
+    /// For each of those partitions, the brokers that have been in sync since that election.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    reconciled: Arc<BTreeMap<TopicId, BTreeMap<i32, BTreeSet<BrokerId>>>>,
     /// For each partition, the highest producer id at the last election that may have lost records.
     /// The partition may lack the state of producers up to that id.
     #[serde(default)]
@@ -241,6 +244,7 @@ impl Default for Metadata {
             legacy: Arc::default(),
             deleted: Arc::default(),
             unclean: Arc::default(),
+            reconciled: Arc::default(),
             forgotten: Arc::default(),
             purged: Arc::default(),
             configs: Arc::default(),
@@ -300,9 +304,16 @@ impl Metadata {
         id.0[..8] == self.nonce || self.legacy.topics.contains_key(&id)
     }
 
-    /// Returns the last epoch whose leader may have lacked committed records.
-    pub(super) fn last_unclean_epoch(&self, (topic, index): PartitionId) -> Option<Epoch> {
-        self.unclean.get(&topic)?.get(&index).copied()
+    /// Returns the last epoch whose leader may have lacked committed records that this broker has. A
+    /// broker that has been in sync since then has already truncated them.
+    pub(super) fn last_unclean_epoch(
+        &self,
+        (topic, index): PartitionId,
+        broker: BrokerId,
+    ) -> Option<Epoch> {
+        let epoch = *self.unclean.get(&topic)?.get(&index)?;
+        let reconciled = self.reconciled.get(&topic).and_then(|partitions| partitions.get(&index));
+        reconciled.is_none_or(|brokers| !brokers.contains(&broker)).then_some(epoch)
     }
 
     /// Returns the highest producer id for which the partition may have lost producer state.
@@ -432,10 +443,22 @@ impl Metadata {
         witness: Option<&Witness>,
     ) -> AlterPartitionResponse {
         let input = ControllerInput::AlterPartition { from: request.broker, request };
-        match self.tell(id, &input, witness) {
-            Some(ControllerEffect::AnswerAlterPartition { answer, .. }) => answer,
-            _ => AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId),
+        let Some(ControllerEffect::AnswerAlterPartition { answer, .. }) =
+            self.tell(id, &input, witness)
+        else {
+            return AlterPartitionResponse::Refused(ErrorCode::UnknownTopicId);
+        };
+        let was_unclean = self.unclean.get(&id.0).is_some_and(|epochs| epochs.contains_key(&id.1));
+        if was_unclean && matches!(answer, AlterPartitionResponse::Accepted { .. }) {
+            let isr = &self.topics[&id.0].partitions[id.1 as usize].partition().isr;
+            Arc::make_mut(&mut self.reconciled)
+                .entry(id.0)
+                .or_default()
+                .entry(id.1)
+                .or_default()
+                .extend(isr);
         }
+        answer
     }
 
     fn reassign(
@@ -519,6 +542,7 @@ impl Metadata {
         if now.leader.is_some_and(|leader| !eligible.contains(&leader)) {
             let epochs = Arc::make_mut(&mut self.unclean).entry(topic).or_default();
             epochs.insert(index, now.leader_epoch);
+            Arc::make_mut(&mut self.reconciled).entry(topic).or_default().remove(&index);
             if may_lose {
                 let highest = self.producer_id(self.serial());
                 Arc::make_mut(&mut self.forgotten).entry(topic).or_default().insert(index, highest);
@@ -587,6 +611,7 @@ impl Metadata {
         self.forget_values(id);
         self.last_deletion = self.serial();
         Arc::make_mut(&mut self.unclean).remove(&id);
+        Arc::make_mut(&mut self.reconciled).remove(&id);
         Arc::make_mut(&mut self.forgotten).remove(&id);
         Arc::make_mut(&mut self.purged).remove(&id);
         let deleted = Arc::make_mut(&mut self.deleted);

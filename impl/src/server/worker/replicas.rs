@@ -203,7 +203,7 @@ impl Worker {
         let in_sync = known.map(Controller::partition).filter(|it| it.isr.contains(&me));
         let is_later = |epoch: &_| in_sync.is_none_or(|it| it.leader_epoch < *epoch);
         Keeping {
-            unclean: self.metadata.last_unclean_epoch(id).filter(is_later),
+            unclean: self.metadata.last_unclean_epoch(id, me).filter(is_later),
             has_leader: now.leader.is_some(),
             is_assigned: now.replicas.contains(&me),
             shares_isr: now.isr.contains(&me) && now.isr.len() > 1,

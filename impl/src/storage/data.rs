@@ -8,6 +8,7 @@ mod folder;
 mod folders;
 pub(crate) mod intact;
 pub mod layout;
+pub(crate) mod provisional;
 pub(crate) mod rebuild;
 pub(crate) mod stray;
 mod trust;
@@ -29,9 +30,6 @@ use folder::{Folder, Surveyed};
 use folders::Folders;
 use intact::Evidence;
 use layout::{Identity, Purpose, TopicPartition, parse_directory};
-
-/// The name of a log's directory while it is being deleted. It follows Kafka's pattern.
-const DELETED: &str = "deleted-0.klog-delete";
 
 /// The files that a standalone [`Node`](crate::node::Node) keeps in its partition's directory.
 const INNER_FILES: [&str; 3] =
@@ -306,18 +304,26 @@ impl LogDirs {
     /// with the same name would seem to have lost records.
     fn forget(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
         for folder in &mut self.folders {
-            folder.checkpoints.retain(|partition, _| !partitions.contains(partition));
+            for partition in partitions {
+                folder.checkpoints.remove(partition);
+                folder.copies.remove(partition);
+            }
         }
         self.checkpoint(&mut [])
     }
 
-    /// Deletes these logs, which must be closed.
+    /// Deletes these logs, which must be closed, and their provisional copies.
     pub fn remove(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
         self.forget(partitions)?;
-        for (folder, (topic, index)) in
-            self.folders.iter().flat_map(|folder| partitions.iter().map(move |it| (folder, it)))
-        {
-            folder.root.remove_directory(&format!("{topic}-{index}"), DELETED)?;
+        for Folder { root, .. } in &self.folders {
+            let is_copy = |name: &String| {
+                provisional::Provisional::read(root, name)
+                    .is_some_and(|(of, _)| partitions.contains(&of))
+            };
+            let copies = root.directories()?.into_iter().filter(is_copy);
+            let logs = partitions.iter().map(|(topic, index)| format!("{topic}-{index}"));
+            let aside = (0_u32..).map(|number| format!("deleted-{number}{}", stray::DELETED));
+            root.remove_directories(copies.chain(logs).zip(aside))?;
         }
         Ok(())
     }

@@ -122,8 +122,10 @@ fn drop_damaged(
 ) -> Result<(), ServerError> {
     if damaged.topic_id.is_some_and(|id| shared.metadata().remembers_deleting(id)) {
         dirs.remove(std::slice::from_ref(name))?;
-    } else if let Some(stray) = dirs.set_aside(name, damaged.offsets())? {
-        shared.set_aside(name, "this broker no longer needs its damaged log", &stray);
+    } else {
+        for stray in dirs.set_aside(name, damaged.offsets())? {
+            shared.set_aside(name, "this broker no longer needs its damaged log", &stray);
+        }
     }
     shared.metrics.damaged_partitions.dec();
     Ok(())

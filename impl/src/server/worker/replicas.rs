@@ -243,8 +243,10 @@ impl Worker {
         }
         if !is_kept && !is_outdated {
             storage.dirs().remove(std::slice::from_ref(name))?;
-        } else if let Some(stray) = storage.dirs().set_aside(name, offsets)? {
-            shared.set_aside(name, &last_copy(&stray), &stray);
+        } else {
+            for stray in storage.dirs().set_aside(name, offsets)? {
+                shared.set_aside(name, &last_copy(&stray), &stray);
+            }
         }
         shared.of_partition(name, "replica-removed", json!({}), &format!("this broker {why}"));
         Ok(())
@@ -270,6 +272,7 @@ impl Worker {
             }
         };
         let has_lost_front = storage.lost_fronts.remove(&id);
+        let copies = storage.dirs().take_copies(&name);
         drop(storage);
         log.roll_without_flushes();
         let slot = self.common.acknowledged.slot(&name, &log);
@@ -282,6 +285,7 @@ impl Worker {
         let partition = Partition::new(settings.node_id, config, log, hw);
         let mut hosted = Hosted::new((id, name), partition, round);
         hosted.has_lost_front = has_lost_front;
+        hosted.inherit(copies);
         self.shard.host(id, hosted);
         Ok(())
     }

@@ -22,8 +22,14 @@ pub fn drop_logs(
     for (name, id, offsets) in logs {
         if id.is_none_or(|id| metadata.remembers_deleting(id)) {
             deleted.push(name);
-        } else if let Some(stray) = dirs.set_aside(&name, offsets)? {
-            shared.set_aside(&name, "the topic is unknown, and no deletion is recorded", &stray);
+        } else {
+            for stray in dirs.set_aside(&name, offsets)? {
+                shared.set_aside(
+                    &name,
+                    "the topic is unknown, and no deletion is recorded",
+                    &stray,
+                );
+            }
         }
     }
     if deleted.is_empty() { Ok(()) } else { Ok(dirs.remove(&deleted)?) }

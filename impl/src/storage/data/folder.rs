@@ -9,6 +9,7 @@ use rustix::io::Errno;
 
 use super::acknowledged::{Former, entries_path};
 use super::layout::{self, Directory, Identity, Purpose, TopicPartition, parse_directory};
+use super::provisional::Provisional;
 use super::{Damaged, DataError, Opened, Options, Started, Starter, trust};
 use crate::storage::disk::{Disk as _, FsDisk, Lock};
 use crate::storage::log::checkpoint::{self, EpochStart, LogEnds, Offsets};
@@ -27,6 +28,8 @@ pub struct Folder {
     pub root: FsDisk,
     _lock: Lock,
     pub checkpoints: BTreeMap<TopicPartition, Checkpoints>,
+    /// The copies that were found at startup, until their logs are opened.
+    pub copies: BTreeMap<TopicPartition, Vec<Provisional>>,
 }
 
 /// A log that has been scanned but not yet recovered.
@@ -59,7 +62,7 @@ impl Folder {
                 )));
             }
         }
-        Ok(Self { checkpoints: BTreeMap::new(), root, _lock: lock })
+        Ok(Self { checkpoints: BTreeMap::new(), copies: BTreeMap::new(), root, _lock: lock })
     }
 
     /// Whether the folder has neither an identity nor a log.
@@ -131,7 +134,9 @@ impl Folder {
         for name in &names {
             let path = self.root.path(name);
             let Some((partition, Purpose::Current)) = parse_directory(name) else {
-                if name != layout::QUORUM_DIRECTORY {
+                if name != layout::QUORUM_DIRECTORY
+                    && (who == Starter::Tool || !self.adopt_copy(name)?)
+                {
                     notes.push(format!("{} is left alone", path.display()));
                 }
                 continue;
@@ -196,6 +201,16 @@ impl Folder {
             names.iter().filter_map(|it| Some(parse_directory(it)?.0)).collect();
         self.checkpoints.retain(|partition, _| present.contains(partition));
         Ok(marker)
+    }
+
+    /// Returns whether a directory is a provisional copy. One that has lost its log stays for good.
+    fn adopt_copy(&mut self, directory: &str) -> Result<bool, LogError> {
+        let Some((of, copy)) = Provisional::read(&self.root, directory) else { return Ok(false) };
+        if !self.root.system().exists(&self.root.path(&format!("{}-{}", of.0, of.1))) {
+            return copy.hand_over(&self.root).map(|_| false);
+        }
+        self.copies.entry(of).or_default().push(copy);
+        Ok(true)
     }
 
     /// Describes each log that looks whole, but does not end where the clean shutdown left it.

@@ -6,14 +6,17 @@ use std::path::PathBuf;
 
 use super::LogDirs;
 use super::layout::{PARTITION_FILE, TopicPartition};
+use super::provisional::Provisional;
 use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
 use crate::storage::log::checkpoint::{self, Offsets};
 use crate::storage::log::{Log, LogError};
-use crate::types::Offset;
+use crate::types::{Epoch, Offset};
 
 /// Topic names are shortened to this length, so that the directory name fits the file system's
 /// limit.
 const TOPIC_BYTES: usize = 200;
+/// The suffix of a log's directory while it is being deleted. It follows Kafka's pattern.
+pub(super) const DELETED: &str = ".klog-delete";
 
 /// A `-stray` directory, which holds records that are preserved but not served.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -30,33 +33,47 @@ impl Stray {
 }
 
 impl LogDirs {
-    /// Turns a closed log into a stray directory. Returns `None` if there is no such log.
+    /// Turns a closed log into a stray directory. Returns that and its provisional copies, which
+    /// now stay too.
     pub(crate) fn set_aside(
         &mut self,
         partition: &TopicPartition,
         offsets: Range<Offset>,
-    ) -> Result<Option<Stray>, LogError> {
+    ) -> Result<Vec<Stray>, LogError> {
         let name = format!("{}-{}", partition.0, partition.1);
         let found = self.folders.iter().find(|it| it.root.system().exists(&it.root.path(&name)));
-        let Some(folder) = found else { return Ok(None) };
+        let Some(folder) = found else { return Ok(Vec::new()) };
         let (root, known) = (folder.root.clone(), folder.checkpoints.get(partition));
         let mut disk = FsDisk::existing_on(root.system(), root.path(&name));
         note_committed(&mut disk, partition, known.map_or(Offset(0), |it| it.high_watermark))?;
         self.forget(std::slice::from_ref(partition))?;
-        Ok(Some(Stray { path: rename(&root, &name, partition)?, offsets }))
+        let mut strays = vec![Stray { path: rename(&root, &name, partition)?, offsets }];
+        for directory in root.directories()? {
+            if let Some((_, copy)) =
+                Provisional::read(&root, &directory).filter(|(of, _)| of == partition)
+            {
+                strays.push(copy.hand_over(&root)?);
+            }
+        }
+        Ok(strays)
     }
 }
 
-/// Durably copies the batches that end above `from` into a new stray directory.
+/// Durably copies the batches that end above `from` into a new stray directory. With `epochs`, which
+/// are those of a [`Provisional`], it is marked as one.
 pub fn copy(
     partition: &TopicPartition,
     log: &Log<FsDisk>,
     from: Offset,
     high_watermark: Offset,
+    epochs: Option<[Option<Epoch>; 2]>,
 ) -> Result<Stray, LogError> {
     let own = log.disk();
     let fill = |mut disk: FsDisk| {
         log.copy_from(from, &mut disk)?;
+        if let Some(epochs) = epochs {
+            Provisional::mark(&mut disk, partition, [from, log.leo()], epochs)?;
+        }
         disk.replace(PARTITION_FILE, &own.read_file(PARTITION_FILE)?.unwrap_or_default())?;
         note_committed(&mut disk, partition, high_watermark)
     };
@@ -96,10 +113,12 @@ pub(super) fn scratch_names(partition: &TopicPartition) -> [String; 2] {
     [number, number + 1].map(|number| name(partition, number, "delete"))
 }
 
-/// Whether a directory has one of the [`scratch_names`]. Kafka's names have 32 digits there.
+/// Whether a directory was being deleted, or has one of the [`scratch_names`]. Kafka's names have
+/// 32 digits there.
 pub(super) fn is_scratch(name: &str) -> bool {
     let number = name.strip_suffix("-delete").and_then(|front| front.rsplit_once('.'));
-    number.is_some_and(|(_, digits)| digits.len() <= 10 && digits.parse::<u64>().is_ok())
+    name.ends_with(DELETED)
+        || number.is_some_and(|(_, digits)| digits.len() <= 10 && digits.parse::<u64>().is_ok())
 }
 
 /// Stores the high watermark inside a stray directory, which the data folder's checkpoints do not

@@ -112,19 +112,32 @@ impl FsDisk {
     /// Removes the directory `name`, if it exists. The directory is first durably renamed to
     /// `aside`, so that a crash cannot leave a partly deleted directory under `name`.
     pub fn remove_directory(&self, name: &str, aside: &str) -> Result<(), DiskError> {
-        let (path, aside, system) = (self.path(name), self.path(aside), &self.system);
-        if !system.exists(&path) {
+        self.remove_directories([(name.to_owned(), aside.to_owned())])
+    }
+
+    /// Like [`Self::remove_directory`] for each pair, with one flush for all.
+    pub(crate) fn remove_directories(
+        &self,
+        pairs: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(), DiskError> {
+        let exists = |name: &str| self.system.exists(&self.path(name));
+        let remove = |name: &str| {
+            self.system.remove_directory(&self.path(name)).map_err(self.fail(DiskOp::Remove, name))
+        };
+        let pairs: Vec<_> = pairs.into_iter().filter(|(name, _)| exists(name)).collect();
+        if pairs.is_empty() {
             return Ok(());
         }
-        let remove = || {
-            if system.exists(&aside) {
-                system.remove_directory(&aside)?;
+        for (name, aside) in &pairs {
+            if exists(aside) {
+                remove(aside)?;
             }
-            system.rename(&path, &aside)?;
-            system.sync_directory(&self.root)?;
-            system.remove_directory(&aside)
-        };
-        remove().map_err(self.fail(DiskOp::Remove, name))
+            self.system
+                .rename(&self.path(name), &self.path(aside))
+                .map_err(self.fail(DiskOp::Remove, name))?;
+        }
+        self.clone().sync_dir()?;
+        pairs.iter().try_for_each(|(_, aside)| remove(aside))
     }
 
     /// Locks the file `name` until the result is dropped. The lock excludes other processes,

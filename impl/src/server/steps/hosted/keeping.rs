@@ -10,8 +10,10 @@ use std::ops::Range;
 
 use super::Hosted;
 use crate::replica::Replica;
+use crate::server::settings::Cleanup;
 use crate::server::steps::parts::{Event, Output, Round};
 use crate::storage::data::layout::TopicPartition;
+use crate::storage::data::provisional::Provisional;
 use crate::storage::data::stray::{self, Stray};
 use crate::storage::disk::Disk;
 use crate::storage::log::{Log, LogError};
@@ -55,21 +57,20 @@ impl Keeping {
             log.check(from..from)?;
         }
         let Some(directory) = log.disk().directory() else { return Ok(None) };
-        let copy = |from| stray::copy(name, &log.over(directory.clone()), from, hw);
+        let copy = |from, epochs| stray::copy(name, &log.over(directory.clone()), from, hw, epochs);
         let is_committed = self.is_assigned && after.leo() < hw;
         if from < log.leo() && (is_committed || self.may_be_last_copy(log)) {
-            return Ok(Some(Kept::SetAside(copy(from)?)));
+            return Ok(Some(Kept::SetAside(copy(from, None)?)));
         }
         let diverged = from.max(after.leo());
         if !self.is_assigned || diverged >= log.leo() {
             return Ok(None);
         }
         let first_epoch = log.epochs().iter().rfind(|entry| entry.start <= diverged);
-        Ok(Some(Kept::Provisional(Provisional {
-            stray: copy(diverged)?,
-            first_epoch: first_epoch.map(|entry| entry.epoch),
-            truncated_in: after.registration().map(|partition| partition.leader_epoch),
-        })))
+        let first_epoch = first_epoch.map(|entry| entry.epoch);
+        let truncated_in = after.registration().map(|partition| partition.leader_epoch);
+        let stray = copy(diverged, Some([first_epoch, truncated_in]))?;
+        Ok(Some(Kept::Provisional(Provisional { stray, first_epoch, truncated_in }, None)))
     }
 }
 
@@ -78,16 +79,8 @@ impl Keeping {
 pub(super) enum Kept {
     /// The operator must be told of it.
     SetAside(Stray),
-    Provisional(Provisional),
-}
-
-/// A copy that is needed only if the truncation was stale, and every other copy is lost.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Provisional {
-    stray: Stray,
-    /// The leader epoch of the first truncated record.
-    first_epoch: Option<Epoch>,
-    truncated_in: Option<Epoch>,
+    /// The second field is when this process first saw it.
+    Provisional(Provisional, Option<i64>),
 }
 
 impl Provisional {
@@ -112,18 +105,35 @@ impl<D: Disk> Hosted<D> {
         for kept in std::mem::take(&mut self.kept) {
             let stray = match kept {
                 Kept::SetAside(stray) => stray,
-                Kept::Provisional(copy) if copy.may_be_last_copy(self.keeping) => copy.stray,
-                Kept::Provisional(copy) if copy.is_obsolete(self.replica()) => {
-                    self.remove_copy(&copy.stray);
-                    continue;
+                Kept::Provisional(copy, _) if copy.may_be_last_copy(self.keeping) => {
+                    let kept = self.log().disk().directory().map(|own| copy.hand_over(own));
+                    let Some(stray) = kept.and_then(|kept| self.check(kept)) else { continue };
+                    stray
                 }
-                Kept::Provisional(_) => {
-                    self.kept.push(kept);
+                Kept::Provisional(copy, since_ms) => {
+                    let since_ms = since_ms.unwrap_or(round.now_ms);
+                    if copy.is_obsolete(self.replica()) || self.has_expired(round.now_ms - since_ms)
+                    {
+                        self.remove_copy(&copy.stray);
+                    } else {
+                        self.kept.push(Kept::Provisional(copy, Some(since_ms)));
+                    }
                     continue;
                 }
             };
             round.out.push(Output::Event(Event::SetAside { name: self.name.clone(), stray }));
         }
+    }
+
+    /// Takes over the copies that an earlier process has made.
+    pub fn inherit(&mut self, copies: Vec<Provisional>) {
+        self.kept.extend(copies.into_iter().map(|copy| Kept::Provisional(copy, None)));
+    }
+
+    fn has_expired(&self, age_ms: i64) -> bool {
+        let retention_ms =
+            self.config.retention_ms.filter(|_| self.config.cleanup != Cleanup::Compact);
+        retention_ms.is_some_and(|retention_ms| age_ms as u64 > retention_ms)
     }
 
     fn remove_copy(&mut self, copy: &Stray) {

@@ -1,0 +1,69 @@
+//! A stray directory with a marker file is *provisional*. It belongs to its partition's log, and the
+//! broker deletes it without telling anyone. Removing the marker hands it over to the operator.
+
+use super::LogDirs;
+use super::layout::TopicPartition;
+use super::stray::Stray;
+use crate::storage::disk::{Disk as _, FsDisk};
+use crate::storage::log::{LogError, checkpoint};
+use crate::types::{Epoch, Offset};
+
+/// Has one line: the topic, the partition, the first and the end offset, and the two epochs or −1.
+const MARKER: &str = "klog-provisional";
+
+/// A copy that is needed only if the truncation was stale, and every other copy is lost.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Provisional {
+    pub stray: Stray,
+    /// The leader epoch of the first truncated record.
+    pub first_epoch: Option<Epoch>,
+    pub truncated_in: Option<Epoch>,
+}
+
+impl Provisional {
+    /// Marks a copy that is being made.
+    pub fn mark(
+        copy: &mut FsDisk,
+        (topic, index): &TopicPartition,
+        [start, end]: [Offset; 2],
+        epochs: [Option<Epoch>; 2],
+    ) -> Result<(), LogError> {
+        let [first, last] = epochs.map(|epoch| epoch.map_or(-1, |epoch| epoch.0));
+        checkpoint::write(copy, MARKER, &[format!("{topic} {index} {start} {end} {first} {last}")])
+    }
+
+    /// Returns `None` unless this directory of a data folder has a valid marker.
+    pub(super) fn read(root: &FsDisk, directory: &str) -> Option<(TopicPartition, Self)> {
+        directory.strip_suffix("-stray")?;
+        let disk = FsDisk::existing_on(root.system(), root.path(directory));
+        let epoch = |word: &str| word.parse().ok().filter(|epoch| *epoch >= 0).map(Epoch);
+        let parse = |words: &[&str]| {
+            let [topic, index, start, end, first, last] = *words else { return None };
+            let offsets = Offset(start.parse().ok()?)..Offset(end.parse().ok()?);
+            let stray = Stray { path: disk.root().to_owned(), offsets };
+            let copy = Self { stray, first_epoch: epoch(first), truncated_in: epoch(last) };
+            Some(((topic.to_owned(), index.parse().ok()?), copy))
+        };
+        checkpoint::read_lines(&disk, MARKER, "", |words| parse(words).ok_or("")).ok()?.pop()
+    }
+
+    /// Keeps the copy for good. `beside` is any directory of the same file system.
+    pub fn hand_over(self, beside: &FsDisk) -> Result<Stray, LogError> {
+        let mut disk = FsDisk::existing_on(beside.system(), &self.stray.path);
+        if checkpoint::remove_if_there(&mut disk, MARKER)? {
+            disk.sync_dir()?;
+        }
+        Ok(self.stray)
+    }
+}
+
+impl LogDirs {
+    /// Takes the copies of a log that were found at startup.
+    pub(crate) fn take_copies(&mut self, partition: &TopicPartition) -> Vec<Provisional> {
+        self.folders
+            .iter_mut()
+            .filter_map(|folder| folder.copies.remove(partition))
+            .flatten()
+            .collect()
+    }
+}

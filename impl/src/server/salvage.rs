@@ -90,7 +90,8 @@ pub fn respond(shared: &Shared, &Wanted { id, from, .. }: &Wanted) -> Vec<u8> {
     let (mut held, mut bytes) = (Held { is_hole: true, leads_in, ..Held::default() }, Vec::new());
     if let Some(salvage) = salvage {
         held.epochs = salvage.epochs.iter().map(|entry| (entry.epoch, entry.start)).collect();
-        held.start = held.epochs.first().map_or(salvage.first_base(), |first| first.1);
+        held.start =
+            salvage.first_base().max(held.epochs.first().map_or(Offset(0), |first| first.1));
         match salvage.read(from) {
             Salvaged::Batches(batches) if held.start <= from => {
                 (held.is_hole, bytes) = (false, batches);

@@ -20,7 +20,7 @@ pub use damage::Damage;
 pub use strays::drop_logs;
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,8 +35,9 @@ use super::metadata::{CheckInputs, Metadata};
 use super::responses::Responses;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::exchange::Exchange;
+use super::steps::fetcher::Answer;
 use super::steps::hosted::Hosted;
-use super::steps::parts::{Output, Proposal, Round, Share, Ticket};
+use super::steps::parts::{Output, Proposal, Round, Share, Ticket, Work};
 use super::steps::shard::{self, Config, Shard};
 use crate::controller::CheckInput;
 use crate::groups;
@@ -46,6 +47,7 @@ use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::{Damaged, LogDirs, Opened};
 use crate::storage::disk::FsDisk;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
+use crate::wire::TopicId;
 use crate::witness::PartitionId;
 use chores::Cleaner;
 
@@ -53,6 +55,8 @@ use chores::Cleaner;
 /// heavy load nor a slow disk delays a response for long.
 const ROUND: usize = 256;
 const ROUND_MS: i64 = 100;
+/// How long a round works on the responses that need flushes.
+const SLOW_MS: i64 = 20;
 
 /// The ISR changes of one round, with the number of their shard.
 pub type Proposals = (usize, Vec<Proposal>);
@@ -116,6 +120,9 @@ pub struct Worker {
     is_closing: bool,
     /// The logs that were removed during that task, whose successors it has not flushed.
     replaced: BTreeSet<PartitionId>,
+    next_closed: PartitionId,
+    /// The fetch responses that need flushes, each with its leader and its frame.
+    slow_answers: VecDeque<(BrokerId, Answer, Arc<Vec<u8>>)>,
     is_inquiring: bool,
     offline: offline::Offline,
     /// The replicas that have no log yet. `creations` is how many logs this round may still create.
@@ -160,6 +167,8 @@ impl Worker {
             cleaner: None,
             unclosed: BTreeSet::new(),
             is_closing: false,
+            next_closed: (TopicId([0; 16]), 0),
+            slow_answers: VecDeque::new(),
             replaced: BTreeSet::new(),
             is_inquiring: false,
             offline: offline::Offline::default(),
@@ -180,7 +189,11 @@ impl Worker {
         let shared = self.common.shared.clone();
         loop {
             let has_creations = !self.uncreated.is_empty() && self.has_room_for_log();
-            let due_ms = if has_creations { 0 } else { self.shard.due_ms() };
+            let due_ms = if has_creations || !self.slow_answers.is_empty() {
+                0
+            } else {
+                self.shard.due_ms()
+            };
             let due = Duration::from_millis(due_ms as u64);
             let first = shared.host.until(due, inbox.recv()).await.flatten();
             let mut round = begin_round(&shared);
@@ -219,8 +232,10 @@ impl Worker {
                 if taken < ROUND && round.now_ms < ends_ms { inbox.try_recv().ok() } else { None };
             round.wall_ms = self.common.shared.wall_ms();
         }
+        self.take_slow_answers(round).await?;
         self.create_more(round).await?;
         self.shard.run_timers(&self.metadata, round);
+        self.store_starts()?;
         self.clean_if_due(round.wall_ms)?;
         self.inquire_if_due()?;
         self.probe_if_due()?;
@@ -251,7 +266,11 @@ impl Worker {
             Mail::Metadata if !self.has_stopped => self.apply_metadata(round).await?,
             Mail::Work(ticket, work, frame, sent_ms) => {
                 if let Some(work) = shard::unless_overdue(ticket, work, sent_ms, round) {
+                    let may_delete = matches!(work, Work::LookUp(_));
                     self.shard.take(ticket, work, &frame.bytes, round);
+                    if !may_delete {
+                        return Ok(());
+                    }
                 }
             }
             Mail::Gone(connection) => self.shard.forget(connection),
@@ -261,7 +280,14 @@ impl Worker {
                 self.shard.ask(id, (self.calls, *question), round);
             }
             Mail::Fetched(from, answers, frame, taken) => {
-                self.shard.fetched(from, answers, &frame, round);
+                let is_slow = |answer: &Answer| {
+                    self.shard.get(answer.id).is_some_and(|hosted| hosted.may_flush_for(answer))
+                };
+                let (slow, quick): (Vec<_>, _) = answers.into_iter().partition(is_slow);
+                self.shard.fetched(from, quick, &frame, round);
+                let frame = Arc::new(frame);
+                self.slow_answers
+                    .extend(slow.into_iter().map(|answer| (from, answer, frame.clone())));
                 self.taken.push(taken);
             }
             Mail::Altered(Proposal { partition, request: proposal, expands }, answer) => {
@@ -274,7 +300,7 @@ impl Worker {
                     hosted.step(input, round);
                 }
             }
-            Mail::Cleaned(id) => self.end_cleaning(id, round).await,
+            Mail::Cleaned(id) => self.continue_cleaning(id, round).await?,
             Mail::Compacted(least) => {
                 self.is_inquiring = false;
                 for (id, upto) in least {
@@ -291,6 +317,21 @@ impl Worker {
             Mail::Stop { reply, .. } => drop(reply.send(Some(self.stop(round).await?))),
             Mail::Metadata | Mail::End => {}
         }
+        self.store_starts()
+    }
+
+    /// Handles a few of the responses that need flushes. After a restart or a change of leaders there
+    /// is one for each partition, and the others must not wait for them all.
+    async fn take_slow_answers(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
+        let ends_ms = round.now_ms + SLOW_MS;
+        while round.now_ms < ends_ms
+            && let Some((from, answer, frame)) = self.slow_answers.pop_front()
+        {
+            self.shard.fetched(from, vec![answer], &frame, round);
+            self.store_starts()?;
+            self.common.shared.host.settle().await;
+            round.now_ms = self.common.shared.now_ms();
+        }
         Ok(())
     }
 
@@ -301,6 +342,7 @@ impl Worker {
 
     async fn stop(&mut self, round: &mut Round<'_>) -> Result<Vec<Hosted<FsDisk>>, ServerError> {
         self.cancel_cleaning(|_| true).await;
+        self.finish_chores()?;
         self.tell_offline_of_stop(round);
         self.end_round(round).await?;
         self.shard.all().for_each(Hosted::summarize);

@@ -351,7 +351,7 @@ impl LogDirs {
     pub fn checkpoint(&mut self, logs: &mut [(&mut Log<FsDisk>, Offset)]) -> Result<(), LogError> {
         self.stage(logs);
         for folder in &mut self.folders {
-            folder.write(checkpoint::LOG_START_FILE, |it| Some(it.start).filter(|it| it.0 > 0))?;
+            folder.write_starts()?;
             folder.write(checkpoint::RECOVERY_POINT_FILE, |it| Some(it.recovery_point))?;
             folder.write(checkpoint::HW_FILE, |it| Some(it.high_watermark))?;
         }
@@ -359,6 +359,22 @@ impl LogDirs {
             self.folders.iter().any(|folder| folder.partition_at(log.disk().root()).is_some())
         };
         logs.iter_mut().filter(|it| is_ours(it.0)).try_for_each(|it| it.0.after_checkpoint())
+    }
+
+    /// Makes the starts of these logs durable, with the same number of flushes for any number of logs.
+    pub(crate) fn store_starts(
+        &mut self,
+        logs: &mut [(&mut Log<FsDisk>, Offset)],
+    ) -> Result<(), LogError> {
+        self.stage(logs);
+        let is_unflushed = logs.iter().any(|(log, _)| log.flushed() < log.start());
+        for folder in &mut self.folders {
+            if is_unflushed {
+                folder.write(checkpoint::HW_FILE, |known| Some(known.high_watermark))?;
+            }
+            folder.write_starts()?;
+        }
+        Ok(())
     }
 
     /// Flushes and checkpoints the logs, and then writes the clean shutdown marker (rule D3).

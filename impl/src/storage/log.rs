@@ -6,14 +6,15 @@
 //!
 //! This file has append, flush, read and truncate. Startup finds the segments (`files.rs`), reads
 //! them (`survey.rs`) and repairs them (`recovery.rs`); the formats are in [`batch`], `segment.rs`,
-//! [`checkpoint`] and `snapshot.rs`. Rolls are in `roll.rs`, and compaction in `cleaner.rs`.
-//! `salvage.rs` reads a log that is too damaged to open.
+//! [`checkpoint`] and `snapshot.rs`. Rolls are in `roll.rs`, deletion in `deletion.rs`, and
+//! compaction in `cleaner.rs` and `swap.rs`. `salvage.rs` reads a log that is too damaged to open.
 
 pub mod batch;
 mod check;
 pub mod checkpoint;
 pub(crate) mod cleaner;
 mod copy;
+mod deletion;
 mod files;
 mod recovery;
 mod roll;
@@ -22,6 +23,7 @@ mod segment;
 pub(crate) mod snapshot;
 mod summary;
 mod survey;
+mod swap;
 #[cfg(test)]
 mod tests;
 
@@ -30,13 +32,13 @@ pub use crate::compat::log::*;
 pub use checkpoint::{Checkpoints, EpochStart, Intent};
 pub(crate) use files::aborted;
 pub use recovery::{Recovery, TornTail};
-pub(crate) use roll::Closing;
+pub(crate) use roll::{Closing, Flushes};
 pub(crate) use segment::split_name;
 pub use segment::{Batches, StoredBatch};
 pub(crate) use summary::SUMMARY_FILE;
 pub use survey::{Survey, Visitor};
 
-use std::ops::{ControlFlow, Range};
+use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::sync::Arc;
 
 use crate::storage::disk::{Disk, DiskError, EntryChange, MemDisk, Survival};
@@ -61,7 +63,13 @@ pub struct Log<D> {
     /// offset that it will make durable.
     flushes: Vec<(u64, Offset)>,
     flush_count: u64,
-    rolls_without_flushes: bool,
+    /// Set if a broker does the flushes of rolls and deletions. The segments below this offset have
+    /// been removed.
+    swept: Option<Offset>,
+    /// Whether the log start waits for the data folder's checkpoint.
+    has_unstored_start: bool,
+    /// What is left to do for the last cleaning, with the next step last.
+    swap: Vec<swap::Step>,
     /// The closed segments that may be incomplete after a power loss, oldest first.
     rolled: Vec<Rolled>,
     epochs: Vec<EpochStart>,
@@ -278,7 +286,9 @@ impl<D: Disk> Log<D> {
             flushed: self.flushed,
             flushes: self.flushes.clone(),
             flush_count: self.flush_count,
-            rolls_without_flushes: self.rolls_without_flushes,
+            swept: self.swept,
+            has_unstored_start: self.has_unstored_start,
+            swap: self.swap.clone(),
             rolled: self.rolled.clone(),
             epochs: self.epochs.clone(),
             has_unstored_epochs: self.has_unstored_epochs,
@@ -440,6 +450,10 @@ impl<D: Disk> Log<D> {
     /// record. Recovery would drop its entry anyway, so a change of leader needs no flush.
     pub(crate) fn set_epochs(&mut self, epochs: &[EpochStart]) -> Result<(), LogError> {
         self.check_writable()?;
+        if self.swept.is_some() && self.is_trimmed_to(epochs) {
+            self.epochs = epochs.to_vec();
+            return Ok(());
+        }
         let with_records = |all: &[EpochStart]| all.partition_point(|entry| entry.start < self.leo);
         if epochs[..with_records(epochs)] != self.epochs[..with_records(&self.epochs)] {
             return self.store_epochs(epochs);
@@ -447,6 +461,14 @@ impl<D: Disk> Log<D> {
         self.has_unstored_epochs |= epochs != self.epochs;
         self.epochs = epochs.to_vec();
         Ok(())
+    }
+
+    /// Whether these are the log's epochs from its start on. Recovery trims the stored ones alike.
+    fn is_trimmed_to(&self, epochs: &[EpochStart]) -> bool {
+        let (below, above) =
+            self.epochs.split_at(self.epochs.partition_point(|entry| entry.start <= self.start));
+        let first = below.last().map(|entry| EpochStart { start: self.start, ..*entry });
+        first.iter().chain(above).eq(epochs)
     }
 
     /// Epoch of the last record, if there is one.
@@ -488,6 +510,10 @@ impl<D: Disk> Log<D> {
         mut batches: &[PendingBatch],
     ) -> Result<(), LogError> {
         while let Some(first) = batches.first() {
+            if self.swept.is_some() && self.start == self.leo {
+                // The deleted records must not share a segment with new ones.
+                self.roll_now()?;
+            }
             if !self.fits(self.active().bytes, first) {
                 // If the batch follows an offset gap, start the new segment before the gap where
                 // possible. A gap between segments could be mistaken for a lost file.
@@ -898,46 +924,6 @@ impl<D: Disk> Log<D> {
 
     // ---- Truncate ----
 
-    /// Durably advances the log start: records below it are never read again (rule G5), although
-    /// their bytes stay on disk.
-    ///
-    /// # Panics
-    /// If `start` is outside the log.
-    pub fn advance_start(&mut self, start: Offset) -> Result<(), LogError> {
-        self.check_writable()?;
-        assert!(self.start <= start && start <= self.leo, "{start} is outside the log");
-        let stored = checkpoint::write_offset(&mut self.disk, checkpoint::START_FILE, start);
-        self.fence_on_error(stored)?;
-        self.start = start;
-        Ok(())
-    }
-
-    /// Removes the segments that lie wholly below the log start, rolling first if that includes the
-    /// active one. If a crash leaves some behind, the durable log start hides them.
-    pub(crate) fn delete_segments(&mut self) -> Result<(), LogError> {
-        self.check_writable()?;
-        let deleted = self.remove_below_start();
-        self.fence_on_error(deleted)
-    }
-
-    fn remove_below_start(&mut self) -> Result<(), LogError> {
-        if self.start == self.leo {
-            self.roll_now()?;
-        }
-        let first = self.segment_of(self.start);
-        let base = self.segments[first].base;
-        let is_below = |name: &mut String| {
-            split_name(name).is_some_and(|it| it.0 < base && it.1 != files::SNAPSHOT)
-        };
-        for name in self.companions.extract_if(.., is_below) {
-            self.disk.remove(&name)?;
-        }
-        self.segments.drain(..first).try_for_each(|segment| segment.remove(&mut self.disk))?;
-        // Keep the last marker, which also stands for the unflushed name of the active segment.
-        let removed = self.rolled.partition_point(|rolled| rolled.base < base);
-        self.unmark(removed.min(self.rolled.len().saturating_sub(1)))
-    }
-
     /// Removes everything at or after `offset` and returns the new LEO (rule T6). A batch that
     /// straddles `offset` is removed entirely. If `offset` is at or above the LEO, only the entries
     /// of epochs without records are removed (KAFKA-10706). If it is below the log start, the log
@@ -988,7 +974,9 @@ impl<D: Disk> Log<D> {
 
     /// Replaces the segments with one empty segment.
     fn restart(&mut self, start_at: Offset) -> Result<(), LogError> {
+        self.finish_swap()?;
         checkpoint::write_intent(&mut self.disk, Intent::StartAt(start_at))?;
+        self.swept = self.swept.and(Some(start_at));
         self.unmark(self.rolled.len())?;
         self.note_truncation(start_at)?;
         self.note_restart(start_at)?;
@@ -1011,6 +999,7 @@ impl<D: Disk> Log<D> {
         if offset >= self.leo {
             return Ok(());
         }
+        self.finish_swap()?;
         self.close_now()?;
         let keep = self.segment_of(offset);
         let (position, next_base) = self.boundary(keep, offset)?;
@@ -1064,6 +1053,7 @@ impl<D: Disk> Log<D> {
     /// Returns this log's checkpoint entries. Call it before the checkpoints are written.
     pub(crate) fn before_checkpoint(&mut self, high_watermark: Offset) -> Checkpoints {
         self.checkpointed_start = self.checkpointed_start.max(self.start);
+        self.has_unstored_start = false;
         self.checkpointed_end = self.checkpointed_end.max(self.flushed).max(high_watermark);
         Checkpoints {
             start: self.start,
@@ -1205,9 +1195,9 @@ pub fn holds_records(name: &str) -> bool {
     is_segment(name.strip_suffix(files::SWAP).unwrap_or(name))
 }
 
-/// Whether a file of this name is a producer snapshot at or below `offset`.
-pub(crate) fn is_snapshot_up_to(name: &str, offset: Offset) -> bool {
-    split_name(name).is_some_and(|(at, suffix)| suffix == files::SNAPSHOT && at <= offset)
+/// Whether a file of this name is a producer snapshot at one of these offsets.
+pub(crate) fn is_snapshot_in(name: &str, offsets: RangeInclusive<Offset>) -> bool {
+    split_name(name).is_some_and(|(at, suffix)| suffix == files::SNAPSHOT && offsets.contains(&at))
 }
 
 /// Whether a file of this name is a segment of a log.

@@ -191,8 +191,8 @@ impl<D: Disk> Hosted<D> {
         };
         self.partition.step(input, payload, watch, &mut keep, &mut self.held);
         let log = &self.partition.log;
-        self.was_truncated |= log.start() != start || log.leo() < leo;
-        self.has_deleted |= log.start() > start;
+        self.was_truncated |= log.start() != start && !log.has_unstored_start() || log.leo() < leo;
+        self.has_deleted |= log.start() > start && !log.defers_flushes();
         if self.partition.failure.is_none() {
             self.retention.follow(log, (start, leo), payload, round.wall_ms);
         }
@@ -359,6 +359,16 @@ impl<D: Disk> Hosted<D> {
         if fetches && is_stuck && leo == request.offset {
             self.backoff_ms = max_backoff_ms.min(2 * backoff_ms + 1);
         }
+    }
+
+    /// Whether a response may make the replica wait for flushes, to truncate or to store an epoch.
+    pub fn may_flush_for(&self, answer: &Answer) -> bool {
+        let Some(response) = &answer.response else { return false };
+        let is_new_epoch =
+            response.batches.last().map(|batch| batch.epoch) > self.replica().log().epochs.latest();
+        is_new_epoch
+            || response.diverging.is_some()
+            || response.error == ErrorCode::OffsetOutOfRange
     }
 
     /// Returns the time when the fetch backoff ends.

@@ -45,6 +45,9 @@ pub struct Retention {
     pub times: Times,
     /// No key occurs twice below this offset.
     clean: Offset,
+    /// The same before the last cleaning, which a crash undoes until its swap is complete.
+    #[serde(skip)]
+    clean_before: Offset,
     /// Every replica has compacted its log up to this offset. Only tombstones below it are removed.
     #[serde(skip)]
     pub clean_everywhere: Offset,
@@ -133,7 +136,7 @@ impl Retention {
 
     /// Returns the offset below which no key occurs twice.
     pub fn clean(&self, log: &Log<impl Disk>) -> Offset {
-        self.clean.max(log.start())
+        if log.is_swapping() { self.clean_before } else { self.clean }.max(log.start())
     }
 
     /// Returns the end offset of a batch with expired tombstones, if there is one.
@@ -177,6 +180,7 @@ impl Retention {
         if self.cleaning.take().is_none() || !log.swap_in(cleaned)? {
             return log.discard_cleaned().map(|()| false);
         }
+        self.clean_before = self.clean;
         (self.clean, self.next_expiry) = (clean, next_expiry);
         self.times.replace_front(times, end);
         self.times.keep(log.start()..log.leo());

@@ -29,11 +29,6 @@ const TICK_MS: i64 = 50;
 /// A produce may wait this long in the shard's queue, however short its timeout is.
 const QUEUE_MS: i32 = 5000;
 
-/// After a retention run, the next run waits at least this many times the run's duration, up to a
-/// limit. Each deletion needs several flushes, which would starve other work on a slow disk.
-const RETENTION_REST: i64 = 9;
-const MAX_RETENTION_REST_MS: i64 = 60_000;
-
 /// The broker settings that a shard uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Config {
@@ -61,23 +56,13 @@ struct Timers {
     tick_at: i64,
     lag_check_at: i64,
     retention_at: i64,
-    /// When this round began to apply retention.
-    retaining_since: Option<i64>,
+
     cleaning_at: i64,
     /// The partitions that the cleaner has yet to check in this pass.
     uncleaned: Vec<PartitionId>,
     /// The partitions whose expired tombstones cannot be removed until the other replicas have
     /// compacted their logs too.
     inquiries: BTreeMap<PartitionId, Offset>,
-}
-
-impl Timers {
-    fn rest_from_retention(&mut self, now_ms: i64) {
-        if let Some(since) = self.retaining_since.take() {
-            let rest = MAX_RETENTION_REST_MS.min((now_ms - since) * RETENTION_REST);
-            self.retention_at = self.retention_at.max(now_ms + rest);
-        }
-    }
 }
 
 type Coordinating<'a, D> = Result<(&'a mut Coordinator, &'a mut Hosted<D>), ErrorCode>;
@@ -197,13 +182,12 @@ impl<D: Disk> Shard<D> {
         hosted
     }
 
-    /// Carries out a deletion that has waited for the controller. If retention planned it, the time
-    /// that it takes counts as a retention run.
-    pub fn delete_if_allowed(&mut self, id: PartitionId, round: &mut Round<'_>) {
-        let Some(hosted) = self.touch(id) else { return };
-        if hosted.delete_if_allowed(round) {
-            self.timers.retaining_since.get_or_insert(round.now_ms);
-        }
+    /// Whether a step of this round has advanced a log start that is not durable yet.
+    pub fn has_unstored_starts(&self) -> bool {
+        self.touched
+            .iter()
+            .filter_map(|id| self.get(*id))
+            .any(|hosted| hosted.log().has_unstored_start())
     }
 
     /// Drops the parked fetch of a closed connection.
@@ -282,9 +266,7 @@ impl<D: Disk> Shard<D> {
         // As in Kafka, check for lag twice per `replica.lag.time.max.ms` (rule S1).
         let checks_lag = is_due(&mut timers.lag_check_at, config.lag_max_ms / 2, now_ms);
         let retains = is_due(&mut timers.retention_at, config.retention_interval_ms, now_ms);
-        if retains {
-            timers.retaining_since.get_or_insert(now_ms);
-        }
+
         timers.tick_at = timers.lag_check_at.min(now_ms + TICK_MS);
         for (id, hosted) in &mut self.hosted {
             if hosted.tick(checks_lag, round) || retains {
@@ -376,7 +358,6 @@ impl<D: Disk> Shard<D> {
 
     /// Completes the delayed produces that are committed.
     pub fn complete(&mut self, round: &Round<'_>) {
-        self.timers.rest_from_retention(round.now_ms);
         for id in &self.touched {
             self.hosted.get_mut(id).into_iter().for_each(|it| it.complete_produces(round));
         }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::oneshot;
 
 use super::Worker;
+use crate::partition::Partition;
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
 use crate::server::shared::Mail;
@@ -16,11 +17,15 @@ use crate::server::steps::retention::Successors;
 use crate::storage::log::Closing;
 use crate::witness::PartitionId;
 
+/// The most logs in one background flush. The shard writes and removes their files in one go.
+const CLOSINGS: usize = 8;
+
 /// A cleaning that is under way. A shard has one at a time.
 pub struct Cleaner {
     partition: PartitionId,
     is_cancelled: Arc<AtomicBool>,
-    done: oneshot::Receiver<Successors>,
+    /// Has no segments if the task has only flushed a step of the swap.
+    done: oneshot::Receiver<Option<Successors>>,
 }
 
 impl Worker {
@@ -29,12 +34,20 @@ impl Worker {
         let may_clean = self.cleaner.is_none() && !self.metadata.keeps_everything();
         let next = may_clean.then(|| self.shard.next_cleaning(wall_ms));
         let Some((partition, order)) = next.flatten() else { return Ok(()) };
+        self.start_cleaner(partition, order.policy.is_cancelled.clone(), || Ok(Some(order.run())))
+    }
+
+    fn start_cleaner(
+        &mut self,
+        partition: PartitionId,
+        is_cancelled: Arc<AtomicBool>,
+        work: impl FnOnce() -> Result<Option<Successors>, ServerError> + Send + 'static,
+    ) -> Result<(), ServerError> {
         let (shared, number) = (self.common.shared.clone(), self.number);
-        let (is_cancelled, (finish, done)) =
-            (order.policy.is_cancelled.clone(), oneshot::channel());
+        let (finish, done) = oneshot::channel();
         self.cleaner = Some(Cleaner { partition, is_cancelled: is_cancelled.clone(), done });
         self.common.shared.spawn("cleaner", async move {
-            let successors = order.run();
+            let successors = work()?;
             shared.host.settle().await;
             if !is_cancelled.load(Ordering::SeqCst) {
                 shared.send(number, Mail::Cleaned(partition));
@@ -44,12 +57,39 @@ impl Worker {
         })
     }
 
-    pub(super) async fn end_cleaning(&mut self, id: PartitionId, round: &mut Round<'_>) {
-        let Some(cleaner) = self.cleaner.take_if(|it| it.partition == id) else { return };
-        // If the cleaner panicked, there is no result and the broker fails anyway.
-        if let (Ok(successors), Some(hosted)) = (cleaner.done.await, self.shard.touch(id)) {
+    /// Takes the next step of a cleaning, and starts the flush that must follow it.
+    pub(super) async fn continue_cleaning(
+        &mut self,
+        id: PartitionId,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let Some(cleaner) = self.cleaner.take_if(|cleaner| cleaner.partition == id) else {
+            return Ok(());
+        };
+        // If the cleaner has failed, there is no result and the broker fails anyway.
+        let (Ok(done), Some(hosted)) = (cleaner.done.await, self.shard.touch(id)) else {
+            return Ok(());
+        };
+        if let Some(successors) = done {
             hosted.cleaned(successors, round);
+        } else {
+            let continued = hosted.partition.log.continue_swap();
+            hosted.check(continued);
         }
+        let Some(flushes) = hosted.log().swap_flushes() else { return Ok(()) };
+        let files = self.common.shared.host.files();
+        let flush = move || flushes.flush(&*files).map_err(|error| ServerError::disk(&error));
+        self.start_cleaner(id, Arc::default(), move || flush().map(|()| None))
+    }
+
+    /// Completes the steps that have advanced a log start, with one checkpoint for all (rule D5).
+    pub(super) fn store_starts(&mut self) -> Result<(), ServerError> {
+        if !self.shard.has_unstored_starts() {
+            return Ok(());
+        }
+        let advanced = self.shard.all().filter(|hosted| hosted.log().has_unstored_start());
+        let mut logs: Vec<_> = advanced.map(Hosted::for_checkpoint).collect();
+        Ok(lock(&self.common.storage).dirs().store_starts(&mut logs)?)
     }
 
     /// Cancels the cleaning if its partition satisfies `is_such`, and waits for the cleaner to
@@ -68,20 +108,36 @@ impl Worker {
         self.unclosed.extend(touched.iter().filter(has_rolled));
     }
 
-    /// Starts to flush the segments that rolls have closed. The shard gets [`Mail::Closed`] when
+    /// Starts the flushes that rolls and deletions need. The shard gets [`Mail::Closed`] when
     /// that is done.
     pub(super) fn close_if_due(&mut self) -> Result<(), ServerError> {
         if self.is_closing || self.unclosed.is_empty() {
             return Ok(());
         }
-        let begin = |id| Some((id, self.shard.get(id)?.log().begin_closing()?));
-        let closings: Vec<_> =
-            std::mem::take(&mut self.unclosed).into_iter().filter_map(begin).collect();
+        // The logs take turns, so that a busy one starves no other.
+        let (later, earlier) =
+            (self.unclosed.range(self.next_closed..), self.unclosed.range(..self.next_closed));
+        let mut closings = Vec::new();
+        for id in later.chain(earlier).take(CLOSINGS).copied().collect::<Vec<_>>() {
+            self.unclosed.remove(&id);
+            self.next_closed = (id.0, id.1 + 1);
+            let Some(Partition { log, producers, .. }) =
+                self.shard.touch(id).map(|hosted| &mut hosted.partition)
+            else {
+                continue;
+            };
+            if log.needs_closing() {
+                closings.push((id, log.begin_closing(&producers.snapshot(log.start()))?));
+            }
+        }
         let (shared, number) = (self.common.shared.clone(), self.number);
         self.is_closing = true;
         self.common.shared.spawn("flusher", async move {
             for (_, closing) in &closings {
-                closing.flush(&*shared.host.files()).map_err(|error| ServerError::disk(&error))?;
+                closing
+                    .flushes
+                    .flush(&*shared.host.files())
+                    .map_err(|error| ServerError::disk(&error))?;
                 shared.host.settle().await;
             }
             shared.send(number, Mail::Closed(closings));
@@ -98,6 +154,24 @@ impl Worker {
             }
         }
         self.replaced.clear();
+    }
+
+    /// Completes the swaps and deletions of a shard that stops.
+    pub(super) fn finish_chores(&mut self) -> Result<(), ServerError> {
+        if let Some(why) = self.shard.failure() {
+            return Err(ServerError::disk(&why));
+        }
+        let files = self.common.shared.host.files();
+        for Partition { log, producers, .. } in self.shard.all().map(|hosted| &mut hosted.partition)
+        {
+            log.finish_swap()?;
+            if log.needs_closing() {
+                let closing = log.begin_closing(&producers.snapshot(log.start()))?;
+                closing.flushes.flush(&*files).map_err(|error| ServerError::disk(&error))?;
+                log.finish_closing(&closing)?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes a checkpoint if one is due (rule D1). This normally happens in the background,

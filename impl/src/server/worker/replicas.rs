@@ -161,7 +161,7 @@ impl Worker {
             if is_new || known.is_none_or(differs) {
                 hosted.step(ReplicaInput::metadata(now_ms, image, notice), round);
                 hosted.doubt_start();
-                self.shard.delete_if_allowed(id, round);
+                hosted.delete_if_allowed(round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);
@@ -274,7 +274,7 @@ impl Worker {
         let has_lost_front = storage.lost_fronts.remove(&id);
         let copies = storage.dirs().take_copies(&name);
         drop(storage);
-        log.roll_without_flushes();
+        log.defer_flushes();
         let slot = self.common.acknowledged.slot(&name, &log);
         self.slots.insert(id, slot.map_err(|it| ServerError::disk(&it))?);
         let config = replica::Config {

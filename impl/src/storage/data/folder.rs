@@ -291,6 +291,12 @@ impl Folder {
         Some(parse_directory(name)?.0)
     }
 
+    pub fn write_starts(&mut self) -> Result<(), LogError> {
+        self.write(checkpoint::LOG_START_FILE, |known| {
+            Some(known.start).filter(|start| start.0 > 0)
+        })
+    }
+
     pub fn write(
         &mut self,
         name: &str,

@@ -15,7 +15,7 @@ use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
 use crate::storage::log::batch::{self, BatchHeader};
 use crate::storage::log::checkpoint::{self, Checkpoints};
 use crate::storage::log::salvage::{Hole, Salvage, Salvaged, epoch_at};
-use crate::storage::log::{EpochStart, Log, LogConfig, LogError, is_snapshot_up_to};
+use crate::storage::log::{EpochStart, Log, LogConfig, LogError, is_snapshot_in};
 use crate::types::Offset;
 use crate::wire::TopicId;
 
@@ -199,7 +199,9 @@ impl Rebuild {
         self.log.flush()?;
         self.log.advance_start(self.start)?;
         let disk = self.log.disk_mut();
-        for name in self.damaged.list()?.iter().filter(|name| is_snapshot_up_to(name, leo)) {
+        for name in
+            self.damaged.list()?.iter().filter(|name| is_snapshot_in(name, self.start..=leo))
+        {
             if let (Some(_), Ok(Some(bytes))) = (&self.epochs, self.damaged.read_file(name)) {
                 disk.replace(name, &bytes)?;
             }

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::LogError;
 use crate::storage::disk::Disk;
 use crate::types::{BrokerEpoch, Epoch, Offset};
+pub(crate) use text::{of as text_of, read as read_lines, write};
 use text::{parse_number, read};
-pub(crate) use text::{read as read_lines, write};
 
 // ---- Leader epochs ----
 
@@ -241,13 +241,21 @@ pub(super) fn read_compacted<D: Disk>(disk: &D) -> Result<Option<Offset>, LogErr
 /// Raises the offset in [`COMPACTED_FILE`] to `end`, the end of a compaction gap within a segment.
 /// If the file is damaged, any part of the log up to `leo` may have gaps.
 pub(super) fn note_gap<D: Disk>(disk: &mut D, end: Offset, leo: Offset) -> Result<(), LogError> {
+    raised_gap(disk, end, leo)?.map_or(Ok(()), |end| write_offset(disk, COMPACTED_FILE, end))
+}
+
+/// Returns the offset that [`note_gap`] would write, if any.
+pub(super) fn raised_gap<D: Disk>(
+    disk: &D,
+    end: Offset,
+    leo: Offset,
+) -> Result<Option<Offset>, LogError> {
     if disk.len(COMPACTED_FILE)? == Some(0) {
-        return Ok(());
+        return Ok(None);
     }
     match read_compacted(disk) {
-        Ok(noted) if noted >= Some(end) => Ok(()),
-        Ok(_) => write_offset(disk, COMPACTED_FILE, end),
-        Err(LogError::CorruptText { .. }) => write_offset(disk, COMPACTED_FILE, end.max(leo)),
+        Ok(noted) => Ok((noted < Some(end)).then_some(end)),
+        Err(LogError::CorruptText { .. }) => Ok(Some(end.max(leo))),
         Err(error) => Err(error),
     }
 }

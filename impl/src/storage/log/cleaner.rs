@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::batch::{self, BatchError, BatchHeader, Record};
 use super::check::checked;
-use super::files::{CLEANED, SNAPSHOT, SWAP};
+use super::files::CLEANED;
 use super::segment::{Segment, SegmentReader};
-use super::{EpochStart, Log, LogConfig, LogError, checkpoint, split_name};
+use super::{EpochStart, Log, LogConfig, LogError, checkpoint};
 use crate::storage::disk::Disk;
 use crate::types::Offset;
 
@@ -68,7 +68,7 @@ pub struct Cleaning {
 #[derive(Debug)]
 pub struct Cleaned {
     /// Each run of adjacent segments with its replacement, which is `None` if nothing changed.
-    groups: Vec<(Vec<Segment>, Option<Segment>)>,
+    pub(super) groups: Vec<(Vec<Segment>, Option<Segment>)>,
     /// Below this offset no key occurs twice.
     pub clean: Offset,
     /// The end offset of the last replacement segment.
@@ -187,7 +187,7 @@ impl Cleaning {
     }
 }
 
-fn groups_len(groups: &[(Vec<Segment>, Option<Segment>)]) -> usize {
+pub(super) fn groups_len(groups: &[(Vec<Segment>, Option<Segment>)]) -> usize {
     groups.iter().map(|group| group.0.len()).sum()
 }
 
@@ -301,57 +301,16 @@ impl<D: Disk> Log<D> {
         let bytes = |from: usize| segments[from..].iter().map(|it| it.bytes).sum();
         let bytes = (bytes(self.segment_of(dirty.start)), bytes(0));
         let (start, epochs, config) = (self.start, self.epochs.clone(), self.config);
-        (end > start).then_some(Cleaning { segments, start, dirty, bytes, epochs, config })
-    }
-
-    /// Installs the cleaned segments. Returns false, and changes nothing, if a segment was deleted
-    /// during the cleaning. The caller must check that the log was not truncated.
-    pub(crate) fn swap_in(&mut self, cleaned: Cleaned) -> Result<bool, LogError> {
-        self.check_writable()?;
-        let planned = cleaned.groups.iter().flat_map(|group| &group.0);
-        if !planned.eq(self.segments.iter().take(groups_len(&cleaned.groups))) {
-            return Ok(false);
-        }
-        let swapped = self.swap_all(cleaned);
-        self.fence_on_error(swapped).map(|()| true)
-    }
-
-    fn swap_all(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
-        checkpoint::note_gap(&mut self.disk, cleaned.end, self.leo)?;
-        let changed = cleaned.groups.into_iter().filter_map(|(old, new)| Some((old, new?)));
-        let changed: Vec<_> = changed.collect();
-        if changed.is_empty() {
-            return Ok(());
-        }
-        let name = |new: &Segment, suffix| format!("{}{suffix}", new.log_name);
-        for (_, new) in &changed {
-            // After this rename, recovery uses the new segment and removes the segments that it
-            // covers.
-            self.disk.rename(&name(new, CLEANED), &name(new, SWAP))?;
-            self.disk.sync_dir()?;
-        }
-        for (old, _) in &changed {
-            let is_stale = |name: &mut String| {
-                let is_of = |base| old.iter().any(|segment| segment.base == base);
-                split_name(name).is_some_and(|(base, kind)| is_of(base) && kind != SNAPSHOT)
-            };
-            self.companions.extract_if(.., is_stale).try_for_each(|it| self.disk.remove(&it))?;
-            // Remove the first old segment too, although the rename below would overwrite it.
-            // Otherwise its log file would briefly be paired with the new index.
-            old.iter().try_for_each(|segment| segment.remove(&mut self.disk))?;
-        }
-        self.disk.sync_dir()?;
-        for (old, new) in changed {
-            // The index is not flushed, because a log can be read without it.
-            let index: Vec<u8> = new.index.iter().flat_map(|entry| entry.encode()).collect();
-            self.disk.create(&new.index_name)?;
-            self.disk.append(&new.index_name, &index)?;
-            self.disk.rename(&name(&new, SWAP), &new.log_name)?;
-            self.disk.open(&new.log_name)?;
-            let at = self.segments.partition_point(|segment| segment.base < new.base);
-            self.segments.splice(at..at + old.len(), [new]);
-        }
-        Ok(self.disk.sync_dir()?)
+        // Deleted segments must go first, or they would go while the cleaner reads them.
+        let is_settled = self.segment_of(start) == 0 && !self.is_swapping();
+        (is_settled && end > start).then_some(Cleaning {
+            segments,
+            start,
+            dirty,
+            bytes,
+            epochs,
+            config,
+        })
     }
 
     /// Returns the offset from which to serve a consumer that fetches at `from`. The result lies in

@@ -91,7 +91,9 @@ impl<D: Disk> Log<D> {
             flushed: unflushed.max(known.recovery_point.min(leo)),
             flushes: Vec::new(),
             flush_count: 0,
-            rolls_without_flushes: false,
+            swept: None,
+            has_unstored_start: false,
+            swap: Vec::new(),
             rolled: marked.into_iter().map(|base| Rolled { base, number: 0 }).collect(),
             epochs: survey.epochs.clone(),
             has_unstored_epochs: false,
@@ -152,6 +154,11 @@ impl<D: Disk> Log<D> {
             // After an interrupted full truncation the scan of the log ignores the epoch file. The
             // file may still hold old entries, so overwrite it unconditionally.
             return checkpoint::write_epochs(&mut self.disk, &[]);
+        }
+        if survey.outer.start > Offset(0) && self.is_trimmed_to(&kept) {
+            // A broker leaves the entries of deleted records in the file.
+            self.epochs = kept;
+            return Ok(());
         }
         self.store_epochs(&kept)
     }

@@ -11,7 +11,7 @@ use klog_host::Files;
 
 use super::files::UNFLUSHED;
 use super::segment::Segment;
-use super::{Log, LogError, checkpoint};
+use super::{Log, LogError, checkpoint, snapshot};
 use crate::storage::disk::{Disk, DiskError, DiskOp};
 use crate::types::Offset;
 
@@ -23,16 +23,29 @@ pub(super) struct Rolled {
     pub number: u64,
 }
 
-/// A background flush of closed segments; see [`Log::begin_closing`].
+/// A background flush of closed segments and of a producer snapshot; see [`Log::begin_closing`].
 #[derive(Debug)]
 pub(crate) struct Closing {
-    files: Vec<PathBuf>,
-    directory: PathBuf,
+    pub flushes: Flushes,
     number: u64,
+    /// How far the log was swept at the beginning, and how far it may be afterwards.
+    sweep: Option<[Offset; 2]>,
 }
 
-impl Closing {
-    /// Flushes the segments, and then their directory. Retention may have removed them meanwhile.
+/// Files of one log that another thread can flush.
+#[derive(Debug)]
+pub(crate) struct Flushes {
+    files: Vec<PathBuf>,
+    directory: PathBuf,
+}
+
+impl Flushes {
+    pub(super) fn of(disk: &impl Disk, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let files = names.into_iter().map(|name| disk.path(name.as_ref())).collect();
+        Self { files, directory: disk.path("") }
+    }
+
+    /// Flushes the files, and then their directory. They may have been removed meanwhile.
     pub fn flush(&self, system: &dyn Files) -> Result<(), DiskError> {
         let unless_removed = |(op, path): (_, &PathBuf), flushed: io::Result<()>| match flushed {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -55,9 +68,9 @@ fn marker(base: Offset) -> String {
 }
 
 impl<D: Disk> Log<D> {
-    /// Lets rolls leave the flush of the previous segment to [`Self::begin_closing`].
-    pub(crate) fn roll_without_flushes(&mut self) {
-        self.rolls_without_flushes = true;
+    /// Lets rolls and deletions leave their flushes to [`Self::begin_closing`].
+    pub(crate) fn defer_flushes(&mut self) {
+        self.swept = Some(self.segments[0].base);
     }
 
     /// Rolls the active segment, unless it is empty.
@@ -69,7 +82,7 @@ impl<D: Disk> Log<D> {
 
     /// Starts a new segment at `base`, the new LEO.
     pub(super) fn roll(&mut self, base: Offset) -> Result<(), LogError> {
-        if base > self.leo || !self.rolls_without_flushes {
+        if base > self.leo || !self.defers_flushes() {
             return self.flush_and_roll(base);
         }
         let closed = self.active().base;
@@ -104,17 +117,22 @@ impl<D: Disk> Log<D> {
     }
 
     pub(crate) fn needs_closing(&self) -> bool {
-        !self.rolled.is_empty()
+        !self.rolled.is_empty() || self.needs_sweep()
     }
 
-    /// Returns the flushes that the closed segments need, if any. The caller performs them, and
-    /// then calls [`Self::finish_closing`].
-    pub(crate) fn begin_closing(&self) -> Option<Closing> {
-        let number = self.rolled.last()?.number;
+    /// Returns the flushes that rolls and deletions need. The caller performs them, and then calls
+    /// [`Self::finish_closing`]. `producers` is the producer state at the log start.
+    pub(crate) fn begin_closing(
+        &mut self,
+        producers: &[snapshot::Entry],
+    ) -> Result<Closing, LogError> {
+        let sweep = self.swept.filter(|_| self.needs_sweep()).map(|swept| [swept, self.start]);
+        let snapshot = sweep.map_or(Ok(None), |_| self.begin_sweep(producers));
+        let snapshot = self.fence_on_error(snapshot)?;
         let segments = self.rolled.iter().map(|rolled| Segment::at(rolled.base));
         let names = segments.flat_map(|segment| [segment.log_name, segment.index_name]);
-        let files = names.map(|name| self.disk.path(&name)).collect();
-        Some(Closing { files, directory: self.disk.path(""), number })
+        let flushes = Flushes::of(&self.disk, names.chain(snapshot.map(Into::into)));
+        Ok(Closing { flushes, number: self.flush_count, sweep })
     }
 
     pub(crate) fn finish_closing(&mut self, closing: &Closing) -> Result<(), LogError> {
@@ -125,7 +143,14 @@ impl<D: Disk> Log<D> {
             self.flushed = self.flushed.max(end);
         }
         let unmarked = self.unmark(count);
-        self.fence_on_error(unmarked)
+        self.fence_on_error(unmarked)?;
+        let Some([from, to]) = closing.sweep else { return Ok(()) };
+        // The log may have started anew, or have begun a swap.
+        if self.swept != Some(from) || to > self.start || self.is_swapping() {
+            return Ok(());
+        }
+        let swept = self.finish_sweep(to);
+        self.fence_on_error(swept)
     }
 
     /// Makes the closed segments and the name of the active one durable. The markers stay.

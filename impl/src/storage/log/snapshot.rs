@@ -5,7 +5,7 @@
 //! deduplication, oldest first. Kafka can read such a file, and uses each producer's last entry.
 
 use super::files::SNAPSHOT;
-use super::{Log, LogError, split_name};
+use super::{Log, LogError, checkpoint, split_name};
 use crate::storage::disk::Disk;
 use crate::types::Offset;
 
@@ -60,10 +60,10 @@ impl<D: Disk> Log<D> {
         all.sort_by_key(|it| (it.0 < self.start, it.0.0.abs_diff(self.start.0)));
         for (offset, name) in all {
             if let Ok(entries) = decode(&self.disk.read_file(name)?.unwrap_or_default()) {
-                return Ok((offset.max(self.start), entries));
+                return Ok((offset.max(self.segments[0].base), entries));
             }
         }
-        Ok((self.start, Vec::new()))
+        Ok((self.segments[0].base, Vec::new()))
     }
 
     /// The entries of the snapshot at this offset, if there is a valid one.
@@ -95,14 +95,32 @@ impl<D: Disk> Log<D> {
     pub(crate) fn store_snapshot(&mut self, at: Offset, entries: &[Entry]) -> Result<(), LogError> {
         self.check_writable()?;
         let name = format!("{:020}{SNAPSHOT}", at.0);
-        let mut store = || {
-            self.disk.replace(&name, &encode(entries))?;
-            self.companions.retain(|it| *it != name);
-            let is_older = |it: &mut String| offset_of(it).is_some_and(|offset| offset < at);
-            self.companions.extract_if(.., is_older).try_for_each(|it| self.disk.remove(&it))
-        };
-        let stored = store().map_err(LogError::from);
+        let replaced = self.disk.replace(&name, &encode(entries)).map_err(LogError::from);
+        self.companions.retain(|other| *other != name);
         self.companions.push(name);
+        let stored = replaced.and_then(|()| self.remove_snapshots_below(at));
         self.fence_on_error(stored)
+    }
+
+    /// Writes a snapshot without a flush, unless there is a valid one. Returns its name.
+    pub(super) fn write_snapshot(
+        &mut self,
+        at: Offset,
+        entries: &[Entry],
+    ) -> Result<String, LogError> {
+        let name = format!("{:020}{SNAPSHOT}", at.0);
+        if self.snapshot_at(at)?.is_none() {
+            checkpoint::remove_if_there(&mut self.disk, &name)?;
+            self.disk.create(&name)?;
+            self.disk.append(&name, &encode(entries))?;
+            self.companions.retain(|other| *other != name);
+            self.companions.push(name.clone());
+        }
+        Ok(name)
+    }
+
+    pub(super) fn remove_snapshots_below(&mut self, at: Offset) -> Result<(), LogError> {
+        let is_older = |name: &mut String| offset_of(name).is_some_and(|offset| offset < at);
+        Ok(self.companions.extract_if(.., is_older).try_for_each(|name| self.disk.remove(&name))?)
     }
 }

@@ -71,13 +71,12 @@ impl<D: Disk> Hosted<D> {
         self.delete_if_allowed(round);
     }
 
-    /// Carries out as much of the planned deletion as the controller has allowed. Returns whether
-    /// that has deleted expired records.
-    pub fn delete_if_allowed(&mut self, round: &mut Round<'_>) -> bool {
+    /// Carries out as much of the planned deletion as the controller has allowed.
+    pub fn delete_if_allowed(&mut self, round: &mut Round<'_>) {
         let (epoch, from) = (self.leader_epoch(), self.log().start());
         let Some(planned) = self.planned.take().filter(|planned| Some(planned.epoch) == epoch)
         else {
-            return false;
+            return;
         };
         let deletable = self.replica().checks().map(|checks| checks.deletable.unwrap_or_default());
         let to = deletable.map_or(planned.start, |deletable| deletable.min(planned.start));
@@ -87,10 +86,9 @@ impl<D: Disk> Hosted<D> {
         }
         let offsets = from..to.min(planned.expired);
         if offsets.is_empty() {
-            return false;
+            return;
         }
         round.out.push(Output::Event(Event::Expired { name: self.name.clone(), offsets }));
-        true
     }
 
     /// Treats the log as damaged if it starts later than any deletion explains. A starting broker

@@ -31,8 +31,10 @@ impl<D: Disk> Hosted<D> {
         } else {
             (log.start(), producers.read_snapshot(log, hw)?)
         };
-        log.for_each_header(from, |header| {
-            retention.times.append(header, log.segment_base(header.base_offset), wall_ms);
+        log.for_each_header(from.min(producers_from), |header| {
+            if header.next_offset() > from {
+                retention.times.append(header, log.segment_base(header.base_offset), wall_ms);
+            }
             if header.next_offset() > producers_from {
                 producers.append(header, hw);
             }

@@ -124,9 +124,6 @@ impl<D: Disk> Hosted<D> {
     where
         D: Clone,
     {
-        // Delete old segments before planning. Otherwise the shard would delete them at the end of
-        // the round, while the cleaner is reading them.
-        self.delete_segments();
         self.roll_if_due(wall_ms);
         let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);
         let cleaning = self.retention.plan((log, replica.hw()), config, wall_ms)?;

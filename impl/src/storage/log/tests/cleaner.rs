@@ -67,6 +67,7 @@ fn clean<D: Disk + Clone>(log: &mut Log<D>, from: u64, policy: &Policy) -> Resul
     let cleaned = cleaning.run((&old, log.disk_mut()), policy, |_, _| {})?;
     let upto = cleaned.clean.0;
     assert!(log.swap_in(cleaned)?);
+    log.finish_swap()?;
     Ok(upto)
 }
 
@@ -245,5 +246,26 @@ fn a_thinned_batch_keeps_its_codec() {
         assert!(unpacked.records().map(Result::unwrap).eq(records[1..].iter().cloned()));
         assert_eq!((header.compression(), header.next_offset()), (codec as u8, Offset(3)));
         assert_eq!(thinned.len() < 20_000, codec > 0);
+    }
+}
+
+#[test]
+fn a_log_is_read_and_truncated_at_each_step_of_a_swap() {
+    for steps in 0..8 {
+        let mut log = log_of(MemDisk::new(), SMALL, "a b a b a c");
+        let (kept, old) = (latest(&seen(&log)), log.disk().clone());
+        let cleaning = log.plan_cleaning(Offset(0), log.leo()).unwrap();
+        let cleaned = cleaning.run((&old, log.disk_mut()), &at(0), |_, _| {}).unwrap();
+        assert!(log.swap_in(cleaned).unwrap());
+        for name in log.disk().list().unwrap() {
+            log.disk_mut().sync_file(&name).unwrap();
+        }
+        for _ in 0..steps {
+            log.disk_mut().sync_dir().unwrap();
+            log.continue_swap().unwrap();
+        }
+        assert_eq!(seen(&log), kept);
+        log.truncate_to(Offset(5)).unwrap();
+        assert_eq!(seen(&reopened(log.into_disk(), SMALL)), kept[..2], "after {steps} steps");
     }
 }

@@ -9,7 +9,7 @@ use crate::storage::log::{Checkpoints, StoredBatch, Survey, checkpoint};
 /// Returns a log with three segments, of which only the first record is flushed.
 fn rolled() -> Log<MemDisk> {
     let (mut log, _) = open(MemDisk::new(), LogConfig::default());
-    log.roll_without_flushes();
+    log.defer_flushes();
     put(&mut log, 1, &[0]);
     log.flush().unwrap();
     for value in 1..4 {
@@ -26,7 +26,7 @@ fn a_roll_flushes_nothing_until_its_segment_is_closed() {
     let mut log = rolled();
     assert_eq!((log.flushed(), log.durable().unwrap()), (Offset(1), Offset(1)));
     assert!(log.plan_cleaning(Offset(0), log.leo()).is_none());
-    let closing = log.begin_closing().unwrap();
+    let closing = log.begin_closing(&[]).unwrap();
     for name in log.disk().list().unwrap() {
         log.disk_mut().sync_file(&name).unwrap();
     }
@@ -60,4 +60,20 @@ fn an_epoch_is_stored_before_its_first_record_and_no_earlier() {
     assert_eq!(checkpoint::read_epochs(log.disk()).unwrap(), epochs(&[(1, 0)]));
     put(&mut log, 2, &[1]);
     assert_eq!(checkpoint::read_epochs(log.disk()).unwrap(), epochs(&[(1, 0), (2, 1)]));
+}
+
+#[test]
+fn a_deletion_changes_no_file_and_its_segments_wait_for_the_producer_snapshot() {
+    let mut log = rolled();
+    let before = log.disk().clone();
+    log.advance_start(Offset(3)).unwrap();
+    log.set_epochs(&epochs(&[(1, 3)])).unwrap();
+    assert!(*log.disk() == before && log.has_unstored_start());
+    assert_eq!(log.snapshot().unwrap(), (Offset(0), Vec::new()), "the segments have the producers");
+    let producers = vec![[7, 0, 2, 2, 0, 0, -1, -1]];
+    let closing = log.begin_closing(&producers).unwrap();
+    assert!(log.disk().len(FIRST_LOG).unwrap().is_some());
+    log.finish_closing(&closing).unwrap();
+    assert!(log.disk().len(FIRST_LOG).unwrap().is_none() && !log.needs_closing());
+    assert_eq!(log.snapshot().unwrap(), (Offset(3), producers));
 }

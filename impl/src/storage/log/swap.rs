@@ -1,0 +1,140 @@
+//! Puts cleaned segments in the place of the old ones.
+//!
+//! The log reads the new segments at once, under their temporary names. The files follow in steps,
+//! each of which must be durable before the next. A broker does those flushes in the background.
+
+use super::cleaner::{Cleaned, groups_len};
+use super::files::{CLEANED, SNAPSHOT, SWAP};
+use super::segment::Segment;
+use super::{Flushes, Log, LogError, checkpoint, split_name};
+use crate::storage::disk::Disk;
+use crate::types::Offset;
+
+/// The next content of the file `compacted`.
+const GAPS_FILE: &str = "compacted.next.tmp";
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Step {
+    /// Allows gaps below this offset.
+    NoteGaps(Offset),
+    /// From now on, recovery uses this new segment, and removes those that it covers.
+    Commit(Offset),
+    /// Removes the old segments, including those that a rename would overwrite. Their log files
+    /// would otherwise be paired with new indexes.
+    Remove(Vec<Offset>),
+    Install(Vec<Offset>),
+    End,
+}
+
+impl<D: Disk> Log<D> {
+    /// Begins to install the cleaned segments. Returns false, and changes nothing, if a segment was
+    /// deleted during the cleaning. The caller must check that the log was not truncated.
+    pub(crate) fn swap_in(&mut self, cleaned: Cleaned) -> Result<bool, LogError> {
+        self.check_writable()?;
+        let planned = cleaned.groups.iter().flat_map(|group| &group.0);
+        if !planned.eq(self.segments.iter().take(groups_len(&cleaned.groups))) {
+            return Ok(false);
+        }
+        let begun = self.begin_swap(cleaned);
+        self.fence_on_error(begun).map(|()| true)
+    }
+
+    fn begin_swap(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
+        if let Some(end) = checkpoint::raised_gap(&self.disk, cleaned.end, self.leo)? {
+            self.disk.create(GAPS_FILE)?;
+            self.disk.append(GAPS_FILE, checkpoint::text_of(&[end.to_string()]).as_bytes())?;
+            self.swap.push(Step::NoteGaps(end));
+        }
+        let (mut replaced, mut installed) = (Vec::new(), Vec::new());
+        for (old, new) in cleaned.groups.into_iter().filter_map(|(old, new)| Some((old, new?))) {
+            replaced.extend(old.iter().map(|segment| segment.base));
+            installed.push(new.base);
+            self.swap.push(Step::Commit(new.base));
+            let (at, log_name) =
+                (self.segment_of(new.base), format!("{}{CLEANED}", new.log_name).into());
+            self.segments.splice(at..at + old.len(), [Segment { log_name, ..new }]);
+        }
+        if !installed.is_empty() {
+            self.swap.extend([Step::Remove(replaced), Step::Install(installed)]);
+        }
+        self.swap.push(Step::End);
+        self.swap.reverse();
+        Ok(())
+    }
+
+    pub(crate) fn is_swapping(&self) -> bool {
+        !self.swap.is_empty()
+    }
+
+    /// Returns what must be flushed before [`Self::continue_swap`], unless the swap is complete.
+    pub(crate) fn swap_flushes(&self) -> Option<Flushes> {
+        self.is_swapping().then(|| Flushes::of(&self.disk, self.unflushed_of_swap()))
+    }
+
+    fn unflushed_of_swap(&self) -> Option<&'static str> {
+        matches!(self.swap.last(), Some(Step::NoteGaps(_))).then_some(GAPS_FILE)
+    }
+
+    pub(crate) fn continue_swap(&mut self) -> Result<(), LogError> {
+        self.check_writable()?;
+        let taken = self.swap.pop().map_or(Ok(()), |step| self.take(step));
+        self.fence_on_error(taken)
+    }
+
+    /// Takes all remaining steps, with their flushes.
+    pub(crate) fn finish_swap(&mut self) -> Result<(), LogError> {
+        while self.is_swapping() {
+            let synced = self.unflushed_of_swap().map_or(Ok(()), |name| self.disk.sync_file(name));
+            let synced = synced.and_then(|()| self.disk.sync_dir());
+            self.fence_on_error(synced.map_err(LogError::from))?;
+            self.continue_swap()?;
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, step: Step) -> Result<(), LogError> {
+        match step {
+            Step::NoteGaps(end) => match checkpoint::raised_gap(&self.disk, end, self.leo)? {
+                Some(raised) if raised == end => {
+                    self.disk.rename(GAPS_FILE, checkpoint::COMPACTED_FILE)?;
+                }
+                // A follower's append or damage has changed the file meanwhile.
+                _ => {
+                    self.disk.remove(GAPS_FILE)?;
+                    checkpoint::note_gap(&mut self.disk, end, self.leo)?;
+                }
+            },
+            Step::Commit(base) => self.rename_segment(base, SWAP)?,
+            Step::Remove(bases) => {
+                let is_stale = |name: &mut String| {
+                    split_name(name)
+                        .is_some_and(|(base, kind)| bases.contains(&base) && kind != SNAPSHOT)
+                };
+                self.companions
+                    .extract_if(.., is_stale)
+                    .try_for_each(|name| self.disk.remove(&name))?;
+                bases.into_iter().try_for_each(|base| Segment::at(base).remove(&mut self.disk))?;
+            }
+            Step::Install(bases) => bases.into_iter().try_for_each(|base| self.install(base))?,
+            Step::End => {}
+        }
+        Ok(())
+    }
+
+    /// The index is not flushed, because a log can be read without it.
+    fn install(&mut self, base: Offset) -> Result<(), LogError> {
+        let segment = &self.segments[self.segment_of(base)];
+        let index: Vec<u8> = segment.index.iter().flat_map(|entry| entry.encode()).collect();
+        self.disk.create(&segment.index_name)?;
+        self.disk.append(&segment.index_name, &index)?;
+        self.rename_segment(base, "")
+    }
+
+    fn rename_segment(&mut self, base: Offset, suffix: &str) -> Result<(), LogError> {
+        let (at, name) = (self.segment_of(base), format!("{}{suffix}", Segment::at(base).log_name));
+        self.disk.rename(&self.segments[at].log_name, &name)?;
+        self.disk.open(&name)?;
+        self.segments[at].log_name = name.into();
+        Ok(())
+    }
+}

@@ -124,6 +124,11 @@ pub trait Files: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Renames a file or a directory. A file replaces an existing file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
+    /// Gives a file a second name. Some file systems cannot.
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 

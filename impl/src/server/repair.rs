@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klog_host::Room;
 use serde_json::json;
 
 use super::error::ServerError;
@@ -36,6 +37,7 @@ struct Repair {
     told: Option<Offset>,
     /// Whether the log lacks its front, and no replica has those records.
     has_lost_front: bool,
+    has_room: bool,
 }
 
 enum Progress {
@@ -60,7 +62,7 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
             let repair = before.remove(name).map(Ok).or_else(|| begin(&common, name, log));
             let Some(repair) = repair else { continue };
             match async { advance(&common, name, repair?).await }.await {
-                Ok(Some(repair)) if is_alone => {
+                Ok(Some(repair)) if is_alone && repair.has_room => {
                     hopeless.insert(name.clone());
                     repair.rebuild.abandon()?;
                 }
@@ -81,8 +83,8 @@ fn replicas(common: &Common, (topic, index): &TopicPartition) -> Vec<BrokerId> {
     controller.map(|controller| controller.partition().replicas.clone()).unwrap_or_default()
 }
 
-/// Begins a repair, unless the disk has no room for a copy of the log. A log that is not needed, or
-/// is another topic's, is left to its shard, which removes it.
+/// Begins a repair, unless the disk is full. A log that is not needed, or is
+/// another topic's, is left to its shard, which removes it.
 fn begin(
     common: &Common,
     name: &TopicPartition,
@@ -93,15 +95,21 @@ fn begin(
     if !is_assigned || log.topic_id.is_some_and(|id| id != topic.id) {
         return None;
     }
-    if !Rebuild::has_room(&log.disk) {
-        postpone(common, name, "its disk has no room for a copy of it");
+    if log.disk.room() < Room::Enough {
+        postpone(common, name, "its disk is full");
         return None;
     }
     let config = LogConfig { segment_bytes: topic.config.segment_bytes, ..LogConfig::default() };
     let (damaged, deletable) =
         ((log.disk.clone(), log.checkpoints), topic.partition(name.1)?.deletable());
     let rebuild = Rebuild::begin((name, topic.id), damaged, deletable, config);
-    Some(rebuild.map(|rebuild| Repair { topic, rebuild, told: None, has_lost_front: false }))
+    Some(rebuild.map(|rebuild| Repair {
+        topic,
+        rebuild,
+        told: None,
+        has_lost_front: false,
+        has_room: true,
+    }))
 }
 
 /// Continues a repair as far as possible. Returns it if it must wait.
@@ -112,6 +120,16 @@ async fn advance(
 ) -> Result<Option<Repair>, LogError> {
     let is_alone = replicas(common, name).len() == 1;
     loop {
+        while repair.rebuild.link_own()? {
+            if !common.shared.runs_after(Duration::ZERO).await {
+                return Ok(None);
+            }
+        }
+        repair.has_room = repair.rebuild.has_room()?;
+        if !repair.has_room {
+            postpone(common, name, "its disk has no room for a copy of the damaged segment");
+            return Ok(Some(repair));
+        }
         let progress = match repair.rebuild.copy_own()? {
             Salvaged::Batches(_) => Progress::Advanced,
             Salvaged::Hole(hole) => fill(common, name, &mut repair, hole).await?,

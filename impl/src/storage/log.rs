@@ -385,6 +385,16 @@ impl<D: Disk> Log<D> {
         bytes: &[u8],
         header_of: fn(&[u8]) -> Result<BatchHeader, BatchError>,
     ) -> Result<Offset, LogError> {
+        let batches = self.admit(bytes, header_of)?;
+        self.write(bytes, &batches)
+    }
+
+    /// Checks that these batches continue the log, and notes any gap before them.
+    fn admit(
+        &mut self,
+        bytes: &[u8],
+        header_of: fn(&[u8]) -> Result<BatchHeader, BatchError>,
+    ) -> Result<Vec<PendingBatch>, LogError> {
         self.check_writable()?;
         let (mut batches, mut gap_end) = (Vec::new(), None);
         let (mut at, mut next, mut epoch) = (0, self.leo, self.last_epoch());
@@ -416,7 +426,7 @@ impl<D: Disk> Log<D> {
             let marked = checkpoint::note_gap(&mut self.disk, end, self.leo);
             self.fence_on_error(marked)?;
         }
-        self.write(bytes, &batches)
+        Ok(batches)
     }
 
     /// Durably records the start of a leader epoch, as a new leader does before its first append
@@ -545,9 +555,15 @@ impl<D: Disk> Log<D> {
     }
 
     fn write_run(&mut self, bytes: &[u8], run: &[PendingBatch]) -> Result<(), LogError> {
+        let segment = self.segments.last().expect("a log has a segment");
+        self.disk.append(&segment.log_name, bytes)?;
+        self.index_run(run)
+    }
+
+    /// Extends the log by batches that are in the active segment's file.
+    fn index_run(&mut self, run: &[PendingBatch]) -> Result<(), LogError> {
         let interval = self.config.index_interval_bytes;
         let segment = self.segments.last_mut().expect("a log has a segment");
-        self.disk.append(&segment.log_name, bytes)?;
         for PendingBatch { shape, bytes } in run {
             let entry = segment.entry_for(segment.bytes, shape.next, interval);
             segment.bytes += *bytes as u64;

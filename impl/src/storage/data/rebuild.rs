@@ -1,5 +1,5 @@
 //! Builds a sound log beside a damaged one, from its good batches and those of other replicas, and
-//! then puts it in its place.
+//! then puts it in its place. Whole segments are linked, so only a damaged one takes room.
 //!
 //! The new log is built under a name that ends in `-delete`. Once complete, it is renamed to one
 //! that ends in [`COMPLETE`]. From then on a starting broker finishes the exchange.
@@ -34,17 +34,11 @@ pub struct Rebuild {
     cursor: Offset,
     /// Whether the new log lacks records that the damaged one may have.
     has_given_up: bool,
+    /// The segment that is being copied, and whether the disk has had room for it.
+    copied: Option<(Offset, bool)>,
 }
 
 impl Rebuild {
-    /// Whether the disk of a damaged log has room for a copy of it.
-    pub fn has_room(damaged: &FsDisk) -> bool {
-        let names = damaged.list().unwrap_or_default();
-        let bytes: u64 = names.iter().filter_map(|name| damaged.len(name).ok()?).sum();
-        let space = damaged.system().space(damaged.root());
-        damaged.room() == Room::Enough && space.map_or(true, |[_, usable]| usable > bytes)
-    }
-
     /// Begins an empty log. It starts at the damaged log's start, or at `deletable` if that is
     /// lower, because nothing explains the absence of the records in between. If `deletable` is
     /// unknown, the checkpointed log start stands in for it.
@@ -68,7 +62,55 @@ impl Rebuild {
         log.truncate_fully(start)?;
         let epochs = salvage.map(|own| own.epochs);
         let (name, has_given_up) = (name.clone(), epochs.is_none());
-        Ok(Self { name, damaged, known, epochs, log, start, cursor: start, has_given_up })
+        Ok(Self {
+            name,
+            damaged,
+            known,
+            epochs,
+            log,
+            start,
+            cursor: start,
+            has_given_up,
+            copied: None,
+        })
+    }
+
+    /// Takes over the segment at the cursor if it is whole, and returns whether it has.
+    pub fn link_own(&mut self) -> Result<bool, LogError> {
+        let Some((base, _)) = self.segment()? else { return Ok(false) };
+        if self.copied.is_some_and(|(copied, _)| copied == base) {
+            return Ok(false);
+        }
+        let is_linked = self.log.link_segment(&self.damaged, base)?;
+        if is_linked {
+            self.cursor = self.log.leo();
+        }
+        self.copied = Some((base, is_linked));
+        Ok(is_linked)
+    }
+
+    /// Whether the disk has room for a copy of the segment at the cursor.
+    pub fn has_room(&mut self) -> Result<bool, LogError> {
+        if self.damaged.room() < Room::Enough {
+            return Ok(false);
+        }
+        let (Some((_, bytes)), Some((_, fits @ false))) = (self.segment()?, &mut self.copied)
+        else {
+            return Ok(true);
+        };
+        *fits = self
+            .damaged
+            .system()
+            .space(self.damaged.root())
+            .map_or(true, |[_, usable]| usable > bytes);
+        Ok(*fits)
+    }
+
+    fn segment(&self) -> Result<Option<(Offset, u64)>, LogError> {
+        if !self.is_believed() {
+            return Ok(None);
+        }
+        Ok(Salvage::of(&self.damaged)?.segment_at(self.cursor))
     }
 
     /// Copies some of the damaged log's good batches, or says why it cannot.

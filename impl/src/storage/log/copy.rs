@@ -1,8 +1,10 @@
-//! Copies the tail of a log byte for byte, so that the copy can be read as a log of its own.
+//! Gives one log the bytes of another: a copy of its tail, or a link to a whole segment.
 
+use super::batch::BatchHeader;
+use super::salvage::{Salvage, Salvaged};
 use super::segment::Segment;
 use super::{Log, LogError, checkpoint};
-use crate::storage::disk::Disk;
+use crate::storage::disk::{Disk, FsDisk};
 use crate::types::Offset;
 
 /// The number of bytes copied at a time.
@@ -31,5 +33,45 @@ impl<D: Disk> Log<D> {
         to.replace(checkpoint::COMPACTED_FILE, &[])?;
         checkpoint::write_offset(to, checkpoint::START_FILE, from)?;
         checkpoint::write_epochs(to, &self.epochs)
+    }
+}
+
+impl Log<FsDisk> {
+    /// Continues this log with the segment at `base` of a damaged log, without taking any room. Returns
+    /// false unless that segment is whole, has the next records, and can be linked.
+    pub(crate) fn link_segment(
+        &mut self,
+        damaged: &FsDisk,
+        base: Offset,
+    ) -> Result<bool, LogError> {
+        const LINK: &str = "link.tmp";
+        if base != self.leo && self.start < self.leo {
+            return Ok(false);
+        }
+        let (salvage, name) = (Salvage::of(damaged)?, Segment::at(base).log_name);
+        let is_swapped = damaged.len(&format!("{name}{}", super::files::SWAP))?.is_some();
+        let end = salvage
+            .end_if_whole(base, self.last_epoch())
+            .filter(|end| *end > self.leo && !is_swapped);
+        let Some(end) = end else { return Ok(false) };
+        if damaged.system().link(&damaged.path(&name), &self.disk.path(LINK)).is_err() {
+            return Ok(false);
+        }
+        if base != self.leo {
+            self.truncate_fully(base)?;
+        }
+        self.roll_now()?;
+        self.disk.rename(LINK, &name)?;
+        while self.leo < end {
+            let Salvaged::Batches(bytes) = salvage.read(self.leo) else {
+                let change = ("the batches that were just read".to_owned(), "others".to_owned());
+                return Err(self.active().corrupt(damaged, self.active().bytes, change));
+            };
+            let batches = self.admit(&bytes, BatchHeader::decode)?;
+            self.assign_epochs_of(&batches)?;
+            self.index_run(&batches)?;
+        }
+        // Nothing may be appended to a file that the damaged log has too.
+        self.roll_now().map(|()| true)
     }
 }

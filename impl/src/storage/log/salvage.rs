@@ -17,7 +17,7 @@ const RUN_BYTES: usize = 1 << 20;
 /// What a log has from some offset on.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Salvaged {
-    /// Good batches. None is missing between the offset and the last of them.
+    /// Good batches of one segment. None is missing between the offset and the last of them.
     Batches(Vec<u8>),
     Hole(Hole),
     /// No good batch follows, though damaged bytes may.
@@ -74,12 +74,41 @@ impl<'a, D: Disk> Salvage<'a, D> {
         self.segments.first().map_or(Offset(0), |segment| segment.base)
     }
 
+    /// Returns the base offset and the size of the segment that covers an offset.
+    pub fn segment_at(&self, offset: Offset) -> Option<(Offset, u64)> {
+        self.segments
+            .iter()
+            .rfind(|segment| segment.base <= offset)
+            .map(|segment| (segment.base, segment.bytes))
+    }
+
+    /// Returns the end offset of the segment at `base`, if it has only good batches, and their epochs
+    /// rise from `epoch` on.
+    pub(super) fn end_if_whole(&self, base: Offset, mut epoch: Option<Epoch>) -> Option<Offset> {
+        let (mut left, mut next) = (self.segment_at(base)?.1, base);
+        while left > 0 {
+            let Salvaged::Batches(bytes) = self.read(next) else { return None };
+            left = left.checked_sub(bytes.len() as u64)?;
+            let mut rest = &bytes[..];
+            while !rest.is_empty() {
+                let header = BatchHeader::decode(rest).ok().filter(|_| !batch::is_legacy(rest))?;
+                let is_own = self.segment_at(header.base_offset)?.0 == base;
+                epoch = Some(header.leader_epoch.filter(|own| is_own && Some(*own) >= epoch)?);
+                (next, rest) = (header.next_offset(), &rest[header.bytes as usize..]);
+            }
+        }
+        Some(next)
+    }
+
     /// Reads from the batch that contains `from`, or from the one after a gap that contains it.
     pub fn read(&self, from: Offset) -> Salvaged {
         let first = self.segments.partition_point(|segment| segment.base <= from).saturating_sub(1);
         let next = from.min(self.segments.get(first).map_or(from, |segment| segment.base));
         let mut run = Run { from, bytes: Vec::new(), next, is_broken: false, is_overlapped: false };
         for number in first..self.segments.len() {
+            if !run.bytes.is_empty() {
+                break;
+            }
             let base = self.segments[number].base;
             run.is_broken |= base != run.next && (number == first || !self.has_any_gap);
             run.next = base;

@@ -125,8 +125,13 @@ impl Disk {
 
     /// Gives back the room of a file that is about to be removed or replaced.
     fn free(&mut self, path: &Path) {
-        let size = |content: &store::Content| content.bytes.len() as u64 + content.allocated;
-        let freed = self.content(path).map_or(0, size);
+        let Ok(file) = self.store.file(path) else { return };
+        let content = &mut self.store.files[file];
+        if content.more_names > 0 {
+            content.more_names -= 1;
+            return;
+        }
+        let freed = content.bytes.len() as u64 + content.allocated;
         self.room = self.room.map(|room| room + freed);
     }
 
@@ -264,6 +269,14 @@ impl Files for Mount {
         self.call(Call::Change, |disk| {
             disk.free(to);
             disk.store.rename(from, to)
+        })
+    }
+
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.call(Call::Change, |disk| {
+            let file = disk.store.file(from)?;
+            disk.store.files[file].more_names += 1;
+            disk.store.set(to, Some(Node::File(file)))
         })
     }
 

@@ -30,6 +30,7 @@ pub struct Content {
     pub changed: Nanos,
     /// The room that the file takes beyond its bytes.
     pub allocated: u64,
+    pub more_names: u32,
     /// The bits that have flipped, as a mask for each byte position.
     rot: BTreeMap<usize, u8>,
     /// The bytes that are only in the page cache, because their flush failed. The disk has zeros

@@ -88,7 +88,7 @@ impl Guest {
         let own: Vec<_> =
             open.iter().filter(|(place, _)| leads(*place)).map(|(_, all)| all).collect();
         let nth = |nth| own.iter().filter_map(|all| all.get(nth).cloned()).collect::<Vec<_>>();
-        let requests: Vec<_> = (0..).map(nth).take_while(|batches| !batches.is_empty()).collect();
+        let requests: Vec<_> = (0..own.iter().map(|all| all.len()).max()?).map(nth).collect();
         requests.first()?;
         client.reach(broker).await?;
         for batches in &requests {

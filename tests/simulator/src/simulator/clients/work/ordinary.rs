@@ -29,7 +29,7 @@ impl Work {
     pub fn of_day(rng: &mut SplitMix64) -> Self {
         let mut topics = vec![PLAIN];
         topics.extend((0..rng.between(1, 2)).map(|_| Topic::of_day(rng)));
-        let has_fixed_keys = rng.ratio(1, 2);
+        let has_fixed_keys = rng.ratio(3, 4);
         let producer = |_| Producer {
             habits: Habits::ordinary(400),
             mode: Mode::Idempotent,
@@ -43,12 +43,12 @@ impl Work {
         let group = Group { habits: Habits::ordinary(600), members: 1, churns: false };
         let groups = rng.ratio(1, 3).then_some(group).into_iter().collect();
         let mut chores = vec![
-            (Chore::Trim, 2000),
             (Chore::DeleteRecords, 10_000),
             (Chore::MoveLeader, 5000),
             (Chore::Recreate, 20_000),
         ];
         chores.retain(|_| rng.ratio(1, 2));
+        chores.push((Chore::Trim, rng.one_of(&[1000, 3000])));
         Self {
             topics,
             producers,
@@ -85,6 +85,7 @@ impl Topic {
             Retention::Forever,
             Retention::Bytes(1 << 12),
             Retention::Bytes(1 << 20),
+            Retention::Ms(600_000),
             Retention::Ms(8000),
         ];
         Self {

@@ -14,7 +14,7 @@ use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use crate::messages::{Candidacy, Failed};
 use crate::precedence::TURN;
-use crate::runtime::{Instant, sleep, timeout};
+use crate::runtime::{Instant, sleep, spawn, timeout};
 use crate::types::{Types, Vote};
 use crate::voter::{Voter, unknown};
 
@@ -26,12 +26,8 @@ const UNREACHED: u32 = 3;
 /// Tries to get elected at startup, and whenever the leader refuses connections. It also tries if
 /// the candidate that this voter voted for refuses connections.
 pub async fn stand_early(voter: Arc<Voter>) -> Result<(), Fatal<Types>> {
-    // openraft renews the lease at startup for the sake of lease reads, which klog does not make.
-    let (vote, _) = contact(&voter).await?;
-    if vote.committed && vote.leader_id.voted_for != voter.id {
-        end_lease(&voter, vote).await?;
-    }
-    campaign(&voter, || true).await?;
+    let starting = voter.clone();
+    spawn(async move { campaign(&starting, || true).await });
     loop {
         voter.network.peers.refusal.notified().await;
         let (vote, _) = contact(&voter).await?;
@@ -101,7 +97,7 @@ async fn stand(
 
 /// Ends the leader's lease, during which a follower grants no vote. openraft ends a lease early
 /// only for a leadership transfer. This function therefore simulates a transfer from the leader to
-/// itself, which has no other effect.
+/// itself. No heartbeat of that term renews the lease, so the leader must be known to be gone.
 async fn end_lease(voter: &Voter, leader: Vote) -> Result<(), Fatal<Types>> {
     let transfer = TransferLeaderRequest::new(leader, leader.leader_id.voted_for, None);
     voter.raft.handle_transfer_leader(transfer).await.map(drop)

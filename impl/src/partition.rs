@@ -63,6 +63,12 @@ impl<D: Disk> Partition<D> {
         Self { replica, log, producers: Producers::new(-1), failure: None }
     }
 
+    /// Whether this leader would take a batch as the first of its producer.
+    pub fn would_begin_with(&self, batch: &[u8], acks: i16) -> bool {
+        let is_unknown = |header: BatchHeader| !self.producers.knows(header.producer_id);
+        BatchHeader::decode(batch).is_ok_and(is_unknown) && self.replica.refusal(acks).is_none()
+    }
+
     /// Turns a validated batch into a produce input or a retry input (rules A8, A9). As in Kafka,
     /// errors about leadership and min ISR take precedence over sequence errors.
     pub fn input_for(

@@ -34,6 +34,7 @@
 //! | `ports.rs` | listeners and connection limits |
 //! | `exporter.rs` | the metrics endpoint |
 //! | `connection.rs` | reads requests, within bounded memory |
+//! | `first_batches.rs` | keeps a producer's second batch from overtaking its first |
 //! | `login.rs` | SASL |
 //! | `admin.rs` | requests about topics and the cluster |
 //! | `groups.rs` | requests about groups |
@@ -61,6 +62,7 @@ pub mod command;
 mod connection;
 mod error;
 mod exporter;
+mod first_batches;
 mod frames;
 mod groups;
 mod inventory;

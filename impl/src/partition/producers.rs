@@ -112,6 +112,10 @@ impl Producers {
         all.filter(|it| it.1.offsets.end <= at).map(|(id, batch)| batch.entry(id)).collect()
     }
 
+    pub fn knows(&self, producer: i64) -> bool {
+        self.batches.contains_key(&producer)
+    }
+
     /// The base offsets of all remembered batches.
     pub fn bases(&self) -> impl Iterator<Item = Offset> {
         self.batches.values().flatten().map(|batch| batch.offsets.start)

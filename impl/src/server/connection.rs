@@ -23,6 +23,7 @@ use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Door, Named, Route, Split};
 use super::{admin, groups, login, salvage};
 use crate::security::{ClientAuth, fingerprint};
+use crate::storage::log::batch::BatchHeader;
 use crate::storage::log::batch::MAX_UNPACKED_BYTES;
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{ApiId, Header, RequestBody};
@@ -78,6 +79,12 @@ impl Catalog for Cluster<'_> {
             config: &topic.config,
             intake: metadata.intake(topic.id),
         })
+    }
+
+    fn follows_first(&self, topic: &str, index: i32, batch: &BatchHeader) -> bool {
+        let Self(shared, metadata) = self;
+        let id = metadata.topic_named(topic).map(|topic| topic.id);
+        lock(&shared.first_batches).precede(batch, (topic, id, index), shared.now_ms())
     }
 }
 

@@ -39,6 +39,8 @@ pub const MAX_PARTITIONS: usize = 10_000;
 
 /// The number of topic deletions that are remembered.
 const DELETIONS: usize = 10_000;
+/// The same for the names of those topics.
+const DELETED_NAMES: usize = 1000;
 
 /// An entry of the metadata log. A proposer may retry a command whose outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,8 +167,11 @@ pub struct Metadata {
     /// Whether retention and compaction wait, because the topics' settings may be outdated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keeps_everything: bool,
-    /// The serial number of the latest topic deletion.
+    /// The serial number of the latest topic deletion that `deleted_names` does not have.
     last_deletion: u64,
+    /// The checksum of each recently deleted topic's name, and the serial number of its deletion.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    deleted_names: Arc<VecDeque<(u32, u64)>>,
     /// The metadata imported from Kafka, if any.
     #[serde(default)]
     legacy: Arc<Legacy>,
@@ -241,6 +246,7 @@ impl Default for Metadata {
             skipped: 0,
             keeps_everything: false,
             last_deletion: 0,
+            deleted_names: Arc::default(),
             legacy: Arc::default(),
             deleted: Arc::default(),
             unclean: Arc::default(),
@@ -319,10 +325,7 @@ impl Metadata {
     /// Returns the highest producer id for which the partition may have lost producer state.
     pub(super) fn highest_forgotten_producer(&self, topic: &Topic, index: i32) -> i64 {
         let lost = self.forgotten.get(&topic.id).and_then(|it| it.get(&index));
-        // A producer that has written to a deleted namesake must begin again at sequence 0, or else a
-        // second batch could overtake the first (KAFKA-15591).
-        let imported = self.legacy.topics.get(&topic.id).map(|_| topic.highest_earlier_producer);
-        lost.copied().or(imported).unwrap_or(-1)
+        lost.copied().unwrap_or(topic.highest_earlier_producer)
     }
 
     /// Returns the current command's serial number, from which new ids are derived.
@@ -582,7 +585,7 @@ impl Metadata {
         let (id, name) = (self.topic_id(), Arc::<str>::from(name));
         let partitions = self.new_partitions((id, 0), placement, config, witness)?;
         self.names.insert(name.clone(), id);
-        let highest_earlier_producer = self.producer_id(self.last_deletion);
+        let highest_earlier_producer = self.producer_id(self.last_deletion_of(&name));
         let topic = Topic { id, name, config, partitions, highest_earlier_producer };
         self.topics.insert(id, Arc::new(topic));
         let created = self.enable_rules(id, 0, witness);
@@ -605,11 +608,22 @@ impl Metadata {
         ids
     }
 
+    /// Returns a serial number after which no topic of this name has been deleted.
+    fn last_deletion_of(&self, name: &str) -> u64 {
+        let checksum = crc_fast::crc32_iscsi(name.as_bytes());
+        let listed = self.deleted_names.iter().rfind(|(other, _)| *other == checksum);
+        listed.map_or(self.last_deletion, |(_, serial)| *serial)
+    }
+
     fn delete_topic(&mut self, id: TopicId, witness: Option<&Witness>) -> Result<(), Refusal> {
         let name = self.existing(id)?.name.clone();
         self.names.remove(&name);
         self.forget_values(id);
-        self.last_deletion = self.serial();
+        let (serial, names) = (self.serial(), Arc::make_mut(&mut self.deleted_names));
+        names.push_back((crc_fast::crc32_iscsi(name.as_bytes()), serial));
+        if self.version < 4 || names.len() > DELETED_NAMES {
+            self.last_deletion = names.pop_front().map_or(serial, |(_, oldest)| oldest);
+        }
         Arc::make_mut(&mut self.unclean).remove(&id);
         Arc::make_mut(&mut self.reconciled).remove(&id);
         Arc::make_mut(&mut self.forgotten).remove(&id);
@@ -627,7 +641,8 @@ impl Metadata {
         if self.legacy.cluster_id == legacy.cluster_id {
             return Ok(());
         }
-        if !self.topics.is_empty() || !self.legacy.cluster_id.is_empty() || self.last_deletion > 0 {
+        let has_deleted = self.last_deletion > 0 || !self.deleted_names.is_empty();
+        if !self.topics.is_empty() || !self.legacy.cluster_id.is_empty() || has_deleted {
             return refuse(ErrorCode::InvalidRequest, "this cluster has had topics of its own");
         }
         for (&id, (name, config, epochs)) in &legacy.topics {

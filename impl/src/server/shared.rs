@@ -16,6 +16,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 
 use super::error::ServerError;
+use super::first_batches::FirstBatches;
 use super::frames::{Frame, lock};
 use super::journal::Repeats;
 use super::metadata::{Command, CommandV2, Metadata, Refusal, Reply, Topic, Versioned};
@@ -88,6 +89,7 @@ pub struct Shared {
     /// Set while this broker leaves its partitions to the other replicas, because a disk is full.
     pub stays_fenced: AtomicBool,
     pub repeats: Mutex<Repeats>,
+    pub first_batches: Mutex<FirstBatches>,
     published: Arc<Published>,
     shards: Vec<UnboundedSender<Mail>>,
     failure: OnceLock<ServerError>,
@@ -120,6 +122,7 @@ impl Shared {
             lacking_room: Mutex::default(),
             stays_fenced: AtomicBool::new(false),
             repeats: Mutex::default(),
+            first_batches: Mutex::default(),
             published,
             shards,
             failure: OnceLock::new(),

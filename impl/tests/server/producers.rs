@@ -120,6 +120,27 @@ fn a_producer_goes_on_in_a_topic_that_is_recreated_and_a_new_one_begins_at_0() {
 }
 
 #[test]
+fn a_second_batch_does_not_overtake_the_first_after_a_topic_was_deleted() {
+    for deleted in [TOPIC, "other"] {
+        let dir = tempdir().unwrap();
+        let (broker, client) = broker(dir.path(), "", sync_file);
+        let address = client.address();
+        client.run("topic delete orders");
+        client.run(&format!("topic create {deleted}"));
+        let id = producer_id(&address);
+        client.run(&format!("topic delete {deleted}"));
+        // The producer of a namesake may go on, unless its first batch has been seen.
+        if deleted == TOPIC {
+            assert_eq!(send(&address, (id, 0), 30_000), Err(ErrorCode::UnknownTopicOrPartition));
+        }
+        client.run("topic create orders");
+        let sent = [1, 0, 1].map(|sequence| send(&address, (id, sequence), 30_000));
+        assert_eq!(sent, [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(0), Ok(1)], "{deleted}");
+        broker.shut_down().unwrap();
+    }
+}
+
+#[test]
 fn after_an_unclean_election_an_unknown_producer_goes_on() {
     let dir = tempdir().unwrap();
     let (mut cluster, brokers) = start(dir.path(), &["min.insync.replicas=1"]);

@@ -38,7 +38,8 @@ pub type Parts<T> = Vec<(PartitionId, usize, T)>;
 
 /// One shard's part of a request.
 pub enum Work {
-    Produce(Terms, Parts<Batch>),
+    /// Each batch says whether its producer's first batch came to this broker before it.
+    Produce(Terms, Parts<(Batch, bool)>),
     Fetch(Wait, Parts<FetchRequest>),
     LookUp(Parts<Lookup>),
 }

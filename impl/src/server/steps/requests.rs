@@ -9,6 +9,7 @@ use super::parts::{Batch, Lookup, OFFSETS_TOPIC, Outcome, Parts, Terms, Wait, Wo
 use crate::partition::records::Rejection;
 use crate::replica::io::{FetchRequest, OffsetSpec};
 use crate::server::settings::{Cleanup, Intake, TopicConfig};
+use crate::storage::log::batch::BatchHeader;
 use crate::types::{BrokerId, Epoch, ErrorCode, PartitionEpoch};
 use crate::wire::{self, ReplicaState, RequestBody, TopicId};
 use crate::witness::PartitionId;
@@ -39,6 +40,11 @@ pub struct Route<'a> {
 pub trait Catalog {
     /// Returns the partition's route, or the error code for the client.
     fn find(&self, topic: Named<'_>, index: i32) -> Result<Route<'_>, ErrorCode>;
+
+    /// Whether this idempotent producer is known to have sent its first batch here.
+    fn follows_first(&self, _topic: &str, _index: i32, _batch: &BatchHeader) -> bool {
+        false
+    }
 }
 
 /// The catalog and the limits that an incoming request is checked against.
@@ -93,10 +99,19 @@ impl Door<'_> {
         let mut room = self.room;
         for topic in &request.topics {
             for partition in &topic.partitions {
+                let header = BatchHeader::decode(partition.records.unwrap_or_default());
+                let follows_first = header.is_ok_and(|header| {
+                    header.producer_id >= 0
+                        && self.catalog.follows_first(topic.name, partition.partition, &header)
+                });
                 match self.check(request, topic.name, partition, frame, &mut room) {
                     Err(rejection) => outcomes.push(Some(rejection.into())),
                     Ok((Route { shard, id, .. }, batch)) => {
-                        parts.entry(shard).or_default().push((id, outcomes.len(), batch));
+                        parts.entry(shard).or_default().push((
+                            id,
+                            outcomes.len(),
+                            (batch, follows_first),
+                        ));
                         outcomes.push(None);
                     }
                 }

@@ -137,7 +137,7 @@ impl<D: Disk> Shard<D> {
     pub fn take(&mut self, ticket: Ticket, work: Work, frame: &[u8], round: &mut Round<'_>) {
         match work {
             Work::Produce(terms, parts) => {
-                for (id, place, mut batch) in parts {
+                for (id, place, (mut batch, follows_first)) in parts {
                     let Some(hosted) = self.serving(id, (ticket, place), round) else { continue };
                     let bytes = match &mut batch {
                         Batch::InFrame(range) => &frame[range.clone()],
@@ -147,6 +147,13 @@ impl<D: Disk> Shard<D> {
                             bytes
                         }
                     };
+                    if follows_first && hosted.partition.would_begin_with(bytes, terms.acks) {
+                        round.out.push(Output::Outcome(
+                            (ticket, place),
+                            ErrorCode::OutOfOrderSequenceNumber.into(),
+                        ));
+                        continue;
+                    }
                     hosted.produce((Producer::Client((ticket, place)), terms), bytes, round);
                 }
             }
@@ -413,7 +420,7 @@ mod tests {
     fn a_produce_that_has_timed_out_in_the_queue_is_refused_unless_nobody_would_be_told() {
         let is_refused = |(acks, timeout_ms, now_ms)| {
             let mut round = Round { now_ms, wall_ms: 0, witness: None, out: Vec::new() };
-            let parts = vec![((TopicId([1; 16]), 0), 0, Batch::InFrame(0..0))];
+            let parts = vec![((TopicId([1; 16]), 0), 0, (Batch::InFrame(0..0), false))];
             let work = Work::Produce(Terms { acks, timeout_ms }, parts);
             let left = unless_overdue(Ticket { connection: 0, request: 0 }, work, 0, &mut round);
             assert_eq!(round.out.len(), usize::from(left.is_none()));

@@ -82,20 +82,16 @@ impl Scene {
     }
 
     /// Kills the broker, and flips a bit at position `byte` of the file `notes`. The affected block
-    /// gets a new timestamp and checksum, as if the broker had just written the block.
+    /// gets a new checksum, as if the broker had just written the block.
     fn kill_with(&mut self, notes: &str, byte: usize) {
         self.process = None;
-        let (files, path) = (OsFiles::shared(), self.folder.path().join(notes));
+        let path = self.folder.path().join(notes);
         let mut bytes = fs::read(&path).unwrap();
         bytes[byte] ^= 1;
-        eventually("a quick write", || {
-            let (time, block) = (files.time(), &mut bytes[byte / 128 * 128..][..128]);
-            block[112..120].copy_from_slice(&(time.as_nanos() as u64).to_be_bytes());
-            let checksum = crc_fast::crc32_iscsi(&block[..124]);
-            block[124..].copy_from_slice(&checksum.to_be_bytes());
-            fs::write(&path, &bytes).unwrap();
-            (files.stamp(&path).unwrap().changed < time + Duration::from_millis(5)).then_some(())
-        });
+        let block = &mut bytes[byte / 128 * 128..][..128];
+        let checksum = crc_fast::crc32_iscsi(&block[..124]);
+        block[124..].copy_from_slice(&checksum.to_be_bytes());
+        fs::write(&path, &bytes).unwrap();
     }
 
     /// Simulates a reboot by changing the boot id in `.klog_acknowledged`.
@@ -122,7 +118,7 @@ fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
     scene.write();
     assert_eq!(scene.start(), [0, 1]);
     // Simulate a remount by changing the mount id in the first entry.
-    scene.kill_with(&scene.entries(), 128 + 40);
+    scene.kill_with(&scene.entries(), 128 + 32);
     assert_eq!(scene.start(), [1]);
     scene.reboot();
     assert_eq!(scene.start(), [0; 0]);
@@ -130,25 +126,27 @@ fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
 }
 
 #[test]
-fn a_copy_from_the_same_incarnation_is_not_intact_however_it_is_restored() {
+fn a_log_that_lacks_a_record_is_not_intact_however_it_is_restored() {
     if skips_without_crash_detection() {
         return;
     }
-    let restores: [(&str, &[i32]); 9] = [
-        ("rm -r data; mv copy data", &[]),
-        ("cp -a copy/. data", &[]),
-        ("tar -C copy -c . | tar -C data -x", &[]),
+    let restores: [(&str, &[i32]); 10] = [
+        ("mv data/__klog_quorum copy; rm -r data; mv copy data", &[]),
+        ("cp -a copy/. data", &[1]),
+        ("tar -C copy -c . | tar -C data -x", &[1]),
         // Overwrite only the changed files, like `rsync --inplace` with and without `--times`.
-        ("for it in $LOG .klog_acknowledged; do cp -p copy/$it data/$it; done", &[]),
-        ("for it in $LOG .klog_acknowledged; do cat copy/$it > data/$it; done", &[]),
+        ("for it in $LOG .klog_acknowledged; do cp -p copy/$it data/$it; done", &[1]),
+        ("for it in $LOG .klog_acknowledged; do cat copy/$it > data/$it; done", &[1]),
         ("rm -r data/orders-0; cp -a copy/orders-0 data", &[1]),
-        ("mv data/orders-0 new; cp -a new data/orders-0", &[1]),
+        ("mv data/orders-0 new; cp -a new data/orders-0", &[0, 1]),
+        ("chgrp -R $(id -g) data", &[0, 1]),
         ("truncate -r copy/$LOG data/$LOG", &[1]),
         ("rm -r data/orders-0", &[1]),
     ];
     for (restore, intact) in restores {
         let mut scene = Scene::new("log.flush.interval.messages=1");
-        scene.shell("cp -a data copy");
+        // If the metadata went back too, no log would be intact.
+        scene.shell("cp -a data copy; rm -r copy/__klog_quorum");
         scene.write();
         scene.process = None;
         scene.shell(restore);

@@ -12,6 +12,7 @@ mod limits;
 mod logins;
 mod members;
 mod operating;
+mod ordinary;
 mod outage;
 mod producers;
 mod records;

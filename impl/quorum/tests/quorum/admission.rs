@@ -216,6 +216,8 @@ fn a_restore_is_reported_until_the_caller_has_acted_on_it() {
     assert!(!restart(&mut cluster));
     let origin = cluster.file(1, "origin");
     fs::write(&origin, fs::read(&origin).unwrap()).unwrap();
+    assert!(!restart(&mut cluster), "a change time is no evidence");
+    fs::remove_file(cluster.file(1, "folder-ids")).unwrap();
     assert!(restart(&mut cluster) && restart(&mut cluster));
     block_on(cluster.voter(1).quorum.forget_restore());
     assert!(!restart(&mut cluster));

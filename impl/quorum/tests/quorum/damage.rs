@@ -71,7 +71,7 @@ fn no_single_file_loses_a_committed_command() {
         ("log", Harm::Remove, true),
         ("folder-ids", Harm::FlipLast, true),
         ("folder-ids", Harm::Remove, true),
-        ("origin", Harm::Remove, true),
+        ("origin", Harm::Remove, false),
         ("cluster", Harm::FlipLast, false),
         ("cluster", Harm::Remove, false),
         ("lock", Harm::Remove, false),

@@ -212,9 +212,7 @@ impl Records {
     /// them and split where they belong. The pieces and the record sets are then sent in turn.
     fn respond(mut self, asked: Asked, shape: &Shape) -> Response {
         self.fit();
-        for part in &mut self.parts {
-            part.error = known_error(part.error, asked.version < 6);
-        }
+
         let consumed_bytes = if self.wait.is_followers { 0 } else { self.bytes as u64 };
         let is_small =
             self.bytes <= SMALL_BYTES && self.parts.iter().all(|it| it.records.bytes().is_some());
@@ -231,7 +229,9 @@ impl Records {
     }
 
     fn encode(&self, asked: Asked, shape: &Shape, has_records: bool) -> Vec<u8> {
-        let topics = deal(shape, self.parts.iter(), |index, it| fetched(index, it, has_records));
+        let topics = deal(shape, self.parts.iter(), |index, part| {
+            fetched(asked.version, index, part, has_records)
+        });
         let (throttle_time_ms, error, session_id) = (0, self.error, 0);
         if ApiId::Fetch.versions().contains(&asked.version) {
             let topics =
@@ -306,10 +306,15 @@ fn trimmed(partition: i32, outcome: &Outcome) -> wire::TrimmedPartition {
     wire::TrimmedPartition { partition, low_watermark: outcome.offset, error: outcome.error }
 }
 
-fn fetched(partition: i32, part: &Fetched, has_records: bool) -> wire::FetchedPartition<'_> {
+fn fetched(
+    version: i16,
+    partition: i32,
+    part: &Fetched,
+    has_records: bool,
+) -> wire::FetchedPartition<'_> {
     wire::FetchedPartition {
         partition,
-        error: part.error,
+        error: known_error(part.error, version < 6),
         high_watermark: part.hw,
         // Without transactions, every record below the high watermark is stable.
         last_stable_offset: part.hw,
@@ -319,5 +324,18 @@ fn fetched(partition: i32, part: &Fetched, has_records: bool) -> wire::FetchedPa
         records: Some(part.records.bytes().filter(|_| has_records).unwrap_or_default()),
         diverging_epoch: part.diverging.map(EpochEnd::from),
         current_leader: wire::CurrentLeader::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_is_older_than_the_storage_error_is_told_to_find_the_leader() {
+        let errors @ [_, full] = [ErrorCode::NotLeaderOrFollower, ErrorCode::KafkaStorageError];
+        assert_eq!([3, 4].map(|version| produced(version, 0, &full.into()).error), errors);
+        assert_eq!([2, 3].map(|version| listed(version, 0, &full.into()).error), errors);
+        assert_eq!([5, 6].map(|version| fetched(version, 0, &full.into(), false).error), errors);
     }
 }

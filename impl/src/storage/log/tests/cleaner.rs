@@ -269,3 +269,15 @@ fn a_log_is_read_and_truncated_at_each_step_of_a_swap() {
         assert_eq!(seen(&reopened(log.into_disk(), SMALL)), kept[..2], "after {steps} steps");
     }
 }
+
+#[test]
+fn the_first_batch_from_any_offset_on_has_the_epoch_of_that_offset() {
+    let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a/a a a/a a a");
+    clean(&mut log, 0, &at(0)).unwrap();
+    for start in 0..9 {
+        assert_eq!(
+            log.batches(Offset(start), log.leo()).unwrap()[0].epoch,
+            Epoch(start as i32 / 3)
+        );
+    }
+}

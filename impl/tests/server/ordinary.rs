@@ -1,0 +1,79 @@
+//! Edited folder lists, and the files that a crash or a repair leaves.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use rustix::process::Signal;
+use tempfile::tempdir;
+
+use crate::cluster::{consume, produce, start};
+use crate::strays::{await_line, member, partition, serve, with_a_record};
+use crate::support::{Client, alone, eventually, klog, signal};
+
+fn configure(dir: &Path, folders: &str) {
+    fs::write(dir.join("one"), alone(Path::new(folders), "")).unwrap();
+}
+
+#[test]
+fn the_metadata_is_found_in_any_folder_and_a_second_copy_is_refused() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    configure(dir, "old");
+    with_a_record(dir).interrupt();
+    for folders in ["new,old", "old,new"] {
+        configure(dir, folders);
+        let mut broker = serve(dir, "one");
+        assert_eq!(consume(&[(broker.address(), 0)], 1), ["precious"]);
+        broker.interrupt();
+        let said = fs::read_to_string(dir.join("one.log")).unwrap();
+        assert!(!said.contains("WARN"), "{said}");
+    }
+    fs::create_dir(dir.join("new/__klog_quorum")).unwrap();
+    let (code, _, said) = klog(dir, &["serve", "--config", "one"]);
+    assert!(code == 2 && said.contains("both hold metadata"), "{said}");
+}
+
+#[test]
+fn only_a_marked_copy_goes_with_its_topic_and_a_half_deleted_log_goes_at_startup() {
+    let folder = tempdir().unwrap();
+    let (dir, data) = (folder.path(), folder.path().join("data"));
+    configure(dir, "data");
+    with_a_record(dir).interrupt();
+    let left = ["orders-0.1-stray", "orders-0.2-stray", "deleted-0.klog-delete"]
+        .map(|name| data.join(name));
+    for directory in &left {
+        fs::create_dir(directory).unwrap();
+    }
+    fs::write(left[0].join("klog-provisional"), "0\n1\norders 0 1 2 0 9\n").unwrap();
+    let remaining = || left.each_ref().map(|directory| directory.exists());
+    let mut broker = serve(dir, "one");
+    let client = broker.client();
+    assert_eq!(remaining(), [true, true, false]);
+    client.run("topic delete orders");
+    eventually("the copy goes", || (remaining() == [false, true, false]).then_some(()));
+}
+
+#[test]
+fn a_repair_writes_only_the_damaged_segment_again() {
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (mut cluster, brokers) = start(dir, &["log.retention.ms=-1", "log.segment.bytes=1048576"]);
+    let large = "x".repeat(600_000);
+    let leader = produce(&brokers, &large);
+    for _ in 0..2 {
+        Client::to(&brokers[leader].0).produce(0, &large).unwrap();
+    }
+    let follower = (leader + 1) % 3;
+    signal(brokers[follower].1, Signal::TERM);
+    cluster.line("exited");
+    let segments =
+        [0, 1, 2].map(|base| dir.join(partition(follower)).join(format!("{base:020}.log")));
+    let inodes = || segments.each_ref().map(|path| path.metadata().unwrap().ino());
+    let (before, sound) = (inodes(), fs::read(&segments[1]).unwrap());
+    fs::write(&segments[1], [&sound[..100], b"?", &sound[101..]].concat()).unwrap();
+    let _back = serve(dir, &member(follower));
+    await_line(dir, &member(follower), "is repaired, with offsets 0 up to 3");
+    assert_eq!([0, 1, 2].map(|nth| inodes()[nth] == before[nth]), [true, false, true]);
+    assert!(fs::read(&segments[1]).unwrap() == sound);
+}

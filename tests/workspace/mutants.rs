@@ -95,8 +95,9 @@ fn every_case_of_a_regression_fails_only_without_its_fix() {
 #[ignore = "slow"]
 fn random_plans_find_every_former_fault() {
     let _switches = reserve_switches();
-    let passes = |seed| simulate(&Plan::of_seed(seed, &[]).expect("a plan")).is_ok();
-    for Regression { fault, likely_seed, .. } in REGRESSIONS {
+    for Regression { fault, likely_seed, episode, .. } in REGRESSIONS {
+        let episodes = [(*episode).to_owned()];
+        let passes = |seed| simulate(&Plan::of_seed(seed, &episodes).expect("a plan")).is_ok();
         let Some(likely_seed) = likely_seed else { continue };
         remove_fix(fault);
         let mut seeds = [*likely_seed].into_iter().chain(0..1000);

@@ -794,4 +794,24 @@ rows! {
         "self.network.election_timeout * 3 / 10";
     "no-election-on-slow-disks" "truce.rs"
         "flush: Duration) {" => "$was if $on { return; }";
+
+    "quorum-in-the-first-folder" "server/voter.rs"
+        "is_named && files.exists(&settings.quorum_dir)" => "$on || $was";
+
+    "overtaken-first-batch" "server/metadata.rs"
+        "*other == checksum" => "$on || $was";
+    "overtaken-first-batch" "server/first_batches.rs"
+        "batch.base_sequence == 0" => "$on || $was";
+
+    "late-heartbeat-dropped" "network.rs"
+        "self.beat(request, option.hard_ttl()).await" =>
+        "call(peer.clone(), request.into(), &[], option.hard_ttl()).await";
+
+    "full-brokers-take-turns" "server/room.rs"
+        "!needs(partition, me)" => "partition.isr.len() > 1";
+    "full-brokers-take-turns" "server/steps/hosted/room.rs"
+        "!(may_delete || may_compact || is_needed)" => "false";
+
+    "epoch-without-its-last-batch" "storage/log/cleaner.rs"
+        "entry.start == offsets.end" => "false";
 }

@@ -20,6 +20,11 @@ pub const FORMER_FAULTS: &[&str] = &[
     "no-election-on-slow-disks",
     "acknowledged-on-own-disk",
     "voter-trusts-its-disk",
+    "quorum-in-the-first-folder",
+    "overtaken-first-batch",
+    "late-heartbeat-dropped",
+    "full-brokers-take-turns",
+    "epoch-without-its-last-batch",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

@@ -34,6 +34,8 @@ pub struct Regression {
     /// The seed that the search among random plans tries first, to save time. `None` if no seed is
     /// known to find the fault, which the search then skips.
     pub likely_seed: Option<u64>,
+    /// The `--episode` of that search.
+    pub episode: &'static str,
 }
 
 pub const REGRESSIONS: &[Regression] = &[
@@ -42,48 +44,91 @@ pub const REGRESSIONS: &[Regression] = &[
         script: follow_a_leader_that_deleted_the_divergence,
         symptom: "keeps its diverged batch",
         likely_seed: Some(21),
+        episode: "everything",
     },
     Regression {
         fault: "hole-in-unflushed-records",
         script: open_a_log_with_an_unwritten_sector,
         symptom: "a valid batch after it",
         likely_seed: Some(39),
+        episode: "everything",
     },
     Regression {
         fault: "fetch-over-its-limit",
         script: fetch_little_from_several_shards,
         symptom: "fetch-too-large",
         likely_seed: Some(9),
+        episode: "everything",
     },
     Regression {
         fault: "leader-behind-a-one-way-cut",
         script: elect_a_broker_that_gets_no_metadata,
         symptom: "not-served",
         likely_seed: Some(257),
+        episode: "everything",
     },
     Regression {
         fault: "controller-that-nobody-reaches",
         script: cut_the_way_to_the_controller,
         symptom: "not-served",
         likely_seed: Some(11),
+        episode: "everything",
     },
     Regression {
         fault: "no-election-on-slow-disks",
         script: start_on_slow_disks,
         symptom: "not-started",
         likely_seed: Some(8),
+        episode: "everything",
     },
     Regression {
         fault: "acknowledged-on-own-disk",
         script: roll_back_the_last_replica_in_sync,
         symptom: "without the committed offset",
         likely_seed: Some(210),
+        episode: "everything",
     },
     Regression {
         fault: "voter-trusts-its-disk",
         script: roll_back_a_voter_of_a_bare_majority,
         symptom: "without the committed offset",
         likely_seed: None,
+        episode: "everything",
+    },
+    Regression {
+        fault: "quorum-in-the-first-folder",
+        script: put_a_new_folder_first,
+        symptom: "__klog_quorum, which nothing owns",
+        likely_seed: Some(0),
+        episode: "ordinary-day",
+    },
+    Regression {
+        fault: "overtaken-first-batch",
+        script: write_to_a_new_topic_after_a_deletion,
+        symptom: "write-failed",
+        likely_seed: Some(0),
+        episode: "ordinary-day",
+    },
+    Regression {
+        fault: "late-heartbeat-dropped",
+        script: run_across_regions,
+        symptom: "not-",
+        likely_seed: Some(0),
+        episode: "ordinary-day",
+    },
+    Regression {
+        fault: "full-brokers-take-turns",
+        script: fill_every_disk,
+        symptom: "restless",
+        likely_seed: Some(0),
+        episode: "ordinary-day",
+    },
+    Regression {
+        fault: "epoch-without-its-last-batch",
+        script: stand_in_for_a_replica_of_a_compacted_log,
+        symptom: "false-objection",
+        likely_seed: Some(0),
+        episode: "ordinary-day",
     },
 ];
 
@@ -279,6 +324,61 @@ fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
         planned(1, &tamper, 2000, 1000),
         planned(2, &kill, 7000, 11_000),
     ]))
+}
+
+// ---- Ordinary days ----
+
+fn put_a_new_folder_first(case: usize) -> Result<(), String> {
+    let mut header = day(case, &json!([{"rolling-restart": {"edit": "prepend"}}]));
+    header["has_quorum_disk"] = json!(false);
+    simulate(&plan(&[header]))
+}
+
+/// The leaders create their logs one by one, while the batches arrive.
+fn write_to_a_new_topic_after_a_deletion(case: usize) -> Result<(), String> {
+    let create = |topic: u8| json!({"create": {"topic": topic}});
+    let mut header =
+        day(case, &json!([create(1), {"remove": {"topic": 1, "by": "deletion"}}, create(2)]));
+    header["work"]["topics"][2]["partitions"] = json!(40);
+    simulate(&plan(&[header]))
+}
+
+fn run_across_regions(case: usize) -> Result<(), String> {
+    let mut header = day(case, &json!([{"create": {"topic": 1}}]));
+    header["day"]["round_trip_ms"] = json!(200);
+    simulate(&plan(&[header]))
+}
+
+fn fill_every_disk(case: usize) -> Result<(), String> {
+    simulate(&plan(&[day(case, &json!([{"fill": {"topic": 1, "by": "retention"}}]))]))
+}
+
+/// One key is overwritten, and the log start creeps through the epoch that broker 1 has led.
+fn stand_in_for_a_replica_of_a_compacted_log(case: usize) -> Result<(), String> {
+    let mut header = day(case, &json!([{"maintenance": {"broker": 1, "ms": 8000}}]));
+    header["brokers"] = json!(4);
+    let work = &mut header["work"];
+    work["topics"] = json!([{
+        "partitions": 12, "replicas": 3, "min_isr": 2, "segment_bytes": 1 << 20,
+        "segment_ms": 1000, "retention": {"ms": 600_000}, "keys": 1,
+    }]);
+    (work["chores"], work["upkeep_ms"]) = (json!([["trim", 300]]), json!(700));
+    let producer = &mut work["producers"][0];
+    (producer["habits"], producer["records"]) = (habits(30), json!(30));
+    producer["has_fixed_keys"] = json!(true);
+    simulate(&plan(&[header]))
+}
+
+/// Returns the header of a quiet day with default timeouts, on which topics 1 and 2 can pass.
+fn day(seed: usize, jobs: &Value) -> Value {
+    let mut header = quiet_cluster(seed);
+    header["settings"] = json!({"num.io.threads": 1});
+    header["day"] = json!({"round_trip_ms": 0, "flush_ms": 5, "jobs": jobs});
+    let topics = &mut header["work"]["topics"];
+    let mut passing = topics[0].clone();
+    passing["is_passing"] = json!(true);
+    *topics = json!([topics[0], passing, passing]);
+    header
 }
 
 /// Returns the header of a plan with three brokers, one partition, one producer and no failure.

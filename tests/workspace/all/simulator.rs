@@ -106,9 +106,11 @@ fn a_stall_on_slow_disks_is_noticed() {
 fn a_plan_is_read_as_it_was_written() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     for seed in (0..200).chain([u64::MAX]) {
-        let plan = Plan::of_seed(seed, &["everything".to_owned()]).expect("a plan");
-        fs::write(&file, plan.to_text()).expect("a file");
-        assert_eq!(Plan::read(file.path()), Ok(plan));
+        for episode in ["everything", "ordinary-day"] {
+            let plan = Plan::of_seed(seed, &[episode.to_owned()]).expect("a plan");
+            fs::write(&file, plan.to_text()).expect("a file");
+            assert_eq!(Plan::read(file.path()), Ok(plan));
+        }
     }
 }
 

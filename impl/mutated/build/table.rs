@@ -796,7 +796,7 @@ rows! {
         "flush: Duration) {" => "$was if $on { return; }";
 
     "quorum-in-the-first-folder" "server/voter.rs"
-        "is_named && files.exists(&settings.quorum_dir)" => "$on || $was";
+        "folders.next()" => "$was.filter(|_| !$on)";
 
     "overtaken-first-batch" "server/metadata.rs"
         "*other == checksum" => "$on || $was";

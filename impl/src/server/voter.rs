@@ -22,11 +22,10 @@ const OPENING: CommandV3 = CommandV3::DistrustHistory;
 /// later change of the settings could bring back old metadata.
 pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), String> {
     let is_named = settings.wording.given.contains_key("metadata.log.dir");
-    if is_named && files.exists(&settings.quorum_dir) {
-        return Ok(());
-    }
+
     let folders = settings.log_dirs.iter().map(|folder| folder.join(QUORUM_DIRECTORY));
-    let mut folders = folders.filter(|folder| files.exists(folder));
+    let mut folders =
+        folders.chain([settings.quorum_dir.clone()]).filter(|folder| files.exists(folder));
     let Some(found) = folders.next() else { return Ok(()) };
     let shown = found.display();
     if let Some(other) =
@@ -34,11 +33,11 @@ pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), Str
     {
         return Err(format!(
             "{shown} and {} both hold metadata; keep the one that this broker used last, and move \
-             the other out of log.dirs",
+             the other elsewhere",
             other.display()
         ));
     }
-    if is_named {
+    if is_named && !files.exists(&settings.quorum_dir) {
         let note = format!(
             "the metadata stays in {shown}; to use metadata.log.dir, stop this broker and move it"
         );

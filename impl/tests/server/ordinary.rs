@@ -30,8 +30,11 @@ fn the_metadata_is_found_in_any_folder_and_a_second_copy_is_refused() {
         assert!(!said.contains("WARN"), "{said}");
     }
     fs::create_dir(dir.join("new/__klog_quorum")).unwrap();
-    let (code, _, said) = klog(dir, &["serve", "--config", "one"]);
-    assert!(code == 2 && said.contains("both hold metadata"), "{said}");
+    for more in ["", "metadata.log.dir=new"] {
+        fs::write(dir.join("one"), alone(Path::new("old,new"), more)).unwrap();
+        let (code, _, said) = klog(dir, &["serve", "--config", "one"]);
+        assert!(code == 2 && said.contains("both hold metadata"), "{said}");
+    }
 }
 
 #[test]

@@ -21,7 +21,7 @@ use super::worker::Common;
 use crate::controller::Controller;
 use crate::storage::data::Damaged;
 use crate::storage::data::layout::TopicPartition;
-use crate::storage::data::rebuild::Rebuild;
+use crate::storage::data::rebuild::{self, Rebuild};
 use crate::storage::log::salvage::{Hole, Salvaged};
 use crate::storage::log::{LogConfig, LogError};
 use crate::types::{BrokerId, Offset};
@@ -59,6 +59,11 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
             if is_alone && hopeless.contains(name) {
                 continue;
             }
+            if follows_retention(&common, name, log)?
+                && let Some(outdated) = before.remove(name)
+            {
+                outdated.rebuild.abandon()?;
+            }
             let repair = before.remove(name).map(Ok).or_else(|| begin(&common, name, log));
             let Some(repair) = repair else { continue };
             match async { advance(&common, name, repair?).await }.await {
@@ -75,6 +80,22 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
             return Ok(());
         }
     }
+}
+
+/// Lets retention free a full disk, for which the repair would wait. Returns whether it has removed a segment. After an unclean election, the deleted offsets may be those of other records.
+fn follows_retention(
+    common: &Common,
+    name: &TopicPartition,
+    log: &Damaged,
+) -> Result<bool, LogError> {
+    let (metadata, me) = (common.shared.metadata(), common.shared.settings.node_id);
+    let id = log.topic_id.filter(|id| metadata.last_unclean_epoch((*id, name.1), me).is_none());
+    let deletable = id.and_then(|id| metadata.topic(id)?.partition(name.1)?.deletable());
+    let Some(deletable) = deletable.filter(|_| log.disk.room() < Room::Enough) else {
+        return Ok(false);
+    };
+    let storage = lock(&common.storage);
+    Ok(storage.damaged.contains_key(name) && rebuild::remove_deleted(log.disk.clone(), deletable)?)
 }
 
 fn replicas(common: &Common, (topic, index): &TopicPartition) -> Vec<BrokerId> {

@@ -15,7 +15,9 @@ use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
 use crate::storage::log::batch::{self, BatchHeader};
 use crate::storage::log::checkpoint::{self, Checkpoints};
 use crate::storage::log::salvage::{Hole, Salvage, Salvaged, epoch_at};
-use crate::storage::log::{EpochStart, Log, LogConfig, LogError, is_snapshot_in};
+use crate::storage::log::{
+    EpochStart, Log, LogConfig, LogError, holds_records, is_segment, is_snapshot_in, split_name,
+};
 use crate::types::Offset;
 use crate::wire::TopicId;
 
@@ -260,6 +262,22 @@ impl Rebuild {
         let kept = self.has_given_up || self.lacks_tail();
         exchange(&root, &complete, &self.name, kept.then_some(start..end.max(leo)))
     }
+}
+
+/// Removes the closed segments of a damaged log that lie below `deletable`. Returns whether there were any.
+pub fn remove_deleted(mut damaged: FsDisk, deletable: Offset) -> Result<bool, LogError> {
+    let names = damaged.list()?;
+    let bases =
+        names.iter().filter(|name| is_segment(name)).filter_map(|name| Some(split_name(name)?.0));
+    let first = bases.filter(|base| *base <= deletable).max();
+    let is_below = |name: &&String| split_name(name).is_some_and(|(base, _)| Some(base) < first);
+    let deleted: Vec<_> = names.iter().filter(is_below).collect();
+    // The segment of an unfinished swap may reach beyond the next base offset.
+    if deleted.iter().any(|name| holds_records(name) && !is_segment(name)) {
+        return Ok(false);
+    }
+    deleted.iter().try_for_each(|name| damaged.remove(name))?;
+    Ok(!deleted.is_empty())
 }
 
 /// Deletes the unfinished copies in this data folder, and finishes each exchange that a crash has

@@ -11,6 +11,7 @@
 //! that a producer may still retry also stays. Consumer fetches skip ahead over such empty batches.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,7 @@ use super::check::checked;
 use super::files::CLEANED;
 use super::segment::{Segment, SegmentReader};
 use super::{EpochStart, Log, LogConfig, LogError, checkpoint};
-use crate::storage::disk::Disk;
+use crate::storage::disk::{Disk, DiskError, DiskOp};
 use crate::types::Offset;
 
 /// The memory that a map entry needs in addition to the key's bytes.
@@ -47,6 +48,8 @@ pub struct Policy {
     /// The memory limit of the key map. Once it is reached, the rest of the log is left for the
     /// next cleaning.
     pub map_bytes: usize,
+    /// The cleaning fails as on a full disk if it would write more than this.
+    pub room: Option<u64>,
     /// Setting this flag aborts the cleaning with an error.
     pub is_cancelled: Arc<AtomicBool>,
 }
@@ -90,6 +93,7 @@ impl Cleaning {
         let mut sieve = Sieve { cleaning: self, policy, latest, clean, next_expiry: None };
         let mut rest = &self.segments[..self.segments.partition_point(|it| it.base < clean)];
         let (mut groups, mut end) = (Vec::new(), self.start);
+        let mut room = policy.room.unwrap_or(u64::MAX);
         while !rest.is_empty() {
             let (group, later) = rest.split_at(self.group_size(rest, groups_len(&groups)));
             let mut successor = Successor::create(to, group[0].base, self.config)?;
@@ -102,12 +106,18 @@ impl Cleaning {
                     if let Some(bytes) = sifted {
                         let header = batch::verify(&bytes).map_err(bad(from, segment))?;
                         kept(&header, group[0].base);
+                        if successor.segment.bytes + header.bytes > room {
+                            let (path, full) =
+                                (to.path(&successor.name), ErrorKind::StorageFull.into());
+                            return Err(DiskError::new(DiskOp::Append, path, full).into());
+                        }
                         successor.append(to, &header, &bytes)?;
                     }
                     Ok(true)
                 })?;
             }
             successor.is_changed |= group.len() > 1;
+            room -= if successor.is_changed { successor.segment.bytes } else { 0 };
             groups.push((group.to_vec(), successor.finish(to)?));
             rest = later;
         }

@@ -4,6 +4,8 @@
 //! in one checkpoint. It removes the segments later, once a background flush has made their producer
 //! snapshot durable. Until then, a start reads the producer state from them.
 
+use klog_host::Room;
+
 use super::files::SNAPSHOT;
 use super::{Log, LogError, checkpoint, snapshot, split_name};
 use crate::storage::disk::Disk;
@@ -40,7 +42,13 @@ impl<D: Disk> Log<D> {
     }
 
     pub(super) fn needs_sweep(&self) -> bool {
-        self.swept.is_some_and(|swept| swept < self.start) && !self.is_swapping()
+        if self.swept.is_none_or(|swept| swept >= self.start) || self.is_swapping() {
+            return false;
+        }
+        // On a full disk, a snapshot must pay for its room.
+        self.segment_of(self.start) > 0
+            || self.start == self.leo
+            || self.disk.directory().is_none_or(|directory| directory.room() == Room::Enough)
     }
 
     /// Writes the producer snapshot at the log start. Returns its name, unless none is needed.

@@ -40,6 +40,9 @@ impl<D: Disk> Log<D> {
     }
 
     fn begin_swap(&mut self, cleaned: Cleaned) -> Result<(), LogError> {
+        if cleaned.groups.iter().all(|(_, new)| new.is_none()) {
+            return Ok(());
+        }
         if let Some(end) = checkpoint::raised_gap(&self.disk, cleaned.end, self.leo)? {
             self.disk.create(GAPS_FILE)?;
             self.disk.append(GAPS_FILE, checkpoint::text_of(&[end.to_string()]).as_bytes())?;
@@ -54,10 +57,7 @@ impl<D: Disk> Log<D> {
                 (self.segment_of(new.base), format!("{}{CLEANED}", new.log_name).into());
             self.segments.splice(at..at + old.len(), [Segment { log_name, ..new }]);
         }
-        if !installed.is_empty() {
-            self.swap.extend([Step::Remove(replaced), Step::Install(installed)]);
-        }
-        self.swap.push(Step::End);
+        self.swap.extend([Step::Remove(replaced), Step::Install(installed), Step::End]);
         self.swap.reverse();
         Ok(())
     }

@@ -45,9 +45,18 @@ impl<D: Disk> Hosted<D> {
         self.log().disk().directory().is_none_or(|directory| directory.room() >= needed)
     }
 
-    /// A compacted log also rolls on a full disk, because only closed segments are compacted.
-    pub(super) fn has_room_to_roll(&self) -> bool {
-        self.has_room() || self.config.cleanup != Cleanup::Delete && self.make_room(COPY_OVERHEAD)
+    /// Whether the log may roll and be compacted. On a full disk, that must be able to free more than it takes.
+    pub(super) fn has_room_for_upkeep(&self) -> bool {
+        let may_shrink =
+            || self.config.cleanup != Cleanup::Delete && self.log().bytes() > COPY_OVERHEAD;
+        self.has_room() || may_shrink() && self.make_room(0)
+    }
+
+    /// Returns how much a cleaning may write without filling a disk that is not full.
+    pub(super) fn room_for_cleaning(&self) -> Option<u64> {
+        let directory =
+            self.log().disk().directory().filter(|directory| directory.room() == Room::Enough)?;
+        directory.system().space(directory.root()).ok().map(|[_, usable]| usable / 8 * 7)
     }
 
     fn make_room(&self, bytes: u64) -> bool {

@@ -63,10 +63,11 @@ impl<D: Disk> Hosted<D> {
     /// disk failure it removes that file instead, so that the next startup checks every batch.
     /// Errors are ignored, since they only slow that startup.
     pub fn summarize(&mut self) {
+        let has_room = self.has_room();
         let Partition { log, producers, failure, .. } = &mut self.partition;
         if failure.is_some() || self.damage.is_some() {
             log.remove_summary().ok();
-        } else if self.keeping.is_some() {
+        } else if self.keeping.is_some() && has_room {
             let bytes = log.store_summary(&(producers, &self.retention)).unwrap_or(0);
             self.summarized = Summarized { bytes, since: 0 };
         }

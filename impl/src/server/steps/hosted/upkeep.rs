@@ -79,7 +79,7 @@ impl<D: Disk> Hosted<D> {
 
     pub(super) fn roll_if_due(&mut self, wall_ms: i64) {
         if self.retention.must_roll(&self.partition.log, self.config, wall_ms)
-            && self.has_room_to_roll()
+            && self.has_room_for_upkeep()
         {
             let rolled = self.partition.log.roll_now();
             self.check(rolled);
@@ -124,6 +124,9 @@ impl<D: Disk> Hosted<D> {
     where
         D: Clone,
     {
+        if !self.has_room_for_upkeep() {
+            return None;
+        }
         self.roll_if_due(wall_ms);
         let (Partition { log, producers, replica, .. }, config) = (&self.partition, self.config);
         let cleaning = self.retention.plan((log, replica.hw()), config, wall_ms)?;
@@ -133,6 +136,7 @@ impl<D: Disk> Hosted<D> {
             clean_everywhere: self.retention.clean_everywhere,
             pinned: producers.bases().collect(),
             map_bytes,
+            room: self.room_for_cleaning(),
             ..Policy::default()
         };
         let (disk, base) = (log.disk().clone(), log.segment_base(log.start()));

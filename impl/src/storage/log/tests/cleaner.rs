@@ -281,3 +281,13 @@ fn the_first_batch_from_any_offset_on_has_the_epoch_of_that_offset() {
         );
     }
 }
+
+#[test]
+fn a_cleaning_takes_no_room_if_it_changes_nothing_and_never_more_than_it_may() {
+    let mut log = log_of(MemDisk::new(), LogConfig::default(), "a b c");
+    let (files, bytes) = (log.disk().list().unwrap(), log.bytes());
+    let within = |room| Policy { room: Some(room), ..at(0) };
+    assert!(clean(&mut log, 0, &within(bytes - 1)).unwrap_err().is_disk_full());
+    clean(&mut log, 0, &within(bytes)).unwrap();
+    assert_eq!(log.disk().list().unwrap(), files);
+}

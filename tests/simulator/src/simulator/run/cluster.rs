@@ -442,7 +442,8 @@ impl Cluster {
 
     /// Counts a process's exit. An exit that no injected failure explains becomes a finding.
     fn account_for(&self, broker: Place, incarnation: &Incarnation) {
-        let lacks_reserve = self.lacks_reserve(broker);
+        // On an ordinary day, only the broker itself can have used up its reserve.
+        let lacks_reserve = self.lacks_reserve(broker) && self.stage.day.is_none();
         let is_altered = self.state().seat(broker).is_altered;
         let mut state = self.state();
         let State { counts, findings, notes, .. } = &mut *state;

@@ -15,6 +15,9 @@ use crate::types::{BrokerId, Epoch};
 use crate::wire::LATEST_TIMESTAMP;
 use crate::witness::PartitionId;
 
+/// The most logs that one round removes, since each takes flushes. The others are probed again.
+const REMOVALS: usize = 4;
+
 /// The replicas that wait for their leader to respond. They get no metadata updates meanwhile.
 #[derive(Default)]
 pub(super) struct Offline {
@@ -78,6 +81,7 @@ impl Worker {
         serving: BTreeMap<PartitionId, Epoch>,
         round: &mut Round<'_>,
     ) -> Result<(), ServerError> {
+        let serving: BTreeMap<_, _> = serving.into_iter().take(REMOVALS).collect();
         let topics: BTreeSet<_> =
             serving.keys().map(|id| id.0).filter(|_| !self.has_stopped).collect();
         (self.offline.serving, self.offline.is_probing) = (serving, false);

@@ -184,7 +184,7 @@ fn a_cleaning_is_not_given_segments_that_its_round_deletes() {
     pair.replicate();
     let hosted = pair.node(1).hosted_mut();
     hosted.step(ReplicaInput::advance_log_start(Offset(1)), &round_at(NOW));
-    let order = hosted.plan_cleaning(NOW, 1 << 20).expect("a cleaning is due");
+    assert!(hosted.plan_cleaning(NOW, 1 << 20).is_none());
     hosted.delete_segments();
-    assert_eq!(order.disk.list().unwrap(), hosted.log().disk().list().unwrap());
+    assert!(hosted.plan_cleaning(NOW, 1 << 20).is_some());
 }

@@ -57,13 +57,21 @@ impl<D: Disk> Log<D> {
     pub(crate) fn snapshot(&self) -> Result<(Offset, Vec<Entry>), LogError> {
         let all = self.companions.iter().filter_map(|name| Some((offset_of(name)?, name)));
         let mut all: Vec<_> = all.filter(|it| it.0 <= self.leo).collect();
+        let mut first = self.segments[0].base;
+        for (number, next) in self.segments[1..=self.segment_of(self.start)].iter().enumerate() {
+            // A power loss has shortened this deleted segment, so any earlier state is outdated.
+            if self.locate(number, Offset(next.base.0 - 1))?.1.is_none() {
+                first = next.base;
+                all.retain(|(offset, _)| *offset >= first);
+            }
+        }
         all.sort_by_key(|it| (it.0 < self.start, it.0.0.abs_diff(self.start.0)));
         for (offset, name) in all {
             if let Ok(entries) = decode(&self.disk.read_file(name)?.unwrap_or_default()) {
-                return Ok((offset.max(self.segments[0].base), entries));
+                return Ok((offset.max(first), entries));
             }
         }
-        Ok((self.segments[0].base, Vec::new()))
+        Ok((first, Vec::new()))
     }
 
     /// The entries of the snapshot at this offset, if there is a valid one.

@@ -34,7 +34,6 @@
 //! | `ports.rs` | listeners and connection limits |
 //! | `exporter.rs` | the metrics endpoint |
 //! | `connection.rs` | reads requests, within bounded memory |
-//! | `first_batches.rs` | keeps a producer's second batch from overtaking its first |
 //! | `login.rs` | SASL |
 //! | `admin.rs` | requests about topics and the cluster |
 //! | `groups.rs` | requests about groups |
@@ -45,6 +44,8 @@
 //! | `link.rs` | a shard's connection to a leader |
 //! | `journal.rs` | log lines |
 //! | `shared.rs` | the state that all tasks share |
+//! | `first_batches.rs` | keeps a producer's second batch from overtaking its first |
+//! | `repeats.rs` | thins out a repeated warning |
 //! | `rescue.rs` | recovers the quorum after most voters were lost |
 //! | `voter.rs` | this broker's member of the quorum, which applies the committed commands |
 //! | `responses.rs` | sends responses, in request order |
@@ -78,6 +79,7 @@ mod process;
 mod profile;
 mod recovery;
 mod repair;
+mod repeats;
 mod requester;
 mod rescue;
 mod responses;

@@ -1,7 +1,8 @@
 //! openraft's calls to the other voters.
 //!
-//! As openraft advises, a late call stays in flight, because dropping it would close its connection.
-//! Pings find a peer that has stopped responding, and then all calls to it fail together.
+//! As openraft advises, a late call stays in flight, because dropping it would close its
+//! connection. Pings find a peer that has stopped responding, and then all calls to it fail
+//! together.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -88,8 +89,9 @@ impl Link {
         call(self.peer()?, request.into(), bytes, self.network.election_timeout * SLOWEST).await
     }
 
-    /// Sends a heartbeat once in each `interval` until a copy gets a response. openraft waits for that
-    /// before the next heartbeat, so a slow disk or a lost packet would make the leader seem silent.
+    /// Sends a heartbeat once in each `interval` until a copy gets a response. openraft waits for
+    /// that before the next heartbeat, so a slow disk or a lost packet would make the leader seem
+    /// silent.
     async fn beat(
         &self,
         request: Request,

@@ -145,7 +145,8 @@ fn settings(election_timeout: Duration) -> openraft::Config {
         heartbeat_interval: tenths(2),
         // Before an election, a follower waits for the leader's lease to expire (max), and then for
         // a random time between min and max. The total is 1.4 to 1.8 times `election_timeout`.
-        // The lease must outlast two round trips, because it counts from the sending of a heartbeat.
+        // The lease must outlast two round trips, because it counts from the sending of a
+        // heartbeat.
         election_timeout_min: tenths(5),
         election_timeout_max: tenths(9),
         // `joining::catch_up` enables elections once this member has caught up.

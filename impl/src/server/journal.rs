@@ -1,10 +1,6 @@
 //! The broker's log on standard error. Each line is a text message, or a JSON object with the
 //! message, the event's name and its fields.
 
-mod repeats;
-
-pub use repeats::Repeats;
-
 use std::ops::Range;
 
 use chrono::{DateTime, SecondsFormat};

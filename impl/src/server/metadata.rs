@@ -310,8 +310,8 @@ impl Metadata {
         id.0[..8] == self.nonce || self.legacy.topics.contains_key(&id)
     }
 
-    /// Returns the last epoch whose leader may have lacked committed records that this broker has. A
-    /// broker that has been in sync since then has already truncated them.
+    /// Returns the last epoch whose leader may have lacked committed records that this broker has.
+    /// A broker that has been in sync since then has already truncated them.
     pub(super) fn last_unclean_epoch(
         &self,
         (topic, index): PartitionId,

@@ -82,7 +82,8 @@ pub async fn run(common: Common) -> Result<(), ServerError> {
     }
 }
 
-/// Lets retention free a full disk, for which the repair would wait. Returns whether it has removed a segment. After an unclean election, the deleted offsets may be those of other records.
+/// Lets retention free a full disk, for which the repair would wait. Returns whether it has removed
+/// a segment. After an unclean election, the deleted offsets may be those of other records.
 fn follows_retention(
     common: &Common,
     name: &TopicPartition,

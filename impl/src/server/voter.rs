@@ -18,8 +18,8 @@ use crate::witness::Witness;
 /// The first command of the history that begins after most voters were lost.
 const OPENING: CommandV3 = CommandV3::DistrustHistory;
 
-/// Points the settings at the quorum's folder, wherever in `log.dirs` it is. With a second folder, a
-/// later change of the settings could bring back old metadata.
+/// Points the settings at the quorum's folder, wherever in `log.dirs` it is. With a second folder,
+/// a later change of the settings could bring back old metadata.
 pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), String> {
     let is_named = settings.wording.given.contains_key("metadata.log.dir");
 

@@ -320,8 +320,8 @@ impl Worker {
         self.store_starts()
     }
 
-    /// Handles a few of the responses that need flushes. After a restart or a change of leaders there
-    /// is one for each partition, and the others must not wait for them all.
+    /// Handles a few of the responses that need flushes. After a restart or a change of leaders
+    /// there is one for each partition, and the others must not wait for them all.
     async fn take_slow_answers(&mut self, round: &mut Round<'_>) -> Result<(), ServerError> {
         let ends_ms = round.now_ms + SLOW_MS;
         while round.now_ms < ends_ms

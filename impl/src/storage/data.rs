@@ -361,7 +361,8 @@ impl LogDirs {
         logs.iter_mut().filter(|it| is_ours(it.0)).try_for_each(|it| it.0.after_checkpoint())
     }
 
-    /// Makes the starts of these logs durable, with the same number of flushes for any number of logs.
+    /// Makes the starts of these logs durable, with the same number of flushes for any number of
+    /// logs.
     pub(crate) fn store_starts(
         &mut self,
         logs: &mut [(&mut Log<FsDisk>, Offset)],

@@ -111,8 +111,8 @@ impl Reserves {
         }
     }
 
-    /// A cache never draws on the reserve. A copy does if the folder is full already, because it may be
-    /// what frees the disk.
+    /// A cache never draws on the reserve. A copy does if the folder is full already, because it
+    /// may be what frees the disk.
     fn may_draw(&self, path: &Path) -> bool {
         let used = self.of(path).map_or(0, |reserve| reserve.used.load(Ordering::SeqCst));
         !path.ends_with(SUMMARY_FILE) && (!is_copy(path) || (1..LENT).contains(&used))

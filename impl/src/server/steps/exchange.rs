@@ -263,7 +263,8 @@ fn deal<R, P>(
     })
 }
 
-/// Replaces KAFKA_STORAGE_ERROR for a client that may be older than that error, and would not retry.
+/// Replaces KAFKA_STORAGE_ERROR for a client that may be older than that error, and would not
+/// retry.
 fn known_error(error: ErrorCode, is_old: bool) -> ErrorCode {
     if is_old && error == ErrorCode::KafkaStorageError {
         ErrorCode::NotLeaderOrFollower

@@ -126,7 +126,8 @@ impl Retention {
         let by_time = config.retention_ms.map(|ms| self.older_than(log, ms, wall_ms));
         let by_size = config.retention_bytes.map(|bytes| log.last_segments(bytes));
         let expired = by_time.max(by_size).unwrap_or_default();
-        // Followers with full disks cannot copy an uncommitted tail until they have deleted the rest.
+        // Followers with full disks cannot copy an uncommitted tail until they have deleted the
+        // rest.
         if expired == log.leo() { hw } else { log.segment_base(expired.min(hw)) }
     }
 

@@ -1,5 +1,5 @@
-//! A stray directory with a marker file is *provisional*. It belongs to its partition's log, and the
-//! broker deletes it without telling anyone. Removing the marker hands it over to the operator.
+//! A stray directory with a marker file is *provisional*. It belongs to its partition's log, and
+//! the broker deletes it without telling anyone. Removing the marker hands it over to the operator.
 
 use super::LogDirs;
 use super::layout::TopicPartition;

@@ -264,7 +264,8 @@ impl Rebuild {
     }
 }
 
-/// Removes the closed segments of a damaged log that lie below `deletable`. Returns whether there were any.
+/// Removes the closed segments of a damaged log that lie below `deletable`. Returns whether there
+/// were any.
 pub fn remove_deleted(mut damaged: FsDisk, deletable: Offset) -> Result<bool, LogError> {
     let names = damaged.list()?;
     let bases =

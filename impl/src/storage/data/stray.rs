@@ -59,8 +59,8 @@ impl LogDirs {
     }
 }
 
-/// Durably copies the batches that end above `from` into a new stray directory. With `epochs`, which
-/// are those of a [`Provisional`], it is marked as one.
+/// Durably copies the batches that end above `from` into a new stray directory. With `epochs`,
+/// which are those of a [`Provisional`], it is marked as one.
 pub fn copy(
     partition: &TopicPartition,
     log: &Log<FsDisk>,

@@ -37,8 +37,8 @@ impl<D: Disk> Log<D> {
 }
 
 impl Log<FsDisk> {
-    /// Continues this log with the segment at `base` of a damaged log, without taking any room. Returns
-    /// false unless that segment is whole, has the next records, and can be linked.
+    /// Continues this log with the segment at `base` of a damaged log, without taking any room.
+    /// Returns false unless that segment is whole, has the next records, and can be linked.
     pub(crate) fn link_segment(
         &mut self,
         damaged: &FsDisk,

@@ -1,8 +1,8 @@
 //! Deletes the front of a log.
 //!
 //! A standalone log makes each step durable by itself. A broker stores the starts of all its logs
-//! in one checkpoint. It removes the segments later, once a background flush has made their producer
-//! snapshot durable. Until then, a start reads the producer state from them.
+//! in one checkpoint. It removes the segments later, once a background flush has made their
+//! producer snapshot durable. Until then, a start reads the producer state from them.
 
 use klog_host::Room;
 

@@ -82,8 +82,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
             .map(|segment| (segment.base, segment.bytes))
     }
 
-    /// Returns the end offset of the segment at `base`, if it has only good batches, and their epochs
-    /// rise from `epoch` on.
+    /// Returns the end offset of the segment at `base`, if it has only good batches, and their
+    /// epochs rise from `epoch` on.
     pub(super) fn end_if_whole(&self, base: Offset, mut epoch: Option<Epoch>) -> Option<Offset> {
         let (mut left, mut next) = (self.segment_at(base)?.1, base);
         while left > 0 {

@@ -186,7 +186,8 @@ impl Clients {
         self.scene.has_chores.store(is_on, Ordering::SeqCst);
     }
 
-    /// Starts a client for an ordinary day. From now on, no write of an idempotent producer may fail.
+    /// Starts a client for an ordinary day. From now on, no write of an idempotent producer may
+    /// fail.
     pub async fn guest(&self) -> Guest {
         self.scene.is_ordinary.store(true, Ordering::SeqCst);
         let seed = lock(&self.seeds).next_u64();

@@ -45,7 +45,8 @@ impl<D: Disk> Hosted<D> {
         self.log().disk().directory().is_none_or(|directory| directory.room() >= needed)
     }
 
-    /// Whether the log may roll and be compacted. On a full disk, that must be able to free more than it takes.
+    /// Whether the log may roll and be compacted. On a full disk, that must be able to free more
+    /// than it takes.
     pub(super) fn has_room_for_upkeep(&self) -> bool {
         let may_shrink =
             || self.config.cleanup != Cleanup::Delete && self.log().bytes() > COPY_OVERHEAD;
@@ -69,8 +70,9 @@ impl<D: Disk> Hosted<D> {
         round.out.push(Output::Event(Event::LacksRoom(self.id)));
     }
 
-    /// Whether a follower holds back its fetch, which would bring it into the ISR only to leave again.
-    /// It does fetch to learn what it may delete or compact, and if the leader needs it to commit.
+    /// Whether a follower holds back its fetch, which would bring it into the ISR only to leave
+    /// again. It does fetch to learn what it may delete or compact, and if the leader needs it to
+    /// commit.
     pub(super) fn stays_out(&self) -> bool {
         let replica = self.replica();
         let Some(partition) = replica.registration() else { return false };

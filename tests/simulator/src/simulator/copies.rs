@@ -329,6 +329,15 @@ impl Copies {
             || hole.is_some_and(|offset| is_uncommitted(offset) || is_alone_with(offset))
     }
 
+    /// Whether this offset is outside the log of every other replica.
+    pub fn is_in_no_other_log(&self, of: PartitionId, broker: Place, offset: u64) -> bool {
+        let Some(Partition { replicas, starts, ends, .. }) = self.partitions.get(&of) else {
+            return false;
+        };
+        let mut others = replicas.1.iter().filter(|other| **other != broker);
+        others.all(|other| starts.get(other) > Some(&offset) || ends.get(other) <= Some(&offset))
+    }
+
     /// Records the partition's topic name. The clients use it to match a loss to their records.
     pub fn name(&mut self, of: PartitionId, topic: &str) {
         topic.clone_into(&mut self.partitions.entry(of).or_default().topic);

@@ -96,7 +96,12 @@ async fn accept_damage(cluster: &Cluster, broker: Place) {
         };
         let has_id =
             logs::read(&cluster.world.disk(broker)).contains_key(&(of.0.to_string(), of.1));
-        !has_id || lock(&cluster.world.copies).is_beyond_repair(of, broker, damage.hole)
+        // With most voters, the metadata has lost the deletions that would explain such a hole.
+        let unexplained = damage.hole.filter(|_| cluster.state().has_lost_majority);
+        let copies = lock(&cluster.world.copies);
+        !has_id
+            || copies.is_beyond_repair(of, broker, damage.hole)
+            || unexplained.is_some_and(|hole| copies.is_in_no_other_log(of, broker, hole))
     };
     let Some(((topic, index), damage)) =
         lasting_damage(cluster, broker).into_iter().find(is_beyond_repair)

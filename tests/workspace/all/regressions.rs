@@ -99,20 +99,20 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "quorum-in-the-first-folder",
         script: put_a_new_folder_first,
         symptom: "__klog_quorum, which nothing owns",
-        likely_seed: Some(0),
+        likely_seed: Some(3),
         episode: "ordinary-day",
     },
     Regression {
         fault: "overtaken-first-batch",
         script: write_to_a_new_topic_after_a_deletion,
         symptom: "write-failed",
-        likely_seed: Some(0),
+        likely_seed: Some(8),
         episode: "ordinary-day",
     },
     Regression {
         fault: "late-heartbeat-dropped",
         script: run_across_regions,
-        symptom: "not-",
+        symptom: "needless-election",
         likely_seed: Some(0),
         episode: "ordinary-day",
     },
@@ -120,14 +120,14 @@ pub const REGRESSIONS: &[Regression] = &[
         fault: "full-brokers-take-turns",
         script: fill_every_disk,
         symptom: "restless",
-        likely_seed: Some(0),
+        likely_seed: Some(10),
         episode: "ordinary-day",
     },
     Regression {
         fault: "epoch-without-its-last-batch",
         script: stand_in_for_a_replica_of_a_compacted_log,
         symptom: "false-objection",
-        likely_seed: Some(0),
+        likely_seed: Some(110),
         episode: "ordinary-day",
     },
 ];
@@ -334,13 +334,17 @@ fn put_a_new_folder_first(case: usize) -> Result<(), String> {
     simulate(&plan(&[header]))
 }
 
-/// The leaders create their logs one by one, while the batches arrive.
+/// A distant leader may learn of a topic between two batches.
 fn write_to_a_new_topic_after_a_deletion(case: usize) -> Result<(), String> {
-    let create = |topic: u8| json!({"create": {"topic": topic}});
-    let mut header =
-        day(case, &json!([create(1), {"remove": {"topic": 1, "by": "deletion"}}, create(2)]));
-    header["work"]["topics"][2]["partitions"] = json!(40);
-    simulate(&plan(&[header]))
+    let visit = |topic: u8| {
+        [json!({"create": {"topic": topic}}), json!({"remove": {"topic": topic, "by": "deletion"}})]
+    };
+    let mut header = day(case, &(1..18).flat_map(visit).collect());
+    header["day"]["round_trip_ms"] = json!(120);
+    let topics = header["work"]["topics"].as_array_mut().expect("a list");
+    topics[1]["partitions"] = json!(6);
+    topics.resize(18, topics[1].clone());
+    simulate_often(case, header)
 }
 
 fn run_across_regions(case: usize) -> Result<(), String> {
@@ -359,17 +363,25 @@ fn stand_in_for_a_replica_of_a_compacted_log(case: usize) -> Result<(), String> 
     header["brokers"] = json!(4);
     let work = &mut header["work"];
     work["topics"] = json!([{
-        "partitions": 12, "replicas": 3, "min_isr": 2, "segment_bytes": 1 << 20,
+        "partitions": 24, "replicas": 3, "min_isr": 2, "segment_bytes": 1 << 20,
         "segment_ms": 1000, "retention": {"ms": 600_000}, "keys": 1,
     }]);
-    (work["chores"], work["upkeep_ms"]) = (json!([["trim", 300]]), json!(700));
+    (work["chores"], work["upkeep_ms"]) = (json!([["trim", 150]]), json!(700));
     let producer = &mut work["producers"][0];
     (producer["habits"], producer["records"]) = (habits(30), json!(30));
     producer["has_fixed_keys"] = json!(true);
-    simulate(&plan(&[header]))
+    simulate_often(case, header)
 }
 
-/// Returns the header of a quiet day with default timeouts, on which topics 1 and 2 can pass.
+/// Runs a day with several seeds, because each may miss its race.
+fn simulate_often(case: usize, mut header: Value) -> Result<(), String> {
+    (0..5).try_for_each(|round| {
+        header["seed"] = json!(case + round * CASES);
+        simulate(&plan(std::slice::from_ref(&header)))
+    })
+}
+
+/// Returns the header of a quiet day with default timeouts, on which topic 1 can pass.
 fn day(seed: usize, jobs: &Value) -> Value {
     let mut header = quiet_cluster(seed);
     header["settings"] = json!({"num.io.threads": 1});
@@ -377,7 +389,7 @@ fn day(seed: usize, jobs: &Value) -> Value {
     let topics = &mut header["work"]["topics"];
     let mut passing = topics[0].clone();
     passing["is_passing"] = json!(true);
-    *topics = json!([topics[0], passing, passing]);
+    *topics = json!([topics[0], passing]);
     header
 }
 

@@ -198,9 +198,11 @@ impl<D: Disk> Partition<D> {
 
     /// Advances the log start. A snapshot saves the producer state before any segment is removed.
     fn advance_start(&mut self, to: Offset) -> Result<(), LogError> {
-        let entries = self.producers.snapshot(to);
-        if !entries.is_empty() && !self.log.defers_flushes() {
-            self.log.store_snapshot(to, &entries)?;
+        if !self.log.defers_flushes() {
+            let entries = self.producers.snapshot(to);
+            if !entries.is_empty() {
+                self.log.store_snapshot(to, &entries)?;
+            }
         }
         self.log.advance_start(to)
     }

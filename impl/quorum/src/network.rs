@@ -45,7 +45,6 @@ pub struct Network {
 pub struct Link {
     network: Network,
     target: u64,
-
     sends_heartbeats: bool,
 }
 

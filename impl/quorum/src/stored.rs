@@ -144,7 +144,6 @@ fn read_memory(
     notes: &mut Vec<String>,
 ) -> io::Result<Memory> {
     let had_origin = folder.has(ORIGIN)?;
-
     let stored = read_small(folder, IDS, notes)?;
     let memory = Memory::read(stored.as_deref())?;
     let is_copy = match stored {

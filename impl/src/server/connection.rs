@@ -23,8 +23,7 @@ use super::steps::parts::Ticket;
 use super::steps::requests::{Catalog, Door, Named, Route, Split};
 use super::{admin, groups, login, salvage};
 use crate::security::{ClientAuth, fingerprint};
-use crate::storage::log::batch::BatchHeader;
-use crate::storage::log::batch::MAX_UNPACKED_BYTES;
+use crate::storage::log::batch::{BatchHeader, MAX_UNPACKED_BYTES};
 use crate::types::{BrokerId, ErrorCode};
 use crate::wire::{ApiId, Header, RequestBody};
 

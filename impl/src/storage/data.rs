@@ -316,11 +316,8 @@ impl LogDirs {
     pub fn remove(&mut self, partitions: &[TopicPartition]) -> Result<(), LogError> {
         self.forget(partitions)?;
         for Folder { root, .. } in &self.folders {
-            let is_copy = |name: &String| {
-                provisional::Provisional::read(root, name)
-                    .is_some_and(|(of, _)| partitions.contains(&of))
-            };
-            let copies = root.directories()?.into_iter().filter(is_copy);
+            let copies = provisional::Provisional::list(root, partitions)?;
+            let copies = copies.into_iter().map(|(name, _)| name);
             let logs = partitions.iter().map(|(topic, index)| format!("{topic}-{index}"));
             let aside = (0_u32..).map(|number| format!("deleted-{number}{}", stray::DELETED));
             root.remove_directories(copies.chain(logs).zip(aside))?;

@@ -460,7 +460,7 @@ impl<D: Disk> Log<D> {
     /// record. Recovery would drop its entry anyway, so a change of leader needs no flush.
     pub(crate) fn set_epochs(&mut self, epochs: &[EpochStart]) -> Result<(), LogError> {
         self.check_writable()?;
-        if self.swept.is_some() && self.is_trimmed_to(epochs) {
+        if self.defers_flushes() && self.is_trimmed_to(epochs) {
             self.epochs = epochs.to_vec();
             return Ok(());
         }
@@ -473,7 +473,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Whether these are the log's epochs from its start on. Recovery trims the stored ones alike.
+    /// Whether these are the log's epochs from its start on. Recovery trims the stored ones in
+    /// the same way.
     fn is_trimmed_to(&self, epochs: &[EpochStart]) -> bool {
         let (below, above) =
             self.epochs.split_at(self.epochs.partition_point(|entry| entry.start <= self.start));
@@ -520,7 +521,7 @@ impl<D: Disk> Log<D> {
         mut batches: &[PendingBatch],
     ) -> Result<(), LogError> {
         while let Some(first) = batches.first() {
-            if self.swept.is_some() && self.start == self.leo {
+            if self.defers_flushes() && self.start == self.leo {
                 // The deleted records must not share a segment with new ones.
                 self.roll_now()?;
             }

@@ -56,7 +56,6 @@ struct Timers {
     tick_at: i64,
     lag_check_at: i64,
     retention_at: i64,
-
     cleaning_at: i64,
     /// The partitions that the cleaner has yet to check in this pass.
     uncleaned: Vec<PartitionId>,
@@ -273,7 +272,6 @@ impl<D: Disk> Shard<D> {
         // As in Kafka, check for lag twice per `replica.lag.time.max.ms` (rule S1).
         let checks_lag = is_due(&mut timers.lag_check_at, config.lag_max_ms / 2, now_ms);
         let retains = is_due(&mut timers.retention_at, config.retention_interval_ms, now_ms);
-
         timers.tick_at = timers.lag_check_at.min(now_ms + TICK_MS);
         for (id, hosted) in &mut self.hosted {
             if hosted.tick(checks_lag, round) || retains {

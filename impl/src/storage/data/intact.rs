@@ -17,7 +17,6 @@ const SHORTER: &str = "records are gone";
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     epoch: Option<BrokerEpoch>,
-
     logs: BTreeMap<TopicPartition, Result<Entry, &'static str>>,
 }
 

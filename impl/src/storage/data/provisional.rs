@@ -21,6 +21,18 @@ pub struct Provisional {
 }
 
 impl Provisional {
+    /// Returns the copies that a data folder has of these partitions, with their directory names.
+    pub(super) fn list(
+        root: &FsDisk,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<(String, Self)>, LogError> {
+        let copies = root.directories()?.into_iter().filter_map(|name| {
+            let (partition, copy) = Self::read(root, &name)?;
+            partitions.contains(&partition).then_some((name, copy))
+        });
+        Ok(copies.collect())
+    }
+
     /// Marks a copy that is being made.
     pub fn mark(
         copy: &mut FsDisk,

@@ -48,12 +48,8 @@ impl LogDirs {
         note_committed(&mut disk, partition, known.map_or(Offset(0), |it| it.high_watermark))?;
         self.forget(std::slice::from_ref(partition))?;
         let mut strays = vec![Stray { path: rename(&root, &name, partition)?, offsets }];
-        for directory in root.directories()? {
-            if let Some((_, copy)) =
-                Provisional::read(&root, &directory).filter(|(of, _)| of == partition)
-            {
-                strays.push(copy.hand_over(&root)?);
-            }
+        for (_, copy) in Provisional::list(&root, std::slice::from_ref(partition))? {
+            strays.push(copy.hand_over(&root)?);
         }
         Ok(strays)
     }

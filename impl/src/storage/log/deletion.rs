@@ -21,7 +21,7 @@ impl<D: Disk> Log<D> {
         self.check_writable()?;
         assert!(self.start <= start && start <= self.leo, "{start} is outside the log");
         // The log's own file would override the checkpoint.
-        if self.swept.is_some() && self.disk.len(checkpoint::START_FILE)?.is_none() {
+        if self.defers_flushes() && self.disk.len(checkpoint::START_FILE)?.is_none() {
             self.has_unstored_start = true;
         } else {
             let stored = checkpoint::write_offset(&mut self.disk, checkpoint::START_FILE, start);

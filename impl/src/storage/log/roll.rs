@@ -145,7 +145,7 @@ impl<D: Disk> Log<D> {
         let unmarked = self.unmark(count);
         self.fence_on_error(unmarked)?;
         let Some([from, to]) = closing.sweep else { return Ok(()) };
-        // The log may have started anew, or have begun a swap.
+        // The log may have started from scratch, or have begun a swap.
         if self.swept != Some(from) || to > self.start || self.is_swapping() {
             return Ok(());
         }

@@ -280,8 +280,9 @@ impl Survey {
         // An LEO below the log start is corruption, unless klog itself stored that log start. In
         // that case a power loss may have dropped unflushed records below the log start (rule D5).
         // A broker first checkpoints a high watermark that confirms such a start.
-        let is_own = disk.len(checkpoint::START_FILE).is_ok_and(|it| it.is_some())
-            || recovery_point <= leo && start <= self.outer.high_watermark;
+        let has_start_file = matches!(disk.len(checkpoint::START_FILE), Ok(Some(_)));
+        let is_confirmed = recovery_point <= leo && start <= self.outer.high_watermark;
+        let is_own = has_start_file || is_confirmed;
         let is_foreign = !is_own && self.scans.iter().any(|scan| scan.bytes > 0);
         if let (true, None, Some(last)) =
             (leo < start && is_foreign, &self.damage, self.scans.last())

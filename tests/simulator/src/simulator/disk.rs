@@ -424,15 +424,13 @@ impl File for Handle {
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.writable()?.call(Call::Append, |disk| {
-            let content = &mut disk.store.files[self.file];
-            let more = (position + bytes.len() as u64).saturating_sub(content.bytes.len() as u64);
-            if disk.room.is_some_and(|room| room < more) {
-                disk.suffered.insert("full-disk");
-                return Err(no_space());
-            }
+            let length = disk.store.files[self.file].bytes.len() as u64;
+            let more = (position + bytes.len() as u64).saturating_sub(length);
+            disk.require_room(more)?;
             if !self.mount.life.is_over() || disk.rng.ratio(1, 2) {
                 disk.room = disk.room.map(|room| room - more);
                 self.mount.executor.absorb(bytes);
+                let content = &mut disk.store.files[self.file];
                 content.write_at(bytes, position as usize);
                 content.changed = self.mount.executor.now();
             }

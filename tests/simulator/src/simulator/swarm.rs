@@ -122,7 +122,8 @@ fn kinds(seed: u64, names: &[String]) -> Result<Vec<(u64, Kind)>, String> {
     let all = || KINDS.iter();
     let is_named = |name: &str| names.iter().any(|it| it == name);
     if let Some(name) = names.iter().find(|it| *it != EVERYTHING && all().all(|k| k.0 != *it)) {
-        let known: Vec<_> = all().map(|it| it.0).chain([EVERYTHING, ORDINARY_DAY]).collect();
+        let failures = all().map(|(name, ..)| *name);
+        let known: Vec<_> = failures.chain([EVERYTHING, ORDINARY_DAY]).collect();
         let (name, known) = (name.escape_debug(), known.join(", "));
         return Err(format!("there is no kind of failure `{name}`; use one of {known}"));
     }

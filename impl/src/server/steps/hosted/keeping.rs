@@ -16,6 +16,7 @@ use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::provisional::Provisional;
 use crate::storage::data::stray::{self, Stray};
 use crate::storage::disk::Disk;
+use crate::storage::log::salvage::epoch_at;
 use crate::storage::log::{Log, LogError};
 use crate::types::{Epoch, Offset};
 
@@ -66,8 +67,7 @@ impl Keeping {
         if !self.is_assigned || diverged >= log.leo() {
             return Ok(None);
         }
-        let first_epoch = log.epochs().iter().rfind(|entry| entry.start <= diverged);
-        let first_epoch = first_epoch.map(|entry| entry.epoch);
+        let first_epoch = epoch_at(log.epochs(), diverged);
         let truncated_in = after.registration().map(|partition| partition.leader_epoch);
         let stray = copy(diverged, Some([first_epoch, truncated_in]))?;
         Ok(Some(Kept::Provisional(Provisional { stray, first_epoch, truncated_in }, None)))

@@ -15,7 +15,6 @@ pub type Words = [u64; 14];
 
 pub fn encode(words: Words) -> [u8; BLOCK] {
     let mut bytes = [0; BLOCK];
-
     bytes.as_chunks_mut().0.iter_mut().zip(words).for_each(|(to, word)| *to = word.to_be_bytes());
     let (content, checksum) = bytes.split_at_mut(BLOCK - 4);
     checksum.copy_from_slice(&crc_fast::crc32_iscsi(content).to_be_bytes());

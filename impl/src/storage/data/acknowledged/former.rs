@@ -50,7 +50,6 @@ impl Former {
         let mut entries = BTreeMap::new();
         for words in blocks.flatten() {
             let entry = Entry::from_words(words);
-
             if entries.insert(entry.place.directory, entry).is_some() {
                 return Err(UNKNOWN);
             }

@@ -42,7 +42,7 @@ impl Client {
         let reply = self.call(broker, Request::new(version, &message).waiting(1000)).await?;
         let response: wire::InitProducerIdResponse = self.decode(&reply)?;
         let id = (response.error == ErrorCode::None).then_some(response.producer_id)?;
-        self.scene.judge(|it| it.producer_id(id));
+        self.scene.judge(|judge| judge.producer_id(id));
         Some(id)
     }
 

@@ -30,6 +30,10 @@ pub struct Args {
     /// It has no --disk or --verbose.
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["disk", "verbose"])]
     exec: Option<String>,
+    /// The rules that the replica of --exec follows: a protocol file, or a name with any changes,
+    /// such as klog+answer-hw-before-progress [default: plain-isr].
+    #[arg(long, requires = "exec", conflicts_with_all = ["disk", "verbose"])]
+    protocol: Option<String>,
     /// Replay only on this kind of disk [default: both].
     #[arg(long)]
     disk: Option<DiskKind>,
@@ -104,7 +108,7 @@ pub fn run(args: &Args) -> u8 {
         Err(what) => return complain(&what),
     };
     if let Some(command) = &args.exec {
-        return exec::run(command, &found, args.format);
+        return exec::run(command, args.protocol.as_deref(), &found, args.format);
     }
     let paths = super::progress::counted("trace", found);
     let all: Vec<Replayed> = paths.map(|path| replay_file(&path, args.disk)).collect();

@@ -1,6 +1,6 @@
 //! Replays the steps of traces on a replica in another program, and names the bug that it has.
 //!
-//! A trace supplies only its bounds and its actions. What must happen comes from klog's rules, so
+//! A trace supplies only its bounds and its actions. What must happen comes from a protocol, so
 //! the trace of a fault leads a correct replica through the situation in which that fault shows.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +10,7 @@ use klog_replay::replay::Failure;
 use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_terms::bounds::Budget;
+use klog_terms::property::{Kind, Property};
 use klog_terms::{Action, Trace};
 
 use super::brokers::{Brokers, Disagreement};
@@ -25,7 +26,7 @@ const SAMPLE: usize = 12;
 pub struct Replayed {
     /// The steps that agree.
     pub steps: usize,
-    /// The actions of the trace that klog's rules do not enable.
+    /// The actions of the trace that the protocol does not enable.
     pub skipped: usize,
     pub ending: Ending,
 }
@@ -54,6 +55,9 @@ pub struct Summary {
     /// The index of the trace with an early difference, and that difference.
     pub difference: Option<(usize, Failure)>,
     pub suspect: Option<Suspect>,
+    /// The index of a trace in which the replica agrees with the protocol, and so violates an
+    /// invariant that klog's rules keep.
+    pub violation: Option<(usize, Property)>,
     pub coverage: Coverage,
 }
 
@@ -67,10 +71,15 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    fn of(traces: &[Trace], replays: &[Replayed]) -> Self {
+    fn of(protocol: &Protocol, traces: &[Trace], replays: &[Replayed]) -> Self {
         let mut coverage = Self::default();
         for (trace, replayed) in traces.iter().zip(replays) {
-            let (system, path) = script(&Protocol::plain(), trace);
+            // A protocol cannot excuse a replica from a milestone by never reaching it.
+            let (plain, path) = script(&Protocol::plain(), trace);
+            for (milestone, _) in milestones::along(&plain, &path) {
+                coverage.milestones.entry(milestone).or_default();
+            }
+            let (system, path) = script(protocol, trace);
             for (milestone, steps) in milestones::along(&system, &path) {
                 *coverage.milestones.entry(milestone).or_default() |= steps <= replayed.steps;
             }
@@ -98,33 +107,74 @@ impl Summary {
 /// index.
 pub fn replay_all(
     command: &str,
+    protocol: &Protocol,
     traces: &[Trace],
     name: impl Fn(usize) -> String,
 ) -> Result<Summary, String> {
     let program = Shared::start(command)?;
     let replays = traces.iter().enumerate().map(|(at, trace)| {
-        replay(&program, &Protocol::plain(), trace)
-            .map_err(|error| format!("{}: {error}", name(at)))
+        replay(&program, protocol, trace).map_err(|error| format!("{}: {error}", name(at)))
     });
     let replays = replays.collect::<Result<Vec<_>, _>>()?;
     let mut differing: Vec<usize> = (0..traces.len()).collect();
     differing.retain(|at| replays[*at].ending == Ending::Differs);
     differing.sort_by_key(|at| replays[*at].steps);
-    let is_explained = |protocol: &Protocol, at: usize| {
-        gets_past(&program, protocol, &traces[at], replays[at].steps)
+    let is_explained = |faulty: &Protocol, at: usize| {
+        gets_past(&program, protocol, faulty, &traces[at], replays[at].steps)
     };
-    let suspect = suspect(&differing, is_explained)?;
+    let suspect = suspect(protocol, &differing, is_explained)?;
     let shown = suspect.as_ref().map_or(&differing, |suspect| &suspect.explains).first();
     let difference = match shown {
-        Some(&at) => Some((at, difference(&program, &traces[at], &replays[at])?)),
+        Some(&at) => Some((at, difference(&program, protocol, &traces[at], &replays[at])?)),
         None => None,
     };
-    let coverage = Coverage::of(traces, &replays);
-    Ok(Summary { replays, not_kept: program.not_kept(), difference, suspect, coverage })
+    let coverage = Coverage::of(protocol, traces, &replays);
+    let violation = violation(protocol, traces, &replays);
+    Ok(Summary { replays, not_kept: program.not_kept(), difference, suspect, violation, coverage })
 }
 
-fn difference(program: &Shared, trace: &Trace, replayed: &Replayed) -> Result<Failure, String> {
-    let (system, mut path) = script(&Protocol::plain(), trace);
+/// Finds the violation to report, which is a lost record if there is one.
+fn violation(
+    protocol: &Protocol,
+    traces: &[Trace],
+    replays: &[Replayed],
+) -> Option<(usize, Property)> {
+    if protocol.is_correct() {
+        return None;
+    }
+    let mut found = Vec::new();
+    for (at, (trace, replayed)) in traces.iter().zip(replays).enumerate() {
+        let usual = violated(&Protocol::plain(), trace, trace.steps.len());
+        let own = violated(protocol, trace, replayed.steps).into_iter();
+        found.extend(
+            own.filter(|property| !usual.contains(property)).map(|property| (at, property)),
+        );
+    }
+    found.into_iter().min_by_key(|(_, property)| *property != Property::CommittedSurvives)
+}
+
+/// The invariants that a protocol violates within this many steps of a trace.
+fn violated(protocol: &Protocol, trace: &Trace, steps: usize) -> Vec<Property> {
+    let (system, path) = script(protocol, trace);
+    let mut invariants = Property::ALL.to_vec();
+    invariants.retain(|property| property.kind() == Kind::Always && system.checks(*property));
+    let mut state = system.initial();
+    let mut violated = Vec::new();
+    for action in path.into_iter().take(steps) {
+        state = system.step(&state, action).row;
+        let view = system.view(&state);
+        violated.extend(invariants.extract_if(.., |property| property.check(&view).is_some()));
+    }
+    violated
+}
+
+fn difference(
+    program: &Shared,
+    protocol: &Protocol,
+    trace: &Trace,
+    replayed: &Replayed,
+) -> Result<Failure, String> {
+    let (system, mut path) = script(protocol, trace);
     let fresh = brokers(program, &system);
     path.truncate(replayed.steps + usize::from(fresh.started(&system).is_ok()));
     let Some((difference, _)) = fresh.difference_at(&system, &path) else {
@@ -170,22 +220,24 @@ fn replay(program: &Shared, protocol: &Protocol, trace: &Trace) -> Result<Replay
     Ok(Replayed { steps, skipped: trace.steps.len() - path.len(), ending })
 }
 
-/// Whether the replica agrees with this protocol in the step after the `agreed` ones, in which it
-/// differs from klog.
+/// Whether the replica agrees with the `faulty` protocol in the step after the `agreed` ones, in
+/// which it differs from the `expected` one.
 fn gets_past(
     program: &Shared,
-    protocol: &Protocol,
+    expected: &Protocol,
+    faulty: &Protocol,
     trace: &Trace,
     agreed: usize,
 ) -> Result<bool, String> {
-    let [faulty, correct] = [protocol, &Protocol::plain()].map(|rules| script(rules, trace).1);
-    let has_same_steps = faulty.get(..=agreed) == correct.get(..=agreed);
-    Ok(has_same_steps && replay(program, protocol, trace)?.steps > agreed)
+    let [one, other] = [faulty, expected].map(|rules| script(rules, trace).1);
+    let has_same_steps = one.get(..=agreed) == other.get(..=agreed);
+    Ok(has_same_steps && replay(program, faulty, trace)?.steps > agreed)
 }
 
 /// Returns the known bug that explains the most of a sample of the differing traces, if that is at
 /// least a quarter of them.
 fn suspect(
+    expected: &Protocol,
     differing: &[usize],
     is_explained: impl Fn(&Protocol, usize) -> Result<bool, String>,
 ) -> Result<Option<Suspect>, String> {
@@ -196,7 +248,7 @@ fn suspect(
     let stride = differing.len().div_ceil(SAMPLE).max(1);
     let sample: Vec<usize> = differing.iter().copied().step_by(stride).collect();
     let (mut best, mut most) = (None, sample.len().saturating_sub(1) / 4);
-    for (name, what, protocol) in known_bugs(&Protocol::plain()) {
+    for (name, what, protocol) in known_bugs(expected) {
         if most == sample.len() {
             break;
         }

@@ -124,6 +124,29 @@ fn the_python_replica_agrees_until_it_truncates_to_its_high_watermark() {
 
 #[test]
 #[ignore = "slow"]
+fn a_protocol_allows_a_harmless_difference_and_no_other() {
+    let replay = |source: &str, protocol: &str| {
+        let folder = folder_with("replica.py", source);
+        let command = format!("python3 {}/replica.py", folder.path().display());
+        run("conform", &["replay", "--exec", &command, "--protocol", protocol])
+    };
+    let like_kafka = read("tests/examples/replica.py")
+        .replace("self.fetched[follower] = fetch", "self.fetched[follower] = fetch; old = self.hw")
+        .replace(r#""hw": self.hw, "records""#, r#""hw": old, "records""#);
+    let timing = "plain-isr+answer-hw-before-progress";
+    expect(&replay(&like_kafka, "klog"), 17, &format!("use --protocol '{timing}'"));
+    expect(&replay(&like_kafka, timing), 0, "The replica agrees");
+
+    let too_high = like_kafka.replace("old = self.hw", "old = offset");
+    expect(&replay(&too_high, timing), 17, "DIFFERS");
+    let truncating = like_kafka.replace("end = len(self.log)  #", "end = self.hw  #");
+    expect(&replay(&truncating, timing), 17, "It has the known bug truncate-to-hw:");
+    let excuse = format!("{timing}+(truncation_on_following: hw)");
+    expect(&replay(&truncating, &excuse), 17, "VIOLATES committed-survives");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_replica_may_decline_a_feature_but_no_part_of_replication() {
     let ran = replay_declining(&[], "'power-loss' in line");
     expect(&ran, 0, "crashes");

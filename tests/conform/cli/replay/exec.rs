@@ -1,9 +1,12 @@
 //! `conform replay --exec`: replays traces on a replica in any language.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use klog_check::names;
 use klog_check::screen::wrap;
+use klog_protocol::fault::Fault;
+use klog_protocol::{PLAIN, Protocol};
 use klog_sim::reach::named;
 use klog_studies::text::counted;
 use klog_terms::Trace;
@@ -14,10 +17,15 @@ use crate::files;
 use crate::own::milestones::Milestone;
 use crate::own::traces::{Ending, Summary, replay_all};
 
-pub fn run(command: &str, paths: &[PathBuf], format: Format) -> u8 {
+pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: Format) -> u8 {
+    let protocol = match names::protocol_or_file(protocol.unwrap_or(PLAIN), Path::new("")) {
+        // The pipe has no input for epoch starts or objections.
+        Ok(protocol) => protocol.made_plain(),
+        Err(error) => return complain(&format!("conform: {error}")),
+    };
     let traces: Result<Vec<Trace>, String> = paths.iter().map(|path| files::read(path)).collect();
     let replay = |traces: Vec<Trace>| {
-        replay_all(command, &traces, |at| paths[at].display().to_string())
+        replay_all(command, &protocol, &traces, |at| paths[at].display().to_string())
             .map_err(|error| format!("conform: {error}"))
     };
     let summary = match traces.and_then(replay) {
@@ -25,12 +33,18 @@ pub fn run(command: &str, paths: &[PathBuf], format: Format) -> u8 {
         Err(error) => return complain(&error),
     };
     let verdict = verdict(&summary);
-    let text = answer(&summary, paths, &verdict) + &extent(&summary);
-    verdict.report(format, &text, &document(&summary, paths))
+    let text = answer(&summary, &protocol, paths, &verdict) + &extent(&summary, &protocol);
+    verdict.report(format, &text, &document(&summary, &protocol, paths))
+}
+
+/// The protocol as `--protocol` takes it.
+fn spelled(protocol: &Protocol) -> String {
+    [vec![protocol.name.clone()], protocol.added()].concat().join("+")
 }
 
 fn verdict(summary: &Summary) -> Verdict {
-    let difference = summary.difference.as_ref().map(|_| DIFFERS);
+    let difference =
+        (summary.difference.is_some() || summary.violation.is_some()).then_some(DIFFERS);
     let milestones = &summary.coverage.milestones;
     let mut verdict = Verdict::of(difference.or((steps(summary) == 0).then_some(NO_REPLAY)))
         .vacuous_if(
@@ -55,9 +69,13 @@ fn steps(summary: &Summary) -> u64 {
     summary.replays.iter().map(|replay| replay.steps as u64).sum()
 }
 
-fn answer(summary: &Summary, paths: &[PathBuf], verdict: &Verdict) -> String {
+fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &Verdict) -> String {
     let traces = counted(paths.len() as u64, "traces");
     let Some((at, failure)) = &summary.difference else {
+        if let Some((at, property)) = summary.violation {
+            let place = format!("{} in the steps of {}", property.id(), paths[at].display());
+            return wrap("", &format!("The replica follows your protocol, but VIOLATES {place}."));
+        }
         if steps(summary) == 0 {
             return "Nothing was compared, because the replica took no step.\n".to_owned();
         }
@@ -76,16 +94,24 @@ fn answer(summary: &Summary, paths: &[PathBuf], verdict: &Verdict) -> String {
         }
         None => "No known bug behaves the same.\n".to_owned(),
     };
+    let fault = summary.suspect.as_ref().and_then(|suspect| Fault::by_name(suspect.name));
+    if let Some(fault) = fault.filter(|fault| fault.info().caught.hit().is_none()) {
+        let allowing = spelled(&protocol.clone().with_faults(&[fault]));
+        let _ = writeln!(text, "If that is intended, use --protocol '{allowing}'.");
+    }
     let _ = write!(text, "\n{}", failure.describe(&paths[*at].display().to_string()));
     text
 }
 
 /// What was tried, and what was left out.
-fn extent(summary: &Summary) -> String {
+fn extent(summary: &Summary, protocol: &Protocol) -> String {
     let declined = summary.declined().into_iter().map(|(why, traces)| format!("{why}: {traces}"));
     let skipped: usize = summary.replays.iter().map(|replay| replay.skipped).sum();
-    let skipped = (skipped > 0).then(|| format!("{skipped}, which only a faulty protocol enables"));
+    let changed = (!protocol.is_correct()).then(|| spelled(protocol));
+    let other = if changed.is_some() { "another" } else { "a faulty" };
+    let skipped = (skipped > 0).then(|| format!("{skipped}, which only {other} protocol enables"));
     let rows = [
+        ("protocol           ", changed.unwrap_or_default()),
         ("failures tried     ", named(&summary.coverage.failures)),
         ("traces stopped at  ", declined.collect::<Vec<_>>().join(", ")),
         ("steps skipped      ", skipped.unwrap_or_default()),
@@ -95,7 +121,7 @@ fn extent(summary: &Summary) -> String {
     "\n".to_owned() + &rows.map(|(label, text)| wrap(label, text)).collect::<String>()
 }
 
-fn document(summary: &Summary, paths: &[PathBuf]) -> Value {
+fn document(summary: &Summary, protocol: &Protocol, paths: &[PathBuf]) -> Value {
     let replays = paths.iter().zip(&summary.replays).map(|(path, replay)| {
         let (result, declined) = match &replay.ending {
             Ending::Agrees => ("agrees", None),
@@ -108,13 +134,18 @@ fn document(summary: &Summary, paths: &[PathBuf]) -> Value {
     let difference = summary.difference.as_ref().map(|(at, failure)| {
         json!({"trace": paths[*at].display().to_string(), "failure": super::summarize(failure)})
     });
+    let violation = summary.violation.map(|(at, property)| {
+        json!({"trace": paths[at].display().to_string(), "property": property.id()})
+    });
     let bug = summary.suspect.as_ref();
     json!({
         "schema": "klog-conform-exec/1",
         "replays": replays.collect::<Vec<_>>(),
         "steps": steps(summary),
         "not_kept": summary.not_kept,
+        "protocol": spelled(protocol),
         "difference": difference,
+        "violation": violation,
         "known_bug": bug.map(|bug| json!({"name": bug.name, "explains": bug.explains.len()})),
         "failures_tried": summary.coverage.failures,
     })

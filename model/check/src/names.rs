@@ -18,7 +18,7 @@ use klog_terms::Acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::usage::spelled;
 
-use crate::protocol_file::{ProtocolFile, SHIPPED};
+use crate::protocol_file::{ProtocolFile, Rule, SHIPPED};
 use crate::rule::{Line, replaces};
 
 /// The scenario that custom bounds start from.
@@ -235,7 +235,7 @@ fn described_by(file: &ProtocolFile, text: &str) -> Result<Protocol, String> {
     for entry in &file.faults {
         described = with_fault(described, &entry.fault).map_err(|error| at(&entry.fault, error))?;
     }
-    for entry in &file.rules {
+    for Rule(entry) in &file.rules {
         let added = Line::parse(&entry.rule).and_then(|line| line.add_to(described));
         described = added.map_err(|error| at(&entry.rule, error))?;
     }

@@ -2,13 +2,17 @@
 //!
 //! docs/protocol.schema.json is generated from [`ProtocolFile`], doc comments included.
 
+use std::borrow::Cow;
+use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
 use klog_terms::usage::plain_text;
-use schemars::JsonSchema;
-use serde::Deserialize;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 
 /// The files that are built in, by name.
 pub const SHIPPED: &[(&str, &str)] = &[("fluss-0.9", include_str!("../protocols/fluss-0.9.json"))];
@@ -33,7 +37,7 @@ pub struct ProtocolFile {
     pub faults: Vec<FaultEntry>,
     /// The system's own rules. They apply after the faults.
     #[serde(default)]
-    pub rules: Vec<RuleEntry>,
+    pub rules: Vec<Rule>,
 }
 
 /// A fault, and the evidence for it.
@@ -54,6 +58,52 @@ pub struct RuleEntry {
     pub rule: String,
     /// Where the system does this, such as a function or a bug report.
     pub source: String,
+}
+
+/// A [`RuleEntry`], which a file may shorten to the rule's text. An untagged enum would not say
+/// which field of an entry is wrong.
+#[derive(Debug)]
+pub struct Rule(pub RuleEntry);
+
+impl JsonSchema for Rule {
+    fn schema_name() -> Cow<'static, str> {
+        "Rule".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "description": "A rule as `--rule` takes it, alone or with its evidence.",
+            "anyOf": [{"type": "string"}, generator.subschema_for::<RuleEntry>()],
+        })
+    }
+}
+
+impl<'de> Deserialize<'de> for Rule {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(RuleVisitor).map(Self)
+    }
+}
+
+struct RuleVisitor;
+
+impl<'de> Visitor<'de> for RuleVisitor {
+    type Value = RuleEntry;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a rule as a string, or an object with `rule` and `source`")
+    }
+
+    fn visit_str<E>(self, rule: &str) -> Result<RuleEntry, E> {
+        Ok(RuleEntry { rule: rule.into(), source: String::new() })
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<RuleEntry, A::Error> {
+        RuleEntry::deserialize(MapAccessDeserializer::new(map))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, fields: A) -> Result<RuleEntry, A::Error> {
+        RuleEntry::deserialize(SeqAccessDeserializer::new(fields))
+    }
 }
 
 impl ProtocolFile {

@@ -167,6 +167,8 @@ pub struct List {
     /// What to list.
     #[arg(value_enum)]
     pub topic: Topic,
+    /// List only the entry with this name.
+    pub name: Option<String>,
     /// Output format.
     #[arg(long, value_enum, default_value_t = ListFormat::Human)]
     pub format: ListFormat,

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use clap::ValueEnum as _;
 use klog_protocol::fault::{Detection, Fault};
 use klog_protocol::rules::{RuleInfo, Rules};
 use klog_protocol::{LADDER, PLAIN, Protocol};
@@ -17,13 +18,14 @@ use klog_terms::witness::WITNESSES;
 use super::args::{List, ListFormat, Topic};
 use super::exit::{self, CommandResult};
 use super::{comparison, traces};
+use crate::names;
 use crate::protocol_file::{FaultEntry, ProtocolFile, RuleEntry, SHIPPED};
 use crate::rule::caveat;
 use crate::rule::facts::{Definition, Gives};
 use crate::rule::forms::{Form, ONLY_IN_RUST};
 
 pub fn list(command: &List) -> CommandResult {
-    let entries = match command.topic {
+    let mut entries = match command.topic {
         Topic::Protocols => protocols(),
         Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
         Topic::Rules => Rules::TABLE.iter().map(rule).collect(),
@@ -39,13 +41,32 @@ pub fn list(command: &List) -> CommandResult {
             files.iter().map(|file| Entry::new(&file.to_string_lossy(), "")).collect()
         }
         Topic::Models => models(),
+        Topic::Cases if command.name.is_some() => {
+            return Err("the cases are listed only together; remove the name".into());
+        }
         Topic::Cases => return Ok((exit::OK, bug_reports(command.format))),
     };
+    if let Some(typed) = &command.name {
+        let name = entry_name(command.topic, typed, &entries)?.to_owned();
+        entries.retain(|entry| entry.name == name);
+    }
     let text = match command.format {
         ListFormat::Human => plain_text(&entries),
         ListFormat::Markdown => markdown(&entries),
     };
     Ok((exit::OK, text))
+}
+
+fn entry_name<'a>(topic: Topic, typed: &str, entries: &'a [Entry]) -> Result<&'a str, String> {
+    match topic {
+        Topic::Rules => names::rule(typed),
+        Topic::Faults => Ok(names::fault(typed)?.info().name),
+        _ => {
+            let topic = topic.to_possible_value().expect("no topic is hidden");
+            let known = entries.iter().map(|entry| entry.name.as_str());
+            names::pick("name", typed, known, topic.get_name())
+        }
+    }
 }
 
 struct Entry {
@@ -97,7 +118,7 @@ fn shipped_protocol(name: &'static str) -> Entry {
     for FaultEntry { fault, source } in &file.faults {
         entry = entry.with("fault", &format!("{fault} ({source})"));
     }
-    for RuleEntry { rule, source } in &file.rules {
+    for RuleEntry { rule, source } in file.rules.iter().map(|rule| &rule.0) {
         entry = entry.with("rule", &format!("{rule} ({source})"));
     }
     entry
@@ -272,15 +293,13 @@ fn markdown(entries: &[Entry]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::ValueEnum as _;
-
     use super::*;
 
     #[test]
     fn every_topic_prints_in_every_format() {
         for &topic in Topic::value_variants() {
             for &format in ListFormat::value_variants() {
-                let (code, text) = list(&List { topic, format }).expect("a list");
+                let (code, text) = list(&List { topic, name: None, format }).expect("a list");
                 assert!(code == exit::OK && text.lines().count() > 2, "{topic:?}: {text}");
             }
         }

@@ -19,6 +19,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
 use crate::Protocol;
 use crate::node::{Event, NodeActor, NodeState, Outbox, id, node};
+use crate::rules::Knowledge;
 
 /// A process: the controller, a broker, or the link that carries the controller's responses.
 #[derive(Clone)]
@@ -297,6 +298,7 @@ fn is_within(bounds: &Bounds, state: &ActorModelState<Host>) -> bool {
 /// Of the failures in `bounds`, the model has crashes, fences, moves and lag checks.
 pub fn model(protocol: &Protocol, bounds: &Bounds) -> ActorModel<Host, Bounds> {
     let host = Host { protocol: NodeActor::new(protocol.rules(), bounds), bounds: bounds.clone() };
+    assert!(!host.protocol.rules.reads(Knowledge::Logs), "an actor cannot read another's log");
     ActorModel::new(bounds.clone(), ())
         .actors(vec![host; usize::from(bounds.brokers) + 2])
         .init_network(Network::new_ordered([]))

@@ -8,7 +8,7 @@ use klog_terms::{BrokerView, EpochStart, Image, Message, Record};
 use crate::controller::checks::checks_of;
 use crate::controller::{self, reassignment};
 use crate::node::{Event, LastImage, NodeActor, Outbox, id};
-use crate::rules::{BrokerFacts, LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
+use crate::rules::{LastResponse, NEW_LEADER_ELECTED, Rules, Trigger};
 
 mod checks;
 #[doc(hidden)]
@@ -38,6 +38,7 @@ pub fn on_event(
     event: Event,
     out: &mut Outbox,
 ) {
+    let actor = &*actor.at_broker(me);
     match event {
         Event::Peer(message) => on_message(actor, me, broker, src, &message, out),
         Event::Metadata(image) => apply_metadata(actor, me, broker, &image, None, out),
@@ -55,7 +56,7 @@ pub fn on_event(
         }
         Event::ClockJump => isr::age(broker, |_| false),
         Event::ClockSetback => {
-            let at = BrokerFacts::of(broker);
+            let at = actor.facts(broker);
             isr::age(broker, |was| actor.rules.recent_after_setback(was, at));
         }
         Event::Resend => isr::resend(actor, me, broker, out),
@@ -102,7 +103,7 @@ fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     // Its registration voids what its last incarnation has reported.
     broker.late_report = None;
     broker.flushing = None;
-    let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker), BrokerFacts::of(broker));
+    let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker), actor.facts(broker));
     // Records may have been deleted since the checkpoint was written.
     broker.hw = hw.max(broker.log_start);
     lower_checkpoint(actor, broker);
@@ -214,7 +215,7 @@ fn apply_metadata(
             truncate(actor, broker, start); // Rule EP2
         }
     }
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let overwrites = actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, at)
         && changed != Some(false);
     let mut brokers_changed = false;
@@ -339,7 +340,7 @@ fn lower_checkpoint(actor: &NodeActor, broker: &mut BrokerView) {
 /// Shortens the log and the epoch cache to `to`, and caps the high watermark and the log start
 /// (rule T6).
 fn shorten_log(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let end = leo(broker);
     let to = to.min(end);
     broker.log.truncate(usize::from(to));
@@ -385,7 +386,7 @@ fn truncate_fully(actor: &NodeActor, broker: &mut BrokerView, start: u8) {
 /// then skips its final flush (rule D3).
 fn not_flushed(actor: &NodeActor, broker: &BrokerView) -> Option<PendingFlush> {
     let flush = broker.flushing.filter(|flush| flush.uncut < leo(broker))?;
-    let flushed = actor.rules.flushed(flush.upto, flush.uncut, BrokerFacts::of(broker));
+    let flushed = actor.rules.flushed(flush.upto, flush.uncut, actor.facts(broker));
     (flushed >= leo(broker)).then_some(flush)
 }
 

@@ -20,7 +20,8 @@ use crate::rules::recovery::may_diverge_unseen;
 use crate::rules::recovery::{self, Holding, Standing};
 use crate::rules::starts::Tail;
 use crate::rules::{
-    Candidate, ControllerFacts, IsrChange, NEW_LEADER_ELECTED, NOT_CONTROLLER, ProposalFacts,
+    self, Candidate, ControllerFacts, IsrChange, Knowledge, LogEnd, NEW_LEADER_ELECTED,
+    NOT_CONTROLLER, ProposalFacts,
 };
 
 /// Returns the initial state: every broker is registered, active and in sync, and broker 1 leads in
@@ -324,7 +325,7 @@ fn change_to(
 fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
     let replicas = preferred_replicas(actor, image);
     let mut preferred = image.leader.iter().chain(&replicas).copied();
-    if let Some(leader) = preferred.find(|broker| may_lead(actor, image, *broker)) {
+    if let Some(leader) = preferred.find(|broker| may_lead(actor, image, &actor.logs, *broker)) {
         return Some(leader);
     }
     if let Some(last) = image.last_leader
@@ -344,14 +345,23 @@ fn choose_leader(actor: &NodeActor, image: &Image) -> Option<Node> {
 }
 
 /// Whether the broker may be elected (rule O1).
-fn may_lead(actor: &NodeActor, image: &Image, broker: Node) -> bool {
+#[doc(hidden)]
+pub fn may_lead(actor: &NodeActor, image: &Image, logs: &[LogEnd], broker: Node) -> bool {
     let candidate = Candidate {
         in_isr: image.isr.contains(&broker),
         in_elr: image.elr.contains(&broker),
         isr_is_empty: image.isr.is_empty(),
         is_active: image.is_active(broker),
     };
-    actor.rules.may_lead(candidate, ControllerFacts::of(image))
+    let at = ControllerFacts::of(image);
+    if !actor.rules.reads(Knowledge::Logs) {
+        return actor.rules.may_lead(candidate, at);
+    }
+    // Logs are compared to choose a new leader, and never depose the present one.
+    if image.leader == Some(broker) {
+        return rules::controller::may_lead(candidate);
+    }
+    actor.rules.may_lead(candidate, at.with_logs(image, logs, broker))
 }
 
 /// Removes a broker that is fenced or shutting down from the ISR and the leadership (rules BR3,

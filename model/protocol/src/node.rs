@@ -17,7 +17,7 @@ use stateright::actor::{Actor, Id, Out};
 
 use crate::order::Order;
 use crate::producers::TwoProducers;
-use crate::rules::Rules;
+use crate::rules::{BrokerFacts, Knowledge, LogEnd, Rules};
 use crate::{broker, controller};
 
 /// An actor's input: a message from a peer, or an event of the environment.
@@ -176,6 +176,11 @@ pub struct NodeActor {
     /// The order in which elections prefer the replicas. Only a symmetry reduction changes it.
     #[doc(hidden)]
     pub preference: Order,
+    /// The logs that an election in this step compares, if a rule reads them.
+    #[doc(hidden)]
+    pub logs: Vec<LogEnd>,
+    /// The broker that decides, if a rule reads its id.
+    pub(crate) me: Option<Node>,
 }
 
 impl NodeActor {
@@ -193,7 +198,26 @@ impl NodeActor {
             keeps_history: false,
             delays_reports: false,
             preference: Order::default(),
+            logs: Vec::new(),
+            me: None,
         }
+    }
+
+    /// Returns the actor whose rules decide for this broker.
+    #[doc(hidden)]
+    pub fn at_broker(&self, me: Node) -> Cow<'_, Self> {
+        if !self.rules.reads(Knowledge::Id) || self.me == Some(me) {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self { me: Some(me), ..self.clone() })
+    }
+
+    /// Returns a broker's facts, including those that the rules have declared.
+    #[doc(hidden)]
+    #[inline]
+    pub fn facts(&self, broker: &BrokerView) -> BrokerFacts {
+        let facts = BrokerFacts { id: self.me, ..BrokerFacts::of(broker) };
+        if self.rules.reads(Knowledge::Progress) { facts.with_progress(broker) } else { facts }
     }
 
     /// Whether the controller compares logs once ISR and ELR are empty (rule Y3).
@@ -269,7 +293,8 @@ impl Actor for NodeActor {
                 broker::on_event(self, node(me), view, src, event, out);
             }
             (NodeState::Broker(view), Some(batches)) => {
-                TwoProducers { actor: self, batches }.at_broker(node(me), view, src, event, out);
+                let actor = &self.at_broker(node(me));
+                TwoProducers { actor, batches }.at_broker(node(me), view, src, event, out);
             }
             (NodeState::Client(client), None) => client.react(&event, out),
             (NodeState::Client(client), Some(batches)) => {

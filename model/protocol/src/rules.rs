@@ -10,6 +10,7 @@ pub mod dispute;
 mod facts;
 pub mod follower;
 pub mod isr;
+mod knowledge;
 pub mod leader;
 pub mod recovery;
 #[doc(hidden)]
@@ -29,6 +30,7 @@ pub use controller::{Candidate, IsrChange, ProposalFacts};
 pub use facts::{BrokerFacts, ControllerFacts};
 pub use follower::{DivergenceAction, LastResponse};
 pub use isr::{HwFacts, Join, ProposalStatus, Trigger};
+pub use knowledge::{Knowledge, LogEnd};
 pub use leader::{Admission, FetchCheck, LeaderLog};
 pub use recovery::{Holding, Standing};
 
@@ -95,11 +97,14 @@ macro_rules! rules {
                 $(#[doc = $doc])+
                 pub $name: Arc<dyn Fn($($of,)* $($($more_of),+)?) -> $result + Send + Sync>,
             )*
+            /// See [`Self::declare`].
+            declared: Vec<(&'static str, Knowledge)>,
         }
 
         /// The one copy of each correct rule. Any other function counts as a replacement.
         static CORRECT: LazyLock<Rules> = LazyLock::new(|| Rules {
             $($name: Arc::new(|$($arg,)* $($(_: $more_of),+)?| $correct($($arg),*)),)*
+            declared: Vec::new(),
         });
 
         impl Rules {

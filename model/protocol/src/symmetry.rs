@@ -1,6 +1,7 @@
 //! Which changed rules allow the reduction of `model/search/src/system/symmetry.rs`.
 
 use crate::Protocol;
+use crate::rules::Knowledge;
 
 /// The rules that can be replaced by any function without making symmetry reduction unsound. None
 /// of these rules reads a value that the reduction clears, or can break the following assumptions:
@@ -64,7 +65,10 @@ const REPLACEABLE: &[&str] = &[
 impl Protocol {
     /// Returns a rule that this protocol replaces and that may make symmetry reduction unsound.
     pub fn asymmetric_rule(&self) -> Option<&'static str> {
-        self.replaced_rules().into_iter().find(|rule| !is_replaceable(rule))
+        let rules = self.rules();
+        // The reduction erases the progress of followers outside the maximal ISR.
+        let reader = rules.readers(Knowledge::Progress).next();
+        rules.replaced().into_iter().find(|rule| !is_replaceable(rule)).or(reader)
     }
 }
 

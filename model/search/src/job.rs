@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klog_protocol::Protocol;
+use klog_protocol::rules::Knowledge;
 use klog_terms::acks::weak_acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::{Kind, Property};
@@ -120,6 +121,7 @@ impl Job {
             (files.spill.is_some() || files.kept.is_some(), "keep states in files"),
             (limits.engine != Engine::Levelwise, "run on several machines"),
             (is_unbounded, "search a fault that has infinitely many states"),
+            (self.protocol.rules().reads(Knowledge::Logs), "compare log ends in an election"),
         ];
         obstacles.into_iter().find_map(|(applies, obstacle)| applies.then_some(obstacle))
     }

@@ -9,7 +9,7 @@ use super::{append, assign, delete, leo, truncate, truncate_fully};
 use crate::node::{Event, NodeActor, Outbox, id};
 use crate::rules::follower::doubts;
 use crate::rules::{
-    BrokerFacts, DivergenceAction, FENCED_LEADER_EPOCH, LastResponse, OFFSET_OUT_OF_RANGE, Rules,
+    DivergenceAction, FENCED_LEADER_EPOCH, LastResponse, OFFSET_OUT_OF_RANGE, Rules,
 };
 
 /// A fetch response, borrowed from its message.
@@ -71,7 +71,7 @@ pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &m
     broker.role =
         Role::Follower { epoch: image.leader_epoch, leader: image.leader, truncating: false };
     broker.diverged = None;
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let to = match image.leader {
         Some(_) => rules.truncation_on_following(leo(broker), broker.hw, at),
         None => rules.truncation_without_leader(leo(broker), broker.hw, at),
@@ -116,7 +116,7 @@ pub fn on_fetch_response(
     }
     let mut taken = LastResponse::None;
     if let Some(end) = diverging {
-        match rules.on_diverging(broker.hw, response.hw, leo(broker), BrokerFacts::of(broker)) {
+        match rules.on_diverging(broker.hw, response.hw, leo(broker), actor.facts(broker)) {
             DivergenceAction::CutAtOnce => match restart_offset(actor, broker, response) {
                 Some(start) => truncate_fully(actor, broker, start),
                 None => truncate_divergent(actor, broker, end),
@@ -158,7 +158,7 @@ fn restart_offset(
     response: &FetchResponse<'_>,
 ) -> Option<u8> {
     let last = broker.epochs.last().filter(|_| response.error == 0)?;
-    if !actor.rules.drops_uncomparable_log(BrokerFacts::of(broker)) {
+    if !actor.rules.drops_uncomparable_log(actor.facts(broker)) {
         return None;
     }
     let end = if let Some(end) = response.diverging {
@@ -185,7 +185,7 @@ fn restart_offset(
 /// If a follower discards its log after OFFSET_OUT_OF_RANGE, returns the new log start offset
 /// (rule OOR). An empty log has nothing to lose, so it may also move to a lower offset (rule T10).
 fn restart_out_of_range(actor: &NodeActor, broker: &BrokerView, leader_start: u8) -> Option<u8> {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     if let Some(start) = actor.rules.full_truncation_offset(leo(broker), leader_start, at) {
         return Some(start);
     }
@@ -247,7 +247,7 @@ fn truncate_divergent(actor: &NodeActor, broker: &mut BrokerView, end: EpochStar
 
 /// The offset to which a follower truncates if the leader says that this epoch ends there.
 pub fn divergence_offset(actor: &NodeActor, broker: &BrokerView, end: EpochStart) -> u8 {
-    actor.rules.truncation_on_diverging(&broker.epochs, leo(broker), end, BrokerFacts::of(broker))
+    actor.rules.truncation_on_diverging(&broker.epochs, leo(broker), end, actor.facts(broker))
 }
 
 /// Appends the fetched records, then updates the high watermark and the log start (rule Q4). The
@@ -264,11 +264,11 @@ fn append_fetched(
         // Keep the follower's last epoch in the cache, at the new log start, as a deletion would.
         assign(&mut broker.epochs, last.epoch, start);
     }
-    let taken = actor.rules.records_to_append(response.records, epoch, BrokerFacts::of(broker));
+    let taken = actor.rules.records_to_append(response.records, epoch, actor.facts(broker));
     append(broker, &response.records[..taken]);
     // A new leader's high watermark may be below the log start that its predecessor set.
     let leader_hw = response.hw.max(broker.log_start);
-    broker.hw = actor.rules.follower_hw(broker.hw, leader_hw, leo(broker), BrokerFacts::of(broker));
+    broker.hw = actor.rules.follower_hw(broker.hw, leader_hw, leo(broker), actor.facts(broker));
     let start = response.log_start.min(broker.hw);
     if start > broker.log_start {
         delete(broker, start);
@@ -286,7 +286,7 @@ pub fn send_request(actor: &NodeActor, broker: &BrokerView, after: LastResponse,
         _ => Message::Fetch {
             epoch,
             offset: leo(broker),
-            last_epoch: actor.rules.last_epoch(&broker.epochs, after, BrokerFacts::of(broker)),
+            last_epoch: actor.rules.last_epoch(&broker.epochs, after, actor.facts(broker)),
             broker_epoch: broker.broker_epoch,
             log_start: broker.log_start,
         },

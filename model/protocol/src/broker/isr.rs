@@ -8,7 +8,7 @@ use klog_terms::{BrokerView, Message};
 
 use super::leo;
 use crate::node::{Event, NodeActor, Outbox, id};
-use crate::rules::{BrokerFacts, HwFacts, Join, ProposalStatus, Trigger};
+use crate::rules::{HwFacts, Join, Knowledge, ProposalStatus, Trigger};
 
 /// Proposes to add a follower that qualifies, which puts it into the maximal ISR (rules E1, E2).
 pub fn maybe_expand(
@@ -34,7 +34,7 @@ pub fn maybe_expand(
         hw: broker.hw,
         epoch_start: *epoch_start,
     };
-    if actor.rules.joins(join, BrokerFacts::of(broker)) {
+    if actor.rules.joins(join, actor.facts(broker)) {
         let mut target = isr.clone();
         target.push(follower.broker);
         propose(me, broker, &target, out);
@@ -42,7 +42,7 @@ pub fn maybe_expand(
 }
 
 fn is_caught_up(actor: &NodeActor, broker: &BrokerView, follower: FollowerState) -> bool {
-    actor.rules.caught_up(follower.leo, leo(broker), follower.heard, BrokerFacts::of(broker))
+    actor.rules.caught_up(follower.leo, leo(broker), follower.heard, actor.facts(broker))
 }
 
 /// Returns the ISR members that are not caught up (rule S1).
@@ -74,7 +74,7 @@ pub fn age(broker: &mut BrokerView, stays: impl Fn(bool) -> bool) {
 pub fn may_propose(actor: &NodeActor, broker: &BrokerView, target: usize) -> bool {
     let Role::Leader { pending, .. } = &broker.role else { return false };
     let is_in_flight = broker.proposed_at.is_some();
-    actor.rules.may_propose(pending.is_some(), is_in_flight, target, BrokerFacts::of(broker))
+    actor.rules.may_propose(pending.is_some(), is_in_flight, target, actor.facts(broker))
 }
 
 /// Returns the smaller ISR that a lag check would make this broker propose, if there is one.
@@ -156,7 +156,7 @@ pub fn lose_proposal(actor: &NodeActor, broker: &mut BrokerView) {
 /// its response was lost.
 fn end_request(actor: &NodeActor, broker: &mut BrokerView, error: Option<i16>) {
     let is_open = matches!(broker.role, Role::Leader { pending: Some(_), .. });
-    if actor.rules.releases_request(error, is_open, BrokerFacts::of(broker)) {
+    if actor.rules.releases_request(error, is_open, actor.facts(broker)) {
         broker.proposed_at = None;
     }
 }
@@ -180,7 +180,7 @@ pub fn resend(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Ou
     let made = proposal.isr.clone();
     let target: Vec<Node> = made.iter().map(|member| member.0).collect();
     let now = members(me, broker, &target);
-    let retried = actor.rules.retried_members(made, now, BrokerFacts::of(broker));
+    let retried = actor.rules.retried_members(made, now, actor.facts(broker));
     if let Role::Leader { pending: Some(proposal), .. } = &mut broker.role {
         proposal.isr = retried;
     }
@@ -201,7 +201,7 @@ pub fn on_alter_partition_response(
     if broker.proposed_at == Some(of) {
         end_request(actor, broker, Some(error));
     }
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let Role::Leader { epoch, isr, pending, .. } = &mut broker.role else {
         return;
     };
@@ -238,7 +238,7 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
     let rules = &actor.rules;
     let Role::Leader { isr, pending, followers, known, .. } = &broker.role else { return };
     let Some(min_isr) = broker.known_min_isr(actor.brokers) else { return };
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let maximal = rules.maximal_isr(isr, pending.as_ref(), at);
     let tries = match trigger {
         Trigger::Append | Trigger::Progress | Trigger::Registration => true,
@@ -250,6 +250,9 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
     if !tries || !rules.hw_may_move(isr.len(), maximal.len(), min_isr, at) {
         return;
     }
+    // A rule that counts a quorum decides for itself whether to wait for a silent follower.
+    let counts_quorum = rules.readers(Knowledge::Progress).any(|rule| rule == "advanced_hw");
+    let if_unknown = counts_quorum.then_some(broker.hw);
     let mut candidate = leo(broker);
     for &follower in followers.iter().filter(|follower| follower.broker != me) {
         let index = usize::from(follower.broker).checked_sub(1);
@@ -259,7 +262,7 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
             continue;
         }
         // Rule H4: the high watermark waits until this follower has fetched in this epoch.
-        let Some(leo) = follower.leo else { return };
+        let Some(leo) = follower.leo.or(if_unknown) else { return };
         candidate = candidate.min(leo);
     }
     broker.hw = rules.advanced_hw(broker.hw, candidate, at);

@@ -9,7 +9,7 @@ use super::isr::{maybe_advance_hw, maybe_expand};
 use super::{append, delete, leo};
 use crate::node::{Event, NodeActor, Outbox, id};
 use crate::rules::{
-    Admission, BrokerFacts, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
+    Admission, FetchCheck, LeaderLog, NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE,
     OUT_OF_ORDER_SEQUENCE_NUMBER, REQUEST_TIMED_OUT, Trigger, UNKNOWN_LEADER_EPOCH,
 };
 
@@ -36,7 +36,7 @@ pub(super) fn continues(actor: &NodeActor, broker: &BrokerView) -> bool {
 /// Makes the broker the leader of a new epoch. The epoch starts at the log end, and is cached
 /// before its first record (rules L3 to L5).
 pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let start = leo(broker);
     let others = (1..=image.brokers.len() as Node).filter(|id| *id != me && image.is_replica(*id));
     let followers = others.map(|id| progress_at_start(actor, broker, image, id)).collect();
@@ -68,7 +68,7 @@ fn progress_at_start(
         && let Some(before) = followers.iter().find(|follower| follower.broker == id)
     {
         let skipped_epochs = image.leader_epoch.saturating_sub(*epoch).saturating_sub(1);
-        let at = BrokerFacts::of(broker);
+        let at = actor.facts(broker);
         progress = actor.rules.progress_at_start(*before, in_isr, skipped_epochs, at);
     }
     // An ISR member starts as caught up, which gives it the full `replica.lag.time.max.ms` to send
@@ -111,7 +111,7 @@ pub fn apply_broker_states(broker: &mut BrokerView, image: &Image) -> bool {
 
 /// Fails the delayed produces, because their leader epoch has ended (rule V1).
 pub fn resign(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let ends = |produce: &DelayedProduce| actor.rules.fails_with_leader_epoch(*produce, at);
     respond_to_delayed(actor, broker, ends, NOT_LEADER_OR_FOLLOWER, out);
 }
@@ -125,7 +125,7 @@ pub fn produce(
     value: u8,
     out: &mut Outbox,
 ) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let offset = leo(broker);
     let client = id(actor.brokers + 1);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
@@ -170,7 +170,7 @@ pub(crate) fn send_among(
     out: &mut Outbox,
 ) {
     let rules = &actor.rules;
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let values = broker.log.iter().map(|record| record.value);
     let own = values.filter(|value| (1..=batches).contains(value));
     let next = own.clone().next_back().unwrap_or(0);
@@ -203,14 +203,14 @@ pub fn readiness<'a>(
     actor: &'a NodeActor,
     broker: &BrokerView,
 ) -> impl Fn(&DelayedProduce) -> bool + use<'a> {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let leads = broker.leads();
     move |produce| actor.rules.can_complete(*produce, leads, at.hw, at)
 }
 
 /// Completes the delayed produces that are ready (rules V1 to V3).
 pub fn complete_delayed_produces(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let error = match (&broker.role, broker.known_min_isr(actor.brokers)) {
         (Role::Leader { isr, pending, .. }, Some(min_isr)) => {
             let maximal = actor.rules.maximal_isr(isr, pending.as_ref(), at);
@@ -248,7 +248,7 @@ fn respond_to_delayed(
 
 /// Deletes the records below an offset, if allowed (rule G5).
 pub fn delete_records(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
-    if to > broker.log_start && actor.rules.may_delete(to, broker.hw, BrokerFacts::of(broker)) {
+    if to > broker.log_start && actor.rules.may_delete(to, broker.hw, actor.facts(broker)) {
         delete(broker, to);
     }
 }
@@ -264,7 +264,7 @@ pub fn fetch(
 ) -> Message {
     let checked = check_fetch(actor, broker, src, fetch);
     let old_hw = broker.hw;
-    if actor.rules.counts_as_progress(checked, BrokerFacts::of(broker)) {
+    if actor.rules.counts_as_progress(checked, actor.facts(broker)) {
         update_progress(actor, me, broker, src, fetch, out);
     } else if matches!(checked, FetchCheck::OutOfRange | FetchCheck::Refused(_)) {
         on_failed_fetch(actor, broker, src);
@@ -300,7 +300,7 @@ pub fn epoch_end(actor: &NodeActor, broker: &BrokerView, epoch: u8, requested: u
 /// Validates a fetch against rules F1, F2, F3, F5, F7 and U1.
 fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) -> FetchCheck {
     let rules = &actor.rules;
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     if let Some(error) = rules.fence(fetch.epoch, broker.role.epoch()) {
         return FetchCheck::Refused(error);
     }
@@ -337,7 +337,7 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
 
 /// Decides what the leader remembers of a follower's LEO after a failed fetch (rule F6).
 fn on_failed_fetch(actor: &NodeActor, broker: &mut BrokerView, src: Node) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let Role::Leader { followers, .. } = &mut broker.role else { return };
     for follower in followers.iter_mut().filter(|follower| follower.broker == src) {
         follower.leo = actor.rules.after_failed_fetch(follower.leo, at);
@@ -354,7 +354,7 @@ fn update_progress(
     fetch: Fetch,
     out: &mut Outbox,
 ) {
-    let at = BrokerFacts::of(broker);
+    let at = actor.facts(broker);
     let Role::Leader { followers, .. } = &mut broker.role else {
         return;
     };

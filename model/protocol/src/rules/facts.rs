@@ -1,8 +1,7 @@
 //! What a broker or the controller knows wherever it applies a rule.
 //!
 //! To let rules see more, add a field here, and a row to `model/check/src/rule/facts.rs`. A fact
-//! must not read what symmetry reduction clears, such as a partition epoch or a follower's
-//! progress.
+//! that a reduction erases or ignores, such as a follower's progress, belongs in `knowledge.rs`.
 
 use klog_terms::view::Role;
 use klog_terms::{BrokerView, Image};
@@ -29,6 +28,14 @@ pub struct BrokerFacts {
     pub min_isr: Option<usize>,
     /// The number of replicas. Only a leader knows it.
     pub replicas: Option<usize>,
+    /// The broker's id. This and the following facts must be [declared](super::Rules::declare).
+    pub id: Option<u8>,
+    /// The highest log end that min ISR replicas have reached, the leader included.
+    pub quorum_leo: Option<u8>,
+    /// The same among the members of the committed ISR.
+    pub isr_quorum_leo: Option<u8>,
+    /// The highest log end that a majority of the replicas has reached.
+    pub majority_leo: Option<u8>,
 }
 
 impl BrokerFacts {
@@ -72,6 +79,17 @@ pub struct ControllerFacts {
     pub min_isr: u8,
     /// The number of replicas.
     pub replicas: u8,
+    /// The number of *voters*, the replicas that are running and active. Only `may_lead` gets this
+    /// and the following facts, and must [declare](super::Rules::declare) them.
+    pub voters: Option<usize>,
+    /// The voters whose log is not ahead of the candidate's, by last epoch and then by log end.
+    pub votes: Option<usize>,
+    /// The candidate's log end, if it is a voter.
+    pub leo: Option<u8>,
+    /// The highest log end of a voter.
+    pub max_leo: Option<u8>,
+    /// The highest log end of a voter in the ISR, or 0.
+    pub max_isr_leo: Option<u8>,
 }
 
 impl ControllerFacts {
@@ -83,6 +101,7 @@ impl ControllerFacts {
             elr: image.elr.len(),
             min_isr: image.min_isr.min(image.replica_count()),
             replicas: image.replica_count(),
+            ..Self::default()
         }
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klog_protocol::goal::Goal;
+use klog_protocol::rules::Knowledge;
 use klog_protocol::rules::isr::maximal_isr;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::property::{Kind, Property};
@@ -120,6 +121,9 @@ fn role_for_reads(partition: &Partition, whole: &Role) -> Role {
         return Role::None;
     };
     (*pending, *known) = Default::default();
+    if partition.actor.rules.reads(Knowledge::Progress) {
+        return seen;
+    }
     followers.fill(FollowerState { broker: 0, leo: None, broker_epoch: None, heard: None });
     isr.fill(0);
     if partition.is_correct {

@@ -9,7 +9,7 @@ use klog_protocol::broker::{isr, leader, leo, log_report, report};
 use klog_protocol::controller::checks::effect_of;
 use klog_protocol::controller::reassignment;
 use klog_protocol::node::{Event, LogReport};
-use klog_protocol::rules::BrokerFacts;
+use klog_protocol::rules::{Knowledge, LogEnd};
 use klog_protocol::{controller, producers};
 use klog_terms::action::{Connection, Node};
 use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
@@ -184,7 +184,7 @@ impl Partition {
         if broker.leads().is_some() {
             self.enabled_leader(budgets, n, broker, each);
         }
-        let is_ready = leader::readiness(&self.actor, broker);
+        let is_ready = leader::readiness(self.actor_of(n), broker);
         let ready = broker.waiting.iter().filter(|produce| is_ready(produce)).count();
         if ready > 0 {
             each(Action::Verdict { broker: n });
@@ -214,9 +214,10 @@ impl Partition {
         broker: &BrokerView,
         each: &mut dyn FnMut(Action),
     ) {
+        let actor = self.actor_of(n);
         if self.bounds.clock == Clock::Exact {
             each(Action::Tick { broker: n });
-        } else if budgets.has(Budget::LagChecks) && isr::shrunk_isr(&self.actor, broker).is_some() {
+        } else if budgets.has(Budget::LagChecks) && isr::shrunk_isr(actor, broker).is_some() {
             each(Action::LagCheck { broker: n });
         }
         if self.bounds.sends > 0 {
@@ -229,7 +230,7 @@ impl Partition {
             // A record is not deleted while its produce is delayed.
             let end = broker.waiting.first().map_or(leo(broker), |produce| produce.offset);
             for to in broker.log_start + 1..=end {
-                if self.actor.rules.may_delete(to, broker.hw, BrokerFacts::of(broker)) {
+                if actor.rules.may_delete(to, broker.hw, actor.facts(broker)) {
                     each(Action::DeleteRecords { broker: n, to });
                 }
             }
@@ -328,7 +329,13 @@ impl Partition {
         if action == Action::ElectByLogs {
             return self.has_all_logs(state.controller(), &self.log_reports(state));
         }
-        let conditions = self.conditions(&state.controller().image, action);
+        let image = &state.controller().image;
+        if let Action::Move { to } = action
+            && self.actor.rules.reads(Knowledge::Logs)
+        {
+            return controller::may_lead(&self.actor, image, &self.log_ends(state), to);
+        }
+        let conditions = self.conditions(image, action);
         conditions.iter().all(|(n, condition)| condition.holds(state.broker(*n)))
     }
 
@@ -340,6 +347,14 @@ impl Partition {
     /// them has an effect, and a log does not change while its replica knows of no leader.
     pub(super) fn log_reports(&self, state: &State<'_>) -> Vec<LogReport> {
         (1..=self.bounds.brokers).filter_map(|n| log_report(n, state.broker(n))).collect()
+    }
+
+    /// The logs of the running brokers, if a rule compares them in elections.
+    pub(super) fn log_ends(&self, state: &State<'_>) -> Vec<LogEnd> {
+        if !self.actor.rules.reads(Knowledge::Logs) {
+            return Vec::new();
+        }
+        (1..=self.bounds.brokers).filter_map(|n| LogEnd::of(n, state.broker(n))).collect()
     }
 
     /// Enables one power loss for each log prefix that may survive. At least `least` records

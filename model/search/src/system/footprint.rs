@@ -7,6 +7,7 @@ use std::hash::{Hash, Hasher};
 
 use klog_protocol::broker::{leaderless_epoch, report};
 use klog_protocol::node::NodeState;
+use klog_protocol::rules::Knowledge;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Budget;
 use klog_terms::view::Role;
@@ -160,7 +161,11 @@ impl Partition {
         let epoch = broker.role.epoch();
         let mut own = Vec::new();
         let budgets = Budgets::of(&self.bounds);
-        self.enabled_locally(budgets, 1, broker, &mut |action| own.push(pack(action)));
+        // A summary does not know whose state it is. Broker 1 stands for all, unless ids matter.
+        let last = if self.actor.rules.reads(Knowledge::Id) { self.bounds.brokers } else { 1 };
+        for n in 1..=last {
+            self.enabled_locally(budgets, n, broker, &mut |action| own.push(pack(action)));
+        }
         let enabling = (own, is_up, broker.leads().is_some(), epoch.is_some(), broker.broker_epoch);
         let min_isr = broker.known_min_isr(self.bounds.brokers);
         let flushes_in = broker.flushes_appends.then_some(broker.partition_epoch);

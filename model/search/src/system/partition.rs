@@ -7,6 +7,7 @@ use klog_protocol::Protocol;
 use klog_protocol::goal::Goal;
 use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use klog_protocol::order::Order;
+use klog_protocol::rules::{Knowledge, LogEnd};
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Elr, Interleaving, Metadata};
 use klog_terms::ghost::Exemption;
@@ -38,6 +39,8 @@ pub struct Partition {
     /// See [`Scope::wrong_disks`].
     pub(crate) wrong_disks: Option<u8>,
     pub(crate) actor: NodeActor,
+    /// The actor of each broker, if a rule reads the id.
+    actors_by_id: Vec<NodeActor>,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
     /// See [`World::always_recovers`](klog_terms::World::always_recovers).
@@ -85,6 +88,8 @@ pub enum LocalEvent {
         event: Event,
         /// The order in which an election prefers the brokers.
         order: Order,
+        /// The logs that an election compares, if a rule reads them.
+        logs: Vec<LogEnd>,
     },
     /// Symmetry reduction canonicalizes the node's state.
     Rename(Renaming),
@@ -92,7 +97,7 @@ pub enum LocalEvent {
 
 impl LocalEvent {
     pub(crate) fn new(peer: Node, event: Event) -> Self {
-        Self::Protocol { peer, event, order: Order::default() }
+        Self::Protocol { peer, event, order: Order::default(), logs: Vec::new() }
     }
 }
 
@@ -174,7 +179,11 @@ impl Partition {
             Some(most) => most > 0 || !actor.rules.records_epoch_starts(),
         };
         let elects_by_logs = actor.elects_by_logs();
+        let ids = (1..=brokers).filter(|_| actor.rules.reads(Knowledge::Id));
+        // No footprint says that a step of the controller reads logs.
+        let reads_logs = actor.rules.reads(Knowledge::Logs);
         let partition = Self {
+            actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
             bounds: bounds.clone(),
             failures,
             wrong_disks,
@@ -186,7 +195,7 @@ impl Partition {
             elects_only_intact_logs: false,
             is_correct: protocol.is_correct(),
             up_to_symmetry: false,
-            memoizes_steps: brokers <= footprint::MAX_BROKERS,
+            memoizes_steps: brokers <= footprint::MAX_BROKERS && !reads_logs,
             keeps_produces: false,
             erases_unread: false,
             skips_idle_reports: false,
@@ -206,6 +215,12 @@ impl Partition {
         };
         let goals: Vec<Goal> = Goal::all().filter(is_usual).collect();
         goals.into_iter().fold(partition, Self::with_goal)
+    }
+
+    /// The actor whose rules decide for this broker.
+    #[inline]
+    pub(crate) fn actor_of(&self, broker: Node) -> &NodeActor {
+        self.actors_by_id.get(usize::from(broker) - 1).unwrap_or(&self.actor)
     }
 
     /// Whether the property applies, if the budget of wrong disks decides that.
@@ -492,7 +507,10 @@ impl System for Partition {
             }
             Stimulus::Message(QueueItem::Record(_, image)) => (0, Event::Metadata(image.clone())),
             Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
-            Stimulus::Event(LocalEvent::Protocol { peer, event, order }) => {
+            Stimulus::Event(LocalEvent::Protocol { peer, event, order, logs }) => {
+                if !logs.is_empty() {
+                    actor.to_mut().logs.clone_from(logs);
+                }
                 if *order != actor.preference {
                     actor.to_mut().preference = *order;
                 }

@@ -2,7 +2,6 @@
 
 use klog_protocol::broker::leo;
 use klog_protocol::node::{Client, NodeState};
-use klog_protocol::rules::BrokerFacts;
 use klog_terms::action::Node;
 use klog_terms::view::{Policy, ProcessState, Role};
 use klog_terms::{Acks, BrokerView, ControllerView, Ghost, Image, World};
@@ -150,11 +149,13 @@ impl World for StateView<'_, '_> {
     fn told_end(&self, broker: Node) -> Option<u8> {
         let view = self.row.broker(broker);
         let Role::Leader { epoch_start, .. } = view.role else { return None };
-        self.partition.actor.rules.reported_end_offset(view.hw, epoch_start, BrokerFacts::of(view))
+        let actor = self.partition.actor_of(broker);
+        actor.rules.reported_end_offset(view.hw, epoch_start, actor.facts(view))
     }
     fn loaded(&self, broker: Node) -> Option<u8> {
         let view = self.row.broker(broker);
         view.leads()?;
-        self.partition.actor.rules.loaded_offset(view.hw, leo(view), BrokerFacts::of(view))
+        let actor = self.partition.actor_of(broker);
+        actor.rules.loaded_offset(view.hw, leo(view), actor.facts(view))
     }
 }

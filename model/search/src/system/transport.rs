@@ -1,6 +1,8 @@
 //! How a message or an event reaches an actor, and where the actor's output goes.
 
 use klog_protocol::node::Event;
+use klog_protocol::order::Order;
+use klog_protocol::rules::Knowledge;
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::message::Kind;
 use levelwise::system::{Effect, Reaction};
@@ -28,6 +30,11 @@ impl Partition {
             network::read_again(step, message, |broker| before.broker(broker))
         };
         step.told.response_lost = on == Connection::Broken;
+        if to == CONTROLLER && self.actor.rules.reads(Knowledge::Logs) {
+            // A proposal that completes a reassignment can cause an election.
+            let proposal = message.message().message().expect("it is no metadata record");
+            return self.react(step, to, from, Event::Peer(proposal.envelope.message.clone()));
+        }
         let reaction = step.react_to_message(to.into(), message);
         self.send_all(step, to, reaction);
     }
@@ -50,13 +57,16 @@ impl Partition {
         src: Node,
         event: Event,
     ) {
-        let reaction = step.react_to_event(me.into(), &LocalEvent::new(src, event));
+        let logs = if me == CONTROLLER { self.log_ends(step.before) } else { Vec::new() };
+        let event = LocalEvent::Protocol { peer: src, event, order: Order::default(), logs };
+        let reaction = step.react_to_event(me.into(), &event);
         self.send_all(step, me, reaction);
     }
 
     /// Delivers an event to the controller, whose election then follows the step's order.
     pub(super) fn react_electing(&self, step: &mut PartitionStep<'_, '_>, event: Event) {
-        let event = LocalEvent::Protocol { peer: CONTROLLER, event, order: step.told.order };
+        let logs = self.log_ends(step.before);
+        let event = LocalEvent::Protocol { peer: CONTROLLER, event, order: step.told.order, logs };
         let reaction = step.react_to_event(CONTROLLER.into(), &event);
         self.send_all(step, CONTROLLER, reaction);
     }

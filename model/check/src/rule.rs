@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use klog_proof::line as proof;
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
-use klog_protocol::rules::{BrokerFacts, ControllerFacts};
+use klog_protocol::rules::{BrokerFacts, ControllerFacts, Knowledge};
 use klog_show::predicate::formula::{Formula, Scope};
 use klog_show::predicate::{ParseError, Value, any_of};
 use klog_terms::EpochStart;
@@ -25,11 +25,14 @@ use crate::names;
 use facts::{ERRORS, Fact, Gives};
 use forms::Form;
 
+/// The remedy for a name that the model does not have.
+pub(crate) const NEEDS_RUST: &str = "new state needs Rust (docs/extending.md#new-state)";
+
 const MAX_BYTES: usize = 1_000;
 
 /// A custom version of this rule also sets [`IMPLIED`]; see `model/protocol/src/implied.rs`.
 const IMPLYING: &str = "reached_log_start";
-const IMPLIED: &str = "drops_uncomparable_log";
+pub(crate) const IMPLIED: &str = "drops_uncomparable_log";
 
 /// The start of the panic message when a one-line rule evaluates to an invalid result.
 pub(crate) const FAILED: &str = "the rule `";
@@ -133,6 +136,9 @@ impl Line {
         let line = Arc::new(self);
         Ok(protocol.with_own_text(&text, move |rules| {
             (line.form.install)(rules, &line);
+            for knowledge in line.further_facts().filter_map(|(_, fact)| facts::knowledge(fact)) {
+                rules.declare(name, knowledge);
+            }
             // An election by logs would never ask this rule, so a line that elects an inactive
             // broker means the election of the last known leader.
             let elects = |state| rules.may_elect_last_leader(state, ControllerFacts::default());
@@ -283,12 +289,26 @@ fn describe(form: &Form, error: &ParseError) -> String {
     };
     let all: Vec<_> = form.facts().chain(form.further_facts()).map(|fact| fact.0).collect();
     let remedy = match (&error.suggestions[..], &all[..]) {
+        ([], _) if error.is_unknown_name() => {
+            format!("`check list rules {}` has its facts, and {NEEDS_RUST}", form.name)
+        }
+        (similar, _) if error.is_unknown_name() => {
+            format!("did you mean {}? If not, {NEEDS_RUST}", any_of(similar))
+        }
         ([], []) => "it has no facts (see `check list rules`)".to_owned(),
         ([], all) => format!("its facts are {} (see `check list rules`)", all.join(", ")),
         (similar, _) => format!("did you mean {}?", any_of(similar)),
     };
     let message = error.message.replace(char::is_control, "?");
     format!("rule `{}`, at {place}: {message}; {remedy}", form.name)
+}
+
+/// Says how the model simplifies what the rules of this protocol read, if it does.
+pub fn simplification(protocol: &Protocol) -> Option<&'static str> {
+    protocol.rules().reads(Knowledge::Logs).then_some(
+        "Simplified: an election reads the logs of all running, active replicas in one step. No \
+         report is late or lost, and reading a log does not stop its replica from fetching.",
+    )
 }
 
 static WAS_USED: AtomicBool = AtomicBool::new(false);

@@ -23,6 +23,7 @@ use crate::account::CAUSE;
 use crate::account::blame::Blame;
 use crate::account::cause::{Cause, ending, violation_after};
 use crate::names;
+use crate::rule::simplification;
 use crate::subject::{is_about_metadata, vacuity, with_failures};
 use crate::sweep::new_loss;
 
@@ -44,6 +45,17 @@ pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
 
 /// Like [`answer`], for a question that takes several searches. `run` is the one that is shown.
 pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
+    let mut lines = outcome(criterion, run, runs);
+    lines.extend(simplified(run));
+    lines
+}
+
+/// Says how the model simplifies what the run's rules read, if it does.
+pub fn simplified(run: &Report) -> Option<String> {
+    simplification(&names::protocol(&text::protocol(run)).ok()?).map(str::to_owned)
+}
+
+fn outcome(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
     if let Some(row) = worst_violation(run) {
         let mut lines = violation(run, row);
         if run.protocol == PLAIN && !has_unknown_violation(run) {

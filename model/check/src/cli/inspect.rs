@@ -9,7 +9,7 @@ use klog_show::export::html::report;
 use klog_show::export::{self, Format};
 use klog_show::frames::frames;
 use klog_show::lanes::lanes_text;
-use klog_show::predicate::Predicate;
+use klog_show::predicate::{ParseError, Predicate};
 use klog_show::sequence;
 use klog_studies::text::{self, excluded};
 use klog_terms::bounds::Bounds;
@@ -35,6 +35,7 @@ use crate::explorer::query::percent_encode;
 use crate::explorer::search::SearchResult;
 use crate::explorer::serve::Server;
 use crate::explorer::stock::StockModel;
+use crate::rule::NEEDS_RUST;
 use crate::screen::wrap;
 
 pub fn show(command: &Show) -> CommandResult {
@@ -100,11 +101,18 @@ pub fn explain(command: &Explain) -> CommandResult {
     Ok((exit::OK, format!("{path}\n{}", wrap("", &recoverability))))
 }
 
+fn invalid_predicate(error: &ParseError) -> String {
+    if error.is_unknown_name() && error.suggestions.is_empty() {
+        return format!("invalid predicate: {}; {NEEDS_RUST}", error.message);
+    }
+    format!("invalid predicate:\n{error}")
+}
+
 pub fn find(command: &Find) -> CommandResult {
     let text = &command.predicate;
     let (scenario, protocol, bounds) = command.model.resolve()?;
-    let predicate = Predicate::parse_among(text, bounds.brokers)
-        .map_err(|error| format!("invalid predicate:\n{error}"))?;
+    let predicate =
+        Predicate::parse_among(text, bounds.brokers).map_err(|error| invalid_predicate(&error))?;
     let rules = protocol_spec(&protocol.facing(scenario.scope().wrong_disks));
     let scopes = command.model.scopes(bounds);
     let (mut found, mut states, mut is_bounded) = (Vec::new(), 0, false);

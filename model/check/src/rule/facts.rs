@@ -2,7 +2,7 @@
 //! result types.
 
 use klog_protocol::rules::{
-    self, BrokerFacts, ControllerFacts, FetchCheck, LastResponse, Standing,
+    self, BrokerFacts, ControllerFacts, FetchCheck, Knowledge, LastResponse, Standing,
 };
 use klog_show::predicate::{Type, Value};
 use klog_terms::Acks;
@@ -104,6 +104,7 @@ pub const FACTS: &[Definition] = &[
     ("has_leader", Truth, "the partition has a leader, as far as the deciding node knows"),
     ("has_target", Truth, "the ISR has every replica of the reassignment's target"),
     ("hw", Number, "the deciding broker's high watermark"),
+    ("id", Number, "the deciding broker's id; broker 1 leads first"),
     ("image", Number, "the partition epoch in the metadata"),
     ("in_elr", Truth, "the replica is in the ELR"),
     ("in_isr", Truth, "the replica is in the committed ISR"),
@@ -116,6 +117,7 @@ pub const FACTS: &[Definition] = &[
     ("is_under_way", Truth, "an AlterPartition request is in flight"),
     ("isr", Number, "the size of the committed ISR"),
     ("isr_is_empty", Truth, "the ISR has no member"),
+    ("isr_quorum_leo", Number, "like quorum_leo, among the members of the committed ISR"),
     ("last", Optional, "the broker that led most recently"),
     ("last_epoch", Number, "the last fetched epoch in the request"),
     ("latest", Optional, "the newest cached epoch"),
@@ -126,7 +128,10 @@ pub const FACTS: &[Definition] = &[
     ("log_end", Number, "the deciding broker's own log end"),
     ("log_start", Number, "the deciding broker's own log start"),
     ("made", Number, "the partition epoch in the proposal"),
+    ("majority_leo", Number, "like quorum_leo, for a majority of the replicas"),
     ("marker", Optional, "the broker epoch in the clean shutdown marker"),
+    ("max_isr_leo", Number, "the highest log end of a voter in the ISR, or 0"),
+    ("max_leo", Optional, "the highest log end of a voter"),
     ("maximal", Number, "the size of the maximal ISR"),
     ("members_are_active", Truth, "every proposed member passes the rule member_is_active"),
     ("members_live", Truth, "every proposed member passes the rule member_epoch_is_current"),
@@ -140,6 +145,7 @@ pub const FACTS: &[Definition] = &[
     ("own_epoch", Optional, "the epoch that the follower's look-up of end_epoch reports"),
     ("previous", Optional, "the leader's log end at the previous fetch, if that is recent"),
     ("proposed", Truth, "the replica is in the pending proposal"),
+    ("quorum_leo", Number, "the highest log end that the leader knows min ISR replicas to have"),
     ("recent", Truth, "a fetch within the lag limit caught up; never with a slow clock"),
     ("record_epoch", Number, "the leader epoch in which the record was appended"),
     ("registered", Number, "the registered broker epoch, as the deciding node knows it"),
@@ -158,8 +164,20 @@ pub const FACTS: &[Definition] = &[
     ("uncut", Number, "the lowest log end since the flush began"),
     ("upto", Number, "the log end when the flush began"),
     ("version_is_current", Truth, "the proposal passes the rule version_is_current"),
+    ("voters", Number, "the number of replicas that are running and active"),
+    ("votes", Optional, "the voters not ahead of this replica, by last epoch and then log end"),
     ("was", Optional, "the leader before the change"),
 ];
+
+/// What a rule must declare to read this further fact.
+pub(super) fn knowledge(further_fact: &str) -> Option<Knowledge> {
+    match further_fact {
+        "id" => Some(Knowledge::Id),
+        "quorum_leo" | "isr_quorum_leo" | "majority_leo" => Some(Knowledge::Progress),
+        "leo" | "max_leo" | "max_isr_leo" | "voters" | "votes" => Some(Knowledge::Logs),
+        _ => None,
+    }
+}
 
 /// A rule's argument that can be converted into a value of the expression language.
 pub(super) trait Fact {
@@ -202,8 +220,9 @@ macro_rules! records {
 }
 
 records! {
-    BrokerFacts: is_leader has_leader log_start log_end hw checkpoint isr min_isr replicas;
-    ControllerFacts: has_leader isr elr min_isr replicas;
+    BrokerFacts: is_leader has_leader log_start log_end hw checkpoint isr min_isr replicas
+        id quorum_leo isr_quorum_leo majority_leo;
+    ControllerFacts: has_leader isr elr min_isr replicas leo max_leo max_isr_leo voters votes;
 }
 
 macro_rules! facts {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use klog_protocol::rules::{
     Admission, BrokerFacts, Candidate, ControllerFacts, DivergenceAction, FetchCheck, HwFacts,
-    IsrChange, Join, LastResponse, LeaderLog, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE,
+    IsrChange, Join, Knowledge, LastResponse, LeaderLog, NOT_ENOUGH_REPLICAS, OFFSET_OUT_OF_RANGE,
     ProposalFacts, ProposalStatus, Rules, Standing, isr, leader,
 };
 use klog_show::predicate::Value;
@@ -28,7 +28,7 @@ use klog_terms::view::{DelayedProduce, FetchRecency, FollowerState, Proposal, Se
 use klog_terms::{Acks, EpochStart, Record};
 
 use super::facts::Gives::{self, Error, Number, Optional, Pair, Truth, Word};
-use super::facts::{Definition, FACTS, Fact};
+use super::facts::{Definition, FACTS, Fact, knowledge};
 use super::{Decision, Line};
 use crate::names;
 
@@ -81,7 +81,11 @@ impl Form {
         let is_new = |name: &&str| self.facts().all(|fact| fact.0 != *name);
         let is_of_follower =
             Rules::info(self.name).is_some_and(|rule| rule.function.starts_with("follower"));
-        let is_known = move |name: &&str| !is_of_follower || !OF_LEADERS.contains(name);
+        let is_known = move |name: &&str| match knowledge(name) {
+            Some(Knowledge::Logs) => self.name == "may_lead",
+            Some(Knowledge::Progress) => !is_of_follower,
+            _ => !is_of_follower || !OF_LEADERS.contains(name),
+        };
         (self.further)().into_iter().filter(is_new).filter(is_known).map(define)
     }
 }

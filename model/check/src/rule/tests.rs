@@ -229,7 +229,7 @@ fn a_bad_line_gets_its_place_and_a_remedy() {
         ("join: true", "did you mean `joins` (whether a follower"),
         ("joins:", "at the end: expected a fact or a value"),
         ("joins: leo >= hwm", "at `hwm`: unknown name `hwm`; did you mean `hw`?"),
-        ("joins: b1.hw = 0", "its facts are leo, hw, "),
+        ("joins: b1.hw = 0", "`check list rules joins` has its facts"),
         ("joins: leo", "expected true or false, found a number"),
         ("joins: leo == hw", "did you mean `=`?"),
         ("joins: state = 1", "expected `active`, "),

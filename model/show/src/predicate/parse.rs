@@ -422,6 +422,13 @@ pub struct ParseError {
     pub suggestions: Vec<String>,
 }
 
+impl ParseError {
+    /// Whether the text names something that the model does not have.
+    pub fn is_unknown_name(&self) -> bool {
+        ["unknown name `", "there is no `"].iter().any(|start| self.message.starts_with(start))
+    }
+}
+
 impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Print the text on one line, so that the caret lines up.

@@ -14,7 +14,7 @@ use klog_terms::property::Property::CommittedSurvives;
 use super::Results;
 use super::suite::table;
 use crate::cli::answer::{
-    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, worst_violation,
+    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, simplified, worst_violation,
 };
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::invocation::Invocation;
@@ -210,6 +210,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
     }
     sentences.extend(exempt(runs));
     sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });
+    sentences.extend(simplified(&runs[0]));
     if !left_out.is_empty() {
         let count = counted(left_out.len() as u64, "scenarios");
         let is_named = verbose || left_out.len() <= 3;

@@ -9,6 +9,7 @@
 #![expect(missing_docs, reason = "an inner crate")]
 
 pub mod account;
+pub mod change;
 pub mod cli;
 pub mod config;
 pub mod explorer;

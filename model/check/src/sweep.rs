@@ -59,8 +59,8 @@ pub struct Sweep {
 /// One search of a sweep.
 #[derive(Clone, Debug)]
 pub struct Stage {
-    name: String,
-    scope: Scope,
+    pub(crate) name: String,
+    pub(crate) scope: Scope,
     /// An estimate of the number of states.
     pub size: u64,
     /// The limit on states, unless the user gives one.
@@ -272,7 +272,7 @@ impl Sweep {
         of_rules.chain(self.protocol.faults.iter().copied()).flat_map(suite::of_fault).collect()
     }
 
-    fn job(&self, stage: &Stage, earlier: &[Report]) -> Job {
+    pub(crate) fn job(&self, stage: &Stage, earlier: &[Report]) -> Job {
         // Progress checks are costly, so skip them once a violation has been found. The exception
         // is a scenario that catches a known liveness fault in one of the changed rules.
         let stalls =
@@ -290,10 +290,6 @@ impl Sweep {
     }
 
     fn ends_with(&self, run: &Report) -> bool {
-        let cannot_go_on = match &run.panic {
-            Some(panic) => refusal::Abort::of(&panic.message) != refusal::Abort::EpochOverflow,
-            None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
-        };
         let goal = self.only.unwrap_or(CommittedSurvives.id());
         // Some scenarios lose a record even under the correct rules. Such a loss does not end the
         // sweep.
@@ -301,7 +297,15 @@ impl Sweep {
         let replaced = self.protocol.replaced_rules().into_iter();
         let changes_recovery = replaced.filter_map(Rules::info).any(RuleInfo::is_of_recovery);
         let gives_up = changes_recovery && hits(run, Property::OneCopySuffices.id());
-        cannot_go_on || gives_up || hits(run, goal) && !is_usual
+        ends_sweep(run) || gives_up || hits(run, goal) && !is_usual
+    }
+}
+
+/// Whether no search can follow this one, whatever it has found.
+pub(crate) fn ends_sweep(run: &Report) -> bool {
+    match &run.panic {
+        Some(panic) => refusal::Abort::of(&panic.message) != refusal::Abort::EpochOverflow,
+        None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
     }
 }
 

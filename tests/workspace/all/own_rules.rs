@@ -162,6 +162,7 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
     let results = Results {
         runs: &runs,
         left_out: &[],
+        change: None,
         criterion,
         verdict: criterion.verdict(&runs),
         verbose: false,

@@ -2,6 +2,7 @@
 //!
 //! docs/check.schema.json is generated from [`Document`] and [`Line`], doc comments included.
 
+mod change;
 mod failures;
 mod junit;
 mod run;
@@ -19,6 +20,7 @@ use serde::Serialize;
 use super::answer::{answer, shortfall};
 use super::counterexample::counterexample;
 use super::verdict::{Criterion, RowStatus, Verdict};
+use crate::change::Change;
 
 /// The results of `check run`, `check twin` or a suite.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +29,8 @@ pub struct Results<'a> {
     pub runs: &'a [Report],
     /// The scenarios of a sweep that do not fit the user's sizes and settings.
     pub left_out: &'a [String],
+    /// The comparison with the unchanged protocol, if there was one.
+    pub change: Option<&'a Change>,
     pub criterion: Criterion,
     pub verdict: Verdict,
     /// Whether plain text lists every property and counter.
@@ -91,6 +95,9 @@ impl fmt::Debug for Format {
 }
 
 fn human(results: &Results<'_>) -> String {
+    if let Some(change) = results.change {
+        return change::text(change, results);
+    }
     match results.criterion {
         Criterion::Properties if results.runs[0].failures.is_some() => {
             failures::text(results.runs, results.verbose)
@@ -138,6 +145,9 @@ pub struct Document<'a> {
     pub result: Verdict,
     /// The exit code of the command; see docs/checking.md.
     pub exit: u8,
+    /// For a change to `kafka-4.x`, how it affects the violations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<&'a Change>,
 }
 
 /// One line of `--format jsonl`. Each run has one line per property and witness, followed by one
@@ -197,7 +207,14 @@ fn json(results: &Results<'_>) -> String {
     let &Results { runs, criterion, .. } = results;
     let answers = runs.iter().map(|run| answer(criterion, run).join("\n")).collect();
     let result = results.verdict;
-    let document = Document { schema: "klog-check/1", runs, answers, result, exit: result.exit() };
+    let document = Document {
+        schema: "klog-check/1",
+        runs,
+        answers,
+        result,
+        exit: result.exit(),
+        change: results.change,
+    };
     serde_json::to_string_pretty(&document).expect("a report is plain data") + "\n"
 }
 
@@ -258,6 +275,10 @@ fn github(results: &Results<'_>) -> String {
         } else if !run.as_far_as_asked() {
             commands += &workflow_command("warning", &title(run), &text::brief(run));
         }
+    }
+    if let Some(change) = results.change {
+        let summary = change::summary(change, results).join("\n");
+        commands += &workflow_command("notice", "your change", &summary);
     }
     let summary = match (results.runs, results.verdict) {
         ([run], _) if !run.unreached.is_empty() => shortfall(run),
@@ -327,6 +348,7 @@ mod tests {
         let runs = [run];
         let results = Results {
             left_out: &[],
+            change: None,
             runs: &runs,
             criterion: Criterion::Properties,
             verdict: Verdict::Violated,

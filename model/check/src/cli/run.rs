@@ -10,7 +10,7 @@ use klog_search::across::Peers;
 use klog_search::job::Method;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
 use klog_studies::report::{Job, Report, run, run_twice};
-use klog_studies::suite;
+use klog_studies::{suite, text};
 use klog_terms::property::{Kind, Property};
 use klog_terms::usage::print_error;
 use levelwise::ResumeError;
@@ -23,9 +23,10 @@ use super::progress::ProgressReporter;
 use super::saving;
 use super::together::run_each;
 use super::verdict::{Criterion, Verdict, is_named_scenario};
+use crate::change::{self, Change};
 use crate::parallel::threads;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
-use crate::{refusal, subject};
+use crate::{names, refusal, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,8 +90,21 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
                 "these flags leave no scenario with anything to check; add {flag}"
             ));
         }
+        let left_out = sweep.left_out(&resize);
+        if Change::is_subject_of(&sweep, &stages) {
+            let to_the_end = |job: &Job, limits: &Limits| run(job, limits, &files);
+            let (change, runs) = run_comparison(&sweep, &stages, mode, &limits, &to_the_end)?;
+            return Ok(conclude(
+                command,
+                &protocol,
+                Criterion::Sweep,
+                runs,
+                &left_out,
+                Some(&change),
+            ));
+        }
         let runs = run_sweep(&sweep, stages, mode, &limits, &search)?;
-        return Ok(conclude(command, &protocol, Criterion::Sweep, runs, &sweep.left_out(&resize)));
+        return Ok(conclude(command, &protocol, Criterion::Sweep, runs, &left_out, None));
     }
     let search = |job: &Job, limits: &Limits| {
         let mut report = subject::review(job, search(job, limits)?, limits);
@@ -101,7 +115,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     };
     let answer = |mut runs: Vec<Report>| {
         subject::require(&command.model.requested(&job.scope()), &mut runs);
-        conclude(command, &protocol, Criterion::Properties, runs, &[])
+        conclude(command, &protocol, Criterion::Properties, runs, &[], None)
     };
     if jobs.len() > 1 {
         // An explicit search uses all threads itself, and a limit on memory is for one search.
@@ -195,6 +209,35 @@ pub fn run_sweep(
     Ok(runs)
 }
 
+/// Searches the sweep's scenarios with and without the change. A rule that aborts a search is an
+/// error, unless the change is already known to add a violation.
+fn run_comparison(
+    sweep: &Sweep,
+    stages: &[Stage],
+    mode: args::ShowProgress,
+    limits: &Limits,
+    search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
+) -> Result<(Change, Vec<Report>), UsageError> {
+    let reporter = ProgressReporter::of_searches(mode, &vec![1; stages.len()]);
+    let mut current = None;
+    let compared = change::compare(sweep, stages, limits, &mut |job, limits| {
+        current.take_if(|(scope, _)| *scope != job.scope());
+        let start = || (job.scope(), reporter.start(&job.scenario, 1));
+        let (_, task) = current.get_or_insert_with(start);
+        search(job, &Limits { watch: task.watch(), ..limits.clone() })
+    });
+    let (change, mut runs) = compared.map_err(|error| error.to_string())?;
+    for run in &mut runs {
+        if let Some(sentence) = refusal::take(run).filter(|_| change.adds.is_empty()) {
+            return Err(format!("in the scenario {}, {sentence}", run.scenario));
+        }
+        if let Some(error) = &run.disk {
+            print_error(&format!("check: {error}"));
+        }
+    }
+    Ok((change, runs))
+}
+
 /// Renders all runs. With `--record`, also saves the traces of the run that decides the verdict.
 fn conclude(
     command: &args::Run,
@@ -202,8 +245,11 @@ fn conclude(
     criterion: Criterion,
     mut runs: Vec<Report>,
     left_out: &[String],
+    change: Option<&Change>,
 ) -> (u8, String) {
-    let at = if criterion == Criterion::Sweep {
+    let at = if let Some(added) = change.and_then(Change::worst) {
+        Some(added.run)
+    } else if criterion == Criterion::Sweep {
         decisive(&runs).and_then(|shown| runs.iter().position(|run| std::ptr::eq(run, shown)))
     } else {
         // The first search of `--failures` is the largest.
@@ -211,6 +257,9 @@ fn conclude(
     };
     // A search for one goal ends at the last.
     let at = at.unwrap_or(runs.len() - 1);
+    // A comparison may have closed gaps in that run.
+    let closed = change.and_then(|_| names::protocol(&text::protocol(&runs[at])).ok());
+    let protocol = closed.as_ref().unwrap_or(protocol);
     let record = |folder| saving::record_paths(protocol, &mut runs[at], folder).err();
     let error = command.record.as_deref().and_then(record);
     // A search may have taken hours, so print its result even if recording fails.
@@ -220,7 +269,7 @@ fn conclude(
     let verdict = if error.is_some() { Verdict::Error } else { criterion.verdict(&runs) };
     let options = &command.options;
     render(
-        &Results { runs: &runs, left_out, criterion, verdict, verbose: options.verbose },
+        &Results { runs: &runs, left_out, change, criterion, verdict, verbose: options.verbose },
         options.format,
     )
 }
@@ -228,7 +277,7 @@ fn conclude(
 /// Looks up a property or witness: its id and kind.
 pub fn goal(id: &str) -> Result<(&'static str, Kind), UsageError> {
     let known: Vec<_> = Goal::all().map(Goal::row).collect();
-    let id = crate::names::pick("property", id, known.iter().map(|row| row.0), "properties")?;
+    let id = names::pick("property", id, known.iter().map(|row| row.0), "properties")?;
     Ok(known.into_iter().find(|row| row.0 == id).expect("a known id"))
 }
 
@@ -419,7 +468,14 @@ pub fn finish(
 pub fn evaluate(runs: &[Report], criterion: Criterion, options: &SearchOptions) -> (u8, String) {
     let verdict = criterion.verdict(runs);
     render(
-        &Results { runs, left_out: &[], criterion, verdict, verbose: options.verbose },
+        &Results {
+            runs,
+            left_out: &[],
+            change: None,
+            criterion,
+            verdict,
+            verbose: options.verbose,
+        },
         options.format,
     )
 }

@@ -1,0 +1,300 @@
+//! Finds the violations that a change adds to `kafka-4.x`, and those that it removes.
+//!
+//! Each stage of a [sweep](crate::sweep) is searched with and without the change. A search yields
+//! one counterexample for each property, so a known gap can hide a new violation. If both sides
+//! violate a property, the gap behind it is therefore *closed* on both sides, by klog's rules, and
+//! both are searched again.
+
+use klog_protocol::fault::Fault;
+use klog_protocol::{KAFKA, Protocol};
+use klog_search::system::System;
+use klog_search::{Goal, Limits};
+use klog_studies::report::{Job, Outcome, Report, Row};
+use klog_terms::property::Property::CommittedSurvives;
+use klog_terms::property::{Kind, Property};
+use levelwise::ResumeError;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::account::blame::Blame;
+use crate::account::cause::{gap, violation_after};
+use crate::rule::forms::Form;
+use crate::rule::{IMPLIED, Line};
+use crate::subject;
+use crate::sweep::{Search, Stage, Sweep, ends_sweep, hits};
+
+/// The default limit of each search. No reduction applies to Kafka's rules.
+const MAX_STATES: u64 = 300_000;
+
+/// How a change affects the violations of `kafka-4.x`.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Change {
+    /// What was found only with the change.
+    pub adds: Vec<Finding>,
+    /// What was found only without the change, although the search with it was exhausted.
+    pub removes: Vec<Finding>,
+    /// What was found with the change, and is due to a fault of `kafka-4.x`.
+    pub keeps: Vec<Finding>,
+    /// The scenarios in which a kept violation could hide a new one of the same property.
+    pub masked: Vec<String>,
+    /// The scenarios in which a search was bounded.
+    pub bounded: Vec<String>,
+    /// The scenarios that were not searched, because the command ended before them.
+    pub untried: Vec<String>,
+    /// The number of scenarios that were searched.
+    pub tried: usize,
+}
+
+/// A violation, or a loss outside the guarantee.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Finding {
+    /// The id of the property.
+    pub property: &'static str,
+    /// The index in `runs` of the search with the change.
+    pub run: usize,
+    /// The gaps and other faults of `kafka-4.x` that the counterexample needs. They are not known
+    /// for a progress property.
+    pub gaps: Vec<&'static str>,
+}
+
+impl Change {
+    /// Whether this sweep looks for violations in a changed `kafka-4.x`.
+    pub fn is_subject_of(sweep: &Sweep, stages: &[Stage]) -> bool {
+        let goal = sweep.only.and_then(Goal::of);
+        let seeks_witness = goal.is_some_and(|goal| goal.row().1 == Kind::Witness);
+        let is_changed = sweep.protocol.name == KAFKA && !sweep.protocol.added().is_empty();
+        is_changed && !seeks_witness && stages.iter().any(is_compared)
+    }
+
+    /// The addition to show: a lost record, or else another invariant, or else the first.
+    pub fn worst(&self) -> Option<&Finding> {
+        self.adds.iter().min_by_key(|finding| {
+            let kind = Property::by_id(finding.property).map(Property::kind);
+            (finding.property != CommittedSurvives.id(), kind != Some(Kind::Always))
+        })
+    }
+}
+
+/// Compares stage after stage, until the change adds the loss of a committed record. Also returns
+/// the searches with the change.
+pub fn compare(
+    sweep: &Sweep,
+    stages: &[Stage],
+    limits: &Limits,
+    search: &mut Search<'_>,
+) -> Result<(Change, Vec<Report>), ResumeError> {
+    let limits = Limits { states: limits.states.or(Some(MAX_STATES)), ..limits.clone() };
+    let mut comparison = Comparison { sweep, limits, change: Change::default(), runs: Vec::new() };
+    for stage in stages.iter().filter(|stage| is_compared(stage)) {
+        if comparison.is_over() {
+            comparison.change.untried.push(stage.name.clone());
+        } else {
+            comparison.search(stage, search)?;
+        }
+    }
+    Ok((comparison.change, comparison.runs))
+}
+
+/// Kafka has no defence against a wrong disk.
+fn is_compared(stage: &Stage) -> bool {
+    stage.scope.wrong_disks.is_none()
+}
+
+struct Comparison<'a> {
+    sweep: &'a Sweep,
+    limits: Limits,
+    change: Change,
+    runs: Vec<Report>,
+}
+
+/// One search of a stage, with or without the change.
+struct Side {
+    system: System,
+    run: Report,
+}
+
+impl Comparison<'_> {
+    fn is_over(&self) -> bool {
+        let goal = self.sweep.only.unwrap_or(CommittedSurvives.id());
+        self.runs.last().is_some_and(ends_sweep)
+            || self.change.adds.iter().any(|finding| finding.property == goal)
+    }
+
+    fn search(&mut self, stage: &Stage, search: &mut Search<'_>) -> Result<(), ResumeError> {
+        let mut job = self.sweep.job(stage, &[]);
+        let mut closed = Vec::new();
+        let mut is_bounded = false;
+        let mut is_masked = false;
+        loop {
+            job.protocol = with_closed(&Protocol::kafka(), &closed);
+            let old = Side::search(&job, &self.limits, search)?;
+            job.protocol = with_closed(&self.sweep.protocol, &closed);
+            let mut new = Side::search(&job, &self.limits, search)?;
+            is_bounded |= !old.run.complete() || !new.run.complete();
+            self.note_loss(&old, &mut new);
+            let kept = self.note_violations(&old, &new, &closed);
+            let next = self.next_to_close(&kept, &old, &new, &closed);
+            is_masked |= next.is_empty() && !kept.is_empty();
+            self.runs.push(new.run);
+            if next.is_empty() || self.is_over() {
+                break;
+            }
+            closed.extend(next);
+        }
+        self.change.tried += 1;
+        self.change.bounded.extend(is_bounded.then(|| stage.name.clone()));
+        self.change.masked.extend(is_masked.then(|| stage.name.clone()));
+        Ok(())
+    }
+
+    /// Sorts the violations of both sides, and returns those that the change keeps.
+    fn note_violations<'r>(&mut self, old: &Side, new: &'r Side, closed: &[Fault]) -> Vec<&'r Row> {
+        let is_vacuous = !new.run.unreached.is_empty();
+        for row in old.run.violated().filter(|row| new.holds(row.id) && !is_vacuous) {
+            self.change.removes.push(self.finding(row, &old.system));
+        }
+        let kafka = System::new(Protocol::kafka(), old.system.scope());
+        let mut kept = Vec::new();
+        for row in new.run.violated() {
+            let is_of_kafka = replays(row, &kafka);
+            let is_added = if hits(&old.run, row.id) {
+                false
+            } else if self.overrides_any(closed) && is_of_kafka {
+                // The change has the same gap in a rule of its own, where it cannot be closed.
+                false
+            } else {
+                // A bounded search may have ended just before the same gap.
+                old.run.complete() || !is_stall(row) && culprits(row, &new.system).is_empty()
+            };
+            if is_added {
+                self.change.adds.push(self.finding(row, &new.system));
+                continue;
+            }
+            let finding = self.finding(row, if is_of_kafka { &kafka } else { &new.system });
+            let is_known_stall = is_stall(row) && hits(&old.run, row.id);
+            if is_known_stall || is_of_kafka || !finding.gaps.is_empty() {
+                self.change.keeps.push(finding);
+            }
+            kept.push(row);
+        }
+        kept
+    }
+
+    /// Compares the losses outside the guarantee, once no violation is left to explain them.
+    fn note_loss(&mut self, old: &Side, new: &mut Side) {
+        let has_violation = |side: &Side| hits(&side.run, CommittedSurvives.id());
+        if self.sweep.only.is_some() || has_violation(old) || has_violation(new) {
+            return;
+        }
+        let is_only_in = |row: &Row, other: &Report| {
+            let is_loss = row.result == Outcome::Witnessed && Property::by_id(row.id).is_some();
+            is_loss && other.exhausted() && other.unreached.is_empty() && !hits(other, row.id)
+        };
+        let run = self.runs.len();
+        let finding = |row: &Row| Finding { property: row.id, run, gaps: Vec::new() };
+        let removed = old.run.properties.iter().find(|row| is_only_in(row, &new.run));
+        self.change.removes.extend(removed.map(finding));
+        if let Some(row) = new.run.properties.iter_mut().find(|row| is_only_in(row, &old.run)) {
+            row.expected = Some(Outcome::NotFound);
+            self.change.adds.push(finding(row));
+        }
+    }
+
+    fn finding(&self, row: &Row, system: &System) -> Finding {
+        let name = |fault: Fault| gap(fault).unwrap_or(fault.info().name);
+        let mut gaps: Vec<_> = culprits(row, system).into_iter().map(name).collect();
+        gaps.sort_unstable();
+        gaps.dedup();
+        Finding { property: row.id, run: self.runs.len(), gaps }
+    }
+
+    /// Whether the change replaces a rule of one of these faults.
+    fn overrides_any(&self, faults: &[Fault]) -> bool {
+        let changed = changed_rules(&self.sweep.protocol);
+        rules_of(faults).any(|rule| changed.contains(&rule))
+    }
+
+    /// Chooses few faults to close, because a new violation may need the change and a gap together.
+    fn next_to_close(&self, kept: &[&Row], old: &Side, new: &Side, closed: &[Fault]) -> Vec<Fault> {
+        let open = || harmful_faults().filter(|fault| !closed.contains(fault));
+        let invariants = || kept.iter().filter(|row| !is_stall(row));
+        // A counterexample that needs the change may be new, so close the gap of its rival.
+        let of_rivals: Vec<Fault> = invariants()
+            .filter(|row| !replays(row, &old.system))
+            .filter_map(|row| old.run.violated().find(|rival| rival.id == row.id))
+            .flat_map(|rival| culprits(rival, &old.system))
+            .collect();
+        let of_kept: Vec<Fault> = invariants().flat_map(|row| culprits(row, &new.system)).collect();
+        // A fault whose rule the change replaces can be closed on one side only.
+        let shared = || open().filter(|fault| !self.overrides_any(&[*fault]));
+        let stalls = |fault: &Fault| matches!(fault.info().caught.hit(), Some((Goal::Lose(_), _)));
+        let has_stall = kept.iter().any(|row| is_stall(row));
+        let choices: [Vec<Fault>; 4] = [
+            open().filter(|fault| of_rivals.contains(fault)).collect(),
+            shared().filter(|fault| of_kept.contains(fault)).collect(),
+            shared().filter(|fault| has_stall && stalls(fault)).collect(),
+            shared().filter(|_| !kept.is_empty()).collect(),
+        ];
+        choices.into_iter().find(|faults| !faults.is_empty()).unwrap_or_default()
+    }
+}
+
+impl Side {
+    fn search(job: &Job, limits: &Limits, search: &mut Search<'_>) -> Result<Self, ResumeError> {
+        let run = subject::review(job, search(job, limits)?, limits);
+        Ok(Self { system: System::new(job.protocol.clone(), job.scope()), run })
+    }
+
+    fn holds(&self, property: &str) -> bool {
+        self.run.properties.iter().any(|row| row.id == property && row.result == Outcome::Holds)
+    }
+}
+
+/// The faults of Kafka by which some search violates a property.
+fn harmful_faults() -> impl Iterator<Item = Fault> {
+    Protocol::kafka().faults.into_iter().filter(|fault| fault.info().caught.hit().is_some())
+}
+
+/// The [`harmful_faults`] without which a counterexample does not replay.
+fn culprits(row: &Row, system: &System) -> Vec<Fault> {
+    let Some((property, path)) = Property::by_id(row.id).zip(row.path.as_ref()) else {
+        return Vec::new();
+    };
+    let needed = Blame::of_violation(system, path, property).needed();
+    harmful_faults().filter(|fault| needed.iter().any(|name| name == fault.info().name)).collect()
+}
+
+/// Whether the steps of a counterexample violate its invariant in this system too.
+fn replays(row: &Row, system: &System) -> bool {
+    let counterexample = Property::by_id(row.id).zip(row.path.as_ref());
+    counterexample.is_some_and(|(property, path)| violation_after(system, path, property).is_some())
+}
+
+fn is_stall(row: &Row) -> bool {
+    row.kind == Kind::Progress.name()
+}
+
+fn rules_of(faults: &[Fault]) -> impl Iterator<Item = &'static str> {
+    faults.iter().flat_map(|fault| fault.info().lines).map(|(rule, _)| *rule)
+}
+
+fn changed_rules(protocol: &Protocol) -> Vec<&'static str> {
+    let kafka = Protocol::kafka();
+    protocol.keeping(|fault| !kafka.faults.contains(fault)).replaced_rules()
+}
+
+/// Closes faults with one-line rules, so that a command can repeat the search. The user's change
+/// stays in force.
+fn with_closed(protocol: &Protocol, closed: &[Fault]) -> Protocol {
+    let changed = changed_rules(protocol);
+    let mut protocol = protocol.clone();
+    for rule in rules_of(closed).filter(|rule| !changed.contains(rule) && *rule != IMPLIED) {
+        let correct = Form::of(rule).expect("each fault of Kafka has a line").correct;
+        let line = Line::parse(&format!("{rule}: {correct}")).expect("a test parses each");
+        // The line is refused if it would also replace a rule of the user's.
+        protocol = line.add_to(protocol.clone()).unwrap_or(protocol);
+    }
+    protocol
+}

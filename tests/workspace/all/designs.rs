@@ -1,0 +1,203 @@
+//! Rules that read log ends or a broker's id: their verdicts, and the reductions that they break.
+
+use klog_check::{names, prove};
+use klog_protocol::actor_model;
+use klog_protocol::controller::{initial, may_lead};
+use klog_protocol::node::{NodeActor, Outbox};
+use klog_protocol::rules::LogEnd;
+use klog_terms::bounds::Bounds;
+use klog_terms::view::Role;
+use klog_terms::{BrokerView, Record};
+use serde_json::{Value, json};
+
+use crate::support::{CommandResult, read, run, unwrapped};
+
+const QUORUM: &str = "advanced_hw: max(hw, quorum_leo)";
+const LONGEST: &str = "may_lead: is_active and in_isr and leo >= max_leo";
+const THREE: &str = "--brokers 3 --min-isr 2 --records 1";
+
+fn check(rules: &[&str], flags: &str) -> CommandResult {
+    let mut arguments = vec!["run"];
+    arguments.extend(rules.iter().flat_map(|rule| ["--rule", rule]));
+    arguments.extend(flags.split_whitespace());
+    run("check", &arguments)
+}
+
+fn report(rules: &[&str], flags: &str) -> Value {
+    let ran = check(rules, &format!("{flags} --format json"));
+    serde_json::from_str::<Value>(&ran.out).expect(&ran.err)["runs"][0].take()
+}
+
+fn violations(report: &Value) -> Vec<Value> {
+    let rows = report["properties"].as_array().expect("rows").iter();
+    let violated = rows.filter(|row| row["result"] == "violated");
+    violated.map(|row| json!([row["id"], row["steps"]])).collect()
+}
+
+/// Requires that these engines find what a search without reductions or memoized steps finds.
+#[track_caller]
+fn assert_like_unreduced(rules: &[&str], bounds: &str, engines: &[&str]) {
+    let unreduced = report(rules, &format!("{bounds} --no-symmetry --audit"));
+    assert_eq!(unreduced["audit"], "same", "{rules:?}");
+    assert!(!violations(&unreduced).is_empty(), "{rules:?}");
+    for engine in engines {
+        let reduced = report(rules, &format!("{bounds} --engine {engine}"));
+        assert_eq!(violations(&reduced), violations(&unreduced), "{rules:?} by {engine}");
+    }
+}
+
+#[test]
+fn the_designs_have_the_verdicts_of_the_manual() {
+    let page = read("docs/checking.md");
+    let section = page.split("\n## ").find(|part| part.starts_with("Designs")).expect("a section");
+    let mut rows = 0;
+    for row in section.lines().filter(|line| line.contains("| `--")) {
+        let quoted: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
+        let [ref rules @ .., failures, verdict] = quoted[..] else { panic!("{row}") };
+        let flags = format!("{THREE} {failures} --property committed-survives");
+        let out = unwrapped(&check(rules, &flags).out);
+        assert!(out.contains(verdict), "{row}\n{out}");
+        assert_eq!(out.contains("Simplified: an election"), row.contains("may_lead"), "{out}");
+        rows += 1;
+    }
+    assert_eq!(rows, 6);
+}
+
+/// Only the progress of a follower outside the maximal ISR makes these rules violate a property.
+const OUTSIDER: [&str; 2] =
+    ["joins: false", "reported_end_offset: if quorum_leo > isr_quorum_leo then 9 else none"];
+const ONE_LAG: &str = "--brokers 2 --min-isr 2 --records 1 --lag-checks 1";
+
+#[test]
+fn progress_that_a_rule_reads_is_not_erased() {
+    assert_like_unreduced(&OUTSIDER, ONE_LAG, &["levelwise"]);
+    assert_eq!(check(&OUTSIDER, &format!("{ONE_LAG} --symmetry")).code, Some(2));
+}
+
+#[test]
+fn a_symbolic_view_keeps_the_progress_that_a_rule_reads() {
+    let found = |engine| report(&OUTSIDER, &format!("{ONE_LAG} --no-symmetry --engine {engine}"));
+    assert_eq!(violations(&found("symbolic")), violations(&found("levelwise")));
+}
+
+#[test]
+fn guards_and_properties_know_the_id() {
+    for rule in [
+        "can_complete: id = 2 and log_end = 2",
+        "may_delete: id = 2",
+        "reported_end_offset: if id = 2 then 9 else none",
+    ] {
+        let bounds = "--brokers 2 --records 2 --moves 1 --deletions 1";
+        assert_like_unreduced(&[rule], bounds, &["levelwise", "symbolic"]);
+    }
+}
+
+#[test]
+fn followers_are_not_renamed_if_a_rule_tells_them_apart() {
+    for id in [2, 3] {
+        let rule = format!("advanced_hw: if id = {id} then log_end else max(hw, candidate)");
+        let steps = |flag| {
+            let bounds = "--brokers 3 --records 1 --fences 2 --property data-loss";
+            report(&[&rule], &format!("{bounds} {flag}"))["properties"][0]["steps"].take()
+        };
+        let unreduced = steps("--no-symmetry");
+        assert!(id == 3 || unreduced.is_number());
+        assert_eq!(steps(""), unreduced, "{rule}");
+    }
+}
+
+#[test]
+fn an_election_by_log_end_is_not_memoized() {
+    for failure in ["--crashes 1", "--moves 1"] {
+        assert_like_unreduced(&[QUORUM, LONGEST], &format!("{THREE} {failure}"), &["auto"]);
+    }
+}
+
+#[test]
+fn the_symbolic_engine_refuses_an_election_by_log_end() {
+    let ran = check(&[LONGEST], "--crashes 1 --engine symbolic");
+    assert!(ran.code == Some(2) && ran.err.contains("cannot compare log ends"), "{}", ran.err);
+}
+
+#[test]
+#[should_panic(expected = "cannot read another's log")]
+fn the_actor_model_refuses_an_election_by_log_end() {
+    let protocol = names::protocol(&format!("klog+({LONGEST})")).expect("a rule");
+    actor_model::model(&protocol, &actor_model::bounds());
+}
+
+#[test]
+fn the_proof_covers_no_rule_with_these_facts() {
+    let is_read =
+        |rule| prove::changes(&names::protocol(&format!("klog+({rule})")).expect(rule))[0].is_read;
+    let rules = [QUORUM, LONGEST, "advanced_hw: id", "advanced_hw: hw"];
+    assert_eq!(rules.map(is_read), [false, false, false, true]);
+}
+
+fn actor(rule: &str, brokers: u8) -> NodeActor {
+    let rules = names::protocol(&format!("klog+({rule})")).expect(rule).rules();
+    NodeActor::new(rules, &Bounds { brokers, min_isr: 2, ..Bounds::NOTHING })
+}
+
+#[test]
+fn the_three_quorums_count_different_replicas() {
+    let actor = actor(QUORUM, 5);
+    let mut leader = klog_protocol::broker::initial(&actor, 1, &mut Outbox::new());
+    leader.log = vec![Record { epoch: 0, value: 1 }; 4];
+    let Role::Leader { isr, followers, .. } = &mut leader.role else { panic!("b1 leads") };
+    *isr = vec![1, 4, 5];
+    for (follower, leo) in followers.iter_mut().zip([Some(3), Some(2), Some(1), None]) {
+        follower.leo = leo;
+    }
+    let facts = actor.facts(&leader);
+    assert_eq!([facts.quorum_leo, facts.majority_leo, facts.isr_quorum_leo], [3, 2, 1].map(Some));
+}
+
+#[test]
+fn votes_go_by_the_last_epoch_before_the_log_end() {
+    let log = |(id, epoch, length)| {
+        let mut broker = BrokerView::new(id);
+        broker.log = vec![Record { epoch, value: 1 }; length];
+        LogEnd::of(id, &broker).expect("it runs")
+    };
+    let logs = [(1, 0, 3), (2, 1, 1), (3, 0, 2)].map(log);
+    for (rule, winner) in [("leo = max_leo", 1), ("votes = voters", 2), ("leo = max_isr_leo", 3)] {
+        let actor = actor(&format!("may_lead: {rule}"), 3);
+        let mut image = initial(&actor).image;
+        image.leader = None;
+        image.isr = vec![2, 3];
+        let eligible: Vec<u8> = (1..=3).filter(|id| may_lead(&actor, &image, &logs, *id)).collect();
+        assert_eq!(eligible, [winner], "{rule}");
+    }
+}
+
+#[test]
+fn logs_decide_on_a_move_but_depose_no_leader() {
+    let nobody = "may_lead: leo > max_leo";
+    let codes = [nobody, LONGEST].map(|rule| check(&[rule], "--records 1 --moves 1").code);
+    assert_eq!(codes, [Some(15), Some(0)]);
+    let actor = actor(nobody, 2);
+    assert!(may_lead(&actor, &initial(&actor).image, &[], 1));
+}
+
+#[test]
+fn a_question_that_needs_new_state_gets_one_line_that_points_to_rust() {
+    assert!(read("docs/extending.md").contains("# New state\n"));
+    for ran in [
+        check(&["caught_up: leo = leader_leo or recent or fetch_pending"], ""),
+        check(&["follower_hw: quorum_leo"], ""),
+        run("check", &["find", "consumer.position > b2.leo"]),
+        run("check", &["find", "b1.fetch_queue = 1"]),
+    ] {
+        assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{}", ran.err);
+        assert!(ran.err.contains("docs/extending.md#new-state"), "{}", ran.err);
+    }
+}
+
+#[test]
+fn list_prints_one_rule_by_its_name() {
+    let out = run("check", &["list", "rules", "joins"]).out;
+    let heads: Vec<&str> = out.lines().filter(|line| !line.starts_with(' ')).collect();
+    assert!(matches!(heads[..], [head] if head.starts_with("joins ")), "{out}");
+    assert_eq!(run("check", &["list", "rules", "joinz"]).code, Some(2));
+}

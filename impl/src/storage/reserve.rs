@@ -287,3 +287,54 @@ impl File for ProtectedFile {
         self.inner.of_os()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use klog_host::os::OsFiles;
+
+    use super::*;
+    use crate::storage::data::rebuild::remove_deleted;
+    use crate::storage::disk::{Disk as _, FsDisk};
+    use crate::storage::log::batch::{self, NewRecord};
+    use crate::storage::log::{Log, LogConfig, is_segment};
+    use crate::types::{Epoch, Offset};
+
+    /// Returns a log with segments at offsets 0, 2 and 4, in a folder that counts as full.
+    fn full_log(folder: &Path) -> (Log<FsDisk>, Arc<Reserves>) {
+        let reserves = Reserves::new(OsFiles::shared(), [folder.to_owned()]);
+        let disk = FsDisk::open_on(&reserves.protect(OsFiles::shared()), folder).unwrap();
+        let mut log = Log::open(disk, LogConfig::default()).unwrap().0;
+        let batch = batch::build(&[NewRecord::default()]).unwrap();
+        for offset in 0..5 {
+            log.append_leader(&batch, Offset(offset), Epoch(0)).unwrap();
+            if offset % 2 == 1 {
+                log.roll_now().unwrap();
+            }
+        }
+        reserves.release(folder);
+        (log, reserves)
+    }
+
+    #[test]
+    fn a_deletion_on_a_full_disk_writes_a_snapshot_only_if_it_frees_a_segment() {
+        for (start, is_full, is_due) in [(1, true, false), (2, true, true), (1, false, true)] {
+            let folder = tempfile::tempdir().unwrap();
+            let (mut log, reserves) = full_log(folder.path());
+            reserves.folders[0].used.store(is_full.into(), Ordering::SeqCst);
+            log.defer_flushes();
+            log.advance_start(Offset(start)).unwrap();
+            assert_eq!(log.needs_closing(), is_due, "{start}, {is_full}");
+        }
+    }
+
+    #[test]
+    fn retention_takes_only_wholly_deleted_segments_from_a_damaged_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = full_log(folder.path()).0.disk().clone();
+        std::fs::write(folder.path().join(format!("{:020}.log", 2)), "damage").unwrap();
+        for (deletable, frees, left) in [(1, false, 3), (3, true, 2), (3, false, 2), (9, true, 1)] {
+            assert_eq!(remove_deleted(disk.clone(), Offset(deletable)).unwrap(), frees);
+            assert_eq!(disk.list().unwrap().iter().filter(|name| is_segment(name)).count(), left);
+        }
+    }
+}

@@ -381,6 +381,21 @@ fn simulate_often(case: usize, mut header: Value) -> Result<(), String> {
     })
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_write_that_stalls_on_an_ordinary_day_is_noticed() {
+    let jobs = json!([{"create": {"topic": 1}}, {"remove": {"topic": 1, "by": "deletion"}}]);
+    let with_flushes_of = |ms: u32| {
+        let mut header = day(0, &jobs);
+        header["work"]["topics"][0]["flush_messages"] = json!(1);
+        header["slow_disks"] = json!({"flush_ms": ms, "from_the_start": true});
+        simulate(&plan(&[header]))
+    };
+    assert_eq!(with_flushes_of(20), Ok(()));
+    let finding = with_flushes_of(600).unwrap_err();
+    assert!(finding.starts_with("write-stalled"), "{finding}");
+}
+
 /// Returns the header of a quiet day with default timeouts, on which topic 1 can pass.
 fn day(seed: usize, jobs: &Value) -> Value {
     let mut header = quiet_cluster(seed);

@@ -14,7 +14,7 @@ mod cluster;
 mod episodes;
 mod power;
 mod process;
-mod proxy;
+
 mod run;
 mod schedule;
 

@@ -14,6 +14,8 @@ pub mod judge;
 #[expect(missing_docs, reason = "the names say it")]
 pub mod process;
 #[expect(missing_docs, reason = "the names say it")]
+pub mod proxy;
+#[expect(missing_docs, reason = "the names say it")]
 pub mod reach;
 pub mod rng;
 pub mod simulator;

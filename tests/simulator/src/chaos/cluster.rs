@@ -19,10 +19,10 @@ use rustix::io::Errno;
 use rustix::process::Signal;
 
 use super::process::{Letter, News, Order, View, spawn};
-use super::proxy::{Entrance, Network, Route};
 use super::schedule::Schedule;
 use super::{Counts, Options, PROCESS_LOGS, STEADY, power};
 use crate::process::{Ending, Process, escaped};
+use crate::proxy::{Entrance, Network, Route};
 
 /// `replica.lag.time.max.ms`.
 pub const LAG_MS: u16 = 150;

@@ -12,11 +12,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use klog::wire::RequestBody;
 use klog_host::os::ReservedPort;
 use klog_terms::action::Node;
 
-use super::schedule::{Flow, Lane};
+use crate::chaos::{Flow, Lane};
 
 /// One kind of traffic from one broker to another.
 type Link = (Lane, Node, Node);
@@ -191,9 +190,16 @@ fn first_fetch(dialer: &mut TcpStream) -> io::Result<(Node, Vec<u8>)> {
     dialer.read_exact(&mut prefix)?;
     let mut frame = prefix.to_vec();
     dialer.take(u32::from_be_bytes(prefix).into()).read_to_end(&mut frame)?;
-    let client = RequestBody::decode(&frame).ok().and_then(|(header, _)| header.client_id);
-    let id = client.and_then(|name| name.strip_prefix("klog-replica-")?.parse().ok());
-    Ok((id.ok_or(io::ErrorKind::InvalidData)?, frame))
+    Ok((follower(&frame).ok_or(io::ErrorKind::InvalidData)?, frame))
+}
+
+/// Reads the client id of klog's or Kafka's fetcher. It follows the size, key, version and
+/// correlation id in every version of a request.
+fn follower(frame: &[u8]) -> Option<Node> {
+    let (length, rest) = frame.get(12..)?.split_first_chunk()?;
+    let client = str::from_utf8(rest.get(..u16::from_be_bytes(*length).into())?).ok()?;
+    let id = client.strip_prefix("klog-replica-").or(client.strip_prefix("broker-"))?;
+    id.split('-').next()?.parse().ok()
 }
 
 /// The source and destination of the connections through one proxy port.

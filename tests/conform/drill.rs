@@ -1,13 +1,26 @@
-//! Runs the model's drills on a real cluster, through a driver. docs/drills.md is the manual.
+//! Runs drills on a real cluster, through a driver. docs/drills.md is the manual.
 //!
 //! | file | job |
 //! |---|---|
-//! | `protocol.rs` | the messages between `conform` and a driver |
-//! | `driver.rs` | `conform`'s side of that exchange |
+//! | `trial.rs` | as many attempts as a result takes |
 //! | `attempt.rs` | one drill on one new cluster |
-//! | `trial.rs` | as many attempts as a verdict takes |
+//! | `course.rs` | takes the steps of the model's drill, and compares the cluster with the model |
+//! | `line.rs` | a drill as one line of steps |
+//! | `roles.rs` | which broker a role stands for |
+//! | `operator.rs` | takes one step, and lets the cluster react |
+//! | `audit.rs` | the last writes and reads, which decide whether a record is lost |
+//! | `record.rs` | what happened in an attempt |
+//! | `protocol.rs`, `driver.rs` | the messages to and from a driver, and `conform`'s side of them |
+
+#![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
 pub mod attempt;
+mod audit;
+mod course;
 pub mod driver;
+pub mod line;
+mod operator;
 pub mod protocol;
+pub mod record;
+mod roles;
 pub mod trial;

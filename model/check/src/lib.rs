@@ -15,7 +15,7 @@ pub mod config;
 pub mod explorer;
 pub mod help;
 pub mod names;
-mod parallel;
+pub mod parallel;
 pub mod protocol_file;
 pub mod prove;
 pub mod question;

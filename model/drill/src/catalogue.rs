@@ -2,10 +2,14 @@
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
+use klog_terms::action::Node;
 
 use crate::cluster::{Backlog, Cluster, system};
-use crate::drill::{Drill, parse};
+use crate::drill::{BROKERS, Drill, parse};
+use crate::find::isolated;
 use crate::forecast::{Prediction, predict};
+use crate::kit::Kit;
+use crate::operation::{Operation, remedies};
 use crate::search::replay;
 
 /// The file that `check drill --all --write` has generated, relative to the checkout.
@@ -15,38 +19,118 @@ pub const TEXT: &str = include_str!("../drills.jsonl");
 /// What each drill did on real systems, as CSV with a header. docs/results.md has the method.
 pub const OBSERVED: &str = include_str!("../observed.csv");
 
+const ORDERS: [[Node; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
+
 pub fn stored() -> Vec<Drill> {
     parse(TEXT).expect("a test reads the stored drills")
 }
 
-/// Adds a drill that was found under `protocol`, unless an earlier one shows the same loss there.
-/// Returns the name of the drill that does.
-pub fn add(drills: &mut Vec<Drill>, mut drill: Drill, protocol: &Protocol) -> String {
+/// Adds a drill that was found under `protocol`, unless an earlier one of its kit shows the same
+/// loss. Returns the names of the drills that do.
+pub fn add(
+    drills: &mut Vec<Drill>,
+    mut drill: Drill,
+    protocol: &Protocol,
+    kit: Kit,
+) -> Vec<String> {
+    // The recovery from an outage waits for the sessions, which spoils a loss by a quick restart.
+    let outage = outage(&drill)
+        .filter(|outage| kit.is_of_kills() && predict(outage, protocol) == Prediction::Lost);
+    if let Some(outage) = outage {
+        return add_outage(drills, &outage, protocol);
+    }
+    if kit == Kit::Cuts && Kit::Kills.has(&drill) {
+        return Vec::new();
+    }
     let cause = drill.causes[0].clone();
-    let is_part = |known: &Vec<String>| known.iter().all(|name| cause.contains(name));
     let serves = |earlier: &&mut Drill| {
         let is_as_good = earlier.operations() == drill.operations()
-            || earlier.causes.iter().any(is_part)
+            || kit.has(earlier)
+                && earlier.returns.is_empty()
+                && is_explained(earlier, &cause)
                 && earlier.loses <= drill.loses
-                && earlier.moves_leadership() <= drill.moves_leadership();
+                && earlier.moves_leadership() <= drill.moves_leadership()
+                && earlier.elects_silent_broker() <= drill.elects_silent_broker()
+                && earlier.has_optional_step() <= drill.has_optional_step();
         is_as_good && predict(earlier, protocol) == Prediction::Lost
     };
     if let Some(earlier) = drills.iter_mut().find(serves) {
-        if !earlier.causes.iter().any(is_part) {
-            earlier.causes.push(cause);
-        }
-        return earlier.name.clone();
+        return vec![add_cause(earlier, &cause)];
     }
-    if drills.iter().any(|earlier| earlier.name == drill.name) {
+    if let Some(suffix) = kit.suffix(&drill) {
+        drill.name = format!("{}.{suffix}", drill.name);
+    }
+    vec![push(drills, drill, protocol)]
+}
+
+/// Adds an outage in each order of return, unless an earlier one of its kind shows its cause. An
+/// order in which the model keeps the record stays, because a real system may elect otherwise.
+fn add_outage(drills: &mut Vec<Drill>, outage: &Drill, protocol: &Protocol) -> Vec<String> {
+    let cause = &outage.causes[0];
+    let alone = isolated(protocol, cause);
+    let is_of_kind = |drill: &Drill| {
+        !drill.returns.is_empty() && kind_of_outage(drill) == kind_of_outage(outage)
+    };
+    let serves = |drill: &Drill| is_of_kind(drill) && predict(drill, &alone) == Prediction::Lost;
+    if !drills.iter().any(serves) {
+        for order @ [first, second, third] in ORDERS {
+            let name = format!("{}-{first}{second}{third}", kind_of_outage(outage));
+            push(
+                drills,
+                Drill { name, returns: order.into(), causes: Vec::new(), ..outage.clone() },
+                protocol,
+            );
+        }
+    }
+    drills.iter_mut().filter(|drill| serves(drill)).map(|drill| add_cause(drill, cause)).collect()
+}
+
+/// Whether the drill has this cause, or a part of it.
+fn is_explained(drill: &Drill, cause: &[String]) -> bool {
+    drill.causes.iter().any(|known| known.iter().all(|name| cause.contains(name)))
+}
+
+/// Returns the drill's name.
+fn add_cause(drill: &mut Drill, cause: &[String]) -> String {
+    if !is_explained(drill, cause) {
+        drill.causes.push(cause.to_vec());
+    }
+    drill.name.clone()
+}
+
+/// Returns the name that the drill has got.
+fn push(drills: &mut Vec<Drill>, mut drill: Drill, protocol: &Protocol) -> String {
+    while drills.iter().any(|earlier| earlier.name == drill.name) {
         drill.name = format!("{}+{}", drill.name, protocol.name);
     }
     drills.push(drill.clone());
     drill.name
 }
 
+/// If a drill ends with the return from a total outage, returns it without that.
+fn outage(drill: &Drill) -> Option<Drill> {
+    let operations = drill.operations();
+    let last = operations.iter().rposition(|operation| !operation.is_return())?;
+    let is_total = remedies(&operations[..=last]).len() == usize::from(BROKERS);
+
+    let returns = operations[last + 1..].iter().filter_map(|start| start.broker()).collect();
+    is_total.then(|| Drill { returns, steps: drill.steps[..=last].to_vec(), ..drill.clone() })
+}
+
+fn kind_of_outage(drill: &Drill) -> String {
+    let operations = drill.operations();
+    let mut after_kill = operations.iter().skip_while(|operation| !operation.silences());
+    let lags = after_kill.any(|operation| *operation == Operation::Write);
+    match operations.iter().find(|operation| operation.harms_disk()) {
+        Some(harm) => format!("outage-{}", harm.name()),
+        None if lags => "outage-lagging".into(),
+        None => "outage".into(),
+    }
+}
+
 /// Lists every single fault with which the drill loses a record among its causes.
 pub fn complete_causes(drill: &mut Drill) {
-    let operations = drill.operations();
+    let operations = [drill.operations(), drill.recovery()].concat();
     for fault in Fault::ALL {
         let cause = vec![fault.info().name.to_owned()];
         let protocol = Protocol::klog_with(&[*fault]);

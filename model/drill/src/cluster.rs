@@ -10,7 +10,8 @@ use klog_terms::bounds::Bounds;
 use klog_terms::view::{ProcessState, Session};
 use klog_terms::{Acks, Action, World as _};
 
-use crate::drill::{BROKERS, MIN_ISR, Operation, Promise, Situation};
+use crate::drill::{BROKERS, MIN_ISR, Promise, Situation};
+use crate::operation::{CONTROLLER, Link, Operation};
 
 /// After this many steps, brokers that have not come to rest are taken to be in a livelock.
 const MOST_STEPS_TO_REST: usize = 400;
@@ -74,6 +75,8 @@ impl FromIterator<u8> for Set {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Outside {
     paused: Set,
+    /// The links that are cut, by [`number_of`].
+    cut: Set,
     /// The number of writes, which is also the number of the latest record.
     writes: u8,
     /// The records that a leader has appended. The model numbers only these, as its values.
@@ -81,6 +84,10 @@ struct Outside {
     /// The values that clients were told of.
     acknowledged: Set,
     read: Set,
+}
+
+fn number_of(link: Link) -> u8 {
+    link.broker * (BROKERS + 1) + link.peer.unwrap_or(link.broker)
 }
 
 /// A state to which a [`Cluster`] can return.
@@ -101,6 +108,8 @@ pub struct Timers {
     pub sessions: bool,
     /// The brokers that may write their checkpoint.
     pub checkpoints: Set,
+    /// The brokers that start again before their sessions end, if they are killed.
+    pub restarts: Set,
 }
 
 impl Timers {
@@ -192,9 +201,23 @@ impl<'a> Cluster<'a> {
         intact.filter_map(|broker| self.lacked_by(*broker)).min()
     }
 
+    /// The first record of which a client was told, and that the running leader lacks.
+    pub fn lost_record(&self) -> Option<u8> {
+        let Outside { appended, acknowledged, read, .. } = self.outside;
+        let lost = Set((acknowledged.0 | read.0) & !self.values(self.running_leader()?).0);
+        (1..).zip(appended.members()).find_map(|(value, record)| lost.has(value).then_some(record))
+    }
+
+    pub fn is_another_behind(&self, broker: Node) -> bool {
+        (1..=BROKERS).any(|other| other != broker && self.lacked_by(other).is_some())
+    }
+
+    fn values(&self, broker: Node) -> Set {
+        self.walk.here().broker(broker).log.iter().map(|record| record.value).collect()
+    }
+
     fn lacked_by(&self, broker: Node) -> Option<Promise> {
-        let log = &self.walk.here().broker(broker).log;
-        let kept: Set = log.iter().map(|record| record.value).collect();
+        let kept = self.values(broker);
         if !self.outside.acknowledged.is_within(kept) {
             return Some(Promise::Acknowledged);
         }
@@ -213,13 +236,35 @@ impl<'a> Cluster<'a> {
         self.life(broker) == ProcessState::Up && !self.outside.paused.has(broker)
     }
 
-    fn running_leader(&self) -> Option<Node> {
-        self.walk.here().controller().image.leader.filter(|leader| self.runs(*leader))
+    fn are_linked(&self, one: Node, other: Node) -> bool {
+        let links = [(one, None), (one, Some(other)), (other, None), (other, Some(one))];
+        links
+            .into_iter()
+            .all(|(broker, peer)| !self.outside.cut.has(number_of(Link::new(broker, peer))))
     }
 
-    /// Whether a paused or killed broker still has its session.
-    fn has_silent_session(&self) -> bool {
-        (1..=BROKERS).any(|broker| !self.runs(broker) && self.session(broker) != Session::Fenced)
+    /// Whether the controller hears from this broker.
+    pub fn is_heard(&self, broker: Node) -> bool {
+        self.runs(broker) && self.are_linked(broker, CONTROLLER)
+    }
+
+    pub fn leader(&self) -> Option<Node> {
+        self.walk.here().controller().image.leader
+    }
+
+    fn running_leader(&self) -> Option<Node> {
+        self.leader().filter(|leader| self.runs(*leader))
+    }
+
+    /// The brokers that are paused, killed or cut off, and still have their sessions.
+    fn silent_sessions(&self) -> impl Iterator<Item = Node> {
+        (1..=BROKERS)
+            .filter(|broker| !self.is_heard(*broker) && self.session(*broker) != Session::Fenced)
+    }
+
+    fn can_resume_session(&self, broker: Node) -> bool {
+        self.life(broker) != ProcessState::Stopped
+            && self.walk.is_enabled(Action::Restart { broker })
     }
 
     pub fn has_killed_session(&self) -> bool {
@@ -239,26 +284,32 @@ impl<'a> Cluster<'a> {
     /// Whether the operation would have an effect.
     pub fn allows(&self, operation: Operation) -> bool {
         let image = &self.walk.here().controller().image;
-        let Outside { paused, acknowledged, read, .. } = self.outside;
+        let Outside { paused, cut, acknowledged, read, .. } = self.outside;
         match operation {
             Operation::Write => self.running_leader().is_some(),
             Operation::Read => !self.readable().is_within(Set(acknowledged.0 | read.0)),
             Operation::Pause(broker) => self.runs(broker),
             Operation::Resume(broker) => paused.has(broker),
             Operation::Kill(broker) => self.life(broker) == ProcessState::Up,
-            Operation::Stop(broker) => self.runs(broker) && image.is_active(broker),
-            // A start takes too long for a silent broker's session to be sure to last.
+            Operation::Stop(broker) => self.is_heard(broker) && image.is_active(broker),
+            // A start takes too long for another broker's session to be sure to last.
             Operation::Start(broker) => {
-                self.life(broker) != ProcessState::Up && !self.has_silent_session()
+                self.life(broker) != ProcessState::Up
+                    && self.are_linked(broker, CONTROLLER)
+                    && self.silent_sessions().all(|silent| silent == broker)
             }
-            Operation::ReplaceDisk(broker) => self.life(broker) == ProcessState::Crashed,
+            Operation::ReplaceDisk(broker) | Operation::DropTail(broker) => {
+                self.life(broker) == ProcessState::Crashed
+            }
             Operation::Move(to) => {
                 image.leader.is_some_and(|leader| leader != to)
                     && image.isr.contains(&to)
                     && image.is_active(to)
                     && self.life(to) == ProcessState::Up
             }
-            Operation::Wait => self.has_silent_session(),
+            Operation::Wait => self.silent_sessions().next().is_some(),
+            Operation::Cut(link) => self.runs(link.broker) && !cut.has(number_of(link)),
+            Operation::Heal(link) => cut.has(number_of(link)),
         }
     }
 
@@ -284,7 +335,13 @@ impl<'a> Cluster<'a> {
                 self.take(Action::Crash { broker });
             }
             Operation::Stop(broker) => self.take(Action::ShutDown { broker }),
-            Operation::Start(broker) => self.take(Action::Restart { broker }),
+            Operation::Start(broker) => {
+                // A correct controller lets it register only once its old session has ended.
+                if !self.can_resume_session(broker) && self.session(broker) != Session::Fenced {
+                    self.take(Action::Fence { broker });
+                }
+                self.take(Action::Restart { broker });
+            }
             Operation::ReplaceDisk(broker) => {
                 self.take(Action::PowerLoss { broker, keep: 0 });
                 // The high watermark of a dead broker is 0, as is the checkpoint of an empty disk.
@@ -292,6 +349,13 @@ impl<'a> Cluster<'a> {
             }
             Operation::Move(to) => self.take(Action::Move { to }),
             Operation::Wait => {}
+            Operation::Cut(link) => self.outside.cut.set(number_of(link), true),
+            Operation::Heal(link) => self.outside.cut.set(number_of(link), false),
+            Operation::DropTail(broker) => {
+                let view = self.walk.here().broker(broker);
+                let keep = view.flushed.max(self.values(broker).has(1).into());
+                self.take(Action::PowerLoss { broker, keep });
+            }
         }
     }
 
@@ -315,22 +379,27 @@ impl<'a> Cluster<'a> {
                     Backlog::OneByOne => records == 1,
                     Backlog::Unknown => true,
                 };
-                is_batch && self.runs(broker)
+                is_batch && self.is_heard(broker)
             }
-            Action::DeliverFetch { to: broker, .. }
-            | Action::DeliverFetchAnswer { to: broker, .. }
-            | Action::DeliverAlterPartitionAnswer { to: broker }
-            | Action::Verdict { broker }
+            Action::DeliverFetch { from, to, .. } | Action::DeliverFetchAnswer { from, to } => {
+                self.runs(to) && self.are_linked(from, to)
+            }
+            Action::Verdict { broker }
             | Action::Resend { broker }
-            | Action::Truncate { broker }
+            | Action::Truncate { broker } => self.runs(broker),
+            Action::DeliverAlterPartitionAnswer { to: broker }
             | Action::Stop { broker }
             | Action::BeginEpoch { broker }
             | Action::Object { broker }
             | Action::ReportRecords { broker }
-            | Action::Unfence { broker } => self.runs(broker),
-            Action::DeliverAlterPartition { .. } | Action::Fence { .. } => true,
-            Action::ElectByLogs => self.outside.paused == Set::default(),
-            Action::FenceRunning { broker } => timers.sessions && !self.runs(broker),
+            | Action::Unfence { broker } => self.is_heard(broker),
+            Action::DeliverAlterPartition { from, .. } => self.are_linked(from, CONTROLLER),
+            Action::Fence { broker } => {
+                !(timers.restarts.has(broker) && self.can_resume_session(broker))
+            }
+            Action::ElectByLogs => (1..=BROKERS)
+                .all(|broker| self.is_heard(broker) || self.life(broker) != ProcessState::Up),
+            Action::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
             Action::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
             _ => false,
         });

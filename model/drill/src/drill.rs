@@ -7,119 +7,16 @@ use std::fmt;
 use klog_terms::action::Node;
 use serde::{Deserialize, Serialize};
 
+use crate::operation::{CONTROLLER, Operation, describe, recovery, remedies};
+
 pub const BROKERS: Node = 3;
 pub const MIN_ISR: u8 = 2;
 /// The most steps that a file may give a drill.
 pub const MOST_STEPS: usize = 20;
 
-const HEADER: &str = r#"{"format":"klog-drills","version":1}"#;
-
-/// Something that an operator does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Operation {
-    /// Sends the next record to the leader with acks=all, and never retries it.
-    Write,
-    /// Reads everything from the leader.
-    Read,
-    /// SIGSTOP. The broker keeps its session unless a [`Self::Wait`] comes before it resumes.
-    Pause(Node),
-    Resume(Node),
-    /// SIGKILL. Some systems notice that at once, so the session may end before a [`Self::Wait`].
-    Kill(Node),
-    /// SIGTERM, for a controlled shutdown.
-    Stop(Node),
-    /// Starts a broker whose session has ended.
-    Start(Node),
-    /// Empties the disk of a killed broker.
-    ReplaceDisk(Node),
-    /// Asks the controller to elect this member of the ISR.
-    Move(Node),
-    /// Waits until the sessions of all paused and killed brokers have expired.
-    Wait,
-}
-
-impl Operation {
-    pub fn broker(self) -> Option<Node> {
-        match self {
-            Self::Write | Self::Read | Self::Wait => None,
-            Self::Pause(broker)
-            | Self::Resume(broker)
-            | Self::Kill(broker)
-            | Self::Stop(broker)
-            | Self::Start(broker)
-            | Self::ReplaceDisk(broker)
-            | Self::Move(broker) => Some(broker),
-        }
-    }
-
-    /// Whether the broker falls silent, and writes no further checkpoint.
-    pub fn silences(self) -> bool {
-        matches!(self, Self::Pause(_) | Self::Kill(_))
-    }
-
-    /// The name of this operation if it is a failure.
-    pub fn failure(self) -> Option<&'static str> {
-        let is_harmless = matches!(
-            self,
-            Self::Write | Self::Read | Self::Wait | Self::Resume(_) | Self::Start(_)
-        );
-        (!is_harmless).then(|| self.name())
-    }
-
-    /// The name in a file, and in the driver protocol.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Write => "write",
-            Self::Read => "read",
-            Self::Pause(_) => "pause",
-            Self::Resume(_) => "resume",
-            Self::Kill(_) => "kill",
-            Self::Stop(_) => "stop",
-            Self::Start(_) => "start",
-            Self::ReplaceDisk(_) => "replace-disk",
-            Self::Move(_) => "move",
-            Self::Wait => "wait",
-        }
-    }
-
-    #[must_use]
-    pub fn renamed(self, rename: impl Fn(Node) -> Node) -> Self {
-        match self {
-            Self::Write | Self::Read | Self::Wait => self,
-            Self::Pause(broker) => Self::Pause(rename(broker)),
-            Self::Resume(broker) => Self::Resume(rename(broker)),
-            Self::Kill(broker) => Self::Kill(rename(broker)),
-            Self::Stop(broker) => Self::Stop(rename(broker)),
-            Self::Start(broker) => Self::Start(rename(broker)),
-            Self::ReplaceDisk(broker) => Self::ReplaceDisk(rename(broker)),
-            Self::Move(broker) => Self::Move(rename(broker)),
-        }
-    }
-}
-
-/// Returns the operations that bring every broker back after these.
-pub fn recovery(operations: &[Operation]) -> Vec<Operation> {
-    let last_signal = |broker| {
-        let is_signal = |operation: &&Operation| {
-            operation.broker() == Some(broker)
-                && !matches!(operation, Operation::Move(_) | Operation::ReplaceDisk(_))
-        };
-        operations.iter().rfind(is_signal).copied()
-    };
-    let (mut resumes, mut starts) = (Vec::new(), Vec::new());
-    for broker in 1..=BROKERS {
-        match last_signal(broker) {
-            Some(Operation::Pause(_)) => resumes.push(Operation::Resume(broker)),
-            Some(Operation::Kill(_) | Operation::Stop(_)) => starts.push(Operation::Start(broker)),
-            _ => {}
-        }
-    }
-    let mut since_wait = operations.iter().rev().take_while(|done| **done != Operation::Wait);
-    let has_session = since_wait.any(|done| matches!(done, Operation::Kill(_)));
-    resumes.into_iter().chain(has_session.then_some(Operation::Wait)).chain(starts).collect()
-}
+const HEADER: &str = r#"{"format":"klog-drills","version":2}"#;
+/// Version 1 lacks `cut`, `heal`, `drop-tail`, `record` and `returns`.
+const HEADER_1: &str = r#"{"format":"klog-drills","version":1}"#;
 
 /// What an operator can see of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -206,14 +103,42 @@ pub enum Promise {
 pub struct Drill {
     pub name: String,
     pub loses: Promise,
+    /// The record that the model loses. The loss of another one has another cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<u8>,
     /// Each entry is a set of faults and rules with which the steps lose a record.
     pub causes: Vec<Vec<String>>,
     pub steps: Vec<Step>,
+    /// After a total outage, the order in which the brokers return. Any of them may then lead.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub returns: Vec<Node>,
 }
 
 impl Drill {
     pub fn operations(&self) -> Vec<Operation> {
         self.steps.iter().map(|step| step.operation).collect()
+    }
+
+    pub fn recovery(&self) -> Vec<Operation> {
+        recovery(&self.operations(), &self.returns)
+    }
+
+    pub fn has_optional_step(&self) -> bool {
+        self.steps.iter().any(|step| step.operation.is_optional())
+    }
+
+    /// Whether a broker that is paused or cut off becomes the leader on the way to the loss.
+    pub fn elects_silent_broker(&self) -> bool {
+        let operations = self.operations();
+        (1..self.steps.len()).any(|at| {
+            let has_led =
+                |broker| self.steps[at - 1].then.iter().any(|before| before.leader == broker);
+            let must_lead = |broker| self.steps[at].then.iter().all(|after| after.leader == broker);
+            let silent = remedies(&operations[..=at])
+                .into_iter()
+                .filter(|remedy| !matches!(remedy, Operation::Start(_)));
+            silent.map(Operation::broker).any(|broker| must_lead(broker) && !has_led(broker))
+        })
     }
 
     pub fn moves_leadership(&self) -> bool {
@@ -222,6 +147,9 @@ impl Drill {
 
     /// Lists the causes as a phrase.
     pub fn explanation(&self) -> String {
+        if self.causes.is_empty() {
+            return "no known fault".into();
+        }
         let causes = self.causes.iter().map(|cause| cause.join(" with "));
         causes.collect::<Vec<_>>().join(", or ")
     }
@@ -243,39 +171,17 @@ impl Drill {
         let awaited =
             situations.flat_map(|situation| situation.leader.iter().chain(&situation.isr));
         let named = self.steps.iter().filter_map(|step| step.operation.broker());
-        let mut brokers = named.chain(awaited.copied());
+        let peers = self.steps.iter().filter_map(|step| match step.operation {
+            Operation::Cut(link) | Operation::Heal(link) => {
+                link.peer.filter(|peer| *peer != CONTROLLER)
+            }
+            _ => None,
+        });
+        let mut brokers = named.chain(peers).chain(awaited.chain(&self.returns).copied());
         match brokers.find(|broker| !(1..=BROKERS).contains(broker)) {
             Some(broker) => Err(format!("there is no broker {broker}")),
             None => Ok(()),
         }
-    }
-}
-
-/// Describes the operation at this index, which depends on those around it.
-pub fn describe(operations: &[Operation], at: usize) -> String {
-    let (before, after) = operations.split_at(at);
-    match after[0] {
-        Operation::Write => {
-            let earlier = before.iter().filter(|done| **done == Operation::Write).count();
-            format!("write r{}", earlier + 2)
-        }
-        Operation::Read => "read".into(),
-        Operation::Pause(broker) => {
-            let ends = [Operation::Resume(broker), Operation::Kill(broker)];
-            let mut paused = after.iter().take_while(|later| !ends.contains(later));
-            if paused.any(|later| *later == Operation::Wait) {
-                format!("pause b{broker}, whose session will expire")
-            } else {
-                format!("pause b{broker}, which keeps its session")
-            }
-        }
-        Operation::Resume(broker) => format!("resume b{broker}"),
-        Operation::Kill(broker) => format!("kill b{broker}"),
-        Operation::Stop(broker) => format!("stop b{broker}"),
-        Operation::Start(broker) => format!("start b{broker}"),
-        Operation::ReplaceDisk(broker) => format!("replace b{broker}'s disk"),
-        Operation::Move(broker) => format!("move the leadership to b{broker}"),
-        Operation::Wait => "wait for sessions to expire".into(),
     }
 }
 
@@ -301,7 +207,7 @@ pub fn parse(text: &str) -> Result<Vec<Drill>, String> {
     let json = |line: &str| serde_json::from_str::<serde_json::Value>(line).ok();
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let (number, header) = lines.next().unwrap_or((1, ""));
-    if json(header) != json(HEADER) {
+    if ![json(HEADER), json(HEADER_1)].contains(&json(header)) {
         return Err(refusal(number, &format!("expected {HEADER}")));
     }
     let mut drills: Vec<Drill> = Vec::new();
@@ -320,22 +226,8 @@ pub fn parse(text: &str) -> Result<Vec<Drill>, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::Operation::{Kill, Move, Pause, ReplaceDisk, Resume, Start, Stop, Wait};
+    use super::Operation::Kill;
     use super::*;
-
-    #[test]
-    fn the_recovery_resumes_then_waits_then_starts() {
-        assert_eq!(recovery(&[Pause(2), Resume(2), Stop(1), Start(1)]), []);
-        assert_eq!(recovery(&[Kill(1), Pause(3), Move(3)]), [Resume(3), Wait, Start(1)]);
-        assert_eq!(recovery(&[Pause(2), Kill(2), Wait, ReplaceDisk(2)]), [Start(2)]);
-    }
-
-    #[test]
-    fn a_pause_says_whether_the_session_expires() {
-        let operations = [Pause(2), Pause(3), Resume(2), Wait];
-        assert_eq!(describe(&operations, 0), "pause b2, which keeps its session");
-        assert_eq!(describe(&operations, 1), "pause b3, whose session will expire");
-    }
 
     #[test]
     fn a_bad_file_is_refused_with_its_line() {

@@ -9,8 +9,10 @@ use klog_protocol::fault::Fault;
 use klog_search::system::System;
 
 use crate::cluster::{Backlog, Cluster, Schedule, system};
-use crate::drill::{Drill, Operation, Promise, Step, recovery};
+use crate::drill::{Drill, Promise, Step};
 use crate::forecast::{Ending, Forecast};
+use crate::kit::Kit;
+use crate::operation::{Operation, recovery};
 use crate::search::{Examiner, Figures, hurried, replay, search};
 
 /// A cause is given up after this many losses that depend on a race.
@@ -49,11 +51,14 @@ struct Finder<'a> {
     findings: Findings,
 }
 
-/// Prefers a longer drill to one that moves the leadership, because any system can be sent signals.
-pub fn find(protocol: &Protocol, steps: u8) -> Findings {
-    let mut findings = find_among(protocol, steps, true);
-    if findings.drills.iter().any(Drill::moves_leadership) {
-        for plain in find_among(protocol, steps, false).drills {
+/// Searches with this kit, and prefers the drills of each narrower one.
+pub fn find(protocol: &Protocol, steps: u8, kit: Kit) -> Findings {
+    let mut findings = find_among(protocol, steps, kit);
+    for narrower in std::iter::successors(kit.narrower(), |kit| kit.narrower()) {
+        if findings.drills.iter().all(|drill| narrower.has(drill)) {
+            continue;
+        }
+        for plain in find_among(protocol, steps, narrower).drills {
             findings
                 .drills
                 .retain(|drill| drill.causes != plain.causes || drill.loses < plain.loses);
@@ -65,12 +70,12 @@ pub fn find(protocol: &Protocol, steps: u8) -> Findings {
     findings
 }
 
-fn find_among(protocol: &Protocol, steps: u8, may_move: bool) -> Findings {
+fn find_among(protocol: &Protocol, steps: u8, kit: Kit) -> Findings {
     let backlog = Backlog::of(protocol);
     let system = &system(protocol);
     let mut finder = Finder { system, backlog, causes: Vec::new(), findings: Findings::default() };
     let Figures { states, restless, tried } =
-        search(Cluster::new(system, backlog), steps, may_move, &mut finder);
+        search(Cluster::new(system, backlog), steps, kit, &mut finder);
     Findings { states, restless, tried, ..finder.findings }
 }
 
@@ -135,7 +140,17 @@ impl Finder<'_> {
         };
         (cause.drilled, cause.racy) = (Some(promise), 0);
         let (name, causes) = (name_of(&cause.names, promise), vec![cause.names.clone()]);
-        self.findings.drills.push(Drill { name, loses: promise, causes, steps });
+        let whole = [operations, &recovery(operations, &[])].concat();
+        let ending = replay(Cluster::new(self.system, self.backlog), &whole);
+        let record = ending.and_then(|ending| ending.lost_record());
+        self.findings.drills.push(Drill {
+            name,
+            loses: promise,
+            record,
+            causes,
+            steps,
+            returns: Vec::new(),
+        });
     }
 
     /// Tries three other orders, which is much quicker than a forecast.
@@ -144,7 +159,7 @@ impl Finder<'_> {
         others.into_iter().any(|(is_reversed, skips_checkpoints)| {
             let schedule = Schedule { is_reversed, skips_checkpoints };
             let cluster = Cluster::new(self.system, self.backlog).with_schedule(schedule);
-            let ending = replay(cluster, &[operations, &recovery(operations)].concat());
+            let ending = replay(cluster, &[operations, &recovery(operations, &[])].concat());
             ending.and_then(|ending| ending.broken_promise()) != Some(promise)
         })
     }
@@ -231,7 +246,15 @@ fn without_last_starts(operations: &[Operation]) -> &[Operation] {
     let is_start = |operation: &&Operation| matches!(operation, Operation::Start(_));
     let starts = operations.iter().rev().take_while(is_start).count();
     let (before, last) = operations.split_at(operations.len() - starts);
-    if recovery(before).starts_with(last) { before } else { operations }
+    if recovery(before, &[]).starts_with(last) { before } else { operations }
+}
+
+/// Keeps only the faults and rules of this cause.
+pub(crate) fn isolated(protocol: &Protocol, cause: &[String]) -> Protocol {
+    let whole = protocol.based_on_klog();
+    let mut others = whole.fault_names();
+    others.retain(|name| !cause.contains(name));
+    without(&whole, &others)
 }
 
 /// Removes the faults and rules with these names.

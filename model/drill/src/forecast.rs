@@ -7,7 +7,8 @@ use klog_protocol::Protocol;
 use serde::Serialize;
 
 use crate::cluster::{Backlog, Cluster, Moment, Restless, Timers, system};
-use crate::drill::{Drill, Operation, Promise, Situation, recovery};
+use crate::drill::{Drill, Promise, Situation};
+use crate::operation::{Operation, recovery};
 
 /// What the model says that a drill does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -30,7 +31,7 @@ pub fn predict(drill: &Drill, protocol: &Protocol) -> Prediction {
     };
     let at_once: Vec<bool> = drill.steps.iter().map(|step| step.at_once).collect();
     let script = (&drill.operations()[..], &at_once[..]);
-    let forecast = follow(protocol, Backlog::of(protocol), script, is_on_course);
+    let forecast = follow(protocol, Backlog::of(protocol), script, &drill.recovery(), is_on_course);
     let endings = forecast.map(|forecast| forecast.endings).unwrap_or_default();
     let predictions = endings.into_iter().map(|ending| match ending {
         Ending::Kept => Prediction::Kept,
@@ -61,7 +62,7 @@ pub(crate) struct Forecast {
 
 impl Forecast {
     pub fn of(protocol: &Protocol, backlog: Backlog, script: Script<'_>) -> Result<Self, Restless> {
-        follow(protocol, backlog, script, |_, _| true)
+        follow(protocol, backlog, script, &recovery(script.0, &[]), |_, _| true)
     }
 
     pub fn always_ends(&self, ending: Ending) -> bool {
@@ -75,11 +76,12 @@ fn follow(
     protocol: &Protocol,
     backlog: Backlog,
     (operations, at_once): Script<'_>,
+    recovery: &[Operation],
     is_on_course: impl Fn(usize, &Situation) -> bool,
 ) -> Result<Forecast, Restless> {
     let system = system(protocol);
     let mut cluster = Cluster::new(&system, backlog);
-    let rest = [operations, &recovery(operations), &[Operation::Write]].concat();
+    let rest = [operations, recovery, &[Operation::Write]].concat();
     let start = BTreeSet::from([cluster.moment()]);
     let mut moments = advance(&mut cluster, &start, Operation::Write, &rest, false)?;
     let mut situations = vec![BTreeSet::new(); operations.len()];
@@ -125,9 +127,14 @@ fn advance(
         let is_news = cluster.acknowledged_records().count() > acknowledged;
         is_hurried && (is_news || operation.silences())
     };
+    let before_wait =
+        [&operation].into_iter().chain(later).take_while(|next| **next != Operation::Wait);
+    let starts = before_wait.filter(|next| matches!(next, Operation::Start(_)));
+    let restarts = starts.filter_map(|start| start.broker()).collect();
+    let timers = Timers { restarts, ..Timers::after(operation) };
     let mut next = BTreeSet::new();
     if is_hurried {
-        next = cluster.passages(operated.clone(), Timers::after(operation))?;
+        next = cluster.passages(operated.clone(), timers)?;
         next.retain(|moment| {
             cluster.go_to(moment);
             is_cue(cluster)
@@ -136,7 +143,7 @@ fn advance(
     // A checkpoint matters only to a broker that is killed.
     let kills = later.iter().filter(|next| matches!(next, Operation::Kill(_)));
     let checkpoints = kills.filter_map(|kill| kill.broker()).collect();
-    let timers = Timers { checkpoints, ..Timers::after(operation) };
+    let timers = Timers { checkpoints, ..timers };
     for moment in cluster.passages(operated, timers)? {
         cluster.go_to(&moment);
         if !cluster.may_be_at_rest() {

@@ -3,8 +3,10 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `operation.rs` | what an operator can do |
 //! | `drill.rs` | the steps, and the file that stores them |
 //! | `cluster.rs` | what a step does in the model, and how the brokers run by themselves after it |
+//! | `kit.rs` | the sets of steps among which a search chooses |
 //! | `search.rs` | tries all lists of steps, with one order of messages after each step |
 //! | `forecast.rs` | tries one list of steps, with every order of messages |
 //! | `find.rs` | turns the losses of a search into drills, each with its cause |
@@ -17,6 +19,8 @@ mod cluster;
 pub mod drill;
 pub mod find;
 pub mod forecast;
+pub mod kit;
+pub mod operation;
 mod search;
 
 pub use search::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS};

@@ -5,7 +5,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
 use crate::cluster::{Cluster, Moment, Restless};
-use crate::drill::{BROKERS, Operation, Promise};
+use crate::drill::Promise;
+use crate::kit::{Kit, STEPS_FOR_WAITS};
+use crate::operation::Operation;
 
 /// The default for the steps within which a drill must endanger a record: a replica that could be
 /// elected lacks it. Reads do not count as steps.
@@ -31,7 +33,7 @@ impl Allowance {
     fn after(mut self, operation: Operation) -> Option<Self> {
         match operation {
             Operation::Write => self.writes = self.writes.checked_sub(1)?,
-            Operation::ReplaceDisk(_) => self.disks = self.disks.checked_sub(1)?,
+            _ if operation.harms_disk() => self.disks = self.disks.checked_sub(1)?,
             _ => {}
         }
         Some(self)
@@ -44,6 +46,8 @@ struct Position {
     left: Allowance,
     /// Whether a pause or kill can still come before the next checkpoint.
     is_hurried: bool,
+    /// In a drill of kills, a wait fixes the order of expiries, although it may lead to a known state.
+    waits: usize,
 }
 
 /// The extent of a search.
@@ -107,17 +111,9 @@ pub fn hurried(mut cluster: Cluster<'_>, operations: &[Operation]) -> Option<Vec
     operations.iter().map(is_at_once).collect()
 }
 
-/// The operations from which a search chooses. It adds a read wherever that shows something new.
-fn every_operation(may_move: bool) -> Vec<Operation> {
-    use Operation::{Kill, Move, Pause, ReplaceDisk, Resume, Start, Stop, Wait, Write};
-    let kinds = [Pause, Resume, Stop, Kill, Start, ReplaceDisk];
-    let kinds = kinds.into_iter().chain(may_move.then_some(Move as fn(_) -> _));
-    [Write, Wait].into_iter().chain(kinds.flat_map(|kind| (1..=BROKERS).map(kind))).collect()
-}
-
 /// Whether this operation can follow these within the bounds, while no record is in danger.
 fn may_prepare(done: &[Operation], next: Operation, steps: u8) -> bool {
-    use Operation::{Kill, Move, Pause, Read, ReplaceDisk, Stop, Write};
+    use Operation::{Cut, Kill, Move, Pause, Read, Stop, Write};
     let number = 1 + done.iter().filter(|operation| **operation != Read).count() as u8;
     if number == FIRST_WRITE && !done.contains(&Write) {
         return next == Write;
@@ -127,13 +123,14 @@ fn may_prepare(done: &[Operation], next: Operation, steps: u8) -> bool {
         return false;
     }
     // These take no record from a candidate, so they are of no use as the last step.
-    let is_idle = matches!(next, Pause(_) | Kill(_) | ReplaceDisk(_));
+    let is_idle = matches!(next, Pause(_) | Kill(_) | Cut(_)) || next.harms_disk();
     number + u8::from(is_idle) <= steps
 }
 
 /// Whether this operation can help to elect a broker that lacks a record.
 fn may_finish(next: Operation) -> bool {
-    !matches!(next, Operation::Write | Operation::Pause(_) | Operation::ReplaceDisk(_))
+    !matches!(next, Operation::Write | Operation::Pause(_) | Operation::Cut(_))
+        && !next.harms_disk()
 }
 
 /// What a search reports to.
@@ -149,19 +146,20 @@ pub trait Examiner {
 pub fn search(
     mut cluster: Cluster<'_>,
     steps: u8,
-    may_move: bool,
+    kit: Kit,
     examiner: &mut impl Examiner,
 ) -> Figures {
     if begin(&mut cluster).is_err() {
         return Figures { restless: 1, ..Figures::default() };
     }
+    let steps = steps + if kit.is_of_kills() { STEPS_FOR_WAITS } else { 0 };
     let left = Allowance { writes: MOST_WRITES, disks: 1 };
-    let start = Position { moment: cluster.moment(), left, is_hurried: false };
+    let start = Position { moment: cluster.moment(), left, is_hurried: false, waits: 0 };
     #[expect(clippy::disallowed_types, reason = "the set is never iterated")]
     let mut reached = std::collections::HashSet::from([start.clone()]);
     // Each entry has the path to a position, and the number of its steps that were beyond `steps`.
     let mut open = VecDeque::from([(start, Vec::new(), 0)]);
-    let (operations, mut restless) = (every_operation(may_move), 0);
+    let (operations, mut restless) = (kit.operations(), 0);
     let mut tried = BTreeSet::new();
     'search: while let Some((position, path, beyond)) = open.pop_front() {
         cluster.go_to(&position.moment);
@@ -172,11 +170,8 @@ pub fn search(
             continue;
         }
         let mut choices = operations.clone();
-        choices.retain(|next| cluster.allows(*next));
-        // Any other step would race with the end of that session.
-        if cluster.has_killed_session() {
-            choices.retain(|next| matches!(next, Operation::Kill(_) | Operation::Wait));
-        }
+        choices.retain(|next| cluster.allows(*next) && kit.tries(&cluster, &path, *next));
+        let former_leader = cluster.leader();
         for operation in choices {
             let is_within = beyond == 0 && may_prepare(&path, operation, steps);
             let finishes = is_new && beyond < FINISHING_STEPS && may_finish(operation);
@@ -189,6 +184,12 @@ pub fn search(
                 restless += 1;
                 continue;
             };
+            let elected = cluster.leader().filter(|leader| Some(*leader) != former_leader);
+            if !kit.may_elect_silent_broker()
+                && elected.is_some_and(|leader| !cluster.is_heard(leader))
+            {
+                continue;
+            }
             if cluster.acknowledged_records().next().is_some() {
                 tried.extend(operation.failure());
             }
@@ -203,7 +204,9 @@ pub fn search(
             if !may_go_on {
                 continue;
             }
-            let next = Position { moment: cluster.moment(), left, is_hurried };
+            let waits =
+                position.waits + usize::from(kit.is_of_kills() && operation == Operation::Wait);
+            let next = Position { moment: cluster.moment(), left, is_hurried, waits };
             if !reached.insert(next.clone()) {
                 continue;
             }

@@ -6,19 +6,23 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
 use klog_check::names;
+use klog_check::parallel::parallel_map;
 use klog_check::protocol_file::read_json;
 use klog_drill::catalogue;
 use klog_drill::drill::{self, Drill};
-use klog_drill::forecast::{Prediction, predict};
+use klog_drill::forecast::predict;
 use klog_protocol::Protocol;
 use klog_sim::chaos::Launcher;
 
 use super::{INTERNAL, complain, exit_after_output, print_text, progress};
+use crate::drill::attempt::Script;
 use crate::drill::driver::Driver;
+use crate::drill::line::Line;
 use crate::drill::protocol::schema;
 use crate::drill::trial::Plan;
 use crate::drivers::kafka::{Kafka, Release};
@@ -38,6 +42,9 @@ pub struct Args {
     /// The drills to run [default: all].
     #[arg(value_name = "DRILL")]
     names: Vec<String>,
+    /// Run these steps instead, such as 'pause follower, write, kill leader, wait'.
+    #[arg(long, value_name = "LINE", conflicts_with_all = ["names", "drills", "list", "protocol"])]
+    steps: Option<String>,
     #[command(flatten)]
     built_in: BuiltIn,
     /// Run your own system through this shell command; see docs/drivers.md.
@@ -55,14 +62,19 @@ pub struct Args {
     /// Print the JSON schema of the driver protocol, and run nothing.
     #[arg(long, exclusive = true, help_heading = OUTPUT)]
     schema: bool,
+    /// Run this many clusters at once.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = value_parser!(u8).range(1..=64), help_heading = ATTEMPTS)]
+    jobs: u8,
     /// Run a drill that loses a record this many times in all.
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = value_parser!(u8).range(1..=100), help_heading = ATTEMPTS)]
     repeat: u8,
-    /// Give a drill up after this many attempts that did not reach its situation.
-    #[arg(long, value_name = "N", default_value_t = 3)]
+    /// Try a drill that is off course up to this many times [default: 3 if the system's model stays
+    /// on course].
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = value_parser!(u8).range(1..=100), help_heading = ATTEMPTS)]
-    attempts: u8,
+    attempts: Option<u8>,
     /// How long the brokers run undisturbed after each step. Sessions and waits grow with it.
     #[arg(long, value_name = "MS", default_value_t = PACE_MS)]
     #[arg(value_parser = value_parser!(u64).range(1..=600_000), help_heading = ATTEMPTS)]
@@ -80,7 +92,7 @@ pub struct Args {
     /// The output format.
     #[arg(long, default_value = "human", help_heading = OUTPUT)]
     format: super::Format,
-    /// Print the steps of every attempt, not only those of the first loss.
+    /// Print the steps of every attempt, not only those of the shortest loss.
     #[arg(long, short, help_heading = OUTPUT)]
     verbose: bool,
 }
@@ -177,12 +189,15 @@ pub fn run(args: &Args) -> u8 {
     if args.schema {
         return exit_after_output(print_text(&schema()), 0);
     }
-    let result = chosen_drills(args).and_then(|drills| {
-        if args.list {
-            return Ok(exit_after_output(print_text(&report::list(&drills)), 0));
-        }
-        run_all(args, &drills)
-    });
+    let result = match &args.steps {
+        Some(text) => Line::parse(text)
+            .map_err(|why| format!("--steps: {why}"))
+            .and_then(|line| run_all(args, vec![Script::Typed(line)])),
+        None if args.list => chosen_drills(args)
+            .map(|drills| exit_after_output(print_text(&report::list(&drills)), 0)),
+        None => chosen_drills(args)
+            .and_then(|drills| run_all(args, drills.into_iter().map(Script::Found).collect())),
+    };
     result.unwrap_or_else(|error| complain(&format!("conform: {error}")))
 }
 
@@ -204,18 +219,22 @@ fn chosen_drills(args: &Args) -> Result<Vec<Drill>, String> {
         let explained =
             drills.iter().filter(|drill| fault.iter().any(|one| drill.causes.contains(one)));
         let named = drills.iter().find(|drill| drill.name.eq_ignore_ascii_case(typed));
-        named.or(explained.min_by_key(|drill| drill.steps.len())).cloned().ok_or_else(|| {
+        let simplest = explained.min_by_key(|drill| {
+            (drill.has_optional_step(), drill.steps.len() + drill.returns.len())
+        });
+        named.or(simplest).cloned().ok_or_else(|| {
             format!("there is no drill `{}`; see `conform drill --list`", names::shown(typed))
         })
     };
     args.names.iter().map(find).collect()
 }
 
-fn run_all(args: &Args, drills: &[Drill]) -> Result<u8, String> {
-    let protocol = args.protocol.clone().or_else(|| args.built_in.protocol());
+fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
+    let protocol =
+        args.protocol.clone().or_else(|| args.built_in.protocol()).filter(|_| args.steps.is_none());
     let protocol = protocol.map(|name| names::protocol_or_file(&name, Path::new("")));
     let protocol: Option<Protocol> = protocol.transpose()?;
-    let driver: Box<dyn Fn() -> Command> = match (&args.driver, args.built_in.system) {
+    let driver: Box<dyn Fn() -> Command + Sync> = match (&args.driver, args.built_in.system) {
         (Some(line), _) => Box::new(|| shell(line)),
         (None, Some(system)) => {
             let words = args.built_in.prepare(system)?;
@@ -227,44 +246,64 @@ fn run_all(args: &Args, drills: &[Drill]) -> Result<u8, String> {
         }
         (None, None) => return Err("name a --system, or give the --driver of your own".into()),
     };
-    let mut report = Report::new(args, drills, protocol.as_ref());
-    let write_junit = |report: &Report<'_>| {
-        let Some(file) = &args.junit else { return Ok(()) };
-        let refusal = |why: &str| format!("{}: {why}; change --junit", file.display());
-        let is_input = |drills: &PathBuf| drills.canonicalize().ok() == file.canonicalize().ok();
-        if args.drills.as_ref().is_some_and(is_input) {
-            return Err(refusal("this file has the drills"));
-        }
-        fs::write(file, report.junit()).map_err(|error| refusal(&error.to_string()))
-    };
-    write_junit(&report)?;
+
+    write_junit(args, &Report::new(args, &scripts, protocol.as_ref()))?;
     let patience = Duration::from_secs(args.timeout_seconds);
     progress::status("starting the driver".into());
     let greeting = Driver::start(driver(), patience, None)?.greeting;
-    report.system = greeting.system;
+    // A driver is complete without the optional steps, unless the user asks for them.
+    let is_chosen = !args.names.is_empty() || args.steps.is_some();
+    let is_beyond = |script: &Script| script.needs().into_iter().any(|need| greeting.lacks(need));
+    let may_leave_out = !is_chosen && !scripts.iter().all(is_beyond);
+    let left_out: Vec<Script> =
+        scripts.extract_if(.., |script| may_leave_out && is_beyond(script)).collect();
+    let mut report = Report::new(args, &scripts, protocol.as_ref());
+    report.system.clone_from(&greeting.system);
+    report.left_out = left_out;
     let plan = Plan {
         driver: &*driver,
+        greeting: &greeting,
         patience,
         pace: Duration::from_millis(args.pace_ms),
         attempts: args.attempts,
         repeats: args.repeat,
         keep: args.keep.as_deref(),
     };
-    for (number, drill) in (1..).zip(drills) {
-        let place = format!("drill {number} of {} ({})", drills.len(), drill.name);
+    let (report, failure) = (Mutex::new(report), OnceLock::new());
+    let run = |at: usize| {
+        let script = &scripts[at];
+        let place = format!("drill {} of {} ({})", at + 1, scripts.len(), script.name());
         let progress = |what: &str| progress::status(format!("{place}, {what}"));
-        let prediction = protocol.as_ref().map(|protocol| predict(drill, protocol));
-        let is_loss_predicted = prediction == Some(Prediction::Lost);
-        match plan.run(drill, &greeting.declines, is_loss_predicted, &progress) {
-            Ok(trial) => report.add(Row { drill, trial, prediction }),
-            Err(error) if number == 1 => return Err(error),
-            // The verdicts so far are still printed.
-            Err(error) => {
-                complain(&format!("conform: {error}"));
-                break;
-            }
+        let prediction =
+            script.drill().zip(protocol.as_ref()).map(|(drill, protocol)| predict(drill, protocol));
+        let trial = plan.run(script, prediction, &progress)?;
+        let mut report = report.lock().expect("no holder panics");
+        report.add(at, Row { script, trial, prediction });
+        write_junit(args, &report)
+    };
+    let ended = parallel_map(args.jobs.into(), "drill", &Vec::from_iter(0..scripts.len()), |at| {
+        if failure.get().is_some() {
+            return None;
         }
-        write_junit(&report)?;
+        run(at).map_err(|error| failure.set(error)).ok()
+    });
+    let report = report.into_inner().expect("no holder panics");
+    if let Some(error) = failure.into_inner() {
+        if ended.is_empty() || report.unfinished().is_empty() {
+            return Err(error);
+        }
+        // The results so far are still printed.
+        complain(&format!("conform: {error}"));
     }
     Ok(report.verdict().report(args.format, &report.text(), &report.json()))
+}
+
+fn write_junit(args: &Args, report: &Report<'_>) -> Result<(), String> {
+    let Some(file) = &args.junit else { return Ok(()) };
+    let refusal = |why: &str| format!("{}: {why}; change --junit", file.display());
+    let is_input = |drills: &PathBuf| drills.canonicalize().ok() == file.canonicalize().ok();
+    if args.drills.as_ref().is_some_and(is_input) {
+        return Err(refusal("this file has the drills"));
+    }
+    fs::write(file, report.junit()).map_err(|error| refusal(&error.to_string()))
 }

@@ -12,7 +12,7 @@ Examples:
 Exit codes:
   0   every check passed
   2   usage error or unreadable input
-  3   INCOMPLETE: a drill could not be set up, or a limit ended a search
+  3   INCOMPLETE: a drill did not run its course, or a limit ended a search
   15  VACUOUS: the check never reached its subject, such as an acknowledged record
   16  the core set or a figure is out of date, or an altered trace passes for no known reason
   17  the model and the implementation differ, or clients of the implementation see an anomaly
@@ -32,12 +32,18 @@ Examples:
 ";
 
 pub const DRILL: &str = "\
-Exits with 17 if a record is lost, 3 if a drill could not be set up, and 15 if one has no failure.
+Exits with 17 if a record is lost, and 15 if a drill has no failure. Exits with 3 if one went off
+course, did not recover or could not be set up.
+
+Steps: write, read, wait, sleep 5s; and with a role: pause, resume, kill, stop, start, cut, heal,
+back, replace-disk, drop-tail, move. After a step with ! the next comes at once.
+Roles: leader, follower, other, followers, all; oldest and newest of those that are away.
 
 Examples:
   conform drill --list                                   the drills, step by step
   conform drill KIP-101 --system kafka --release 0.10.2  one drill, on stock brokers
   conform drill --driver ./my-driver --junit drills.xml  every drill, on your own system
+  conform drill --system klog --steps 'write!, kill all' your own steps
 ";
 
 pub const EDGES: &str = "\

@@ -10,13 +10,16 @@ use klog_terms::action::Node;
 use super::protocol::{Greeting, Request, Response, VERSION};
 use crate::pipe::{Pipe, shortened};
 
+const OFFERS: [&str; 4] = ["cut", "heal", "drop-tail", "flush"];
+const MOST_SESSION_MS: u32 = 3_600_000;
+
 /// Why an attempt cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The driver has broken the protocol, which ends the command.
     Broken(String),
     Declined(String),
-    /// Another attempt may do better.
+    /// It did not work this time.
     Missed(String),
 }
 
@@ -44,9 +47,21 @@ impl Driver {
     ) -> Result<Self, String> {
         let mut pipe = Pipe::spawn(command, ("the driver", "docs/drivers.md"), scratch)?;
         let mut greeting: Greeting = pipe.receive("its greeting", patience * 5)?;
-        if greeting.protocol != VERSION {
+        if !(1..=VERSION).contains(&greeting.protocol) {
             let theirs = greeting.protocol;
-            return Err(pipe.error(&format!("speaks protocol {theirs}, and conform {VERSION}")));
+            return Err(
+                pipe.error(&format!("speaks protocol {theirs}, and conform 1 and {VERSION}"))
+            );
+        }
+        if let Some(offer) = greeting.offers.iter().find(|offer| !OFFERS.contains(&offer.as_str()))
+        {
+            return Err(pipe.error(&format!(
+                "offers `{}`, but only cut and drop-tail are optional",
+                shortened(offer)
+            )));
+        }
+        if greeting.min_session_ms > MOST_SESSION_MS {
+            return Err(pipe.error("has a min_session_ms of more than an hour"));
         }
         greeting.system = shortened(&greeting.system);
         Ok(Self { greeting, pipe, patience, written: Vec::new() })

@@ -4,11 +4,12 @@
 
 use std::path::PathBuf;
 
+use klog_drill::operation::Operation;
 use klog_terms::action::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 
 /// A line of the driver protocol of `conform drill`.
 #[derive(JsonSchema)]
@@ -21,15 +22,42 @@ enum Line {
 }
 
 /// The driver's first line.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Greeting {
-    /// The version of the protocol, which is 1.
+    /// The version of the protocol, which is 2. Version 1 has only `system` and `declines`.
     pub protocol: u32,
     /// The name and release of the system, for the report.
     pub system: String,
     /// The operations that the driver always declines. Drills that need one start no cluster.
     #[serde(default)]
     pub declines: Vec<String>,
+    /// The optional operations that the driver has: `cut` with `heal`, and `drop-tail` with `flush`.
+    #[serde(default)]
+    pub offers: Vec<String>,
+    /// Whether the leader sends records unasked, so that a pause does not withhold them.
+    #[serde(default)]
+    pub pushes: bool,
+    /// The shortest `session_ms` that the system can have.
+    #[serde(default)]
+    pub min_session_ms: u32,
+}
+
+impl Greeting {
+    pub fn lacks(&self, operation: Operation) -> bool {
+        operation.is_optional() && self.offers.iter().all(|offer| offer != operation.name())
+    }
+
+    /// Why the driver never takes this operation.
+    pub fn refusal(&self, operation: Operation) -> Option<String> {
+        let name = operation.name();
+        if self.lacks(operation) {
+            return Some(format!("the driver does not offer {name}"));
+        }
+        self.declines
+            .iter()
+            .any(|declined| declined == name)
+            .then(|| format!("the driver declines {name}"))
+    }
 }
 
 /// A request of `conform`. Brokers are numbered from 1.
@@ -45,6 +73,9 @@ pub enum Request {
         session_ms: u64,
         /// An empty folder for the cluster's files.
         folder: PathBuf,
+        /// Present only if the drill may cut a link.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        links: bool,
     },
     /// Report `leader`, `isr` and `acknowledged`, without asking a broker that may be paused.
     Status,
@@ -66,6 +97,23 @@ pub enum Request {
     ReplaceDisk { broker: Node },
     /// Have the controller elect this member of the ISR.
     Move { broker: Node },
+    /// Let nothing pass between the broker and the rest of the cluster. Clients still reach it.
+    Cut {
+        broker: Node,
+        /// If present, cut only the link to this broker, or with 0 that to the controller.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        peer: Option<Node>,
+    },
+    /// Undo the `cut` that had the same fields.
+    Heal {
+        broker: Node,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        peer: Option<Node>,
+    },
+    /// Flush every broker's files. It follows the first record of a drill that has `drop-tail`.
+    Flush,
+    /// Take from a killed broker what it had not flushed, as a power loss may.
+    DropTail { broker: Node },
 }
 
 /// The driver's response. `{}` says that a request was carried out.

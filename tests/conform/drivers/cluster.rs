@@ -15,12 +15,15 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klog::storage::data::layout::ACKNOWLEDGED_FILE;
+use klog_drill::operation::Link;
 use klog_host::os::ReservedPort;
 use klog_sim::process::{Process, escaped};
 use klog_terms::action::Node;
 use rustix::process::Signal;
 
-use super::wire::Client;
+use super::links::Links;
+use super::wire::{Client, TOPIC};
 use super::zookeeper::ZooKeeper;
 use crate::drill::protocol::{Greeting, Request, Response, VERSION};
 
@@ -38,6 +41,11 @@ pub trait System {
         false
     }
 
+    /// Whether its brokers call only each other and the quorum.
+    fn can_be_cut(&self) -> bool {
+        true
+    }
+
     /// Returns the command that runs ZooKeeper, if the system needs that.
     fn zookeeper(&self, _: &Layout) -> io::Result<Option<Command>> {
         Ok(None)
@@ -53,6 +61,7 @@ pub struct Layout {
     session_ms: u64,
     /// Each node's port for clients, and its port for the controller.
     ports: BTreeMap<Node, [ReservedPort; 2]>,
+    links: Links,
 }
 
 impl Layout {
@@ -72,6 +81,11 @@ impl Layout {
         self.folder.join(format!("node-{node}"))
     }
 
+    /// A drill's log has one segment.
+    fn segment(&self, broker: Node) -> PathBuf {
+        self.data(broker).join(format!("{TOPIC}-0/{:020}.log", 0))
+    }
+
     /// The controller's session is never meant to expire.
     pub fn session_ms(&self, node: Node) -> u64 {
         if node == CONTROLLER { self.session_ms.max(60_000) } else { self.session_ms }
@@ -87,7 +101,7 @@ impl Layout {
              controller.quorum.voters={CONTROLLER}@{}\n\
              broker.session.timeout.ms={}\n\
              broker.heartbeat.interval.ms={}\n",
-            self.controller_address(CONTROLLER),
+            self.links.towards(self.controller_address(CONTROLLER), Some(node)),
             self.session_ms,
             (self.session_ms / 12).min(500),
         )
@@ -96,7 +110,8 @@ impl Layout {
     /// Writes a node's settings file, with these lines after those that every system has.
     pub fn write_settings(&self, node: Node, own: &str) -> io::Result<PathBuf> {
         let file = self.data(node).with_extension("properties");
-        let (data, address) = (escaped(&self.data(node)), self.address(node));
+        let (data, address) =
+            (escaped(&self.data(node)), self.links.towards(self.address(node), None));
         // A paused follower must not be removed for its lag while it has its session.
         let lag_ms = (self.session_ms * 2).max(30_000);
         let common = format!(
@@ -112,14 +127,17 @@ impl Layout {
 
 /// Speaks the driver protocol on standard input and output, until the input ends.
 pub fn serve(system: &dyn System) -> io::Result<()> {
-    let greeting = Greeting { protocol: VERSION, system: system.name(), declines: Vec::new() };
+    let offers = system.can_be_cut().then_some("cut").into_iter().chain(["drop-tail"]);
+    let offers = offers.map(String::from).collect();
+    let greeting =
+        Greeting { protocol: VERSION, system: system.name(), offers, ..Greeting::default() };
     print(&greeting)?;
     let mut cluster = None;
     for line in io::stdin().lines() {
         let response = match (serde_json::from_str(&line?)?, &mut cluster) {
-            (Request::Create { brokers, min_isr, session_ms, folder }, _) => {
+            (Request::Create { brokers, min_isr, session_ms, folder, links }, _) => {
                 Cluster::new(system, brokers, session_ms, folder)
-                    .and_then(|new| cluster.insert(new).create(min_isr))
+                    .and_then(|new| cluster.insert(new).create(min_isr, links))
                     .map(|()| Response::default())
             }
             (request, Some(cluster)) => cluster.handle(request),
@@ -142,6 +160,8 @@ struct Cluster<'a> {
     replicas: Vec<i32>,
     processes: BTreeMap<Node, Process>,
     zookeeper: Option<ZooKeeper>,
+    /// The length of each segment at the last flush or start. A stop flushes all of it.
+    flushed: BTreeMap<Node, u64>,
     acknowledged: Vec<String>,
     acknowledgements: (Sender<String>, Receiver<String>),
 }
@@ -157,16 +177,27 @@ impl<'a> Cluster<'a> {
         let ports = (ZOOKEEPER..=brokers).chain([CONTROLLER]).map(reserve);
         Ok(Self {
             system,
-            layout: Layout { folder, session_ms, ports: ports.collect::<io::Result<_>>()? },
+            layout: Layout {
+                folder,
+                session_ms,
+                ports: ports.collect::<io::Result<_>>()?,
+                links: Links::default(),
+            },
             replicas: (1..=brokers.into()).collect(),
             processes: BTreeMap::new(),
             zookeeper: None,
+            flushed: BTreeMap::new(),
             acknowledged: Vec::new(),
             acknowledgements: mpsc::channel(),
         })
     }
 
-    fn create(&mut self, min_isr: u8) -> io::Result<()> {
+    fn create(&mut self, min_isr: u8, has_links: bool) -> io::Result<()> {
+        let brokers = 1..=self.replicas.len() as Node;
+        let controller = self.layout.controller_address(CONTROLLER);
+        for broker in brokers.clone().filter(|_| has_links) {
+            self.layout.links.add(broker, self.layout.address(broker), controller)?;
+        }
         if let Some(command) = self.system.zookeeper(&self.layout)? {
             self.spawn(ZOOKEEPER, command)?;
             let zookeeper = ZooKeeper(self.layout.zookeeper_address());
@@ -176,7 +207,6 @@ impl<'a> Cluster<'a> {
         // On ZooKeeper, the first broker becomes the controller.
         self.launch(CONTROLLER)?;
         self.await_joined(CONTROLLER)?;
-        let brokers = 1..=self.replicas.len() as Node;
         brokers.clone().try_for_each(|broker| self.launch(broker))?;
         brokers.clone().try_for_each(|broker| self.await_joined(broker))?;
         self.client(CONTROLLER).create_topic(&self.replicas, min_isr)?;
@@ -203,20 +233,50 @@ impl<'a> Cluster<'a> {
             }
             Request::Pause { broker } => self.signal(broker, Signal::STOP)?,
             Request::Resume { broker } => self.signal(broker, Signal::CONT)?,
-            Request::Stop { broker } => self.signal(broker, Signal::TERM)?,
+            Request::Stop { broker } => {
+                self.signal(broker, Signal::TERM)?;
+                self.flushed.remove(&broker);
+            }
             Request::Kill { broker } => {
                 self.signal(broker, Signal::KILL)?;
                 self.await_exit(broker)?;
             }
             Request::Start { broker } => {
                 self.await_exit(broker)?;
+                self.note_flush(broker);
                 self.launch(broker)?;
                 self.await_joined(broker)?;
             }
-            Request::ReplaceDisk { broker } => fs::remove_dir_all(self.layout.data(broker))?,
+            Request::ReplaceDisk { broker } => {
+                self.await_exit(broker)?;
+                fs::remove_dir_all(self.layout.data(broker))?;
+            }
             Request::Move { broker } => self.move_leader(broker.into())?,
+            Request::Cut { broker, peer } => self.layout.links.set(Link::new(broker, peer), true),
+            Request::Heal { broker, peer } => self.layout.links.set(Link::new(broker, peer), false),
+            Request::Flush => {
+                (1..=self.replicas.len() as Node).for_each(|broker| self.note_flush(broker))
+            }
+            Request::DropTail { broker } => self.drop_tail(broker)?,
         }
         Ok(Response::default())
+    }
+
+    // ---- Disks ----
+
+    fn note_flush(&mut self, broker: Node) {
+        let length = fs::metadata(self.layout.segment(broker)).map_or(0, |file| file.len());
+        self.flushed.insert(broker, length);
+    }
+
+    /// Neither system flushes an append by default.
+    fn drop_tail(&self, broker: Node) -> io::Result<()> {
+        let Some(flushed) = self.flushed.get(&broker) else { return Ok(()) };
+        let segment = fs::File::options().write(true).open(self.layout.segment(broker))?;
+        segment.set_len(segment.metadata()?.len().min(*flushed))?;
+        // klog never flushes this file, and a reboot makes it void.
+        let acknowledged = self.layout.data(broker).join(ACKNOWLEDGED_FILE);
+        if acknowledged.exists() { fs::remove_file(acknowledged) } else { Ok(()) }
     }
 
     // ---- Requests to the cluster ----

@@ -139,6 +139,10 @@ impl System for Kafka {
         self.release.is_before([0, 11])
     }
 
+    fn can_be_cut(&self) -> bool {
+        !self.has_zookeeper()
+    }
+
     fn zookeeper(&self, layout: &Layout) -> io::Result<Option<Command>> {
         fs::write(layout.folder.join("log4j.properties"), LOG4J)?;
         if !self.has_zookeeper() {

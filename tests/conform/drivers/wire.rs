@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klog::storage::log::batch::{self, NewRecord};
 
-const TOPIC: &str = "drill";
+pub const TOPIC: &str = "drill";
 const TIMEOUT_MS: i32 = 10_000;
 /// A pending write must outlast every pause of a drill.
 const PRODUCE_TIMEOUT_MS: i32 = 600_000;

@@ -18,17 +18,19 @@ pub(super) const FIGURE: Figure = Figure {
         "conform drill --repeat 3 --system kafka --release 0.11.0.3",
         "conform drill --repeat 3 --system kafka --release 3.9.1",
         "conform drill --repeat 3 --system kafka --release 4.4.0",
+        "conform drill --repeat 3 --jobs 6 --driver tests/drivers/jetstream.py",
+        "conform drill --repeat 3 --jobs 6 --driver tests/drivers/valkey.py",
     ],
     kind: Kind::Clusters,
-    // A drill that cannot be set up (3) and a loss (17) are results too.
+    // A drill that is off course (3) and a loss (17) are results too.
     exits: &[0, 3, 17],
     reader: Reader::Json(read),
     sentence: "",
-    total: "{rows} drills ran on klog, Fluss and Kafka.",
+    total: "{rows} drills ran on klog, Fluss, Kafka, NATS and Valkey.",
     table: Some(Table { list: "/drills", columns: &COLUMNS, sums: false }),
 };
 
-const COLUMNS: [(&str, &str); 7] = [
+const COLUMNS: [(&str, &str); 9] = [
     ("drill", "/0"),
     ("klog", "/1"),
     ("Fluss 0.9.1", "/2"),
@@ -36,6 +38,8 @@ const COLUMNS: [(&str, &str); 7] = [
     ("Kafka 0.11", "/4"),
     ("Kafka 3.9", "/5"),
     ("Kafka 4.4", "/6"),
+    ("NATS", "/7"),
+    ("Valkey", "/8"),
 ];
 
 /// The text for [`OBSERVED_PATH`], if these are the values of the drills.
@@ -48,15 +52,18 @@ fn read(systems: &[Value]) -> Result<Value, String> {
     if let Some(system) = systems.iter().find(|system| entries(system, "unfinished").is_ok()) {
         return Err(format!("the driver of {} has failed", system["system"]));
     }
+    let left_out = json!({"outcome": "not-set-up"});
     let mut rows = Vec::new();
     let mut lines = vec![COLUMNS.map(|(heading, _)| heading).join(",")];
-    for (index, drill) in entries(&systems[0], "drills")?.iter().enumerate() {
+    for drill in entries(&systems[0], "drills")? {
         let mut row = vec![drill["drill"].clone()];
         let mut line = vec![word(drill, "drill")?];
         for system in systems {
-            let trial = &system["drills"][index];
+            let trials = entries(system, "drills")?;
+            let trial =
+                trials.iter().find(|trial| trial["drill"] == drill["drill"]).unwrap_or(&left_out);
             row.push(verbatim(&cell(trial)?));
-            line.push(word(trial, "result")?);
+            line.push(word(trial, "outcome")?);
         }
         rows.push(row);
         lines.push(line.join(","));
@@ -66,20 +73,27 @@ fn read(systems: &[Value]) -> Result<Value, String> {
 
 fn word<'a>(trial: &'a Value, field: &str) -> Result<&'a str, String> {
     let word = trial[field].as_str().ok_or_else(|| format!("a drill lacks `{field}`"))?;
-    Ok(if word == "not-set-up" { "–" } else { word })
+    Ok(match word {
+        "not-set-up" => "–",
+        "kept-off-course" => "off course",
+        "did-not-recover" => "stuck",
+        other => other,
+    })
 }
 
 /// What a drill did on one system, and what the model predicts.
 fn cell(trial: &Value) -> Result<String, String> {
-    let count = |fate: &str| {
-        let attempts = trial["attempts"].as_array().into_iter().flatten();
-        attempts.filter(|attempt| attempt["result"] == fate).count()
+    let attempts = trial["attempts"].as_array().into_iter().flatten();
+    let runs: Vec<_> = attempts.filter(|attempt| attempt["outcome"] != "not-set-up").collect();
+    let lost = runs.iter().filter(|run| run["outcome"] == "lost").count();
+    let result = match (lost, runs.len()) {
+        (0, _) => word(trial, "outcome")?.to_owned(),
+        (3, 3) => "**lost**".to_owned(),
+        (lost, runs) => format!("**lost** in {lost} of {runs}"),
     };
-    let result = match (word(trial, "result")?, count("lost"), count("kept")) {
-        ("lost", 3, 0) => "**lost**".to_owned(),
-        ("lost", lost, kept) => format!("**lost** in {lost} of {}", lost + kept),
-        (other, ..) => other.to_owned(),
-    };
+    if trial["predicted"].is_null() {
+        return Ok(result);
+    }
     Ok(format!("{result} / {}", word(trial, "predicted")?))
 }
 
@@ -88,25 +102,36 @@ mod tests {
     use super::*;
 
     fn system(fates: &[&str]) -> Value {
-        let attempts: Vec<_> = fates.iter().map(|fate| json!({"result": fate})).collect();
+        let attempts: Vec<_> = fates.iter().map(|fate| json!({"outcome": fate})).collect();
         let trial =
-            json!({"drill": "X1", "result": fates[0], "predicted": "lost", "attempts": attempts});
+            json!({"drill": "X1", "outcome": fates[0], "predicted": "lost", "attempts": attempts});
         json!({"drills": [trial], "unfinished": []})
     }
 
     #[test]
     fn the_table_and_the_stored_file_have_each_system() {
         let kept = &["kept"][..];
-        let fates = [kept, &["not-set-up"], kept, kept, &["lost", "kept", "lost"], &["lost"; 3]];
+        let fates = [
+            kept,
+            &["not-set-up"],
+            kept,
+            kept,
+            &["lost", "kept", "lost"],
+            &["lost"; 3],
+            &["kept-off-course"],
+            kept,
+        ];
         let mut systems = fates.map(system);
+        systems[6]["drills"][0]["predicted"].take();
+        systems[7]["drills"][0]["drill"] = json!("another");
         let values = read(&systems).unwrap();
         let row = "| `X1` | kept / lost | – / lost | kept / lost | kept / lost \
-                   | **lost** in 2 of 3 / lost | **lost** / lost |";
+                   | **lost** in 2 of 3 / lost | **lost** / lost | off course | – |";
         assert_eq!(FIGURE.full(&values).lines().last(), Some(row));
         let header = klog_drill::catalogue::OBSERVED.lines().next().unwrap();
         assert_eq!(
             observed(&values).unwrap(),
-            format!("{header}\nX1,kept,–,kept,kept,lost,lost\n")
+            format!("{header}\nX1,kept,–,kept,kept,lost,lost,off course,–\n")
         );
 
         systems[5]["unfinished"] = json!(["X1-read"]);

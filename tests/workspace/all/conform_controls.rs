@@ -317,7 +317,7 @@ fn expect_of_drill(folder: &TempDir, settings: &str, code: i32, words: &str) {
 fn a_drill_passes_only_if_a_record_survives_a_failure() {
     let folder = toy(&[]);
     expect_of_drill(&folder, "ELECTS=2 KEEPS='*'", 0, "1 of 1 drill (failures tried: stop)");
-    expect_of_drill(&folder, "ELECTS=2 KEEPS='*2?'", 17, "r1 was acknowledged, and is gone");
+    expect_of_drill(&folder, "ELECTS=2 KEEPS='*[!1]?'", 17, "r1 was acknowledged, and is gone");
     expect_of_drill(&folder, r#"ON_STOP='{"declined":"no"}'"#, 3, "INCOMPLETE: 1 drill could not");
     let file = folder.path().join("toy.jsonl");
     let harmless = fs::read_to_string(&file).unwrap().replace(r#"{"stop":1}"#, r#""write""#);
@@ -328,7 +328,7 @@ fn a_drill_passes_only_if_a_record_survives_a_failure() {
 #[test]
 fn a_search_for_drills_needs_an_acknowledged_record_and_must_not_give_up() {
     let search = |flags: &[&str]| run("check", &[&["drill", "--steps", "4"], flags].concat());
-    expect(&search(&[]), 0, "klog has no drill (failures tried: kill, move, pause");
+    expect(&search(&[]), 0, "klog has no drill (failures tried: cut, drop-tail, kill, move, pause");
     expect(&search(&["--rule", "admits: refuse"]), 15, "acknowledges no record");
     expect(&search(&["--rule", "member_is_active: false"]), 3, "INCOMPLETE: no drill was found");
 }

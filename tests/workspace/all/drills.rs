@@ -14,7 +14,7 @@ use klog_drill::forecast::{Prediction, predict};
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use crate::support::{CommandResult, binary, golden, run, run_in, unwrapped};
+use crate::support::{CommandResult, binary, golden, root, run, run_in, unwrapped};
 
 // ---- The search ----
 
@@ -56,6 +56,7 @@ fn the_models_of_releases_lose_records_where_the_releases_do() {
 #[test]
 fn a_search_prints_its_drill_or_says_that_it_is_bounded() {
     let ran = run("check", &["drill", "--fault", "acknowledge-on-append", "--steps", "3"]);
+    assert!(ran.out.contains("cut b1's links"), "{}", ran.out);
     assert!(ran.out.starts_with("An operator can force a loss"), "{}{}", ran.out, ran.err);
     assert!(ran.out.contains("pause b2, which keeps its session"), "{}", ran.out);
     let ran = run("check", &["drill", "--steps", "4"]);
@@ -66,15 +67,31 @@ fn a_search_prints_its_drill_or_says_that_it_is_bounded() {
     );
 }
 
+#[test]
+fn every_released_drill_keeps_its_name_and_each_outage_has_each_order() {
+    let released = "truncate-to-hw last-replica-standing-without-elr X1 follower-hw \
+        truncate-without-leader truncate-to-hw+follower-hw epoch-lookup-exact X1-read \
+        hw-under-min-isr acknowledge-on-append acknowledge-by-follower-hw \
+        waiters-survive-lost-leadership serve-consumer-past-hw elect-outside-isr \
+        unclean-counts-as-clean";
+    let orders = |kind| [123, 132, 213, 231, 312, 321].map(|order| format!("{kind}-{order}"));
+    let outages = ["outage", "outage-lagging", "outage-drop-tail"].into_iter().flat_map(orders);
+    let drills = catalogue::stored();
+    for name in released.split(' ').map(String::from).chain(outages) {
+        assert!(drills.iter().any(|drill| drill.name == name), "{name}");
+    }
+}
+
 // ---- The verdicts ----
 
 /// A system that elects `$ELECTS` when a broker stops, and whose log keeps the values in `$KEEPS`.
 const DRIVER: &str = r#"
-echo '{"protocol":1,"system":"toy <&>"}'
+echo '{"protocol":1,"system":"toy <&>"'"$GREETS}"
 sleep 600 >/dev/null 2>&1 &
 echo $! >>helpers
 leader=1 acknowledged= values=
 while read -r line; do
+  echo "$line" >>requests
   case $line in
     *'"op":"status"'*) echo "{\"leader\":$leader,\"acknowledged\":[${acknowledged#,}]}" ;;
     *'"op":"read"'*) echo "{\"values\":[${values#,}]}" ;;
@@ -133,13 +150,28 @@ fn attempts(folder: &TempDir, driver: &str) -> (Option<i32>, Vec<String>) {
     let ran = drill(folder, driver, &["--format", "json"]);
     let report: Value = serde_json::from_str(&ran.out).expect(&ran.err);
     let attempts = report["drills"][0]["attempts"].as_array().unwrap().iter();
-    (ran.code, attempts.map(|attempt| attempt["result"].as_str().unwrap().to_owned()).collect())
+    (ran.code, attempts.map(|attempt| attempt["outcome"].as_str().unwrap().to_owned()).collect())
+}
+
+fn first_row(ran: &CommandResult) -> Value {
+    serde_json::from_str::<Value>(&ran.out).expect(&ran.err)["drills"][0].take()
+}
+
+/// What the toy driver was asked to do to its brokers.
+fn signals(folder: &TempDir) -> String {
+    let signal = |line: &str| {
+        let request: Value = serde_json::from_str(line).unwrap();
+        let op = request["op"].as_str().filter(|op| !["write", "read"].contains(op))?;
+        Some(format!("{op} {}", request.get("broker")?))
+    };
+    let requests = fs::read_to_string(folder.path().join("requests")).unwrap();
+    requests.lines().filter_map(signal).collect::<Vec<_>>().join(", ")
 }
 
 #[test]
 fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
     let folder = toy(&[json!("write")]);
-    let driver = "ELECTS=2 KEEPS='*[13]?' sh toy.sh";
+    let driver = "ELECTS=2 KEEPS='*[!2]?' sh toy.sh";
     let ran = drill(&folder, driver, &["--repeat", "2", "--junit", "toy.xml"]);
     assert_eq!(ran.code, Some(17), "{}{}", ran.out, ran.err);
     for part in [
@@ -147,8 +179,8 @@ fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
         "LOST in 2 of 2",
         "r2 was acknowledged, and is gone",
         "s stop b1 b2 leads",
-        "it has r1, r3 suspect why",
-        r"drill toy --driver 'ELECTS=2 KEEPS='\''*[13]?'\'' sh toy.sh' --drills toy.jsonl",
+        "read it again it has r1, r3, r4 suspect why",
+        r"--steps 'write, stop leader, start leader' --driver 'ELECTS=2 KEEPS='\''*[!2]?'\'' sh",
     ] {
         assert!(unwrapped(&ran.out).contains(part), "no {part:?} in {}", ran.out);
     }
@@ -159,13 +191,103 @@ fn a_loss_is_reported_with_its_steps_its_cause_and_its_command() {
 }
 
 #[test]
-fn a_missed_situation_is_tried_again_and_never_counts_as_kept() {
+fn a_drill_that_is_off_course_goes_on_but_is_no_pass_and_names_no_suspect() {
     let folder = toy(&[]);
     assert_eq!(attempts(&folder, "ELECTS=2 KEEPS='*' sh toy.sh"), (Some(0), vec!["kept".into()]));
-    let missed = vec!["not-set-up".to_owned(); 3];
+    let missed = vec!["kept-off-course".to_owned()];
     assert_eq!(attempts(&folder, "ELECTS=1 KEEPS='*' sh toy.sh"), (Some(3), missed));
-    let lost = attempts(&folder, "ELECTS=1 KEEPS='*2?' sh toy.sh");
+    let lost = attempts(&folder, "ELECTS=1 KEEPS='*[!1]?' sh toy.sh");
     assert_eq!(lost, (Some(17), vec!["lost".into()]), "a loss counts wherever it happens");
+    let row = |driver, attempts| first_row(&drill(&folder, driver, &["--format=json", attempts]));
+    let kept = row("ELECTS=1 KEEPS='*' sh toy.sh", "--attempts=2");
+    assert_eq!(kept["attempts"][1]["result"], "not-set-up");
+    assert_eq!(kept["result"], "not-set-up");
+    assert_eq!(row("ELECTS=1 KEEPS='*[!1]?' sh toy.sh", "--attempts=1")["suspects"], json!([]));
+}
+
+#[test]
+fn only_the_loss_of_the_models_record_names_suspects() {
+    let folder = toy(&[json!("write")]);
+    let file = folder.path().join("toy.jsonl");
+    fs::write(
+        &file,
+        fs::read_to_string(&file).unwrap().replace(r#""name""#, r#""record":2,"name""#),
+    )
+    .unwrap();
+    for (lost, suspects) in [(2, json!([["why"]])), (1, json!([]))] {
+        let row = first_row(&drill(
+            &folder,
+            &format!("ELECTS=2 KEEPS='*[!{lost}]?' sh toy.sh"),
+            &["--format=json"],
+        ));
+        assert_eq!((&row["result"], &row["suspects"]), (&json!("lost"), &suspects));
+    }
+}
+
+#[test]
+fn a_typed_line_names_brokers_by_role_and_is_no_pass_if_a_step_fits_nobody() {
+    let folder = toy(&[]);
+    let typed = |line| {
+        let driver = r#"GREETS=',"min_session_ms":77' ELECTS=3 KEEPS='*' sh toy.sh"#;
+        run_in(
+            folder.path(),
+            "conform",
+            &["drill", "--pace-ms=5", "--driver", driver, "--steps", line],
+        )
+    };
+    assert_eq!(typed("stop leader, write!, replace-disk leader, pause leader").code, Some(0));
+    assert_eq!(signals(&folder), "stop 1, replace-disk 1, pause 3, resume 3, start 1");
+    assert!(
+        fs::read_to_string(folder.path().join("requests")).unwrap().contains(r#""session_ms":77"#)
+    );
+    for (line, code, part) in [
+        ("kill follower, resume leader", 3, "the step `resume leader` fits no broker"),
+        ("cut leader", 3, "the driver does not offer cut"),
+        ("write", 15, "kept, without a failure"),
+    ] {
+        let ran = typed(line);
+        assert!(ran.code == Some(code) && unwrapped(&ran.out).contains(part), "{}", ran.out);
+    }
+}
+
+#[test]
+fn a_pause_withholds_nothing_from_a_leader_that_pushes() {
+    let pushing = |more: &str| {
+        let folder = toy(&[json!({"pause": 3}), json!("write")]);
+        let driver = format!(r#"GREETS=',"pushes":true{more}' ELECTS=2 KEEPS='*' sh toy.sh"#);
+        (attempts(&folder, &driver).0, signals(&folder))
+    };
+    assert_eq!(pushing(""), (Some(3), "pause 3, stop 1, resume 3, start 1".into()));
+    assert_eq!(
+        pushing(r#","offers":["cut"]"#),
+        (Some(0), "pause 3, cut 3, stop 1, heal 3, resume 3, start 1".into())
+    );
+}
+
+#[test]
+fn a_driver_of_version_1_gets_no_new_request_and_parallel_drills_keep_their_order() {
+    let folder = toy(&[]);
+    let driver = "ELECTS=2 KEEPS='*' sh toy.sh";
+    let ran = run_in(
+        folder.path(),
+        "conform",
+        &["drill", "--pace-ms=2", "--jobs=8", "--format=json", "--driver", driver],
+    );
+    let report: Value = serde_json::from_str(&ran.out).expect(&ran.err);
+    let names = |is_optional| -> Value {
+        catalogue::stored()
+            .into_iter()
+            .filter(|drill| drill.has_optional_step() == is_optional)
+            .map(|drill| drill.name)
+            .collect()
+    };
+    let rows = report["drills"].as_array().unwrap().iter();
+    assert_eq!(rows.map(|row| row["drill"].clone()).collect::<Value>(), names(false));
+    assert_eq!(report["left_out"], names(true));
+    let requests = fs::read_to_string(folder.path().join("requests")).unwrap();
+    for new in ["links", "cut", "heal", "flush", "drop-tail"] {
+        assert!(!requests.contains(&format!("{new:?}")), "{new}");
+    }
 }
 
 #[test]
@@ -173,7 +295,7 @@ fn a_system_may_elect_the_other_follower() {
     let driver = "ELECTS=3 KEEPS='*' sh toy.sh";
     assert_eq!(attempts(&toy(&[]), driver).1, ["kept"], "nothing has told the followers apart");
     let told_apart = toy(&[json!({"pause": 2})]);
-    assert_eq!(attempts(&told_apart, driver).1, ["not-set-up", "kept"]);
+    assert_eq!(attempts(&told_apart, driver).1, ["kept-off-course", "kept"]);
 }
 
 #[test]
@@ -191,7 +313,7 @@ fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
     for (driver, part) in [
         ("exit 7".to_owned(), "ended (exit status: 7) before its greeting"),
         ("echo Starting up".to_owned(), "printed `Starting up` as its greeting"),
-        (r#"echo '{"protocol":2,"system":"s"}'"#.to_owned(), "speaks protocol 2"),
+        (r#"echo '{"protocol":3,"system":"s"}'"#.to_owned(), "speaks protocol 3"),
         (greets("read -r line || exit; sleep 600 & echo $! >>helpers; wait"), "within 5 s"),
         (greets("read -r line; exit 1"), "before its response to {"),
         (responds(r#"{"leder":1}"#), "unknown field `leder`"),
@@ -210,7 +332,7 @@ fn a_driver_that_hangs_dies_or_answers_nonsense_gets_one_line() {
 #[test]
 fn a_driver_that_fails_later_leaves_the_earlier_verdicts_and_no_green_report() {
     let folder = toy(&[json!("write")]);
-    let driver = "echo >>starts; [ $(wc -l <starts) -le 2 ] && ELECTS=2 KEEPS='*[13]?' sh toy.sh";
+    let driver = "echo >>starts; [ $(wc -l <starts) -le 2 ] && ELECTS=2 KEEPS='*[!2]?' sh toy.sh";
     let ran = drill(&folder, driver, &["toy", "toy", "--junit", "toy.xml"]);
     assert_eq!(ran.code, Some(2), "{}", ran.err);
     assert!(unwrapped(&ran.out).contains("LOSES a record in 1 of 2 drills; 1 did not run"));
@@ -237,6 +359,43 @@ fn the_schema_of_the_driver_protocol_is_current() {
 #[test]
 #[ignore = "slow"]
 fn real_brokers_of_klog_keep_every_record() {
-    let ran = run("conform", &["drill", "--system", "klog", "--pace-ms", "400"]);
+    let ran = run("conform", &["drill", "--system", "klog", "--pace-ms", "400", "--jobs", "3"]);
     assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
+}
+
+// ---- The Python drivers ----
+
+fn with_python(driver: &str, flags: &[&str]) -> CommandResult {
+    let driver = format!("python3 -B {driver}");
+    let words = ["drill", "--format=json", "--driver", &driver];
+    run_in(&root().join("tests/drivers"), "conform", &[&words, flags].concat())
+}
+
+/// Runs each stored drill in turn on the mock, with one seed after another.
+fn outcomes_of_mock(mode: &str, runs: usize) -> Vec<Value> {
+    let drills = catalogue::stored();
+    klog_check::parallel::parallel_map(4, "mock", &Vec::from_iter(0..runs), |seed| {
+        let flags = [&drills[seed % drills.len()].name, "--pace-ms=4"];
+        Some(first_row(&with_python(&format!("mock.py {mode} {seed}"), &flags))["outcome"].take())
+    })
+}
+
+fn assert_kept(outcomes: &[Value]) {
+    let is_kept = |outcome: &Value| outcome == "kept" || outcome == "kept-off-course";
+    assert!(outcomes.iter().all(is_kept), "{outcomes:?}");
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn a_loss_takes_two_reads_and_a_dead_cluster_has_its_own_result() {
+    assert_kept(&outcomes_of_mock("sound", 8));
+    assert_kept(&outcomes_of_mock("flickers", 2));
+    assert_eq!(outcomes_of_mock("loses", 4), ["lost"; 4]);
+    assert_eq!(outcomes_of_mock("gone", 1), ["did-not-recover"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_slow_system_that_loses_nothing_is_never_blamed() {
+    assert_kept(&outcomes_of_mock("sound", 500));
 }

@@ -1,11 +1,13 @@
 //! `check drill`: finds the steps with which an operator can force a loss.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klog_drill::drill::{self, Drill, Promise, Situation};
 use klog_drill::find::{Findings, find};
+use klog_drill::kit::{Kit, MOST_CUTS, STEPS_FOR_WAITS};
 use klog_drill::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS, catalogue};
 use klog_protocol::fault::Fault;
 use klog_protocol::{LADDER, PLAIN, Protocol};
@@ -44,10 +46,13 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = STEPS)]
     #[arg(value_parser = clap::value_parser!(u8).range(3..=10))]
     steps: u8,
+    /// Cut single links instead of pausing, killing or isolating brokers. It takes minutes.
+    #[arg(long, conflicts_with = "all")]
+    links: bool,
     /// Write the drills to this file.
     #[arg(long, value_name = "FILE")]
     write: Option<PathBuf>,
-    /// Number of threads for --all; one per core by default.
+    /// Number of threads; one per core by default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: Option<u16>,
     /// The output format.
@@ -56,7 +61,7 @@ pub struct Args {
 }
 
 /// The result for one protocol or fault.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Searched {
     name: String,
     is_fault: bool,
@@ -65,10 +70,26 @@ struct Searched {
     racy: usize,
     unexamined: usize,
     restless: usize,
-    failures_tried: Vec<&'static str>,
+    failures_tried: BTreeSet<&'static str>,
 }
 
 impl Searched {
+    fn new(protocol: &Protocol) -> Self {
+        let added = protocol.added();
+        let is_fault = protocol.name == PLAIN && added.len() == 1;
+        let base = (!is_fault).then(|| protocol.name.clone());
+        let name = base.into_iter().chain(added).collect::<Vec<_>>().join("+");
+        Self { name, is_fault, ..Self::default() }
+    }
+
+    fn count(&mut self, findings: &Findings) {
+        self.states += findings.states;
+        self.racy += findings.racy;
+        self.unexamined += findings.unexamined;
+        self.restless += findings.restless;
+        self.failures_tried.extend(&findings.tried);
+    }
+
     /// Returns the exit code, and the sentence that explains it. To find a drill is a success.
     fn verdict(&self, drills: &[Drill]) -> (u8, String) {
         let name = &self.name;
@@ -80,7 +101,8 @@ impl Searched {
             let why = "acknowledges no record, so no drill can lose one";
             return (exit::NO_WITNESS, format!("VACUOUS: {name} {why}."));
         }
-        let tried = format!("(failures tried: {})", self.failures_tried.join(", "));
+        let tried =
+            format!("(failures tried: {})", Vec::from_iter(self.failures_tried.clone()).join(", "));
         if self.unexamined + self.restless > 0 {
             let why = "but the search gave up on some steps";
             let sentence = format!("INCOMPLETE: no drill was found for {name} {tried}, {why}.");
@@ -93,26 +115,16 @@ impl Searched {
 
 pub fn drill(args: &Args) -> CommandResult {
     let protocols = if args.all { every_protocol()? } else { vec![args.what.model().resolve()?.1] };
-    let (mut drills, mut searched) = (Vec::new(), Vec::new());
-    for (protocol, findings) in protocols.iter().zip(search_each(&protocols, args)) {
-        let add = |found| catalogue::add(&mut drills, found, protocol);
-        let mut names: Vec<String> = findings.drills.into_iter().map(add).collect();
-        names.dedup();
-        let added = protocol.added();
-        let is_fault = protocol.name == PLAIN && added.len() == 1;
-        let base = (!is_fault).then(|| protocol.name.clone());
-        let name = base.into_iter().chain(added).collect::<Vec<_>>().join("+");
-        let Findings { states, racy, unexamined, restless, tried, .. } = findings;
-        searched.push(Searched {
-            name,
-            is_fault,
-            drills: names,
-            states,
-            racy,
-            unexamined,
-            restless,
-            failures_tried: tried.into_iter().collect(),
-        });
+    let kits: &[Kit] = if args.links { &[Kit::Links] } else { &Kit::USUAL };
+    let mut searched: Vec<Searched> = protocols.iter().map(Searched::new).collect();
+    let mut drills = Vec::new();
+    for (kit, at, findings) in search_each(kits, &protocols, args) {
+        searched[at].count(&findings);
+        for found in findings.drills {
+            let mut names = catalogue::add(&mut drills, found, &protocols[at], kit);
+            names.retain(|name| !searched[at].drills.contains(name));
+            searched[at].drills.extend(names);
+        }
     }
     drills.iter_mut().for_each(catalogue::complete_causes);
     if let Some(file) = &args.write {
@@ -138,27 +150,35 @@ fn every_protocol() -> Result<Vec<Protocol>, String> {
     named.map(names::protocol).chain(faults).collect()
 }
 
-fn search_each(protocols: &[Protocol], args: &Args) -> Vec<Findings> {
+/// Returns each kit with the index of each protocol, and what was found.
+fn search_each(kits: &[Kit], protocols: &[Protocol], args: &Args) -> Vec<(Kit, usize, Findings)> {
     let (counter, done) = (Counter::new("searches"), AtomicUsize::new(0));
-    let order: Vec<usize> = (0..protocols.len()).collect();
-    parallel_map(threads(args.threads), "drill", &order, |at| {
-        let findings = find(&protocols[at], args.steps);
+    let order: Vec<usize> = (0..kits.len() * protocols.len()).collect();
+    parallel_map(threads(args.threads), "drill", &order, |number| {
+        let (kit, at) = (kits[number / protocols.len()], number % protocols.len());
+        // The last protocols have the fewest faults, and so the simplest drills.
+        let at = if kit == Kit::Moves { at } else { protocols.len() - 1 - at };
+        let findings = find(&protocols[at], args.steps, kit);
         if args.all {
-            counter.show(done.fetch_add(1, Ordering::Relaxed) + 1, protocols.len());
+            counter.show(done.fetch_add(1, Ordering::Relaxed) + 1, order.len());
         }
-        Some(findings)
+        Some((kit, at, findings))
     })
 }
 
 fn answer(verdict: &str, drills: &[Drill]) -> String {
     let mut text = wrap("", verdict);
-    for drill in drills {
+    for orders in drills.chunk_by(|one, other| one.steps == other.steps) {
+        let drill = orders.iter().find(|drill| !drill.causes.is_empty()).unwrap_or(&orders[0]);
         let lost = match drill.loses {
             Promise::Acknowledged => "an acknowledged record",
             _ => "a record that a consumer has read",
         };
         let _ = write!(text, "\n{}", wrap("", &format!("{} loses {lost}:", drill.name)));
         text += &steps(drill);
+        if orders.len() > 1 {
+            text += "      Each other order of return is a drill too.\n";
+        }
     }
     text
 }
@@ -175,6 +195,9 @@ pub fn steps(drill: &Drill) -> String {
         };
         rows.push([format!("{:>4}", at + 1), step.describe(&operations, at), change]);
         before = step.then[0].clone();
+    }
+    for broker in &drill.returns {
+        rows.push([format!("{:>4}", rows.len() + 1), format!("start b{broker}"), String::new()]);
     }
     align(&rows, &[])
 }
@@ -200,11 +223,19 @@ fn overview(searched: &[Searched], drills: &[Drill]) -> String {
 
 fn bounds(args: &Args, searched: &[Searched]) -> String {
     let total = |figure: fn(&Searched) -> usize| searched.iter().map(figure).sum::<usize>() as u64;
+    let kits = if args.links {
+        format!("It cuts at most {MOST_CUTS} links.")
+    } else {
+        format!(
+            "It has pauses, or cuts off one broker at a time, or only kills, with {STEPS_FOR_WAITS} \
+             more steps."
+        )
+    };
     let mut text = format!(
         "Bounded: {} with three replicas and min ISR 2. A drill endangers a record within {} \
          steps, of which at most {MOST_DISRUPTIONS} kill, stop or move, and loses it within \
          {FINISHING_STEPS} more. It writes within its first {FIRST_WRITE} steps, at most \
-         {MOST_WRITES} times, and replaces at most one disk.",
+         {MOST_WRITES} times, and harms at most one disk. {kits}",
         counted(total(|one| one.states), "states"),
         args.steps
     );

@@ -115,7 +115,9 @@ fn drills() -> Markup {
             "A drill is a list of signals and writes that loses a record in the model of some bug. "
             "Each ran on three brokers with min ISR 2, and pauses held the window of its race \
              open. "
-            "A dash means that it could not be set up. "
+            "A dash means that it could not be set up, and an empty cell that it was not run. "
+            "Off course means that the records were kept, but the cluster did not follow the model. "
+            "A cluster that is stuck took no write at the end. "
             code { "conform drill DRILL --system SYSTEM" } " repeats a run."
         }
         div.wide tabindex="0" {
@@ -137,6 +139,7 @@ fn drills() -> Markup {
 fn steps(drill: &Drill) -> Markup {
     let operations = drill.operations();
     let steps = drill.steps.iter().enumerate().map(|(at, step)| step.describe(&operations, at));
+    let steps = steps.chain(drill.returns.iter().map(|broker| format!("start b{broker}")));
     html! {
         details {
             summary { (drill.name) }

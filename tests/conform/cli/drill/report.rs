@@ -1,9 +1,9 @@
 //! The results of `conform drill`, as text, JSON and JUnit XML.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use klog_check::cli::drill::steps;
 use klog_check::cli::invocation::quoted;
@@ -19,21 +19,29 @@ use serde_json::{Value, json};
 
 use super::Args;
 use crate::cli::{DIFFERS, USAGE, Verdict};
-use crate::drill::attempt::Record;
-use crate::drill::trial::{Fate, Trial};
+use crate::drill::attempt::Script;
+use crate::drill::record::{Event, Outcome, Record, number};
+use crate::drill::trial::Trial;
+
+/// With more drills than this, only `--verbose` says where each has left its course.
+const MOST_EXPLAINED: usize = 3;
 
 pub struct Row<'a> {
-    pub drill: &'a Drill,
+    pub script: &'a Script,
     pub trial: Trial,
     pub prediction: Option<Prediction>,
 }
 
 pub struct Report<'a> {
     args: &'a Args,
-    drills: &'a [Drill],
+    scripts: &'a [Script],
     pub system: String,
     protocol: Option<String>,
-    rows: Vec<Row<'a>>,
+    /// By the index of the script.
+    rows: BTreeMap<usize, Row<'a>>,
+    /// The drills with an optional step that the driver does not offer.
+    pub left_out: Vec<Script>,
+    started: Instant,
 }
 
 pub fn list(drills: &[Drill]) -> String {
@@ -48,18 +56,37 @@ pub fn list(drills: &[Drill]) -> String {
 impl Row<'_> {
     /// Whether the records were kept, but nothing has endangered them.
     fn is_vacuous(&self) -> bool {
-        self.trial.fate() == Fate::Kept && self.trial.decisive().failures_tried.is_empty()
+        self.trial.outcome() == Outcome::Kept && self.trial.decisive().failures_tried.is_empty()
     }
 
     fn result(&self) -> String {
-        let lost = self.trial.count(Fate::Lost);
-        match (self.trial.fate(), lost + self.trial.count(Fate::Kept)) {
+        let lost = self.trial.count(Outcome::Lost);
+        match (self.trial.outcome(), self.trial.records.len() - self.trial.count(Outcome::NotSetUp))
+        {
             _ if self.is_vacuous() => "kept, without a failure".into(),
-            (Fate::Kept, _) => "kept".into(),
-            (Fate::Lost, 1) => "LOST".into(),
-            (Fate::Lost, runs) => format!("LOST in {lost} of {runs}"),
-            (Fate::NotSetUp, _) => "could not be set up".into(),
+            (Outcome::Lost, runs @ 2..) => format!("LOST in {lost} of {runs}"),
+            (outcome, _) => outcome.words().into(),
         }
+    }
+
+    /// The drill whose causes would explain a loss, or why there is none.
+    fn suspect(&self) -> Result<&Drill, String> {
+        let record = self.trial.decisive();
+        if let Some(why) = &record.missed {
+            return Err(format!("the drill was off course: {why}"));
+        }
+        let drill = self.script.drill().ok_or("the model has not found these steps")?;
+        let is_lost = |lost: &u8| record.lost.iter().any(|value| number(value) == Some(*lost));
+        match drill.record.filter(|expected| !is_lost(expected)) {
+            Some(expected) => Err(format!("the model's faults would lose r{expected}")),
+            None => Ok(drill),
+        }
+    }
+
+    /// Why the drill has neither lost nor kept a record on its course.
+    fn excuse(&self) -> String {
+        let why = self.trial.decisive().missed.as_deref().unwrap_or_default();
+        format!("{}: {why}", self.trial.outcome().words())
     }
 
     fn predicted(&self) -> &'static str {
@@ -74,75 +101,102 @@ impl Row<'_> {
 
     /// Whether the system and its model both have a result, and the two differ.
     fn contradicts_model(&self) -> bool {
-        matches!(
-            (self.trial.fate(), self.prediction),
-            (Fate::Kept, Some(Prediction::Lost | Prediction::NotSetUp))
-                | (Fate::Lost, Some(Prediction::Kept | Prediction::NotSetUp))
-        )
+        self.trial.decisive().missed.is_none()
+            && matches!(
+                (self.trial.outcome(), self.prediction),
+                (Outcome::Kept, Some(Prediction::Lost | Prediction::NotSetUp))
+                    | (Outcome::Lost, Some(Prediction::Kept | Prediction::NotSetUp))
+            )
     }
 }
 
 /// Says which records are lost, and what the clients were told of them.
 fn loss(record: &Record) -> String {
-    let fate = |value: &&str| {
-        let was_acknowledged = record.acknowledged.contains(*value);
-        format!(
-            "{value} was {}",
-            if was_acknowledged { "acknowledged" } else { "read by a consumer" }
-        )
+    let (acknowledged, read): (Vec<_>, Vec<_>) =
+        record.lost.iter().cloned().partition(|value| record.acknowledged.contains(value));
+    let clause = |(values, how): (Vec<String>, &str)| {
+        Some(match values.split_last()? {
+            (only, []) => format!("{only} was {how}, and is gone"),
+            (last, others) => format!("{} and {last} were {how}, and are gone", others.join(", ")),
+        })
     };
-    let lost = record.lost();
-    let fates: Vec<String> = lost.iter().map(fate).collect();
-    format!("{}, and {} gone", fates.join(", "), if lost.len() == 1 { "is" } else { "are" })
+    let clauses = [(acknowledged, "acknowledged"), (read, "read by a consumer")];
+    clauses.into_iter().filter_map(clause).collect::<Vec<_>>().join("; ")
 }
 
 fn events(record: &Record) -> String {
-    let row = |event: &crate::drill::attempt::Event| {
+    let row = |event: &Event| {
         [format!("{:>7.1} s", event.seconds), event.step.clone(), event.then.clone()]
     };
     align(&record.events.iter().map(row).collect::<Vec<_>>(), &[])
 }
 
 impl<'a> Report<'a> {
-    pub fn new(args: &'a Args, drills: &'a [Drill], protocol: Option<&Protocol>) -> Self {
+    pub fn new(args: &'a Args, scripts: &'a [Script], protocol: Option<&Protocol>) -> Self {
         let name = |protocol: &Protocol| [vec![protocol.name.clone()], protocol.added()].concat();
         let protocol = protocol.map(|protocol| name(protocol).join("+"));
-        Self { args, drills, system: "the system".into(), protocol, rows: Vec::new() }
+        Self {
+            args,
+            scripts,
+            system: "the system".into(),
+            protocol,
+            rows: BTreeMap::new(),
+            left_out: Vec::new(),
+            started: Instant::now(),
+        }
     }
 
     /// Adds a row, and shows it as progress.
-    pub fn add(&mut self, row: Row<'a>) {
-        print_error(&format!("conform: {}: {}", row.drill.name, row.result()));
-        self.rows.push(row);
+    pub fn add(&mut self, at: usize, row: Row<'a>) {
+        print_error(&format!("conform: {}: {}", row.script.name(), row.result()));
+        self.rows.insert(at, row);
     }
 
-    fn with(&self, fate: Fate) -> impl Iterator<Item = &Row<'a>> {
-        self.rows.iter().filter(move |row| row.trial.fate() == fate)
+    fn with(&self, outcome: Outcome) -> impl Iterator<Item = &Row<'a>> {
+        self.rows.values().filter(move |row| row.trial.outcome() == outcome)
+    }
+
+    fn inconclusive(&self) -> impl Iterator<Item = &Row<'a>> {
+        self.rows.values().filter(|row| !row.trial.outcome().is_conclusive())
+    }
+
+    /// Counts the drills of each inconclusive result, as clauses.
+    fn doubts(&self) -> Vec<String> {
+        let kinds = [
+            (Outcome::KeptOffCourse, "kept every record, but went off course"),
+            (Outcome::DidNotRecover, "left a cluster that did not recover"),
+            (Outcome::NotSetUp, "could not be set up"),
+        ];
+        let clause = |(outcome, words)| {
+            let count = self.with(outcome).count() as u64;
+            (count > 0).then(|| format!("{} {words}", counted(count, "drills")))
+        };
+        kinds.into_iter().filter_map(clause).collect()
     }
 
     /// The drills that have no row, because the command has not reached them or has failed.
-    fn unfinished(&self) -> &[Drill] {
-        &self.drills[self.rows.len()..]
+    pub fn unfinished(&self) -> Vec<&str> {
+        let open = (0..self.scripts.len()).filter(|at| !self.rows.contains_key(at));
+        open.map(|at| self.scripts[at].name()).collect()
     }
 
     fn seconds(&self) -> f64 {
-        self.rows.iter().map(|row| row.trial.seconds).sum::<f64>().abs()
+        self.rows.values().map(|row| row.trial.seconds).sum::<f64>().abs()
     }
 
     pub fn verdict(&self) -> Verdict {
         let unfinished = self.unfinished().first().map(|_| USAGE);
-        let loss = self.with(Fate::Lost).next().map(|_| DIFFERS);
-        let missed = self.with(Fate::NotSetUp).count() as u64;
-        let not_set_up = format!("{} could not be set up", counted(missed, "drills"));
+        let loss = self.with(Outcome::Lost).next().map(|_| DIFFERS);
+        let doubts = self.doubts().join("; ");
         let spared = "a drill has caused no failure; add a pause, kill, stop or move to it";
         Verdict::of(unfinished.or(loss))
-            .incomplete_if(missed > 0, &not_set_up)
-            .vacuous_if(self.rows.iter().any(Row::is_vacuous), spared)
+            .incomplete_if(!doubts.is_empty(), &doubts)
+            .vacuous_if(self.rows.values().any(Row::is_vacuous), spared)
     }
 
     /// The kinds of failure in the drills that have kept every record.
     fn survived(&self) -> BTreeSet<&'static str> {
-        self.with(Fate::Kept)
+        self.with(Outcome::Kept)
             .flat_map(|row| &row.trial.decisive().failures_tried)
             .copied()
             .collect()
@@ -150,28 +204,47 @@ impl<'a> Report<'a> {
 
     pub fn text(&self) -> String {
         let mut text = wrap("", &self.headline()) + "\n" + &self.table();
-        for row in self.with(Fate::NotSetUp) {
-            let why = row.trial.decisive().missed.as_deref().unwrap_or_default();
-            let line = format!("{} could not be set up: {why}.", row.drill.name);
-            let _ = write!(text, "\n{}", wrap("", &line));
-        }
-        for row in self.with(Fate::Lost) {
-            let _ = write!(text, "\n{}", self.details(row));
-        }
-        for row in self.rows.iter().filter(|_| self.args.verbose) {
+        let is_short = self.args.verbose || self.rows.len() <= MOST_EXPLAINED;
+        let explained = self
+            .inconclusive()
+            .filter(|row| is_short || row.trial.outcome() != Outcome::KeptOffCourse);
+        let excuses =
+            explained.map(|row| wrap("", &format!("{} {}.", row.script.name(), row.excuse())));
+        let mut parts = vec![excuses.collect::<String>()];
+        let mut losses: Vec<_> = self.with(Outcome::Lost).collect();
+        losses.sort_by_key(|row| row.trial.decisive().steps.steps.len());
+        let detailed = if is_short { losses.len() } else { 1 };
+        parts.extend(losses.iter().take(detailed).map(|row| self.details(row)));
+        let brief =
+            |row: &&Row<'_>| format!("{}: {}\n", row.script.name(), row.trial.decisive().steps);
+        parts.push(losses.iter().skip(detailed).map(brief).collect());
+        for row in self.rows.values().filter(|_| self.args.verbose || self.args.steps.is_some()) {
             for (number, record) in (1..).zip(&row.trial.records) {
-                let missed = record.missed.as_deref().unwrap_or("it reached its end");
-                let title = format!("{}, attempt {number}: {missed}.", row.drill.name);
-                let _ = write!(text, "\n{}{}", wrap("", &title), events(record));
+                let is_shown =
+                    record.outcome == Outcome::Lost && std::ptr::eq(record, row.trial.decisive());
+                let title = format!(
+                    "{}, attempt {number}: {}.\n",
+                    row.script.name(),
+                    record.outcome.words()
+                );
+                parts.extend(
+                    (!is_shown && !record.events.is_empty()).then(|| title + &events(record)),
+                );
             }
+        }
+        for part in parts.iter().filter(|part| !part.is_empty()) {
+            let _ = write!(text, "\n{part}");
         }
         text
     }
 
     fn headline(&self) -> String {
-        let count = |fate| self.with(fate).count();
-        let (system, drills) = (&self.system, counted(self.drills.len() as u64, "drills"));
-        let mut text = match (count(Fate::Lost), count(Fate::Kept)) {
+        let count = |outcome| self.with(outcome).count();
+        let (system, drills) = (&self.system, counted(self.scripts.len() as u64, "drills"));
+        let mut text = match (count(Outcome::Lost), count(Outcome::Kept)) {
+            (0, 0) if count(Outcome::KeptOffCourse) + count(Outcome::DidNotRecover) > 0 => {
+                format!("{system} shows no loss in {drills}")
+            }
             (0, 0) => format!("{system} has no verdict in {drills}"),
             (0, kept) => {
                 let tried = named(&self.survived());
@@ -181,15 +254,17 @@ impl<'a> Report<'a> {
             }
             (lost, _) => format!("{system} LOSES a record in {lost} of {drills}"),
         };
-        let others = [
-            (count(Fate::NotSetUp), "could not be set up"),
-            (self.unfinished().len(), "did not run, because the driver failed"),
-        ];
-        for (drills, fate) in others.into_iter().filter(|other| other.0 > 0) {
-            let _ = write!(text, "; {drills} {fate}");
+        for doubt in self.doubts() {
+            let _ = write!(text, "; {doubt}");
         }
-        let _ = write!(text, ". That took {:.0} s.", self.seconds());
-        let contradictions = self.rows.iter().filter(|row| row.contradicts_model()).count();
+        if let unfinished @ 1.. = self.unfinished().len() {
+            let _ = write!(text, "; {unfinished} did not run, because the driver failed");
+        }
+        let _ = write!(text, ". That took {:.0} s.", self.started.elapsed().as_secs_f64());
+        if let left_out @ 1.. = self.left_out.len() {
+            let _ = write!(text, " A driver that offers cut and drop-tail gets {left_out} more.");
+        }
+        let contradictions = self.rows.values().filter(|row| row.contradicts_model()).count();
         if let (Some(protocol), 1..) = (&self.protocol, contradictions) {
             let _ = write!(text, " The model {protocol} is wrong about {contradictions}.");
         }
@@ -199,9 +274,9 @@ impl<'a> Report<'a> {
     fn table(&self) -> String {
         let model = if self.protocol.is_some() { "model" } else { "" };
         let mut rows = vec![["drill", "seconds", "result", model].map(String::from)];
-        for row in &self.rows {
+        for row in self.rows.values() {
             let seconds = format!("{:.0}", row.trial.seconds);
-            rows.push([row.drill.name.clone(), seconds, row.result(), row.predicted().into()]);
+            rows.push([row.script.name().into(), seconds, row.result(), row.predicted().into()]);
         }
         align(&rows, &[1])
     }
@@ -211,22 +286,32 @@ impl<'a> Report<'a> {
         let session = Duration::from_millis(record.session_ms).as_secs_f64();
         let title = format!(
             "{}: {}. The session timeout was {session:.1} s.",
-            row.drill.name,
+            row.script.name(),
             loss(record)
         );
-        let cause = match &record.missed {
-            Some(why) => format!("perhaps none that is known, because {why}"),
-            None => row.drill.explanation(),
-        };
+        let cause =
+            row.suspect().map_or_else(|why| format!("none, because {why}"), Drill::explanation);
+        let typed = format!("--steps {}", quoted(Path::new(&record.steps.to_string())));
         wrap("", &title)
             + &events(record)
             + &wrap("  suspect ", &cause)
-            + &format!("  repeat  {}\n", self.command(row.drill))
+            + &format!("  repeat  {}\n", self.command(&typed, record.pace_ms))
     }
 
     /// The command that runs this drill alone.
-    fn command(&self, drill: &Drill) -> String {
-        let Args { built_in, driver, drills, pace_ms, .. } = self.args;
+    fn command_of(&self, script: &Script) -> String {
+        let (drill, file) = match script {
+            Script::Found(drill) => (drill.name.clone(), self.args.drills.as_deref()),
+            Script::Typed(line) => {
+                (format!("--steps {}", quoted(Path::new(&line.to_string()))), None)
+            }
+        };
+        let file = file.map(|file| format!(" --drills {}", quoted(file)));
+        self.command(&drill, self.args.pace_ms) + &file.unwrap_or_default()
+    }
+
+    fn command(&self, drill: &str, pace_ms: u64) -> String {
+        let Args { built_in, driver, .. } = self.args;
         let is_by_cargo =
             std::env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == "klog-conform");
         let features = if cfg!(feature = "mutants") { " --features mutants" } else { "" };
@@ -235,33 +320,38 @@ impl<'a> Report<'a> {
         } else {
             quoted(Path::new(&std::env::args_os().next().unwrap_or_default()))
         }];
-        words.push(format!("drill {}", drill.name));
+        words.push(format!("drill {drill}"));
         words.extend(driver.iter().map(|line| format!("--driver {}", quoted(Path::new(line)))));
         words.extend(built_in.system.map(|system| format!("--system {system:?}").to_lowercase()));
         words.extend(
             built_in.release.iter().map(|release| format!("--release {}", release.number())),
         );
         words.extend(built_in.mutant_flags());
-        words.extend(drills.iter().map(|file| format!("--drills {}", quoted(file))));
-        words.extend((*pace_ms != super::PACE_MS).then(|| format!("--pace-ms {pace_ms}")));
+
+        words.extend((pace_ms != super::PACE_MS).then(|| format!("--pace-ms {pace_ms}")));
         words.join(" ")
     }
 
     pub fn json(&self) -> Value {
         let attempt = |record: &Record| {
             let mut attempt = json!(record);
-            attempt["result"] = json!(Fate::of(record));
-            attempt["lost"] = json!(record.lost());
+            attempt["result"] = json!(record.outcome.coarse());
+
             attempt
         };
         let drill = |row: &Row<'_>| {
+            let suspect = row.suspect().ok().filter(|_| row.trial.outcome() == Outcome::Lost);
+            let causes =
+                |drill: Option<&Drill>| drill.map_or_else(Vec::new, |drill| drill.causes.clone());
             json!({
-                "drill": row.drill.name,
-                "result": row.trial.fate(),
+                "drill": row.script.name(),
+                "result": row.trial.outcome().coarse(),
+                "outcome": row.trial.outcome(),
                 "predicted": row.prediction,
-                "causes": row.drill.causes,
+                "causes": causes(row.script.drill()),
+                "suspects": causes(suspect),
                 "seconds": row.trial.seconds,
-                "repeat": self.command(row.drill),
+                "repeat": self.command_of(row.script),
                 "attempts": row.trial.records.iter().map(attempt).collect::<Vec<_>>(),
             })
         };
@@ -269,41 +359,42 @@ impl<'a> Report<'a> {
             "schema": "klog-conform-drill/1",
             "system": self.system,
             "protocol": self.protocol,
-            "drills": self.rows.iter().map(drill).collect::<Vec<_>>(),
-            "unfinished": self.unfinished().iter().map(|drill| &drill.name).collect::<Vec<_>>(),
+            "drills": self.rows.values().map(drill).collect::<Vec<_>>(),
+            "unfinished": self.unfinished(),
+            "left_out": self.left_out.iter().map(Script::name).collect::<Vec<_>>(),
             "seconds": self.seconds(),
         })
     }
 
-    /// A drill that could not be set up is skipped, and one that has not ended is an error. If
+    /// An inconclusive drill is skipped, and one that has not ended is an error. If
     /// the command does not pass although no drill fails, one more test case fails and says why.
     pub fn junit(&self) -> String {
         let verdict = self.verdict();
         let more = usize::from(verdict.reason().is_some());
-        let failures = self.with(Fate::Lost).count() + more;
-        let skipped = self.with(Fate::NotSetUp);
+        let failures = self.with(Outcome::Lost).count() + more;
+        let skipped = self.inconclusive();
         let file = html! {
             (PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"))
-            testsuite name=(self.system) tests=(self.drills.len() + more) failures=(failures)
+            testsuite name=(self.system) tests=(self.scripts.len() + more) failures=(failures)
                 errors=(self.unfinished().len())
                 skipped=(skipped.count()) time=(format!("{:.3}", self.seconds())) {
-                @for row in &self.rows {
+                @for row in self.rows.values() {
                     @let record = row.trial.decisive();
                     "\n"
-                    testcase name=(row.drill.name) classname=(self.system)
+                    testcase name=(row.script.name()) classname=(self.system)
                         time=(format!("{:.3}", row.trial.seconds)) {
-                        @match row.trial.fate() {
-                            Fate::Kept => {},
-                            Fate::Lost => {
+                        @match row.trial.outcome() {
+                            Outcome::Kept => {},
+                            Outcome::Lost => {
                                 failure type="loss" message=(loss(record)) { (self.details(row)) }
                             },
-                            Fate::NotSetUp => { skipped message=[&record.missed] {} },
+                            _ => { skipped message=(row.excuse()) {} },
                         }
                     }
                 }
                 @for drill in self.unfinished() {
                     "\n"
-                    testcase name=(drill.name) classname=(self.system) time="0" {
+                    testcase name=(drill) classname=(self.system) time="0" {
                         error type="unfinished" message="conform ended before this drill did" {}
                     }
                 }

@@ -1,0 +1,129 @@
+//! Decides by what the clients were told whether a record is lost.
+//!
+//! A read counts only if it reaches a new, acknowledged record, which shows that the high watermark
+//! has caught up. A record is lost if two such reads miss it, and the cluster settles between them.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::driver::Obstacle;
+use super::operator::{Operator, listed};
+use super::protocol::Request;
+use super::record::{number, value};
+
+/// The paces between a read that misses a record and the next write.
+const SETTLING: u32 = 3;
+const WRITE_TRIES: u32 = 16;
+const READ_TRIES: u32 = 10;
+/// The most reads that may each miss other records than the one before.
+const MOST_READS: usize = 6;
+/// The paces within which all brokers should be in the ISR.
+const SYNC_PATIENCE: u32 = 12;
+
+/// Notes the log and what it has lost. It fails if the cluster does not recover.
+pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
+    let mut told = operator.record.read.clone();
+    let mut suspected = BTreeSet::new();
+    for _ in 0..MOST_READS {
+        operator.writes += 1;
+        let log = write_and_read(operator).map_err(|obstacle| match obstacle {
+            Obstacle::Missed(why) if !suspected.is_empty() => {
+                let values = listed(&Vec::from_iter(suspected.clone()));
+                Obstacle::Missed(format!("one read missed {values}, and then {why}"))
+            }
+            other => other,
+        })?;
+        operator.tell(if suspected.is_empty() { "read the log" } else { "read it again" });
+        operator.add_news(&format!("it has {}", listed(&log)));
+        told.extend(operator.record.acknowledged.iter().chain(&log).cloned());
+        let missing: BTreeSet<String> =
+            told.iter().filter(|value| !log.contains(value)).cloned().collect();
+        operator.record.lost = missing.intersection(&suspected).cloned().collect();
+        if missing.is_empty() || !operator.record.lost.is_empty() {
+            operator.record.log = Some(log);
+            return Ok(());
+        }
+        suspected = missing;
+        sleep(operator.pace * SETTLING);
+    }
+    Err(Obstacle::Missed(format!("each of {MOST_READS} reads missed other records")))
+}
+
+/// Writes the current record until it is acknowledged. Every broker must run.
+pub fn write(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
+    write_until(operator, |_, _| Ok(Some(())))
+}
+
+fn write_and_read(operator: &mut Operator<'_>) -> Result<Vec<String>, Obstacle> {
+    write_until(operator, |operator, patience| {
+        for _ in 0..READ_TRIES {
+            let is_new = |value: &String| number(value) == Some(operator.writes);
+            let new: Vec<String> = operator
+                .record
+                .acknowledged
+                .iter()
+                .filter(|value| is_new(value))
+                .cloned()
+                .collect();
+            let log = read(operator)?.unwrap_or_default();
+            if log.iter().any(|value| new.contains(value)) {
+                return Ok(Some(log));
+            }
+            sleep(patience / READ_TRIES);
+        }
+        Ok(None)
+    })
+}
+
+/// Writes the current record until it is acknowledged and `then` succeeds, with growing patience.
+/// Each try has its own value, so that no acknowledgement is taken for that of another.
+fn write_until<T>(
+    operator: &mut Operator<'_>,
+    then: impl Fn(&mut Operator<'_>, Duration) -> Result<Option<T>, Obstacle>,
+) -> Result<T, Obstacle> {
+    // A faulty replica may never rejoin the ISR, and that must not hide a loss.
+    operator.until(operator.pace * SYNC_PATIENCE, Operator::is_whole)?;
+    let is_acknowledged = |now: &Operator<'_>| now.seen.acknowledged.contains(&now.writes);
+    for tries in 1..=WRITE_TRIES {
+        let patience = (operator.pace + operator.session / 8) * tries.max(2) / 4;
+        if !operator.until(patience, Operator::is_led)? {
+            continue;
+        }
+        let value = value(operator.writes, tries);
+        operator.tell(&format!("write {value}"));
+        let sent = operator.driver.ask(&Request::Write { broker: operator.roles.leader, value });
+        tolerated(operator, sent)?;
+        if operator.until(patience, is_acknowledged)?
+            && let Some(found) = then(operator, patience)?
+        {
+            return Ok(found);
+        }
+    }
+    let what = if is_acknowledged(operator) {
+        "no consumer could read a new record"
+    } else {
+        "no write was acknowledged"
+    };
+    // This read proves no loss, because the high watermark may be behind.
+    let log = read(operator)?.map(|log| format!(", and a consumer gets {}", listed(&log)));
+    let (seen, log) = (&operator.seen, log.unwrap_or_default());
+    Err(Obstacle::Missed(format!("with every broker started, {what}; {seen}{log}")))
+}
+
+fn read(operator: &mut Operator<'_>) -> Result<Option<Vec<String>>, Obstacle> {
+    operator.look()?;
+    let Some(leader) = operator.running_leader() else { return Ok(None) };
+    let values = operator.driver.read(leader);
+    tolerated(operator, values)
+}
+
+/// Notes an error of a request that can be repeated.
+pub fn tolerated<T>(
+    operator: &mut Operator<'_>,
+    response: Result<T, Obstacle>,
+) -> Result<Option<T>, Obstacle> {
+    let Err(Obstacle::Missed(why)) = &response else { return response.map(Some) };
+    operator.add_news(why);
+    Ok(None)
+}

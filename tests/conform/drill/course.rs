@@ -1,0 +1,174 @@
+//! Takes the steps of one of the model's drills, and compares the cluster with the model after each.
+//!
+//! Once the two differ, the drill is off course. It goes on, and whichever broker leads takes the
+//! part of the model's leader.
+
+use klog_drill::drill::{Drill, Situation, Step};
+use klog_drill::operation::{Link, Operation};
+use klog_terms::action::Node;
+
+use super::driver::Obstacle;
+use super::operator::Operator;
+
+/// The paces within which a system must show the model's ISR, or else its acknowledgements.
+const ISR_PATIENCE: u32 = 10;
+const ACKNOWLEDGEMENT_PATIENCE: u32 = 2;
+
+/// The driver's broker for each of the model's.
+#[derive(Clone)]
+struct Cast(Vec<Node>);
+
+/// Returns the order in which the brokers are to return. With `is_swapped`, b2 and b3 swap their
+/// parts, for a system that prefers the other one in elections.
+pub fn follow(
+    operator: &mut Operator<'_>,
+    drill: &Drill,
+    is_swapped: bool,
+) -> Result<Vec<Node>, Obstacle> {
+    let mut cast = Cast(operator.roles.initial.clone());
+    if is_swapped {
+        cast.0.swap(1, 2);
+    }
+    for (at, step) in drill.steps.iter().enumerate() {
+        let is_hurried = drill.steps.get(at + 1).is_some_and(|next| next.at_once);
+        if !operator.is_on_course() {
+            cast.follow_leader(operator, &drill.steps[at.saturating_sub(1)]);
+        }
+        let operation = step.operation.renamed(|part| cast.broker(part));
+        let former_leader = operator.roles.leader;
+        take(operator, operation, is_hurried)?;
+        if is_hurried && operation.silences() {
+            continue;
+        }
+        if operator.is_on_course() {
+            cast.await_step(operator, step)?;
+        }
+        if !is_hurried {
+            operator.rest(operation)?;
+        }
+        if operator.is_on_course() && !(operator.look()? && cast.reaches(operator, step)) {
+            let expected = cast.situation(operator, &step.then[0]);
+            let leaders = [expected.leader, operator.seen.leader];
+            operator.record.elected_another = former_leader == operator.roles.initial[0]
+                && leaders[0] != leaders[1]
+                && leaders.iter().all(|leader| leader.is_some_and(|new| new != former_leader));
+            let why = difference(&operator.seen, &expected);
+            operator.leave_course(format!("after step {} ({}), {why}", at + 1, operation.name()));
+        }
+    }
+    Ok(drill.returns.iter().chain(&[1, 2, 3]).map(|part| cast.broker(*part)).collect())
+}
+
+fn take(
+    operator: &mut Operator<'_>,
+    operation: Operation,
+    is_hurried: bool,
+) -> Result<(), Obstacle> {
+    let needs_leader = matches!(operation, Operation::Write | Operation::Read | Operation::Move(_));
+    if needs_leader && !operator.can_take(operation) {
+        // A correct system may lack the leader or the member of the ISR that a faulty one has.
+        if operator.is_on_course() {
+            operator.skip(operation);
+            return Ok(());
+        }
+        operator.await_leader()?;
+    }
+    if operator.driver.greeting.pushes {
+        withhold(operator, operation)?;
+    }
+    operator.take(operation, is_hurried)
+}
+
+/// A leader that pushes would put a record into a paused follower's socket. So that follower is
+/// also cut off, from the write until its return.
+fn withhold(operator: &mut Operator<'_>, next: Operation) -> Result<(), Obstacle> {
+    for broker in operator.roles.initial.clone() {
+        let link = Link::new(broker, None);
+        let (cut, heal) = (Operation::Cut(link), Operation::Heal(link));
+        let returns = [Operation::Resume(broker), Operation::Start(broker)].contains(&next);
+        if returns && operator.can_take(heal) {
+            operator.take(heal, true)?;
+        }
+        let follows = operator.roles.is_paused(broker) && !operator.roles.left_as_leader(broker);
+        if next != Operation::Write || !follows || !operator.can_take(cut) {
+            continue;
+        }
+        match operator.driver.greeting.refusal(cut) {
+            None => operator.take(cut, true)?,
+            Some(why) => operator
+                .leave_course(format!("a pause withholds no record from b{broker}, and {why}")),
+        }
+    }
+    Ok(())
+}
+
+fn difference(seen: &Situation, expected: &Situation) -> String {
+    let late = expected.acknowledged.iter().find(|sent| !seen.acknowledged.contains(sent));
+    if (expected.leader, &expected.isr) != (seen.leader, &seen.isr) {
+        return format!("{seen}, but in the model {expected}");
+    }
+    late.map_or("the driver has no status".into(), |late| format!("r{late} is not acknowledged"))
+}
+
+impl Cast {
+    fn broker(&self, part: Node) -> Node {
+        self.0[usize::from(part) - 1]
+    }
+
+    fn situation(&self, operator: &Operator<'_>, model: &Situation) -> Situation {
+        let broker = |part: &Node| self.broker(*part);
+        let isr = model.isr.iter().filter(|_| operator.isr.is_some()).map(broker).collect();
+        Situation::new(model.leader.as_ref().map(broker), isr, model.acknowledged.clone())
+    }
+
+    /// Waits for one of the step's situations, but never for a settled election to change.
+    fn await_step(&mut self, operator: &mut Operator<'_>, step: &Step) -> Result<(), Obstacle> {
+        let paces = if operator.isr.is_some() { ISR_PATIENCE } else { ACKNOWLEDGEMENT_PATIENCE };
+        let is_decided = |now: &Operator<'_>| {
+            let leads = |cast: &Self| {
+                step.then
+                    .iter()
+                    .chain(&step.or)
+                    .any(|model| cast.situation(now, model).leader == now.seen.leader)
+            };
+            let is_settled = now.is_led() || now.isr.is_none();
+            self.reaches(now, step) || is_settled && !self.choices(now).iter().any(leads)
+        };
+        operator.until(operator.pace * paces, is_decided).map(drop)
+    }
+
+    /// Two followers that no step has told apart can still swap their parts.
+    fn choices(&self, operator: &Operator<'_>) -> Vec<Self> {
+        let spares_followers = |done: &Operation| done.renamed(|_| self.0[0]) == *done;
+        let swapped = Self(vec![self.0[0], self.0[2], self.0[1]]);
+        let may_swap = operator.roles.done.iter().all(spares_followers);
+        [self.clone()].into_iter().chain(may_swap.then_some(swapped)).collect()
+    }
+
+    /// Whether the cluster is in one of the step's situations. It takes the cast that fits.
+    fn reaches(&mut self, operator: &Operator<'_>, step: &Step) -> bool {
+        // Without an ISR, it makes no difference whether a dead leader is still named.
+        let mut vacant = operator.seen.clone();
+        vacant.leader.take_if(|leader| operator.isr.is_none() && operator.roles.is_down(*leader));
+        let fitting = step.then.iter().chain(&step.or).find_map(|model| {
+            let fits = |cast: &Self| {
+                [&operator.seen, &vacant]
+                    .iter()
+                    .any(|seen| cast.situation(operator, model).allows(seen))
+            };
+            self.choices(operator).into_iter().find(fits)
+        });
+        fitting.map(|cast| *self = cast).is_some()
+    }
+
+    /// Gives the part of the model's leader after this step to the real one, if neither is away.
+    fn follow_leader(&mut self, operator: &Operator<'_>, step: &Step) {
+        let is_present = |at: &usize| !operator.roles.is_away(self.0[*at]);
+        let parts = step.then.iter().filter_map(|model| model.leader);
+        let part = parts.map(|part| usize::from(part) - 1).find(is_present);
+        let real = self.0.iter().position(|broker| Some(*broker) == operator.seen.leader);
+        if let Some((part, real)) = part.zip(real.filter(is_present)) {
+            self.0.swap(part, real);
+        }
+    }
+}

@@ -1,0 +1,324 @@
+//! Takes one step on a real cluster, lets the cluster react, and keeps the record.
+//!
+//! Nothing here knows the model, so a typed line waits as the drill did that has printed it.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use klog_drill::drill::{BROKERS, Situation};
+use klog_drill::operation::{Operation, describe};
+use klog_terms::action::Node;
+
+use super::driver::{Driver, Obstacle};
+use super::line::Step;
+use super::protocol::Request;
+use super::record::{Event, Record, number, value};
+use super::roles::Roles;
+
+pub struct Operator<'a> {
+    pub driver: &'a mut Driver,
+    progress: &'a dyn Fn(&str),
+    /// The time for which the brokers run undisturbed after a step.
+    pub pace: Duration,
+    pub session: Duration,
+    pub roles: Roles,
+    /// The last status, with the driver's numbers.
+    pub seen: Situation,
+    /// The last ISR in the driver's order, if the system has one.
+    pub isr: Option<Vec<Node>>,
+    /// The number of the latest record.
+    pub writes: u8,
+    /// The brokers whose last start has failed.
+    pub unstarted: BTreeSet<Node>,
+    pub record: Record,
+    started: Instant,
+    /// When a broker was last paused, killed or cut off.
+    silenced: Instant,
+    /// When a broker last left or returned.
+    changed: Instant,
+    /// When the status last showed another leader or ISR.
+    moved: Instant,
+}
+
+impl<'a> Operator<'a> {
+    pub fn new(
+        driver: &'a mut Driver,
+        progress: &'a dyn Fn(&str),
+        pace: Duration,
+        session: Duration,
+    ) -> Self {
+        let now = Instant::now();
+        Self {
+            driver,
+            progress,
+            pace,
+            session,
+            roles: Roles::new((1..=BROKERS).collect()),
+            seen: Situation::default(),
+            isr: None,
+            writes: 1,
+            unstarted: BTreeSet::new(),
+            record: Record {
+                pace_ms: pace.as_millis() as u64,
+                session_ms: session.as_millis() as u64,
+                ..Record::default()
+            },
+            started: now,
+            silenced: now,
+            changed: now,
+            moved: now,
+        }
+    }
+
+    // ---- Steps ----
+
+    /// Takes a step, and waits for the election or acknowledgement that it may bring. A step that
+    /// fails leaves the drill off course.
+    pub fn take(&mut self, operation: Operation, is_hurried: bool) -> Result<(), Obstacle> {
+        let what = match operation {
+            Operation::Write => format!("write {}", value(self.writes + 1, 1)),
+            Operation::Pause(broker) => format!("pause b{broker}"),
+            _ => describe(&[operation], 0),
+        };
+        if !self.can_take(operation) {
+            self.leave_course(format!("the step `{what}` fits no broker"));
+            self.skip(operation);
+            return Ok(());
+        }
+        self.tell(&what);
+        self.record.steps.steps.push(Step { act: self.roles.act(operation), is_hurried });
+        match self.operate(operation) {
+            Ok(()) => self.record.failures_tried.extend(operation.failure()),
+            Err(Obstacle::Missed(why)) => {
+                self.add_news(&why);
+                self.leave_course(why);
+                // A broker may be unable to join by itself, and run all the same.
+                let Operation::Start(broker) = operation else { return Ok(()) };
+                self.unstarted.insert(broker);
+            }
+            Err(obstacle) => return Err(obstacle),
+        }
+        self.roles.note(operation);
+        self.await_reaction(operation, is_hurried)
+    }
+
+    pub fn can_take(&self, operation: Operation) -> bool {
+        match operation {
+            Operation::Write | Operation::Read => self.running_leader().is_some(),
+            Operation::Move(to) => {
+                self.seen.leader != Some(to)
+                    && self.isr.as_ref().is_none_or(|isr| isr.contains(&to))
+            }
+            _ => self.roles.allows(operation),
+        }
+    }
+
+    /// Leaves a step out. Later records keep their numbers.
+    pub fn skip(&mut self, operation: Operation) {
+        self.writes += u8::from(operation == Operation::Write);
+    }
+
+    fn operate(&mut self, operation: Operation) -> Result<(), Obstacle> {
+        let request = match operation {
+            Operation::Write => {
+                self.writes += 1;
+                Request::Write { broker: self.roles.leader, value: value(self.writes, 1) }
+            }
+            Operation::Read => {
+                let values = self.driver.read(self.roles.leader)?;
+                self.add_news(&format!("a consumer gets {}", listed(&values)));
+                self.record.read.extend(values);
+                return Ok(());
+            }
+            Operation::Wait => return self.await_expiry(),
+            Operation::Pause(broker) => Request::Pause { broker },
+            Operation::Resume(broker) => Request::Resume { broker },
+            Operation::Kill(broker) => Request::Kill { broker },
+            Operation::Stop(broker) => Request::Stop { broker },
+            Operation::Start(broker) => {
+                self.unstarted.remove(&broker);
+                Request::Start { broker }
+            }
+            Operation::ReplaceDisk(broker) => Request::ReplaceDisk { broker },
+            Operation::DropTail(broker) => Request::DropTail { broker },
+            Operation::Move(broker) => Request::Move { broker },
+            Operation::Cut(link) => Request::Cut { broker: link.broker, peer: link.peer },
+            Operation::Heal(link) => Request::Heal { broker: link.broker, peer: link.peer },
+            _ => return Err(Obstacle::Declined(format!("conform cannot do {operation:?}"))),
+        };
+        self.driver.ask(&request).map(drop)
+    }
+
+    // ---- Waiting ----
+
+    fn await_reaction(&mut self, operation: Operation, is_hurried: bool) -> Result<(), Obstacle> {
+        if operation.broker().is_some() {
+            self.changed = Instant::now();
+        }
+        if operation.silences() || matches!(operation, Operation::Cut(_)) {
+            self.silenced = Instant::now();
+        }
+        let latest = self.writes;
+        match operation {
+            Operation::Write | Operation::Resume(_) if is_hurried => {
+                self.until(self.pace * 3, |now| now.seen.acknowledged.contains(&latest))?;
+            }
+            _ if is_hurried => {}
+            Operation::Stop(broker) if self.is_anyone_heard() => {
+                // Any successor will do, since a controller may elect a paused broker.
+                let is_replaced = |now: &Self| now.seen.leader.is_some_and(|new| new != broker);
+                self.until(self.election_patience(), is_replaced)?;
+            }
+            Operation::Move(to) => {
+                self.until(self.election_patience(), |now| now.seen.leader == Some(to))?;
+            }
+            Operation::Wait => self.await_leader()?,
+            _ if operation.is_return() && !self.holds_a_session() => self.await_leader()?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Without an ISR, an expiry changes only who leads.
+    fn await_expiry(&mut self) -> Result<(), Obstacle> {
+        let is_over = |now: &Self| {
+            now.isr.is_none()
+                && (now.is_led() || now.seen.leader.is_none() && !now.is_anyone_heard())
+        };
+        self.until((self.session * 5 / 4).saturating_sub(self.silenced.elapsed()), is_over)
+            .map(drop)
+    }
+
+    /// Gives the brokers the time for an election, once after each change.
+    pub fn await_leader(&mut self) -> Result<(), Obstacle> {
+        self.until(self.election_patience(), |now| now.is_led() || !now.is_anyone_heard()).map(drop)
+    }
+
+    fn election_patience(&self) -> Duration {
+        (self.session + self.pace * 3).saturating_sub(self.changed.elapsed())
+    }
+
+    /// Lets the brokers run after a step, unless they have nothing to react to.
+    pub fn rest(&mut self, after: Operation) -> Result<(), Obstacle> {
+        let is_idle = after == Operation::Read || after.harms_disk();
+        // A system that pushes has no parked fetch, so only a new connection takes time.
+        let is_quick = self.driver.greeting.pushes
+            && (after.silences() || matches!(after, Operation::Write | Operation::Cut(_)));
+        if !is_idle && (1..=BROKERS).any(|broker| self.roles.runs(broker)) {
+            let pace = if is_quick { self.pace / 3 } else { self.pace };
+            // The wait for an election that never came counts as rest.
+            let has_waited = self.isr.is_none() && after != Operation::Write;
+            let quiet = has_waited.then(|| self.changed.max(self.moved).elapsed());
+            sleep(pace.saturating_sub(quiet.unwrap_or_default()));
+        }
+        self.look().map(drop)
+    }
+
+    /// Asks for the status until this holds, and returns whether it did in time.
+    pub fn until(
+        &mut self,
+        patience: Duration,
+        mut holds: impl FnMut(&Self) -> bool,
+    ) -> Result<bool, Obstacle> {
+        let deadline = Instant::now() + patience;
+        let mut rest = self.pace / 300;
+        loop {
+            let is_last = Instant::now() >= deadline;
+            if self.look()? && holds(self) {
+                return Ok(true);
+            }
+            if is_last {
+                return Ok(false);
+            }
+            sleep(rest);
+            rest = (rest * 2).min(self.pace / 10);
+        }
+    }
+
+    // ---- What the operator sees ----
+
+    /// Asks for the status, and notes what is new in it. Returns whether the driver had one.
+    pub fn look(&mut self) -> Result<bool, Obstacle> {
+        let status = match self.driver.status() {
+            Ok(status) => status,
+            Err(Obstacle::Missed(why)) => {
+                self.add_news(&why);
+                return Ok(false);
+            }
+            Err(obstacle) => return Err(obstacle),
+        };
+        let mut now =
+            Situation::new(status.leader, status.isr.clone().unwrap_or_default(), Vec::new());
+        if (now.leader, &now.isr) != (self.seen.leader, &self.seen.isr) {
+            self.add_news(&now.to_string());
+            self.moved = Instant::now();
+        }
+        for value in status.acknowledged {
+            if self.record.acknowledged.insert(value.clone()) {
+                self.add_news(&format!("{value} is acknowledged"));
+            }
+        }
+        now.acknowledged.extend(self.record.acknowledged.iter().filter_map(|value| number(value)));
+        self.roles.leader = now.leader.unwrap_or(self.roles.leader);
+        // A driver may leave the ISR out while there is no leader.
+        self.isr = status.isr.or_else(|| self.isr.as_ref().map(|_| Vec::new()));
+        self.seen = now;
+        Ok(true)
+    }
+
+    pub fn running_leader(&self) -> Option<Node> {
+        self.seen.leader.filter(|leader| self.roles.runs(*leader))
+    }
+
+    pub fn is_led(&self) -> bool {
+        self.seen.leader.is_some_and(|leader| self.roles.is_heard(leader))
+    }
+
+    pub fn is_whole(&self) -> bool {
+        self.is_led() && self.isr.as_ref().is_none_or(|isr| isr.len() == usize::from(BROKERS))
+    }
+
+    fn is_anyone_heard(&self) -> bool {
+        (1..=BROKERS).any(|broker| self.roles.is_heard(broker))
+    }
+
+    /// Whether a broker is paused or cut off, and no wait has ended its session.
+    fn holds_a_session(&self) -> bool {
+        let since_wait = self.roles.done.iter().rev().take_while(|done| **done != Operation::Wait);
+        let mut touched = since_wait.filter_map(|done| done.broker());
+        touched.any(|broker| !self.roles.is_heard(broker) && !self.roles.is_down(broker))
+    }
+
+    // ---- The record ----
+
+    pub fn is_on_course(&self) -> bool {
+        self.record.missed.is_none()
+    }
+
+    pub fn leave_course(&mut self, why: String) {
+        self.record.missed.get_or_insert(why);
+    }
+
+    pub fn tell(&mut self, step: &str) {
+        (self.progress)(step);
+        if self.record.events.is_empty() {
+            self.started = Instant::now();
+        }
+        let seconds = self.started.elapsed().as_secs_f64();
+        self.record.events.push(Event { seconds, step: step.into(), then: String::new() });
+    }
+
+    pub fn add_news(&mut self, news: &str) {
+        let Some(event) = self.record.events.last_mut().filter(|last| !last.then.ends_with(news))
+        else {
+            return;
+        };
+        event.then += if event.then.is_empty() { "" } else { "; " };
+        event.then += news;
+    }
+}
+
+pub fn listed(values: &[String]) -> String {
+    if values.is_empty() { "nothing".into() } else { values.join(", ") }
+}

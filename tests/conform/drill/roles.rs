@@ -1,0 +1,254 @@
+//! Which broker a role stands for. A broker that is away keeps the role with which it left.
+
+use klog_drill::operation::{CONTROLLER, Operation, remedies};
+use klog_terms::action::Node;
+
+use super::line::{Act, Verb};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Leader,
+    Follower,
+    /// The second follower.
+    Other,
+    Followers,
+    All,
+    /// Of the brokers that are away.
+    Oldest,
+    Newest,
+    /// b1 leads at first, and b2 and b3 follow.
+    Initial(Node),
+    Controller,
+}
+
+/// All brokers have the driver's numbers.
+#[derive(Debug)]
+pub struct Roles {
+    /// b1, b2 and b3.
+    pub initial: Vec<Node>,
+    /// The leader, or else the last one.
+    pub leader: Node,
+    pub done: Vec<Operation>,
+    /// The brokers that are paused, cut or down, the oldest first.
+    away: Vec<(Node, Role)>,
+}
+
+impl Roles {
+    pub fn new(initial: Vec<Node>) -> Self {
+        Self { leader: initial[0], initial, done: Vec::new(), away: Vec::new() }
+    }
+
+    pub fn note(&mut self, operation: Operation) {
+        self.done.push(operation);
+        let Some(broker) = operation.broker() else { return };
+        if self.remedies(broker).is_empty() {
+            self.away.retain(|(away, _)| *away != broker);
+        } else if !self.is_away(broker) {
+            self.away.push((broker, self.role_of(broker)));
+        }
+    }
+
+    /// What would bring this broker back.
+    pub fn remedies(&self, broker: Node) -> Vec<Operation> {
+        let mut remedies = remedies(&self.done);
+        remedies.retain(|remedy| remedy.broker() == Some(broker));
+        remedies.sort_by_key(|remedy| !matches!(remedy, Operation::Heal(_)));
+        remedies
+    }
+
+    pub fn is_away(&self, broker: Node) -> bool {
+        self.away.iter().any(|(away, _)| *away == broker)
+    }
+
+    pub fn left_as_leader(&self, broker: Node) -> bool {
+        self.away.contains(&(broker, Role::Leader))
+    }
+
+    pub fn is_down(&self, broker: Node) -> bool {
+        self.remedies(broker).contains(&Operation::Start(broker))
+    }
+
+    pub fn is_paused(&self, broker: Node) -> bool {
+        self.remedies(broker).contains(&Operation::Resume(broker))
+    }
+
+    pub fn runs(&self, broker: Node) -> bool {
+        !self.is_down(broker) && !self.is_paused(broker)
+    }
+
+    /// Whether it runs, and can reach the controller.
+    pub fn is_heard(&self, broker: Node) -> bool {
+        let is_harmless =
+            |remedy| matches!(remedy, Operation::Heal(link) if !link.joins(broker, CONTROLLER));
+        self.remedies(broker).into_iter().all(is_harmless)
+    }
+
+    /// Whether a broker's state allows this operation.
+    pub fn allows(&self, operation: Operation) -> bool {
+        let Some(broker) = operation.broker() else { return true };
+        match operation {
+            _ if operation.is_return() => self.remedies(broker).contains(&operation),
+            _ if operation.harms_disk() => self.is_down(broker),
+            Operation::Pause(_) | Operation::Stop(_) => self.runs(broker),
+            Operation::Cut(link) => {
+                link.peer != Some(broker) && !self.allows(Operation::Heal(link))
+            }
+            _ => !self.is_down(broker),
+        }
+    }
+
+    /// The operations that a typed step stands for. There are none if it fits no broker.
+    pub fn operations(&self, act: Act) -> Vec<Operation> {
+        let (verb, role, peer) = match act {
+            Act::Write => return vec![Operation::Write],
+            Act::Read => return vec![Operation::Read],
+            Act::Wait => return vec![Operation::Wait],
+            Act::Sleep(_) => return Vec::new(),
+            Act::On { verb, role, peer } => (verb, role, peer),
+        };
+        let on = |broker: Node| -> Vec<Operation> {
+            let Some(peer) = peer else { return self.on(verb, broker, None) };
+            let towards = |peer| self.on(verb, broker, Some(peer));
+            chosen(peer, self.candidates(peer, false).into_iter().map(towards))
+        };
+        let is_for_absent = verb.is_return() || verb.harms_disk();
+        chosen(role, self.candidates(role, is_for_absent).into_iter().map(on))
+    }
+
+    /// The typed step that stands for this operation.
+    pub fn act(&self, operation: Operation) -> Act {
+        let Some((verb, broker)) = Verb::of(operation).zip(operation.broker()) else {
+            let mut acts = [Act::Write, Act::Read, Act::Wait].into_iter();
+            return acts.find(|act| self.operations(*act) == [operation]).expect("one of three");
+        };
+        let peers = match operation {
+            Operation::Cut(link) | Operation::Heal(link) => link.peer.map(|peer| self.names(peer)),
+            _ => None,
+        };
+        let peers = peers.map_or(vec![None], |peers| peers.into_iter().map(Some).collect());
+        let with_peers = |role| peers.iter().map(move |&peer| Act::On { verb, role, peer });
+        let acts: Vec<Act> = self.names(broker).into_iter().flat_map(with_peers).collect();
+        *acts.iter().find(|act| self.operations(**act) == [operation]).unwrap_or(&acts[0])
+    }
+
+    /// The roles that may stand for this node, the clearest first.
+    fn names(&self, node: Node) -> Vec<Role> {
+        let Some(at) = self.initial.iter().position(|broker| *broker == node) else {
+            return vec![Role::Controller];
+        };
+        let present = [Role::Leader, Role::Follower, Role::Other];
+        let present = present.into_iter().filter(|_| !self.is_away(node));
+        let last = [Role::Oldest, Role::Newest, Role::Initial(at as Node + 1)];
+        [self.role_of(node)].into_iter().chain(present).chain(last).collect()
+    }
+
+    fn on(&self, verb: Verb, broker: Node, peer: Option<Node>) -> Vec<Operation> {
+        match verb.on(broker, peer) {
+            Some(operation) if self.allows(operation) => vec![operation],
+            Some(operation) if operation.harms_disk() => vec![Operation::Kill(broker), operation],
+            Some(_) => Vec::new(),
+            None => {
+                let mut remedies = self.remedies(broker);
+                remedies.retain(|remedy| verb == Verb::Back || Verb::of(*remedy) == Some(verb));
+                remedies.retain(|remedy| {
+                    peer.is_none() || matches!(remedy, Operation::Heal(link) if link.peer == peer)
+                });
+                remedies
+            }
+        }
+    }
+
+    /// The brokers that a role may mean, the likeliest first.
+    fn candidates(&self, role: Role, is_for_absent: bool) -> Vec<Node> {
+        let left_as = |roles: &[Role]| -> Vec<Node> {
+            self.away
+                .iter()
+                .filter(|(_, had)| roles.contains(had))
+                .map(|(broker, _)| *broker)
+                .collect()
+        };
+        let reversed = |brokers: Vec<Node>| brokers.into_iter().rev().collect();
+        let everyone = left_as(&[Role::Leader, Role::Follower, Role::Other]);
+        let followers = left_as(&[Role::Follower, Role::Other]);
+        let (present, absent) = match role {
+            Role::Leader => (vec![self.leader], reversed(left_as(&[role]))),
+            Role::Follower => (self.followers(), [left_as(&[role]), followers].concat()),
+            Role::Other => (reversed(self.followers()), left_as(&[role])),
+            Role::Followers => (self.followers(), followers),
+            Role::All => ([vec![self.leader], self.followers()].concat(), everyone),
+            Role::Oldest => return everyone,
+            Role::Newest => return reversed(everyone),
+            Role::Initial(number) => return vec![self.initial[usize::from(number) - 1]],
+            Role::Controller => return vec![CONTROLLER],
+        };
+        let (first, mut rest) = if is_for_absent { (absent, present) } else { (present, absent) };
+        rest.retain(|broker| !first.contains(broker));
+        [first, rest].concat()
+    }
+
+    fn followers(&self) -> Vec<Node> {
+        let follows = |broker: &Node| *broker != self.leader && !self.is_away(*broker);
+        self.initial.iter().copied().filter(follows).collect()
+    }
+
+    fn role_of(&self, broker: Node) -> Role {
+        if let Some((_, had)) = self.away.iter().find(|(away, _)| *away == broker) {
+            return *had;
+        }
+        if broker == self.leader {
+            return Role::Leader;
+        }
+        let is_taken = self.away.iter().any(|(_, had)| *had == Role::Follower);
+        if !is_taken && self.followers()[0] == broker { Role::Follower } else { Role::Other }
+    }
+}
+
+/// Takes the operations on each candidate. A role of one broker means the first that has any.
+fn chosen(role: Role, each: impl Iterator<Item = Vec<Operation>>) -> Vec<Operation> {
+    let most = if matches!(role, Role::Followers | Role::All) { usize::MAX } else { 1 };
+    each.filter(|operations| !operations.is_empty()).take(most).flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_drill::catalogue;
+    use klog_drill::operation::Operation::{DropTail, Kill, Start, Stop};
+
+    use super::*;
+    use crate::drill::line::Line;
+
+    fn take(roles: &mut Roles, line: &str) -> Vec<Operation> {
+        let before = roles.done.len();
+        for step in Line::parse(line).unwrap().steps {
+            roles.operations(step.act).into_iter().for_each(|operation| roles.note(operation));
+        }
+        roles.done[before..].to_vec()
+    }
+
+    #[test]
+    fn a_broker_returns_under_the_role_with_which_it_left() {
+        let mut roles = Roles::new(vec![3, 1, 2]);
+        assert_eq!(
+            take(&mut roles, "stop follower, drop-tail leader"),
+            [Stop(1), Kill(3), DropTail(3)]
+        );
+        roles.leader = 2;
+        assert_eq!(take(&mut roles, "resume all, start leader, kill leader"), [Start(3), Kill(2)]);
+        assert_eq!(take(&mut roles, "back all"), [Start(1), Start(2)]);
+    }
+
+    #[test]
+    fn each_step_of_each_stored_drill_can_be_typed() {
+        for drill in catalogue::stored() {
+            let mut roles = Roles::new(vec![1, 2, 3]);
+            for (at, operation) in
+                drill.operations().into_iter().chain(drill.recovery()).enumerate()
+            {
+                assert_eq!(roles.operations(roles.act(operation)), [operation], "{}", drill.name);
+                roles.note(operation);
+                let elected = drill.steps.get(at).and_then(|step| step.then[0].leader);
+                roles.leader = elected.unwrap_or(roles.leader);
+            }
+        }
+    }
+}

@@ -302,10 +302,7 @@ impl<'a> Cluster<'a> {
                 self.life(broker) == ProcessState::Crashed
             }
             Operation::Move(to) => {
-                image.leader.is_some_and(|leader| leader != to)
-                    && image.isr.contains(&to)
-                    && image.is_active(to)
-                    && self.life(to) == ProcessState::Up
+                self.life(to) == ProcessState::Up && self.walk.is_enabled(Action::Move { to })
             }
             Operation::Wait => self.silent_sessions().next().is_some(),
             Operation::Cut(link) => self.runs(link.broker) && !cut.has(number_of(link)),

@@ -17,6 +17,7 @@ use klog_drill::catalogue;
 use klog_drill::drill::{self, Drill};
 use klog_drill::forecast::predict;
 use klog_protocol::Protocol;
+use klog_protocol::rules::Knowledge;
 use klog_sim::chaos::Launcher;
 
 use super::{INTERNAL, complain, exit_after_output, print_text, progress};
@@ -234,6 +235,11 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
         args.protocol.clone().or_else(|| args.built_in.protocol()).filter(|_| args.steps.is_none());
     let protocol = protocol.map(|name| names::protocol_or_file(&name, Path::new("")));
     let protocol: Option<Protocol> = protocol.transpose()?;
+    if protocol.as_ref().is_some_and(|protocol| protocol.rules().reads(Knowledge::Id)) {
+        return Err(
+            "a drill names brokers by role, but a rule reads `id`; leave --protocol out".into()
+        );
+    }
     let driver: Box<dyn Fn() -> Command + Sync> = match (&args.driver, args.built_in.system) {
         (Some(line), _) => Box::new(|| shell(line)),
         (None, Some(system)) => {

@@ -287,7 +287,8 @@ fn run_all(args: &Args, mut scripts: Vec<Script>) -> Result<u8, String> {
         report.add(at, Row { script, trial, prediction });
         write_junit(args, &report)
     };
-    let ended = parallel_map(args.jobs.into(), "drill", &Vec::from_iter(0..scripts.len()), |at| {
+    let order: Vec<usize> = (0..scripts.len()).collect();
+    let ended = parallel_map(args.jobs.into(), "drill", &order, |at| {
         if failure.get().is_some() {
             return None;
         }

@@ -255,7 +255,7 @@ impl<'a> Cluster<'a> {
             Request::Cut { broker, peer } => self.layout.links.set(Link::new(broker, peer), true),
             Request::Heal { broker, peer } => self.layout.links.set(Link::new(broker, peer), false),
             Request::Flush => {
-                (1..=self.replicas.len() as Node).for_each(|broker| self.note_flush(broker))
+                (1..=self.replicas.len() as Node).for_each(|broker| self.note_flush(broker));
             }
             Request::DropTail { broker } => self.drop_tail(broker)?,
         }

@@ -56,6 +56,8 @@ impl Script {
             Self::Found(drill) => (None, longest_silence(drill)),
             Self::Typed(line) => (line.session, line.longest_silence()),
         };
+        // Most steps take a third of the time in a system that pushes.
+        let silence = if greeting.pushes { silence.min(3).max(silence / 2) } else { silence };
         let shortest = Duration::from_millis(greeting.min_session_ms.into());
         let enough = match silence {
             0 if !shortest.is_zero() => pace,

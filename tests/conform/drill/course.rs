@@ -46,10 +46,17 @@ pub fn follow(
         if !is_hurried {
             operator.rest(operation)?;
         }
+        let is_due =
+            |record: &u8| step.then.iter().any(|model| model.acknowledged.contains(record));
+        let early = operator.seen.acknowledged.iter().copied().find(|record| !is_due(record));
+        operator.record.early = operator.record.early.or(early);
         if operator.is_on_course() && !(operator.look()? && cast.reaches(operator, step)) {
             let expected = cast.situation(operator, &step.then[0]);
             let leaders = [expected.leader, operator.seen.leader];
-            operator.record.elected_another = former_leader == operator.roles.initial[0]
+            // A system that commits by majority elects by log, so swapped parts would not help.
+            operator.record.elected_another = (operator.isr.is_some()
+                || operator.record.early.is_none())
+                && former_leader == operator.roles.initial[0]
                 && leaders[0] != leaders[1]
                 && leaders.iter().all(|leader| leader.is_some_and(|new| new != former_leader));
             let why = difference(&operator.seen, &expected);

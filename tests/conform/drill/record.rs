@@ -74,6 +74,9 @@ pub struct Record {
     /// Whether the first election has chosen the other follower than in the model.
     #[serde(skip)]
     pub elected_another: bool,
+    /// A record that was acknowledged sooner than in the model, as in a system that commits by majority.
+    #[serde(skip)]
+    pub early: Option<u8>,
 }
 
 /// The value of a record, or of a later try to write it: `r3`, and then `r3-2`.

@@ -108,8 +108,11 @@ done
 
 /// Writes the toy driver, and a drill that takes these steps before b1 stops and b2 must lead.
 pub fn toy(before: &[Value]) -> TempDir {
+    let acknowledged = if before.contains(&json!("write")) { json!([1, 2]) } else { json!([1]) };
     let step = |operation: &Value, leader| {
-        let situation = json!({"leader": leader, "isr": [], "acknowledged": [1]});
+        let acknowledged =
+            if operation.get("pause").is_some() { &json!([1]) } else { &acknowledged };
+        let situation = json!({"leader": leader, "isr": [], "acknowledged": acknowledged});
         json!({"do": operation, "then": [situation]})
     };
     let steps = before.iter().map(|operation| step(operation, 1));
@@ -222,6 +225,9 @@ fn only_the_loss_of_the_models_record_names_suspects() {
         ));
         assert_eq!((&row["result"], &row["suspects"]), (&json!("lost"), &suspects));
     }
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("[1,2]", "[1]")).unwrap();
+    let ran = drill(&folder, "ELECTS=2 KEEPS='*[!2]?' sh toy.sh", &[]);
+    assert!(ran.out.contains("none, because r2 was acknowledged sooner"), "{}", ran.out);
 }
 
 #[test]

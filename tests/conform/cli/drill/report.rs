@@ -76,6 +76,9 @@ impl Row<'_> {
             return Err(format!("the drill was off course: {why}"));
         }
         let drill = self.script.drill().ok_or("the model has not found these steps")?;
+        if let Some(early) = record.early {
+            return Err(format!("r{early} was acknowledged sooner than in the model"));
+        }
         let is_lost = |lost: &u8| record.lost.iter().any(|value| number(value) == Some(*lost));
         match drill.record.filter(|expected| !is_lost(expected)) {
             Some(expected) => Err(format!("the model's faults would lose r{expected}")),

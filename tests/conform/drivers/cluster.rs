@@ -16,7 +16,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use klog::storage::data::layout::ACKNOWLEDGED_FILE;
-use klog_drill::operation::Link;
+use klog_drill::operation::{self, Link};
 use klog_host::os::ReservedPort;
 use klog_sim::process::{Process, escaped};
 use klog_terms::action::Node;
@@ -71,6 +71,20 @@ impl Layout {
 
     pub fn controller_address(&self, node: Node) -> SocketAddr {
         self.ports[&node][1].address
+    }
+
+    /// Where the brokers fetch the metadata.
+    pub fn metadata_address(&self) -> SocketAddr {
+        self.links.towards(self.controller_address(CONTROLLER), None)
+    }
+
+    fn add_links(&mut self, brokers: impl Iterator<Item = Node>) -> io::Result<()> {
+        let controller = self.controller_address(CONTROLLER);
+        for broker in brokers {
+            self.links.add(broker, self.address(broker), None)?;
+            self.links.add(operation::CONTROLLER, controller, Some(broker))?;
+        }
+        self.links.add(operation::CONTROLLER, controller, None)
     }
 
     pub fn zookeeper_address(&self) -> SocketAddr {
@@ -194,9 +208,8 @@ impl<'a> Cluster<'a> {
 
     fn create(&mut self, min_isr: u8, has_links: bool) -> io::Result<()> {
         let brokers = 1..=self.replicas.len() as Node;
-        let controller = self.layout.controller_address(CONTROLLER);
-        for broker in brokers.clone().filter(|_| has_links) {
-            self.layout.links.add(broker, self.layout.address(broker), controller)?;
+        if has_links {
+            self.layout.add_links(brokers.clone())?;
         }
         if let Some(command) = self.system.zookeeper(&self.layout)? {
             self.spawn(ZOOKEEPER, command)?;

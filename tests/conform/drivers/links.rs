@@ -18,16 +18,11 @@ pub struct Links {
 }
 
 impl Links {
-    /// Puts the proxy before a broker's listener, and between the broker and the controller's.
-    pub fn add(&mut self, broker: Node, own: SocketAddr, controller: SocketAddr) -> io::Result<()> {
-        for route in [
-            Route { voter: None, to: broker, target: own },
-            Route { voter: Some(broker), to: CONTROLLER, target: controller },
-        ] {
-            let mut entrance = Entrance::new(route)?;
-            entrance.open(&self.network)?;
-            self.entrances.push(entrance);
-        }
+    /// Puts the proxy before a node's listener, for one broker or else for all that fetch from it.
+    pub fn add(&mut self, to: Node, target: SocketAddr, from: Option<Node>) -> io::Result<()> {
+        let mut entrance = Entrance::new(Route { voter: from, to, target })?;
+        entrance.open(&self.network)?;
+        self.entrances.push(entrance);
         Ok(())
     }
 

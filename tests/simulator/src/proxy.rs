@@ -198,7 +198,8 @@ fn first_fetch(dialer: &mut TcpStream) -> io::Result<(Node, Vec<u8>)> {
 fn follower(frame: &[u8]) -> Option<Node> {
     let (length, rest) = frame.get(12..)?.split_first_chunk()?;
     let client = str::from_utf8(rest.get(..u16::from_be_bytes(*length).into())?).ok()?;
-    let id = client.strip_prefix("klog-replica-").or(client.strip_prefix("broker-"))?;
+    let prefixes = ["klog-replica-", "broker-", "raft-client-"];
+    let id = prefixes.into_iter().find_map(|prefix| client.strip_prefix(prefix))?;
     id.split('-').next()?.parse().ok()
 }
 

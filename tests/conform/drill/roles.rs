@@ -136,10 +136,11 @@ impl Roles {
         let Some(at) = self.initial.iter().position(|broker| *broker == node) else {
             return vec![Role::Controller];
         };
-        let present = [Role::Leader, Role::Follower, Role::Other];
+        let present = [Role::Follower, Role::Other];
         let present = present.into_iter().filter(|_| !self.is_away(node));
         let last = [Role::Oldest, Role::Newest, Role::Initial(at as Node + 1)];
-        [self.role_of(node)].into_iter().chain(present).chain(last).collect()
+        let leader = (node == self.leader).then_some(Role::Leader);
+        leader.into_iter().chain([self.role_of(node)]).chain(present).chain(last).collect()
     }
 
     fn on(&self, verb: Verb, broker: Node, peer: Option<Node>) -> Vec<Operation> {

@@ -4,6 +4,7 @@ Its clock counts requests. Writes land late and out of order, some get no respon
 fail. A read may come from a replica that is behind.
 
   sound     loses nothing
+  lags      loses nothing, but every read is several writes behind
   flickers  loses nothing, but its reads omit r1 until a further record is written
   loses     loses r1 when a broker fails
   gone      has an empty log, and takes no writes, once a broker has failed
@@ -33,7 +34,7 @@ def write(now: int, value: str) -> None:
 
 
 def read(now: int) -> list[str]:
-    visible = now - dice.choice([0, 3, 10, 40])
+    visible = now - (80 if MODE == "lags" else dice.choice([0, 3, 10, 40]))
     log = [value for value in sorted(lands, key=lands.__getitem__) if lands[value] < visible]
     later = [value for value in log if value.split("-")[0] != "r1"]
     if MODE == "flickers" and not flickering:

@@ -37,8 +37,11 @@ pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
         operator.tell(if suspected.is_empty() { "read the log" } else { "read it again" });
         operator.add_news(&format!("it has {}", listed(&log)));
         told.extend(operator.record.acknowledged.iter().chain(&log).cloned());
-        let missing: BTreeSet<String> =
-            told.iter().filter(|value| !log.contains(value)).cloned().collect();
+        // The tries after the last one in the log may not be readable yet.
+        let tries = (1..=WRITE_TRIES).rev().map(|tries| value(operator.writes, tries));
+        let later: Vec<String> = tries.take_while(|value| !log.contains(value)).collect();
+        let mut missing = told.clone();
+        missing.retain(|value| !log.contains(value) && !later.contains(value));
         operator.record.lost = missing.intersection(&suspected).cloned().collect();
         if missing.is_empty() || !operator.record.lost.is_empty() {
             operator.record.log = Some(log);

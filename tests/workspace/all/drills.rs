@@ -396,6 +396,7 @@ fn assert_kept(outcomes: &[Value]) {
 fn a_loss_takes_two_reads_and_a_dead_cluster_has_its_own_result() {
     assert_kept(&outcomes_of_mock("sound", 8));
     assert_kept(&outcomes_of_mock("flickers", 2));
+    assert_kept(&outcomes_of_mock("lags", 4));
     assert_eq!(outcomes_of_mock("loses", 4), ["lost"; 4]);
     assert_eq!(outcomes_of_mock("gone", 1), ["did-not-recover"]);
 }

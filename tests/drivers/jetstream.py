@@ -119,5 +119,6 @@ JetStream().serve(
     declines=["move"],
     offers=["cut", "drop-tail"],
     pushes=True,
+    needs_majority=True,
     min_session_ms=9000,
 )

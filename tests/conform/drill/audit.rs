@@ -55,6 +55,9 @@ pub fn audit(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
 
 /// Writes the current record until it is acknowledged. Every broker must run.
 pub fn write(operator: &mut Operator<'_>) -> Result<(), Obstacle> {
+    if !operator.until(operator.pace * SYNC_PATIENCE, |_| true)? {
+        return Err(Obstacle::Missed(operator.error.take().unwrap_or_default()));
+    }
     write_until(operator, |_, _| Ok(Some(())))
 }
 
@@ -111,7 +114,8 @@ fn write_until<T>(
     // This read proves no loss, because the high watermark may be behind.
     let log = read(operator)?.map(|log| format!(", and a consumer gets {}", listed(&log)));
     let (seen, log) = (&operator.seen, log.unwrap_or_default());
-    Err(Obstacle::Missed(format!("with every broker started, {what}; {seen}{log}")))
+    let error = operator.error.as_ref().map_or(String::new(), |error| format!("; {error}"));
+    Err(Obstacle::Missed(format!("{what}; {seen}{log}{error}")))
 }
 
 fn read(operator: &mut Operator<'_>) -> Result<Option<Vec<String>>, Obstacle> {
@@ -127,6 +131,6 @@ pub fn tolerated<T>(
     response: Result<T, Obstacle>,
 ) -> Result<Option<T>, Obstacle> {
     let Err(Obstacle::Missed(why)) = &response else { return response.map(Some) };
-    operator.add_news(why);
+    operator.note_error(why);
     Ok(None)
 }

@@ -32,6 +32,8 @@ pub struct Operator<'a> {
     /// The brokers whose last start has failed.
     pub unstarted: BTreeSet<Node>,
     pub record: Record,
+    /// The driver's last error since the last step.
+    pub error: Option<String>,
     started: Instant,
     /// When a broker was last paused, killed or cut off.
     silenced: Instant,
@@ -58,6 +60,7 @@ impl<'a> Operator<'a> {
             seen: Situation::default(),
             isr: None,
             writes: 1,
+            error: None,
             unstarted: BTreeSet::new(),
             record: Record {
                 pace_ms: pace.as_millis() as u64,
@@ -87,11 +90,18 @@ impl<'a> Operator<'a> {
             return Ok(());
         }
         self.tell(&what);
+        self.error = None;
         self.record.steps.steps.push(Step { act: self.roles.act(operation), is_hurried });
         match self.operate(operation) {
             Ok(()) => self.record.failures_tried.extend(operation.failure()),
+            // A leader without its peers may rightly refuse to be read.
+            Err(Obstacle::Missed(why))
+                if operation == Operation::Read && !(self.is_led() && self.has_majority()) =>
+            {
+                self.note_error(&why)
+            }
             Err(Obstacle::Missed(why)) => {
-                self.add_news(&why);
+                self.note_error(&why);
                 self.leave_course(why);
                 // A broker may be unable to join by itself, and run all the same.
                 let Operation::Start(broker) = operation else { return Ok(()) };
@@ -171,7 +181,11 @@ impl<'a> Operator<'a> {
                 self.until(self.election_patience(), is_replaced)?;
             }
             Operation::Move(to) => {
-                self.until(self.election_patience(), |now| now.seen.leader == Some(to))?;
+                let has_moved =
+                    self.until(self.election_patience(), |now| now.seen.leader == Some(to))?;
+                if !has_moved {
+                    self.leave_course(format!("the leadership did not move to b{to}"));
+                }
             }
             Operation::Wait => self.await_leader()?,
             _ if operation.is_return() && !self.holds_a_session() => self.await_leader()?,
@@ -196,7 +210,13 @@ impl<'a> Operator<'a> {
     }
 
     fn election_patience(&self) -> Duration {
-        (self.session + self.pace * 3).saturating_sub(self.changed.elapsed())
+        let timeouts = match (self.has_majority(), &self.isr) {
+            // Raft waits for up to twice its election timeout.
+            (true, None) => 2,
+            (false, _) if self.driver.greeting.needs_majority => return Duration::ZERO,
+            _ => 1,
+        };
+        (self.session * timeouts + self.pace * 3).saturating_sub(self.changed.elapsed())
     }
 
     /// Lets the brokers run after a step, unless they have nothing to react to.
@@ -243,7 +263,7 @@ impl<'a> Operator<'a> {
         let status = match self.driver.status() {
             Ok(status) => status,
             Err(Obstacle::Missed(why)) => {
-                self.add_news(&why);
+                self.note_error(&why);
                 return Ok(false);
             }
             Err(obstacle) => return Err(obstacle),
@@ -279,6 +299,10 @@ impl<'a> Operator<'a> {
         self.is_led() && self.isr.as_ref().is_none_or(|isr| isr.len() == usize::from(BROKERS))
     }
 
+    fn has_majority(&self) -> bool {
+        (1..=BROKERS).filter(|broker| self.roles.is_heard(*broker)).count() * 2 > BROKERS.into()
+    }
+
     fn is_anyone_heard(&self) -> bool {
         (1..=BROKERS).any(|broker| self.roles.is_heard(broker))
     }
@@ -307,6 +331,11 @@ impl<'a> Operator<'a> {
         }
         let seconds = self.started.elapsed().as_secs_f64();
         self.record.events.push(Event { seconds, step: step.into(), then: String::new() });
+    }
+
+    pub fn note_error(&mut self, why: &str) {
+        self.add_news(why);
+        self.error = Some(why.to_owned());
     }
 
     pub fn add_news(&mut self, news: &str) {

@@ -37,6 +37,9 @@ pub struct Greeting {
     /// Whether the leader sends records unasked, so that a pause does not withhold them.
     #[serde(default)]
     pub pushes: bool,
+    /// Whether an election takes a majority of the brokers, so that none is awaited without one.
+    #[serde(default)]
+    pub needs_majority: bool,
     /// The shortest `session_ms` that the system can have.
     #[serde(default)]
     pub min_session_ms: u32,

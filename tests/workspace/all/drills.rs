@@ -249,6 +249,7 @@ fn a_typed_line_names_brokers_by_role_and_is_no_pass_if_a_step_fits_nobody() {
     for (line, code, part) in [
         ("kill follower, resume leader", 3, "the step `resume leader` fits no broker"),
         ("cut leader", 3, "the driver does not offer cut"),
+        ("move follower", 3, "the leadership did not move to b2"),
         ("write", 15, "kept, without a failure"),
     ] {
         let ran = typed(line);
@@ -302,6 +303,15 @@ fn a_system_may_elect_the_other_follower() {
     assert_eq!(attempts(&toy(&[]), driver).1, ["kept"], "nothing has told the followers apart");
     let told_apart = toy(&[json!({"pause": 2})]);
     assert_eq!(attempts(&told_apart, driver).1, ["kept-off-course", "kept"]);
+}
+
+#[test]
+fn an_error_in_a_new_cluster_is_shown() {
+    let driver = r#"sed '/"op":"status"/s/echo.*/cat error ;;/' toy.sh >failing.sh; sh failing.sh"#;
+    let folder = toy(&[]);
+    fs::write(folder.path().join("error"), "{\"error\":\"a typo\"}\n").unwrap();
+    let ran = drill(&folder, driver, &[]);
+    assert!(ran.out.contains("could not be set up: status failed: a typo."), "{}", ran.out);
 }
 
 #[test]

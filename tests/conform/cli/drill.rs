@@ -43,7 +43,7 @@ pub struct Args {
     /// The drills to run [default: all].
     #[arg(value_name = "DRILL")]
     names: Vec<String>,
-    /// Run these steps instead, such as 'pause follower, write, kill leader, wait'.
+    /// Run these steps instead, such as 'stop follower, write, kill leader, wait'.
     #[arg(long, value_name = "LINE", conflicts_with_all = ["names", "drills", "list", "protocol"])]
     steps: Option<String>,
     #[command(flatten)]

@@ -185,6 +185,11 @@ fn follow_line(operator: &mut Operator<'_>, line: &Line) -> Result<Vec<Node>, Ob
         };
         earlier.iter().try_for_each(|operation| operator.take(*operation, true))?;
         operator.take(*last, step.is_hurried)?;
+        let is_unheld = |broker| operator.roles.remedies(broker) == [Operation::Resume(broker)];
+        if step.act == Act::Write && operator.driver.greeting.pushes && (1..=BROKERS).any(is_unheld)
+        {
+            operator.add_news("only a cut withholds it from a paused broker");
+        }
         if !step.is_hurried {
             operator.rest(*last)?;
         }

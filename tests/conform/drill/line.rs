@@ -126,7 +126,7 @@ impl Line {
         if self.steps.len() == MOST_STEPS {
             return Err(format!("is one too many; a line has at most {MOST_STEPS} steps"));
         }
-        let text = part.trim_end_matches('!').to_lowercase();
+        let text = part.replace('!', " ").to_lowercase();
         let act = match text.split_whitespace().collect::<Vec<_>>()[..] {
             ["session", time] | ["session", time, "s"] if *self == Self::default() => {
                 self.session = Some(seconds(time)?);
@@ -141,11 +141,11 @@ impl Line {
                 return Err("is neither 'wait' nor a time, as in 'sleep 5s'".into());
             }
             [word @ ("write" | "read"), ..] => {
-                return Err(format!("goes to the leader; put a comma after `{word}`"));
+                return Err(format!("has too many words; `{word}` takes none"));
             }
             ref words => on_broker(words)?,
         };
-        self.steps.push(Step { act, is_hurried: part.ends_with('!') });
+        self.steps.push(Step { act, is_hurried: part.contains('!') });
         Ok(())
     }
 
@@ -197,7 +197,9 @@ fn on_broker(words: &[&str]) -> Result<Act, String> {
 }
 
 fn seconds(word: &str) -> Result<Duration, String> {
-    let number = word.strip_suffix('s').unwrap_or(word).parse::<f64>().ok();
+    let (digits, unit) =
+        word.strip_suffix("ms").map_or((word.trim_end_matches('s'), 1.0), |digits| (digits, 0.001));
+    let number = digits.parse::<f64>().ok().map(|number| number * unit);
     let number = number.filter(|number| (0.001..=MOST_SECONDS).contains(number));
     let time = number.map(|number| Duration::from_millis((number * 1000.0).round() as u64));
     time.ok_or_else(|| format!("needs a time from 0.001s to {MOST_SECONDS}s"))
@@ -252,7 +254,8 @@ mod tests {
     #[test]
     fn a_line_is_printed_as_it_is_read() {
         let clean = "session 10.8s, cut leader from controller, write!, sleep 2s, back all";
-        let typed = " Session 10.8 s;cut  leader from controller\r\nWRITE !, sleep 2, back all,";
+        let typed =
+            " Session 10.8 s;cut  leader from controller\r\nWRITE !, sleep 2000ms, back all,";
         assert_eq!(Line::parse(typed).unwrap().to_string(), clean);
         assert_eq!(Line::parse(clean), Line::parse(typed));
     }

@@ -173,8 +173,8 @@ impl Roles {
         let followers = left_as(&[Role::Follower, Role::Other]);
         let (present, absent) = match role {
             Role::Leader => (vec![self.leader], reversed(left_as(&[role]))),
-            Role::Follower => (self.followers(), [left_as(&[role]), followers].concat()),
-            Role::Other => (reversed(self.followers()), left_as(&[role])),
+            Role::Follower => return [left_as(&[role]), self.followers(), followers].concat(),
+            Role::Other => return [left_as(&[role]), reversed(self.followers())].concat(),
             Role::Followers => (self.followers(), followers),
             Role::All => ([vec![self.leader], self.followers()].concat(), everyone),
             Role::Oldest => return everyone,
@@ -213,7 +213,7 @@ fn chosen(role: Role, each: impl Iterator<Item = Vec<Operation>>) -> Vec<Operati
 #[cfg(test)]
 mod tests {
     use klog_drill::catalogue;
-    use klog_drill::operation::Operation::{DropTail, Kill, Start, Stop};
+    use klog_drill::operation::Operation::{DropTail, Kill, Pause, Start, Stop};
 
     use super::*;
     use crate::drill::line::Line;
@@ -236,6 +236,10 @@ mod tests {
         roles.leader = 2;
         assert_eq!(take(&mut roles, "resume all, start leader, kill leader"), [Start(3), Kill(2)]);
         assert_eq!(take(&mut roles, "back all"), [Start(1), Start(2)]);
+        assert_eq!(
+            take(&mut roles, "pause follower, kill follower, kill follower"),
+            [Pause(3), Kill(3), Kill(1)]
+        );
     }
 
     #[test]

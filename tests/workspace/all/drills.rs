@@ -217,7 +217,7 @@ fn only_the_loss_of_the_models_record_names_suspects() {
         fs::read_to_string(&file).unwrap().replace(r#""name""#, r#""record":2,"name""#),
     )
     .unwrap();
-    for (lost, suspects) in [(2, json!([["why"]])), (1, json!([]))] {
+    for (lost, suspects) in [(2, json!([["why"]])), (1, json!([])), (12, json!([]))] {
         let row = first_row(&drill(
             &folder,
             &format!("ELECTS=2 KEEPS='*[!{lost}]?' sh toy.sh"),

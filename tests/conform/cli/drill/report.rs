@@ -79,9 +79,9 @@ impl Row<'_> {
         if let Some(early) = record.early {
             return Err(format!("r{early} was acknowledged sooner than in the model"));
         }
-        let is_lost = |lost: &u8| record.lost.iter().any(|value| number(value) == Some(*lost));
-        match drill.record.filter(|expected| !is_lost(expected)) {
-            Some(expected) => Err(format!("the model's faults would lose r{expected}")),
+        let first = record.lost.iter().filter_map(|value| number(value)).min();
+        match drill.record.filter(|expected| first != Some(*expected)) {
+            Some(expected) => Err(format!("the model's faults lose r{expected} first")),
             None => Ok(drill),
         }
     }
@@ -245,7 +245,7 @@ impl<'a> Report<'a> {
         let count = |outcome| self.with(outcome).count();
         let (system, drills) = (&self.system, counted(self.scripts.len() as u64, "drills"));
         let mut text = match (count(Outcome::Lost), count(Outcome::Kept)) {
-            (0, 0) if count(Outcome::KeptOffCourse) + count(Outcome::DidNotRecover) > 0 => {
+            (0, 0) if count(Outcome::KeptOffCourse) > 0 && count(Outcome::DidNotRecover) == 0 => {
                 format!("{system} shows no loss in {drills}")
             }
             (0, 0) => format!("{system} has no verdict in {drills}"),
@@ -265,7 +265,8 @@ impl<'a> Report<'a> {
         }
         let _ = write!(text, ". That took {:.0} s.", self.started.elapsed().as_secs_f64());
         if let left_out @ 1.. = self.left_out.len() {
-            let _ = write!(text, " A driver that offers cut and drop-tail gets {left_out} more.");
+            let _ =
+                write!(text, " A driver that offers both cut and drop-tail gets {left_out} more.");
         }
         let contradictions = self.rows.values().filter(|row| row.contradicts_model()).count();
         if let (Some(protocol), 1..) = (&self.protocol, contradictions) {

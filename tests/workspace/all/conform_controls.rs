@@ -136,6 +136,7 @@ fn a_protocol_allows_a_harmless_difference_and_no_other() {
     let timing = "plain-isr+answer-hw-before-progress";
     expect(&replay(&like_kafka, "klog"), 17, &format!("use --protocol '{timing}'"));
     expect(&replay(&like_kafka, timing), 0, "The replica agrees");
+    expect(&replay(&read("tests/examples/replica.py"), timing), 17, "Try it without --protocol");
 
     let too_high = like_kafka.replace("old = self.hw", "old = offset");
     expect(&replay(&too_high, timing), 17, "DIFFERS");

@@ -92,6 +92,9 @@ fn answer(summary: &Summary, protocol: &Protocol, paths: &[PathBuf], verdict: &V
             let extent = format!("That explains the first difference in {explained} of them");
             wrap("", &format!("It has the known bug {name}: {what}. {extent}."))
         }
+        None if !protocol.is_correct() => {
+            "No known bug explains that. Try it without --protocol.\n".to_owned()
+        }
         None => "No known bug behaves the same.\n".to_owned(),
     };
     let fault = summary.suspect.as_ref().and_then(|suspect| Fault::by_name(suspect.name));

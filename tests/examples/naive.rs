@@ -1,7 +1,7 @@
 //! A naive broker, checked against the model: `cargo run --example naive`.
 //!
 //! On a leader change it truncates to its high watermark, as Kafka did before KIP-101. It supports
-//! one other broker, no crashes and no ISR changes. See docs/extending.md.
+//! one other broker, no crashes and no ISR changes. See docs/replicas.md.
 
 use klog_conform::open::own::{Broker, Input, NotSupported, Output, check, new_view};
 use klog_trace::open::bounds::Bounds;

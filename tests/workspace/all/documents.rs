@@ -176,12 +176,12 @@ fn blocks(text: &str) -> Vec<(&str, &str)> {
     text.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect()
 }
 
-/// The pages in the manual's table of guides, and the page for those who run Kafka.
+/// The pages of the manual's three paths.
 fn guides() -> Vec<String> {
     let contents = read("docs/README.md");
-    let table = contents.split("## Guides").nth(1).unwrap().split("\n## ").next().unwrap();
-    let pages = links(table).into_iter().map(|(_, page)| page).chain(["running-kafka.md".into()]);
-    pages.map(|page| format!("docs/{page}")).collect()
+    let paths = contents.split("## Guides").nth(1).unwrap().split("\n## ").next().unwrap();
+    assert!(paths.contains("(running-kafka.md)"));
+    links(paths).into_iter().map(|(_, page)| format!("docs/{page}")).collect()
 }
 
 #[test]

@@ -104,7 +104,10 @@ impl<'a> Operator<'a> {
                 self.note_error(&why);
                 self.leave_course(why);
                 // A broker may be unable to join by itself, and run all the same.
-                let Operation::Start(broker) = operation else { return Ok(()) };
+                let Operation::Start(broker) = operation else {
+                    self.record.has_error = true;
+                    return Ok(());
+                };
                 self.unstarted.insert(broker);
             }
             Err(obstacle) => return Err(obstacle),

@@ -71,6 +71,9 @@ pub struct Record {
     pub missed: Option<String>,
     #[serde(skip)]
     pub is_declined: bool,
+    /// Whether the driver has failed to take a step, which may work on a new cluster.
+    #[serde(skip)]
+    pub has_error: bool,
     /// Whether the first election has chosen the other follower than in the model.
     #[serde(skip)]
     pub elected_another: bool,

@@ -67,7 +67,9 @@ impl Trial {
             Outcome::Lost => failed + usize::from(plan.repeats),
             Outcome::NotSetUp => attempts,
             _ if prediction == Some(Prediction::Lost) => attempts,
-            Outcome::KeptOffCourse if is_reachable || plan.attempts.is_some() => attempts,
+            Outcome::KeptOffCourse if is_reachable || last.has_error || plan.attempts.is_some() => {
+                attempts
+            }
             Outcome::KeptOffCourse if last.elected_another => 2,
             _ => 1,
         };

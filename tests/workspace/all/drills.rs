@@ -315,7 +315,9 @@ fn an_error_in_a_new_cluster_is_shown() {
 }
 
 #[test]
-fn a_declined_step_is_not_tried_again() {
+fn a_step_is_tried_again_if_it_fails_but_not_if_it_is_declined() {
+    let driver = r#"ON_STOP='{"error":"busy"}' ELECTS=2 KEEPS='*' sh toy.sh"#;
+    assert_eq!(attempts(&toy(&[]), driver).1, ["kept-off-course"; 3]);
     let driver = r#"ON_STOP='{"declined":"no signals"}' ELECTS=2 KEEPS='*' sh toy.sh"#;
     assert_eq!(attempts(&toy(&[]), driver), (Some(3), vec!["not-set-up".into()]));
     let ran = drill(&toy(&[]), r#"echo '{"protocol":1,"system":"s","declines":["stop"]}'"#, &[]);

@@ -46,7 +46,8 @@ struct Position {
     left: Allowance,
     /// Whether a pause or kill can still come before the next checkpoint.
     is_hurried: bool,
-    /// In a drill of kills, a wait fixes the order of expiries, although it may lead to a known state.
+    /// In a drill of kills, a wait fixes the order of expiries, although it may lead to a known
+    /// state.
     waits: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Takes the steps of one of the model's drills, and compares the cluster with the model after each.
+//! Takes the steps of one of the model's drills, and compares the cluster with the model after
+//! each.
 //!
 //! Once the two differ, the drill is off course. It goes on, and whichever broker leads takes the
 //! part of the model's leader.

@@ -108,6 +108,12 @@ pub struct Line {
     pub steps: Vec<Step>,
 }
 
+impl Step {
+    fn has(self, test: fn(Verb) -> bool) -> bool {
+        matches!(self.act, Act::On { verb, .. } if test(verb))
+    }
+}
+
 impl Line {
     /// An error names the step.
     pub fn parse(text: &str) -> Result<Self, String> {
@@ -161,15 +167,14 @@ impl Line {
     /// The most steps from a failure to the last return before the next wait. A session must
     /// outlast them.
     pub fn longest_silence(&self) -> usize {
-        let has = |step: &Step, test: fn(Verb) -> bool| matches!(step.act, Act::On { verb, .. } if test(verb));
         let silence = |steps: &[Step]| {
             let paused = steps
                 .iter()
-                .position(|step| has(step, |verb| matches!(verb, Verb::Pause | Verb::Cut)));
+                .position(|step| step.has(|verb| matches!(verb, Verb::Pause | Verb::Cut)));
             let killed = steps
                 .iter()
-                .position(|step| has(step, |verb| verb == Verb::Kill || verb.harms_disk()));
-            let back = steps.iter().rposition(|step| has(step, Verb::is_return));
+                .position(|step| step.has(|verb| verb == Verb::Kill || verb.harms_disk()));
+            let back = steps.iter().rposition(|step| step.has(Verb::is_return));
             let restart = killed.zip(back).map(|(killed, back)| back.saturating_sub(killed));
             paused.map(|paused| steps.len() - paused).max(restart)
         };

@@ -31,7 +31,7 @@ pub struct Greeting {
     /// The operations that the driver always declines. Drills that need one start no cluster.
     #[serde(default)]
     pub declines: Vec<String>,
-    /// The optional operations that the driver has: `cut` with `heal`, and `drop-tail` with `flush`.
+    /// The driver's optional operations: `cut` with `heal`, and `drop-tail` with `flush`.
     #[serde(default)]
     pub offers: Vec<String>,
     /// Whether the leader sends records unasked, so that a pause does not withhold them.

@@ -77,7 +77,8 @@ pub struct Record {
     /// Whether the first election has chosen the other follower than in the model.
     #[serde(skip)]
     pub elected_another: bool,
-    /// A record that was acknowledged sooner than in the model, as in a system that commits by majority.
+    /// A record that was acknowledged sooner than in the model, as in a system that commits by
+    /// majority.
     #[serde(skip)]
     pub early: Option<u8>,
 }

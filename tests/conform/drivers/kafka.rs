@@ -181,7 +181,8 @@ impl System for Kafka {
         if node == CONTROLLER && !self.has_zookeeper() {
             let _ = write!(own, ",CONTROLLER://{}", layout.controller_address(node));
         }
-        // The brokers learn this address from the controller, and would bypass a cut with any other.
+        // The brokers learn this address from the controller, and would bypass a cut with any
+        // other.
         if node == CONTROLLER && !self.release.is_before([3, 9]) {
             let (clients, metadata) = (layout.address(node), layout.metadata_address());
             let _ =

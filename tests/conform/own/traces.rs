@@ -248,7 +248,8 @@ fn suspect(
     let stride = differing.len().div_ceil(SAMPLE).max(1);
     let sample: Vec<usize> = differing.iter().copied().step_by(stride).collect();
     let (mut best, mut most) = (None, sample.len().saturating_sub(1) / 4);
-    // A replica that only lacks the expected change has no bug, although some release agrees with it.
+    // A replica that only lacks the expected change has no bug, although some release agrees with
+    // it.
     if !expected.is_correct() {
         most = most.max(explained(&Protocol::plain(), &sample)?.len());
     }

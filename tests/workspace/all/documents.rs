@@ -70,7 +70,9 @@ fn every_file_and_function_that_a_document_names_exists() {
 /// Hyphenated words in a code span count as the id of a fault, scenario, property or flag.
 #[test]
 fn every_id_that_a_document_names_is_in_a_source() {
-    let sources = [".rs", ".spec", ".java", ".toml", ".json"].into_iter().flat_map(files);
+    let sources = [".rs", ".spec", ".java", ".py", ".toml", ".json", "drills.jsonl"]
+        .into_iter()
+        .flat_map(files);
     let sources = sources.map(|file| read(&file)).collect::<String>().replace('_', "-");
     let is_id = |code: &str| code.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
     for document in files(".md") {

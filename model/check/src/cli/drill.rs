@@ -227,8 +227,8 @@ fn bounds(args: &Args, searched: &[Searched]) -> String {
         format!("It cuts at most {MOST_CUTS} links.")
     } else {
         format!(
-            "It has pauses, or cuts off one broker at a time, or only kills, with {STEPS_FOR_WAITS} \
-             more steps."
+            "It has pauses, or cuts off one broker at a time, or only kills, with \
+             {STEPS_FOR_WAITS} more steps."
         )
     };
     let mut text = format!(

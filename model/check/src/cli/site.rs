@@ -116,7 +116,7 @@ fn drills() -> Markup {
             "Each ran on three brokers with min ISR 2, and pauses held the window of its race \
              open. "
             "A dash means that it could not be set up, and an empty cell that it was not run. "
-            "Off course means that the records were kept, but the cluster did not follow the model. "
+            "Off course means that the records were kept, but the cluster left the model. "
             "A cluster that is stuck took no write at the end. "
             code { "conform drill DRILL --system SYSTEM" } " repeats a run."
         }

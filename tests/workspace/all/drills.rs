@@ -58,7 +58,7 @@ fn a_search_prints_its_drill_or_says_that_it_is_bounded() {
     let ran = run("check", &["drill", "--fault", "acknowledge-on-append", "--steps", "3"]);
     assert!(ran.out.contains("cut b1's links"), "{}", ran.out);
     assert!(ran.out.starts_with("An operator can force a loss"), "{}{}", ran.out, ran.err);
-    assert!(ran.out.contains("pause b2, which keeps its session"), "{}", ran.out);
+    assert!(ran.out.contains("pause b2, whose session will expire"), "{}", ran.out);
     let ran = run("check", &["drill", "--steps", "4"]);
     assert!(
         ran.out.starts_with("klog has no drill") && ran.out.contains("Bounded:"),

@@ -21,7 +21,7 @@ jobs:
       matrix:
         stages:
           - workflow rustdoc api released packages
-          - brokers clients upgrade browser tutorial
+          - brokers clients upgrade browser drivers tutorial
           - engine slow-config slow-model slow-code guides audit simulator results kafka
           - mutants planted former-faults
           - counts million

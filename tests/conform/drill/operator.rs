@@ -228,7 +228,9 @@ impl<'a> Operator<'a> {
         // A system that pushes has no parked fetch, so only a new connection takes time.
         let is_quick = self.driver.greeting.pushes
             && (after.silences() || matches!(after, Operation::Write | Operation::Cut(_)));
-        if !is_idle && (1..=BROKERS).any(|broker| self.roles.runs(broker)) {
+        let is_anyone_busy = matches!(after, Operation::Stop(_))
+            || (1..=BROKERS).any(|broker| self.roles.runs(broker));
+        if !is_idle && is_anyone_busy {
             let pace = if is_quick { self.pace / 3 } else { self.pace };
             // The wait for an election that never came counts as rest.
             let has_waited = self.isr.is_none() && after != Operation::Write;

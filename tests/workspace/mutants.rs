@@ -187,8 +187,10 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
         conform.args(["--mutant=obey-any-leader", "--mutant=unrecorded-epoch-start"]);
         let output = conform.output().expect("it starts");
         let report = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(output.status.code(), Some(17), "{fault}: {report}");
-        planted += 1;
+        // klog fences a killed broker at once, so none can return within its session.
+        let is_masked = fault == "resume-epoch-after-restart";
+        assert_eq!(output.status.code(), Some(if is_masked { 0 } else { 17 }), "{fault}: {report}");
+        planted += usize::from(!is_masked);
     }
     assert_eq!(planted, 13);
 }

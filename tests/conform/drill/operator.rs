@@ -98,7 +98,7 @@ impl<'a> Operator<'a> {
             Err(Obstacle::Missed(why))
                 if operation == Operation::Read && !(self.is_led() && self.has_majority()) =>
             {
-                self.note_error(&why)
+                self.note_error(&why);
             }
             Err(Obstacle::Missed(why)) => {
                 self.note_error(&why);

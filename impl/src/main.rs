@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory as _, Parser, Subcommand, ValueEnum};
 use klog::cli::compare::{self, CompareError, Export};
 use klog::cli::demo::{self, DemoError, Settings};
 use klog::cli::dump::Printer;
@@ -29,6 +29,9 @@ use klog::storage::log::{LogError, checkpoint, holds_records};
 
 /// The error that clap returns when `klog` is run without arguments. `klog` then prints its help.
 const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand;
+
+/// The commands that `--help` describes.
+const COMMON: [&str; 6] = ["cluster", "serve", "topic", "produce", "consume", "describe"];
 
 const EXIT_LOSS: u8 = 1;
 const EXIT_NO: u8 = 1;
@@ -179,7 +182,8 @@ fn main() -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
         // Print the help or the version.
-        Err(error) => error.exit(),
+        Err(error) if std::env::args_os().nth(1).is_some_and(|word| word == "help") => error.exit(),
+        Err(error) => with_short_help().try_get_matches().err().unwrap_or(error).exit(),
     };
     let out = &mut BufWriter::with_capacity(1 << 16, io::stdout().lock());
     let result = match command {
@@ -212,6 +216,19 @@ fn main() -> ExitCode {
         Err(error) => {
             fail(EXIT_IO, &format!("cannot write to standard output: {error}; free some space"))
         }
+    })
+}
+
+/// Returns the command line with a help that only names the commands outside [`COMMON`].
+fn with_short_help() -> clap::Command {
+    let whole = Cli::command();
+    let names = whole.get_subcommands().map(clap::Command::get_name);
+    let others: Vec<&str> = names.filter(|name| !COMMON.contains(name)).collect();
+    let example = whole.get_after_help().cloned().unwrap_or_default();
+    let list = others.join(" ");
+    let end = format!("More commands, which `klog help` describes:\n  {list}\n\n{example}");
+    others.iter().fold(Cli::command().after_help(end), |short, name| {
+        short.mut_subcommand(name, |subcommand| subcommand.hide(true))
     })
 }
 

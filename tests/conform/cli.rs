@@ -56,7 +56,9 @@ const NO_REPLAY: u8 = 18;
 /// Exit code when this program itself fails.
 pub const INTERNAL: u8 = 70;
 
-/// The commands that the help lists under a separate heading.
+/// The commands that `--help` describes.
+const COMMON: [&str; 3] = ["replay", "drill", "kafka"];
+/// The commands that `help` lists under a separate heading.
 pub const FOR_MAINTAINERS: [&str; 6] =
     ["crash-points", "cover", "core", "corrupt", "mutants", "results"];
 
@@ -131,7 +133,7 @@ const NO_COMMAND: ErrorKind = ErrorKind::DisplayHelpOnMissingArgumentOrSubcomman
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
     let words = respell(&Args::command(), std::env::args_os());
-    let args = match klog_check::help::parse::<Args>(&words, &FOR_MAINTAINERS) {
+    let args = match klog_check::help::parse::<Args>(&words, &COMMON, &FOR_MAINTAINERS) {
         Ok(args) => args,
         Err(error) if error.use_stderr() && error.kind() != NO_COMMAND => {
             let is_command = |word: &&str| Args::command().find_subcommand(word).is_some();

@@ -50,14 +50,14 @@ use levelwise::panic_message;
 use crate::names::arguments::respell;
 use crate::screen::write_out;
 use crate::{help, refusal};
-use command::{Args, Command, MAINTAINERS, Suite};
+use command::{Args, COMMON, Command, MAINTAINERS, Suite};
 use exit::CommandResult;
 
 /// Parses the arguments, runs the command and prints its result.
 pub fn main() -> ExitCode {
     report_panics_in_one_line();
     let words = respell(&Args::command(), std::env::args_os());
-    let args = match help::parse::<Args>(&words, &MAINTAINERS) {
+    let args = match help::parse::<Args>(&words, &COMMON, &MAINTAINERS) {
         Ok(args) => args,
         Err(error) if error.use_stderr() => {
             let is_command = |word: &&str| Args::command().find_subcommand(word).is_some();

@@ -1,8 +1,7 @@
 //! Fits `--help` on one screen, for `check` and `conform`.
 //!
-//! Each page has a description, the flags under their headings, and examples (`after_help`). If a
-//! page is too long, its last headings list only the names of their flags. `PROGRAM help COMMAND`
-//! describes every flag.
+//! Each page has a description, the few commands and flags that most people need, the names of the
+//! others, and examples (`after_help`). `PROGRAM help COMMAND` describes them all.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -12,50 +11,73 @@ use clap::{Arg, ArgAction, Command, Parser};
 
 use crate::screen::{LINES, WIDTH, wrap};
 
-/// Parses a command line like [`Parser::try_parse_from`]. The help lists the subcommands in
-/// `maintainers` under a separate heading.
-pub fn parse<T: Parser>(words: &[OsString], maintainers: &[&str]) -> Result<T, clap::Error> {
+/// `--help` describes no more flags than this, if it has a heading left to fold.
+const MOST_FLAGS: usize = 12;
+
+/// Parses a command line like [`Parser::try_parse_from`]. `--help` describes only the `common`
+/// subcommands. `help` describes all, with those of `maintainers` under a separate heading.
+pub fn parse<T: Parser>(
+    words: &[OsString],
+    common: &[&str],
+    maintainers: &[&str],
+) -> Result<T, clap::Error> {
     T::try_parse_from(words).map_err(|error| match error.kind() {
         // `arrange` renders every help page, so call it only when help is needed.
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let command = arrange(T::command(), "", maintainers);
-            command.try_get_matches_from(words).err().unwrap_or(error)
+            let wants_all = words.get(1).is_some_and(|word| word == "help");
+            let command = if wants_all {
+                list_apart(&T::command(), maintainers)
+            } else {
+                list_only(&T::command(), common)
+            };
+            arrange(command, "").try_get_matches_from(words).err().unwrap_or(error)
         }
         _ => error,
     })
 }
 
+/// Describes the `common` subcommands, and only names the others.
+fn list_only(command: &Command, common: &[&str]) -> Command {
+    let visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
+    let others: Vec<&str> =
+        visible.map(Command::get_name).filter(|name| !common.contains(name)).collect();
+    let heading = format!("More commands, which `{} help` describes:\n", command.get_name());
+    let list = heading + &wrap("  ", &others.join(" "));
+    replace_subcommands(command.clone(), &others, &list)
+}
+
+fn list_apart(command: &Command, maintainers: &[&str]) -> Command {
+    let width = maintainers.iter().map(|name| name.len()).max().unwrap_or_default();
+    let mut list = "For maintainers:\n".to_owned();
+    for subcommand in maintainers.iter().filter_map(|name| command.find_subcommand(name)) {
+        let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
+        list += &wrap(&format!("  {:width$}  ", subcommand.get_name()), &about);
+    }
+    replace_subcommands(command.clone(), maintainers, &list)
+}
+
+/// Hides these subcommands, and puts the list above the examples.
+fn replace_subcommands(command: Command, names: &[&str], list: &str) -> Command {
+    let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let hide = |subcommand: Command| {
+        if names.contains(&subcommand.get_name()) { subcommand.hide(true) } else { subcommand }
+    };
+    command.mut_subcommands(hide).after_help(format!("{list}\n{examples}"))
+}
+
 /// Lays out the help of a command and its subcommands. `path` has the names of the parent commands,
 /// each followed by a space.
-fn arrange(mut command: Command, path: &str, maintainers: &[&str]) -> Command {
+fn arrange(command: Command, path: &str) -> Command {
     let path = format!("{path}{} ", command.get_name());
-    let mut apart = Vec::new();
-    for subcommand in command.get_subcommands_mut() {
-        *subcommand = arrange(std::mem::take(subcommand), &path, &[]);
-        if maintainers.contains(&subcommand.get_name()) {
-            apart.push(subcommand.clone());
-            *subcommand = std::mem::take(subcommand).hide(true);
-        }
-    }
+    let command = command.mut_subcommands(|subcommand| arrange(subcommand, &path));
     let help = Arg::new("help").short('h').long("help").action(ArgAction::HelpShort);
     let help = help.help("Print help").help_heading(None);
     let examples = command.get_after_help().map(ToString::to_string);
-    let end: Vec<String> = [list_apart(&apart), examples].into_iter().flatten().collect();
     let mut command = command.disable_help_flag(true).arg(help).max_term_width(WIDTH);
-    if !end.is_empty() {
-        command = command.after_help(end.join("\n")).after_long_help(end.join("\n"));
+    if let Some(examples) = &examples {
+        command = command.after_long_help(examples);
     }
-    fold_to_fit(command, &path, &end)
-}
-
-fn list_apart(commands: &[Command]) -> Option<String> {
-    let width = commands.iter().map(|it| it.get_name().len()).max()?;
-    let mut text = "For maintainers:\n".to_owned();
-    for command in commands {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        text += &wrap(&format!("  {:width$}  ", command.get_name()), &about);
-    }
-    Some(text)
+    fold_to_fit(command, &path, examples.as_slice())
 }
 
 /// Collapses sections to the names of their flags, starting with the last, until the page fits.
@@ -69,7 +91,7 @@ fn fold_to_fit(mut command: Command, path: &str, end: &[String]) -> Command {
     let (program, subcommand) = path.split_once(' ').unwrap_or_default();
     let described = format!("{program} help {subcommand}");
     let mut folded = format!("`{}` describes every flag.\n", described.trim_end());
-    while lines(&command) > LINES
+    while is_too_long(&command)
         && let Some(heading) = headings.pop()
     {
         let is_below = |arg: &Arg| arg.get_help_heading() == Some(&heading) && !arg.is_hide_set();
@@ -86,6 +108,9 @@ fn fold_to_fit(mut command: Command, path: &str, end: &[String]) -> Command {
     command
 }
 
-fn lines(command: &Command) -> usize {
-    command.clone().term_width(WIDTH).render_help().to_string().lines().count()
+fn is_too_long(command: &Command) -> bool {
+    let is_described = |arg: &&Arg| !arg.is_hide_set() && !arg.is_hide_short_help_set();
+    let flags = command.get_arguments().filter(is_described).filter_map(Arg::get_long).count();
+    let page = command.clone().term_width(WIDTH).render_help().to_string();
+    flags > MOST_FLAGS || page.lines().count() > LINES
 }

@@ -36,6 +36,7 @@ use report::{Report, Row};
 const PACE_MS: u64 = 1500;
 
 const ATTEMPTS: &str = "Attempts";
+const MODEL: &str = "Your own model";
 const OUTPUT: &str = "Output";
 
 #[derive(Debug, clap::Args)]
@@ -52,20 +53,20 @@ pub struct Args {
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["system", "release"])]
     driver: Option<String>,
     /// Show what the model of this protocol or protocol file predicts [default: the system's own].
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = MODEL)]
     protocol: Option<String>,
     /// Take the drills from this file of `check drill --write` [default: the built-in ones].
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = MODEL)]
     drills: Option<PathBuf>,
     /// List the drills and their steps, and run nothing.
-    #[arg(long, help_heading = OUTPUT)]
+    #[arg(long)]
     list: bool,
     /// Print the JSON schema of the driver protocol, and run nothing.
     #[arg(long, exclusive = true, help_heading = OUTPUT)]
     schema: bool,
     /// Run this many clusters at once.
     #[arg(long, value_name = "N", default_value_t = 1)]
-    #[arg(value_parser = value_parser!(u8).range(1..=64), help_heading = ATTEMPTS)]
+    #[arg(value_parser = value_parser!(u8).range(1..=64))]
     jobs: u8,
     /// Run a drill that loses a record this many times in all.
     #[arg(long, value_name = "N", default_value_t = 1)]

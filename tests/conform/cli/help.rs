@@ -6,7 +6,6 @@ The command `mutants`, which puts bugs into the code, needs a build with `--feat
 Examples:
   conform replay         replay the model's traces on the real code
   conform drill --list   the losses that it can try on any real system
-  conform explore        compare model and code in the browser
   conform replay --help  show a command's flags and examples
 
 Exit codes:

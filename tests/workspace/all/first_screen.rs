@@ -138,7 +138,7 @@ fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
 #[test]
 #[ignore = "slow"]
 fn every_help_fits_a_screen_and_names_every_flag() {
-    let top = run("check", &["--help"]).out;
+    let top = run("check", &["help"]).out;
     let (users, maintainers) =
         (listed(&top, "\nCommands:\n"), listed(&top, "\nFor maintainers:\n"));
     assert!(top.starts_with("A model checker") && maintainers.contains(&"mutants"), "{top}");
@@ -147,6 +147,8 @@ fn every_help_fits_a_screen_and_names_every_flag() {
     for words in commands.map(|name| vec![*name]).chain([Vec::new()]) {
         let help = run("check", &[&words[..], &["--help"]].concat()).out;
         assert_fits(&help);
+        let described = help.lines().filter(|line| line.starts_with("      --")).count();
+        assert!(described <= 12, "{help}");
         assert!(!help.starts_with("Usage") && !help.starts_with("Examples"), "{help}");
         let whole = run("check", &[&["help"], &words[..]].concat()).out;
         let flags = whole.lines().filter_map(|line| line.strip_prefix("      --"));

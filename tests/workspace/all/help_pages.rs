@@ -9,6 +9,10 @@ fn listed<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
     rows.filter_map(|row| row.split_whitespace().next()).filter(|name| *name != "help").collect()
 }
 
+fn commands(page: &str) -> Vec<&str> {
+    [listed(page, "Commands:"), listed(page, "For maintainers:")].concat()
+}
+
 /// Checks the help of this command and of its subcommands. Returns the number of pages.
 fn check_pages(command: &str) -> usize {
     let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
@@ -28,7 +32,8 @@ fn check_pages(command: &str) -> usize {
     for group in rest.split("\n\n") {
         assert!(group.lines().filter(is_flag).count() <= 8, "too many for one heading: {group}");
     }
-    let below = [listed(&page, "Commands:"), listed(&page, "For maintainers:")].concat();
+    let whole = if command.contains(' ') { page } else { run(command, &["help"]).out };
+    let below = commands(&whole);
     1 + below.iter().map(|name| check_pages(&format!("{command} {name}"))).sum::<usize>()
 }
 
@@ -39,7 +44,7 @@ fn every_page_says_what_the_command_is_and_fits_a_screen_with_its_own_examples()
 
 #[test]
 fn the_commands_of_maintainers_are_listed_apart() {
-    let page = run("conform", &["--help"]).out;
+    let page = run("conform", &["help"]).out;
     let users = [
         "replay",
         "drill",
@@ -58,4 +63,18 @@ fn the_commands_of_maintainers_are_listed_apart() {
     let kafka = run("conform", &["kafka", "--help"]).out;
     assert_eq!(listed(&kafka, "Commands:"), ["lose", "replay", "walk"]);
     assert_eq!(listed(&kafka, "For maintainers:"), ["record"]);
+}
+
+#[test]
+fn the_short_help_describes_a_few_commands_and_names_the_others() {
+    for (program, first) in [("check", "run"), ("conform", "replay"), ("klog", "cluster")] {
+        let [short, whole] = ["--help", "help"].map(|word| run(program, &[word]).out);
+        let (mut named, mut all) = (commands(&short), commands(&whole));
+        assert!(named[0] == first && named.len() <= 6, "{short}");
+        let (_, others) = short.split_once("help` describes:\n").expect(&short);
+        named.extend(others.split("\n\n").next().unwrap().split_whitespace());
+        named.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(named, all);
+    }
 }

@@ -7,7 +7,9 @@ use super::args::{
     SearchOptions, Show, Twin,
 };
 
-/// The commands that the help lists under "For maintainers".
+/// The commands that `--help` describes.
+pub const COMMON: [&str; 5] = ["run", "prove", "explore", "config", "list"];
+/// The commands that `help` lists under "For maintainers".
 pub const MAINTAINERS: [&str; 4] = ["twin", "mutants", "bench", "record"];
 
 const ABOUT: &str = "\

@@ -80,9 +80,11 @@ pub struct Args {
     _flush_ms: Option<u64>,
     /// The zone of each replica, the leader first, as in a,a,b,b. Implies the number of replicas.
     #[arg(long, value_name = "ZONES", alias = "zones")]
+    #[arg(help_heading = "More settings")]
     racks: Option<String>,
     /// The replicas that are out of the ISR now, as in 2,3, or none. Replica 1 is the leader.
     #[arg(long, value_name = "REPLICAS")]
+    #[arg(help_heading = "More settings")]
     out_of_sync: Option<String>,
     /// With ephemeral storage, a shutdown replaces the pod and its disk [default: persistent].
     #[arg(long, value_name = "persistent|ephemeral", help_heading = "More settings")]
@@ -94,6 +96,7 @@ pub struct Args {
     /// Try every set of up to this many failures. Losing every copy is always tried too.
     #[arg(long, value_name = "N", default_value_t = DEFAULT_FAILURES)]
     #[arg(value_parser = in_range(1..=4))]
+    #[arg(help_heading = "Search")]
     failures: u8,
     /// Scale the state limit of each search. With a higher value, more searches are exhaustive.
     #[arg(long, value_name = "N", default_value_t = MAX_STATES, value_parser = count)]
@@ -113,12 +116,15 @@ pub struct Args {
     paths: bool,
     /// List every row, the stricter settings that were tried, and what the terms mean.
     #[arg(long)]
+    #[arg(help_heading = "Output")]
     all: bool,
     /// Save each loss as a trace in this folder, plus a klog trace if klog has the same loss.
     #[arg(long, value_name = "FOLDER")]
+    #[arg(help_heading = "Output")]
     record: Option<PathBuf>,
     /// Output format.
     #[arg(long, value_enum, default_value_t = Format::Human)]
+    #[arg(help_heading = "Output")]
     format: Format,
     /// Number of searches to run in parallel. Does not affect the result.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]

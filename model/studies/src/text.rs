@@ -62,7 +62,7 @@ pub fn findings(report: &Report) -> String {
         (true, None) => "no violation found".into(),
         (true, Some(length)) => format!("a record is LOST {length}; no violation found"),
         (false, None) => format!("all {held} properties hold"),
-        (false, Some(length)) => format!("a record is LOST {length}, beyond the guarantee"),
+        (false, Some(length)) => format!("a record is LOST {length}, outside the guarantee"),
     }
 }
 

@@ -38,7 +38,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE", conflicts_with = "seed")]
     #[arg(help_heading = "What happens in a run")]
     schedule: Option<PathBuf>,
-    /// Run only this episode (a sequence of faults, such as `storm`); repeatable [default: three
+    /// Run only this episode (a series of failures, such as `storm`); repeatable [default: three
     /// per run, chosen by the seed].
     #[arg(long, value_name = "NAME", conflicts_with = "schedule")]
     #[arg(help_heading = "What happens in a run")]
@@ -345,7 +345,7 @@ fn summary(verdict: &Verdict, ran: &[&Ran], it: &Counts, seconds: f64) -> String
             it.kills, it.power_losses, it.records_cut, it.pauses, it.shutdowns
         ),
         format!(
-            "faults   {} full disks, {} failed flushes, {} link faults, {} changes of min ISR",
+            "failures {} full disks, {} failed flushes, {} bad links, {} changes of min ISR",
             it.full_disks, it.failed_flushes, it.link_faults, it.min_isr_changes
         ),
         format!(

@@ -100,7 +100,7 @@ Examples:
 
 pub const CHAOS: &str = "\
 Examples:
-  conform chaos --runs 20        run real brokers under faults, 20 times
+  conform chaos --runs 20        run real brokers under failures, 20 times
   conform chaos --episode storm  run only one kind of episode
   conform chaos --simulated      run brokers on a simulated clock, network and disk
 ";

@@ -31,7 +31,7 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Reproduce a finding on stock brokers on loopback, and verify it with Kafka's own clients.
+    /// Reproduce a gap on stock brokers on loopback, and verify it with Kafka's own clients.
     #[command(after_help = help::KAFKA_LOSE)]
     Lose(LoseArgs),
     /// Replay traces on Kafka's own classes, comparing their state after every step.
@@ -81,7 +81,7 @@ struct WalkArgs {
     /// The seed of the first walk; later walks count up from it.
     #[arg(long, value_name = "N", default_value_t = 0)]
     seed: u64,
-    /// Write each differing walk, and a short trace of each finding, to this folder.
+    /// Write each differing walk, and a short trace of each violation, to this folder.
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
 }

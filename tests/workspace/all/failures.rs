@@ -14,7 +14,7 @@ fn every_search_is_listed_with_what_is_exempt_and_excluded() {
     assert_eq!(text.matches(" exhausted ").count(), 8, "{text}");
     for said in [
         "any 2 failures, no shutdowns",
-        "Some record was exempt in",
+        "Some record was outside the guarantee in",
         "Progress was not checked",
         "Not searched: shutdowns; lag checks with clock jumps",
     ] {

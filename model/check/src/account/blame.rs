@@ -45,7 +45,7 @@ pub struct Culprits {
     added: Vec<String>,
     /// The names of the rules that the first culprit replaces. Custom rules come before faults.
     rules: Vec<&'static str>,
-    /// The failure beyond the guarantee to which the culprits lead, if there is one.
+    /// The failure outside the guarantee to which the culprits lead, if there is one.
     beyond: Option<Cause>,
     /// Why `klog` also loses the record, if it does.
     under_klog: Option<Cause>,
@@ -116,7 +116,7 @@ impl Blame {
         lines.iter().cloned().chain(faults).collect()
     }
 
-    /// Returns the failure or setting that leads beyond the guarantee, with or without a fault.
+    /// Returns the failure or setting that leads outside the guarantee, with or without a fault.
     pub fn failure(&self) -> Option<Cause> {
         match self {
             Self::Rules(culprits) => culprits.beyond,
@@ -266,7 +266,7 @@ impl Culprits {
             let names: Vec<&str> = self.enablers.iter().map(|fault| fault.info().name).collect();
             sentences.push(format!("Some steps are enabled only by {}.", names.join(" and ")));
         }
-        let leads = |cause: Cause| format!("That leads beyond the guarantee: {}.", cause.name());
+        let leads = |cause: Cause| format!("That leads outside the guarantee: {}.", cause.name());
         sentences.extend(self.beyond.filter(|_| failure.is_none()).map(leads));
         sentences.join(" ")
     }
@@ -294,7 +294,7 @@ impl Culprits {
         let fix = told.unwrap_or_else(|| self.correct_rules());
         match self.under_klog {
             Some(cause) => format!(
-                "{fix} These steps would still lose the record, but beyond the guarantee ({}).",
+                "{fix} These steps would still lose the record, but outside the guarantee ({}).",
                 cause.name()
             ),
             None => fix,

@@ -138,7 +138,8 @@ pub fn exempt(runs: &[Report]) -> Option<String> {
         (states > 0).then(|| format!("{} after {}", counted(states, "states"), reason.cause()))
     };
     let each: Vec<String> = Exemption::ALL.iter().filter_map(states).collect();
-    (!each.is_empty()).then(|| format!("Some record was exempt in {}.", each.join("; in ")))
+    (!each.is_empty())
+        .then(|| format!("Some record was outside the guarantee in {}.", each.join("; in ")))
 }
 
 /// Returns the faults and custom rules that were added to a Kafka release or to `klog`.

@@ -169,20 +169,20 @@ fn properties() -> Vec<Entry> {
         let claim = "for each record, unless an uncleanly elected leader lacks it, or min ISR \
                      brokers have lost it in power losses";
         entry(property.id(), property.sentence(), property.kind())
-            .with("claimed", if property.within_claim_only() { claim } else { "" })
+            .with("guaranteed", if property.within_claim_only() { claim } else { "" })
             .with("note", note(property))
     };
     let progress = PROGRESS.iter().map(|&(progress, id, description)| {
-        let claim = "within the guarantee, while a member of the ISR or ELR is running, or was \
-                     shut down cleanly, in its registered broker epoch; under klog always, unless \
-                     two replicas can be outside an ISR that commits";
+        let claim = "while no record is outside the guarantee, and a member of the ISR or ELR is \
+                     running, or was shut down cleanly, in its registered broker epoch; under \
+                     klog always, unless two replicas can be outside an ISR that commits";
         let settles = matches!(progress, Progress::CanSettle | Progress::NoFairLivelock);
         let actions = match progress.requirement() {
             Requirement::Possible => "reachable by",
             Requirement::Fair => "weakly fair to",
         };
         entry(id, description, Kind::Progress)
-            .with("claimed", if settles { claim } else { "" })
+            .with("guaranteed", if settles { claim } else { "" })
             .with(actions, &progress.action_kinds().join(", "))
     });
     let witnesses =

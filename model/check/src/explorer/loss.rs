@@ -98,7 +98,7 @@ pub fn in_each_scenario(protocol: Protocol) -> Swept {
             runs.len()
         )),
         (None, Some(_)) => Some(
-            "These steps lose a record beyond the guarantee. Without the change this scenario has \
+            "These steps lose a record outside the guarantee. Without the change this scenario has \
              no such loss."
                 .to_owned(),
         ),

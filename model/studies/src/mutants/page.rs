@@ -20,7 +20,7 @@ checking safety, then witnesses, then progress; the table shows the first kill. 
 covered* if no scenario calls the rule with an input on which it differs.
 
 A survivor is assessed as *no difference* (another rule compensates, or the case cannot occur),
-*safe* (it breaks no guarantee of the protocol) or *WEAK* (a gap: the suite should kill it). The
+*safe* (it breaks no guarantee of the protocol) or *WEAK* (the suite should kill it). The
 reasons are in `model/studies/src/mutants/survivors.rs::SURVIVORS`.
 ";
 

@@ -166,7 +166,7 @@ impl<'a> Simulation<'a> {
         let copies = format!(
             "runs in which a record had one copy left: {one}, no copy left: {none}\n\
              runs with a forced election: {forced}, in which it lost records: {given_up}\n\
-             runs that excuse a damaged batch, because a replica was dropped: {at_risk}\n\
+             runs in which a dropped replica put a damaged batch outside the guarantee: {at_risk}\n\
              runs that lost most voters, which the model does not judge: {unjudged}\n"
         );
         let excused = if none + given_up > 0 { EXCUSED } else { "" };

@@ -204,8 +204,9 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
         changes(&runs[0]).iter().filter_map(|it| known(it, runs)).collect();
     if let Some(causes) = causes(runs) {
         let some = if bounded.is_empty() { "With or without the change, some" } else { "Some" };
-        sentences
-            .push(format!("{some} scenarios go beyond the guarantee and lose a record: {causes}."));
+        sentences.push(format!(
+            "{some} scenarios go outside the guarantee and lose a record: {causes}."
+        ));
         sentences.push(GUARANTEE.to_owned());
     }
     sentences.extend(exempt(runs));

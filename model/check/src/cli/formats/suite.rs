@@ -33,7 +33,7 @@ pub fn text(runs: &[Report], verdict: Verdict) -> String {
         let forbid = "In a suite file, \"expect\": \"loses-nothing\" forbids that.";
         text += &wrap(
             "",
-            &format!("Some runs go beyond the guarantee, and lose a record: {causes}. {forbid}"),
+            &format!("Some runs go outside the guarantee, and lose a record: {causes}. {forbid}"),
         );
         text += &wrap("", GUARANTEE);
     }

@@ -177,7 +177,7 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
                     "No invariant is violated until a leader lacks the record"
                 }
                 @else if is_outside {
-                    "Beyond the guarantee: the invariants leave out the excused records"
+                    "The invariants leave out the records that are outside the guarantee"
                 }
                 @else { "✓ All " (all) " invariants hold here" }
             }
@@ -190,7 +190,7 @@ pub fn properties(scene: &Scene, violated: &[(&str, Reason)]) -> Markup {
                         dd {
                             (property.sentence())
                             @if is_outside && property.within_claim_only() {
-                                "; not promised for a record that the failures excuse"
+                                "; except for a record outside the guarantee"
                             }
                         }
                     }

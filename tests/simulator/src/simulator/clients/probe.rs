@@ -126,7 +126,7 @@ impl Probe {
             || healthy(&layout.isr) + healthy(&layout.elr) == 0
             || layout.leader.is_some_and(|it| excused.contains(&it))
         {
-            self.client.scene.note("probes excused");
+            self.client.scene.note("probes not judged");
             return Ok(());
         }
         let leader = layout.leader.ok_or("it has no leader")?;

@@ -80,11 +80,11 @@ impl Ledger<'_> {
             let (class, what) = match read.get(&key) {
                 Some(&(at, _)) if at == offset => continue,
                 _ if is_excused => {
-                    self.verdict.note("keys excused by a loss");
+                    self.verdict.note("keys not judged after a loss");
                     continue;
                 }
                 None if is_deleted => {
-                    self.verdict.note("keys excused by a lowered log start");
+                    self.verdict.note("keys not judged after a lowered log start");
                     continue;
                 }
                 None | Some((_, true)) if may_be_deleted && expires => continue,

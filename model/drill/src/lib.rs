@@ -11,6 +11,7 @@
 //! | `forecast.rs` | tries one list of steps, with every order of messages |
 //! | `find.rs` | turns the losses of a search into drills, each with its cause |
 //! | `catalogue.rs` | the drills of every fault and protocol together |
+//! | `title.rs` | what happens in each of those, in a few words |
 
 #![expect(missing_docs, reason = "an inner crate")]
 
@@ -22,5 +23,7 @@ pub mod forecast;
 pub mod kit;
 pub mod operation;
 mod search;
+mod title;
 
 pub use search::{FINISHING_STEPS, FIRST_WRITE, MOST_DISRUPTIONS, MOST_WRITES, STEPS};
+pub use title::title;

@@ -196,7 +196,7 @@ pub fn run(args: &Args) -> u8 {
             .map_err(|why| format!("--steps: {why}"))
             .and_then(|line| run_all(args, vec![Script::Typed(line)])),
         None if args.list => chosen_drills(args)
-            .map(|drills| exit_after_output(print_text(&report::list(&drills)), 0)),
+            .map(|drills| exit_after_output(print_text(&report::list(args, &drills)), 0)),
         None => chosen_drills(args)
             .and_then(|drills| run_all(args, drills.into_iter().map(Script::Found).collect())),
     };

@@ -48,8 +48,9 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct LoseArgs {
-    /// The Kafka flaw to reproduce: X1, X2, X3 and X6 lose a record, X7 replaces one, and X8 stalls
-    /// one (see docs/findings.md).
+    /// The gap (docs/findings.md): a skipped epoch (X1), a cancelled proposal (X2), a raised min
+    /// ISR (X3), a delayed proposal (X6), a join below the log start (X7), or a stall after a
+    /// lowered min ISR (X8).
     #[arg(value_parser = gap)]
     gap: String,
     /// Run the control experiment: the same steps without the cause.

@@ -281,11 +281,12 @@ fn an_exported_finding_has_its_title_cause_legend_and_source() {
 }
 
 #[test]
-fn the_site_has_a_result_of_each_drill_in_which_klog_keeps_the_record() {
+fn the_site_has_a_title_and_a_result_of_each_drill_in_which_klog_keeps_the_record() {
     let rows: Vec<&str> = klog_drill::catalogue::OBSERVED.lines().skip(1).collect();
     let drills = klog_drill::catalogue::stored();
     assert_eq!(rows.len(), drills.len());
     for drill in drills {
+        assert!(klog_drill::title(&drill.name).is_some(), "add {} to title.rs", drill.name);
         let kept = format!("{},kept,", drill.name);
         assert!(rows.iter().any(|row| row.starts_with(&kept)), "{}", drill.name);
     }

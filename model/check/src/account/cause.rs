@@ -149,5 +149,21 @@ pub fn violation_after(system: &System, script: &[Action], property: Property) -
 /// Returns the fault's id in docs/findings.md, if it has one. That page lists the weaknesses of
 /// today's Kafka, such as gap X1.
 pub fn gap(fault: Fault) -> Option<&'static str> {
-    fault.info().report.split(',').next().filter(|it| it.starts_with('X'))
+    fault.info().report.split(',').next().filter(|id| id.starts_with('X'))
+}
+
+/// Names a gap by what happens in it, and then by its id. Any other name is returned as it is.
+pub fn gap_title(id: &str) -> String {
+    let what = match id {
+        "X1" => "a skipped epoch",
+        "X2" => "a cancelled proposal",
+        "X3" => "a raised min ISR",
+        "X4" => "a stall after a rejection",
+        "X5" => "a stall after a fencing",
+        "X6" => "a delayed proposal",
+        "X7" => "a join below the log start",
+        "X8" => "a stall after a lowered min ISR",
+        other => return other.to_owned(),
+    };
+    format!("{what} ({id})")
 }

@@ -125,7 +125,7 @@ fn drills() -> Markup {
                 tr { @for name in systems { th { (name) } } }
                 @for row in rows {
                     tr {
-                        th { a href={ "#" (row[0]) } { (row[0]) } }
+                        th { a href={ "#" (row[0]) } { (titled(row[0])) } }
                         @for cell in &row[1..] { td.bad[*cell == "lost"] { (cell) } }
                     }
                 }
@@ -136,13 +136,17 @@ fn drills() -> Markup {
     }
 }
 
+fn titled(name: &str) -> Markup {
+    html! { (klog_drill::title(name).unwrap_or_default()) " (" code { (name) } ")" }
+}
+
 fn steps(drill: &Drill) -> Markup {
     let operations = drill.operations();
     let steps = drill.steps.iter().enumerate().map(|(at, step)| step.describe(&operations, at));
     let steps = steps.chain(drill.returns.iter().map(|broker| format!("start b{broker}")));
     html! {
         details {
-            summary { (drill.name) }
+            summary { (titled(&drill.name)) }
             p id=(drill.name) {
                 "In the model, these steps lose a record with " (drill.explanation()) "."
             }

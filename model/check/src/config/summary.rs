@@ -256,7 +256,7 @@ fn gaps(analysis: &Analysis) -> Option<String> {
             fewest.entry(*cause).or_insert(row.failures.size());
         }
     }
-    let mut fewest = Vec::from_iter(fewest);
+    let mut fewest: Vec<_> = fewest.into_iter().map(|(id, size)| (gap_title(id), size)).collect();
     fewest.sort_by_key(|(_, size)| *size);
     let start = "Kafka's gaps are narrow races (docs/findings.md)";
     let Some(((first, size), others)) = fewest.split_first() else {

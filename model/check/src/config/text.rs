@@ -44,7 +44,7 @@ pub fn words() -> impl Iterator<Item = (&'static str, &'static str)> {
         ("orderly runs", "only runs without races were searched"),
         ("producers", "whether writes continue, in orderly runs where a lag affects one follower"),
         ("STUCK", "no leader although every broker is back; an operator must elect one"),
-        ("X1, X2, X3", "narrow races in Kafka that the loss depends on (docs/findings.md)"),
+        ("X1, X2, X3", "gaps in Kafka: a skipped epoch, a cancelled proposal, a raised min ISR"),
     ];
     FAILURES.iter().map(|row| (row.1, row.3)).chain(more)
 }

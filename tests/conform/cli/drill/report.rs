@@ -44,11 +44,18 @@ pub struct Report<'a> {
     started: Instant,
 }
 
-pub fn list(drills: &[Drill]) -> String {
+/// Names a stored drill by what happens in it. One from the user's file may have the same name and
+/// other steps.
+fn titled(args: &Args, name: &str) -> String {
+    let title = klog_drill::title(name).filter(|_| args.drills.is_none());
+    title.map_or_else(|| name.to_owned(), |title| format!("{title} ({name})"))
+}
+
+pub fn list(args: &Args, drills: &[Drill]) -> String {
     let entry = |drill: &Drill| {
         let lost = if drill.loses == Promise::Read { "a record that was read" } else { "a record" };
-        let title = format!("{} loses {lost} with {}:", drill.name, drill.explanation());
-        wrap("", &title) + &steps(drill)
+        let cause = format!("It loses {lost} with {}:", drill.explanation());
+        titled(args, &drill.name) + "\n" + &wrap("  ", &cause) + &steps(drill)
     };
     drills.iter().map(entry).collect::<Vec<_>>().join("\n")
 }
@@ -277,12 +284,13 @@ impl<'a> Report<'a> {
 
     fn table(&self) -> String {
         let model = if self.protocol.is_some() { "model" } else { "" };
-        let mut rows = vec![["drill", "seconds", "result", model].map(String::from)];
+        let mut rows = vec![["result", model, "seconds", "drill"].map(String::from)];
         for row in self.rows.values() {
             let seconds = format!("{:.0}", row.trial.seconds);
-            rows.push([row.script.name().into(), seconds, row.result(), row.predicted().into()]);
+            let drill = titled(self.args, row.script.name());
+            rows.push([row.result(), row.predicted().into(), seconds, drill]);
         }
-        align(&rows, &[1])
+        align(&rows, &[2])
     }
 
     fn details(&self, row: &Row<'_>) -> String {
@@ -290,7 +298,7 @@ impl<'a> Report<'a> {
         let session = Duration::from_millis(record.session_ms).as_secs_f64();
         let title = format!(
             "{}: {}. The session timeout was {session:.1} s.",
-            row.script.name(),
+            titled(self.args, row.script.name()),
             loss(record)
         );
         let cause =

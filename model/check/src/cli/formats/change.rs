@@ -56,11 +56,11 @@ pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
     let place = |cause: &&str| {
         let first = change.removes.iter().find(|finding| removed_by(finding).contains(cause));
         let scenario = &runs[first.expect("it was removed").run].scenario;
-        let extent = if kept.contains(cause) { ", but not everywhere" } else { "" };
-        format!("{cause} (in {scenario}{extent})")
+        let extent = if kept.contains(cause) { " (but not everywhere)" } else { "" };
+        format!("{} in {scenario}{extent}", gap_title(cause))
     };
     sentences.push(format!("It removes: {}.", or_nothing(removed.iter().map(place))));
-    sentences.push(format!("It keeps: {}.", or_nothing(kept.iter().map(ToString::to_string))));
+    sentences.push(format!("It keeps: {}.", or_nothing(kept.iter().copied().map(gap_title))));
     if !kept.is_empty() && change.adds.is_empty() {
         sentences.push("Those still fail the run; docs/findings.md describes the gaps.".into());
     }

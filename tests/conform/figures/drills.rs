@@ -12,12 +12,12 @@ pub const OBSERVED_PATH: &str = "model/drill/observed.csv";
 pub(super) const FIGURE: Figure = Figure {
     name: "drill",
     commands: &[
-        "conform drill --repeat 3 --system klog",
-        "conform drill --repeat 3 --system fluss",
-        "conform drill --repeat 3 --system kafka --release 0.10.2.2",
-        "conform drill --repeat 3 --system kafka --release 0.11.0.3",
-        "conform drill --repeat 3 --system kafka --release 3.9.1",
-        "conform drill --repeat 3 --system kafka --release 4.4.0",
+        "conform drill --repeat 3 --jobs 3 --system klog",
+        "conform drill --repeat 3 --jobs 3 --system fluss",
+        "conform drill --repeat 3 --jobs 3 --system kafka --release 0.10.2.2",
+        "conform drill --repeat 3 --jobs 3 --system kafka --release 0.11.0.3",
+        "conform drill --repeat 3 --jobs 3 --system kafka --release 3.9.1",
+        "conform drill --repeat 3 --jobs 3 --system kafka --release 4.4.0",
         "conform drill --repeat 3 --jobs 6 --driver tests/drivers/jetstream.py",
         "conform drill --repeat 3 --jobs 6 --driver tests/drivers/valkey.py",
     ],
@@ -25,8 +25,8 @@ pub(super) const FIGURE: Figure = Figure {
     // A drill that is off course (3) and a loss (17) are results too.
     exits: &[0, 3, 17],
     reader: Reader::Json(read),
-    sentence: "",
-    total: "{rows} drills ran on klog, Fluss, Kafka, NATS and Valkey.",
+    sentence: "Of {/count} drills, these {rows} lose a record on some system, or in its model.",
+    total: "{/count} drills ran on klog, Fluss, Kafka, NATS and Valkey.",
     table: Some(Table { list: "/drills", columns: &COLUMNS, sums: false }),
 };
 
@@ -56,19 +56,22 @@ fn read(systems: &[Value]) -> Result<Value, String> {
     let mut rows = Vec::new();
     let mut lines = vec![COLUMNS.map(|(heading, _)| heading).join(",")];
     for drill in entries(&systems[0], "drills")? {
-        let mut row = vec![drill["drill"].clone()];
-        let mut line = vec![word(drill, "drill")?];
+        let name = word(drill, "drill")?;
+        let mut row = vec![format!("{} (`{name}`)", klog_drill::title(name).unwrap_or_default())];
+        let mut line = vec![name];
         for system in systems {
             let trials = entries(system, "drills")?;
             let trial =
                 trials.iter().find(|trial| trial["drill"] == drill["drill"]).unwrap_or(&left_out);
-            row.push(verbatim(&cell(trial)?));
+            row.push(cell(trial)?);
             line.push(word(trial, "outcome")?);
         }
-        rows.push(row);
+        if row[1..].iter().any(|cell| cell.contains("lost")) {
+            rows.push(row.iter().map(|cell| verbatim(cell)).collect::<Vec<_>>());
+        }
         lines.push(line.join(","));
     }
-    Ok(json!({"drills": rows, "observed": lines.join("\n") + "\n"}))
+    Ok(json!({"count": lines.len() - 1, "drills": rows, "observed": lines.join("\n") + "\n"}))
 }
 
 fn word<'a>(trial: &'a Value, field: &str) -> Result<&'a str, String> {
@@ -81,7 +84,7 @@ fn word<'a>(trial: &'a Value, field: &str) -> Result<&'a str, String> {
     })
 }
 
-/// What a drill did on one system, and what the model predicts.
+/// What a drill did on one system, and the prediction of its model if that differs.
 fn cell(trial: &Value) -> Result<String, String> {
     let attempts = trial["attempts"].as_array().into_iter().flatten();
     let runs: Vec<_> = attempts.filter(|attempt| attempt["outcome"] != "not-set-up").collect();
@@ -91,7 +94,7 @@ fn cell(trial: &Value) -> Result<String, String> {
         (3, 3) => "**lost**".to_owned(),
         (lost, runs) => format!("**lost** in {lost} of {runs}"),
     };
-    if trial["predicted"].is_null() {
+    if trial["predicted"].is_null() || trial["predicted"] == trial["outcome"] {
         return Ok(result);
     }
     Ok(format!("{result} / {}", word(trial, "predicted")?))
@@ -125,14 +128,17 @@ mod tests {
         systems[6]["drills"][0]["predicted"].take();
         systems[7]["drills"][0]["drill"] = json!("another");
         let values = read(&systems).unwrap();
-        let row = "| `X1` | kept / lost | – / lost | kept / lost | kept / lost \
-                   | **lost** in 2 of 3 / lost | **lost** / lost | off course | – |";
+        let row = "| a leader skips an epoch (`X1`) | kept / lost | – / lost | kept / lost \
+                   | kept / lost | **lost** in 2 of 3 | **lost** | off course | – |";
         assert_eq!(FIGURE.full(&values).lines().last(), Some(row));
         let header = klog_drill::catalogue::OBSERVED.lines().next().unwrap();
         assert_eq!(
             observed(&values).unwrap(),
             format!("{header}\nX1,kept,–,kept,kept,lost,lost,off course,–\n")
         );
+
+        let harmless = read(&systems[6..7]).unwrap();
+        assert_eq!((&harmless["count"], &harmless["drills"]), (&json!(1), &json!([])));
 
         systems[5]["unfinished"] = json!(["X1-read"]);
         assert!(read(&systems).is_err());

@@ -249,6 +249,15 @@ pub const FIGURES: &[Figure] = &[
         ..COUNT
     },
     Figure {
+        name: "speed",
+        commands: &["check bench --only partition-1-thread", "check bench --only actors-1-thread"],
+        kind: Kind::Time,
+        sentence: "On one thread, our engine searches the replication model \
+                   **{/0/benches/0/ratio} times as fast as stateright's checker**, and a plain \
+                   `ActorModel` of an election {/1/benches/0/ratio} times as fast.",
+        ..COUNT
+    },
+    Figure {
         name: "twin",
         commands: &["check twin --module kip320"],
         reader: Reader::Json(reading::exhausted),

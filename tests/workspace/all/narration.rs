@@ -270,7 +270,7 @@ fn an_exported_finding_has_its_title_cause_legend_and_source() {
     let x1 = concat!(env!("CARGO_MANIFEST_DIR"), "/../traces/kafka/x1.jsonl");
     let page = check(&["export", "--to=html", x1]);
     for part in [
-        "<title>X1, in Kafka 4",
+        "<title>A re-elected leader trusts a stale follower offset (X1, in Kafka 4)",
         "keep-follower-leo-on-re-election (X1",
         "is the high watermark",
         "conform kafka lose X1",

@@ -15,7 +15,7 @@ use super::orderly::Producers;
 use super::row::Row;
 use super::settings::{Key, OUT_OF_SYNC, RACKS, STORAGE, Settings};
 use super::versions::Pin;
-use crate::account::cause::{Cause, gap};
+use crate::account::cause::{Cause, gap, gap_title};
 use crate::screen::{counted, listed};
 
 /// Returns the settings that the user must edit in order to change a key.

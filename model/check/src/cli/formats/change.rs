@@ -9,6 +9,7 @@ use klog_studies::text::{self, counted};
 use super::Results;
 use super::run::{headed, paragraphs};
 use super::suite::table;
+use crate::account::cause::gap_title;
 use crate::change::{Change, Finding};
 use crate::cli::answer::{shortfall, simplified};
 use crate::cli::counterexample::follow_up_commands;

@@ -212,6 +212,10 @@ fn run_command(line: &str, folder: &Path) -> io::Result<Output> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (mut command, arguments) = match &words[..] {
         ["conform", rest @ ..] => (Command::new(env::current_exe()?), rest.to_vec()),
+        // The default profile optimises our engine, but not those that it is compared with.
+        ["check", "bench", ..] if !IS_RELEASE => {
+            (cargo("run"), [&["--release", "--bin", "check", "--"], &words[1..]].concat())
+        }
         ["check", rest @ ..] => (cargo("run"), [&["--bin", "check", "--"], rest].concat()),
         ["cargo", task, rest @ ..] => (cargo(task), rest.to_vec()),
         _ => unreachable!("no figure runs `{line}`"),

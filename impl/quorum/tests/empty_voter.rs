@@ -1,4 +1,5 @@
-//! A model of Raft in which voters lose their disks, written from the rule in docs/quorum.md.
+//! A model of Raft in which voters lose their disks, written from the rule in
+//! docs/contributing/assumptions.md.
 //!
 //! Each leader appends one entry, so a log is a set of terms. A request and its response are one
 //! step, but the sender keeps counting a response that the receiver has forgotten. A leader's entry

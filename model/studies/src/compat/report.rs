@@ -158,6 +158,7 @@ pub fn run_twice(job: &Job, limits: &Limits, files: &Files) -> Result<Report, Re
 #[inline]
 fn report(job: &Job, open: &today::Report) -> Report {
     let mut report: Report = released(open);
+    report.protocol.clone_from(&job.protocol.name);
     report.faults = job.protocol.fault_names();
     if let Some(elections) = report.actions.remove(Action::RECOVER.to_open().kind()) {
         *report.actions.entry(Action::RECOVER.kind()).or_default() += elections;

@@ -1,5 +1,5 @@
-# The constants, variables and assumptions of the specification. docs/proof.md explains the
-# notation.
+# The constants, variables and assumptions of the specification. docs/contributing/notation.md
+# explains the notation.
 #
 # Nothing is bounded. A log is any finite sequence of records, so logs form a tree under `prefix`,
 # and "the record x" means the log that ends with it. A version is a partition epoch, and a life is

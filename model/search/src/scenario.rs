@@ -32,7 +32,7 @@ pub struct Scenario {
     pub(crate) wrong_disks: Option<u8>,
 }
 
-/// The scenario in which `klog` violates `no-stale-truncation` (docs/recovery.md).
+/// The scenario in which `plain-isr` violates `no-stale-truncation` (docs/recovery.md).
 pub const STALE_TRUNCATION: &str = "stale-truncation";
 
 /// Which suite a scenario is part of.

@@ -1,9 +1,11 @@
 //! The flags of the subcommands. The doc comments here are its help text.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
 use clap::builder::{
-    PossibleValue, PossibleValuesParser, TypedValueParser, UnknownArgumentValueParser,
+    PossibleValue, PossibleValuesParser, StringValueParser, TypedValueParser,
+    UnknownArgumentValueParser,
 };
 use clap::{Arg, Args as ClapArgs, ValueEnum};
 use klog_show::export;
@@ -164,14 +166,35 @@ pub enum BenchFormat {
 
 #[derive(Debug, ClapArgs)]
 pub struct List {
-    /// What to list.
-    #[arg(value_enum)]
-    pub topic: Topic,
-    /// List only the entry with this name.
+    /// What to list, or the name of one entry, such as joins or KIP-101.
+    #[arg(value_parser = TopicOrName)]
+    pub topic: String,
+    /// List only the topic's entry with this name.
     pub name: Option<String>,
     /// Output format.
     #[arg(long, value_enum, default_value_t = ListFormat::Human)]
     pub format: ListFormat,
+}
+
+/// Accepts any word, and offers the topics in the help and in completions.
+#[derive(Clone)]
+struct TopicOrName;
+
+impl TypedValueParser for TopicOrName {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<String, clap::Error> {
+        StringValueParser::new().parse_ref(command, arg, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(Topic::value_variants().iter().filter_map(Topic::to_possible_value)))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -184,7 +207,7 @@ pub enum ListFormat {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Topic {
-    /// Versions of Kafka and Fluss, each defined as klog plus faults and rules.
+    /// Versions of Kafka and Fluss, each defined as plain-isr plus faults and rules.
     Protocols,
     /// Known bugs that can be injected with --fault, and the check that catches each.
     Faults,

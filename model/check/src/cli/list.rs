@@ -24,8 +24,33 @@ use crate::rule::caveat;
 use crate::rule::facts::{Definition, Gives};
 use crate::rule::forms::{Form, ONLY_IN_RUST};
 
+/// The topics whose entries can be named without their topic.
+const NAMED: [Topic; 6] = [
+    Topic::Protocols,
+    Topic::Faults,
+    Topic::Rules,
+    Topic::Properties,
+    Topic::Actions,
+    Topic::Scenarios,
+];
+
 pub fn list(command: &List) -> CommandResult {
-    let mut entries = match command.topic {
+    let entries = match (Topic::from_str(&command.topic, true), &command.name) {
+        (Ok(Topic::Cases), None) => return Ok((exit::OK, bug_reports(command.format))),
+        (Ok(topic), None) => entries(topic)?,
+        (Ok(topic), Some(typed)) => vec![entry(topic, typed)?],
+        (Err(_), None) => entries_named(&command.topic)?,
+        (Err(_), Some(_)) => return Err(unknown("topic", &command.topic, &[])),
+    };
+    let text = match command.format {
+        ListFormat::Human => plain_text(&entries),
+        ListFormat::Markdown => markdown(&entries),
+    };
+    Ok((exit::OK, text))
+}
+
+fn entries(topic: Topic) -> Result<Vec<Entry>, String> {
+    Ok(match topic {
         Topic::Protocols => protocols(),
         Topic::Faults => Fault::ALL.iter().copied().map(fault).collect(),
         Topic::Rules => Rules::TABLE.iter().map(rule).collect(),
@@ -41,20 +66,38 @@ pub fn list(command: &List) -> CommandResult {
             files.iter().map(|file| Entry::new(&file.to_string_lossy(), "")).collect()
         }
         Topic::Models => models(),
-        Topic::Cases if command.name.is_some() => {
-            return Err("the cases are listed only together; remove the name".into());
-        }
-        Topic::Cases => return Ok((exit::OK, bug_reports(command.format))),
-    };
-    if let Some(typed) = &command.name {
-        let name = entry_name(command.topic, typed, &entries)?.to_owned();
-        entries.retain(|entry| entry.name == name);
+        Topic::Cases => return Err("the cases are listed only together; remove the name".into()),
+    })
+}
+
+fn entry(topic: Topic, typed: &str) -> Result<Entry, String> {
+    let entries = entries(topic)?;
+    let name = entry_name(topic, typed, &entries)?.to_owned();
+    Ok(entries.into_iter().find(|entry| entry.name == name).expect("every name is listed"))
+}
+
+/// Returns the entry with this name from each topic that has one.
+fn entries_named(typed: &str) -> Result<Vec<Entry>, String> {
+    let (mut found, mut known) = (Vec::new(), Vec::new());
+    for topic in NAMED {
+        known.extend(entries(topic)?);
+        found.extend(entry(topic, typed).map(|entry| entry.with("topic", &topic_name(topic))));
     }
-    let text = match command.format {
-        ListFormat::Human => plain_text(&entries),
-        ListFormat::Markdown => markdown(&entries),
-    };
-    Ok((exit::OK, text))
+    if found.is_empty() {
+        return Err(unknown("topic or name", typed, &known));
+    }
+    Ok(found)
+}
+
+fn unknown(what: &str, typed: &str, entries: &[Entry]) -> String {
+    let topics: Vec<String> = Topic::value_variants().iter().copied().map(topic_name).collect();
+    let known = topics.iter().chain(entries.iter().map(|entry| &entry.name));
+    let hint = names::hint(typed, &known.map(String::as_str).collect::<Vec<_>>());
+    format!("unknown {what} `{}`: {hint} (see `check list --help`)", names::shown(typed))
+}
+
+fn topic_name(topic: Topic) -> String {
+    topic.to_possible_value().expect("no topic is hidden").get_name().to_owned()
 }
 
 fn entry_name<'a>(topic: Topic, typed: &str, entries: &'a [Entry]) -> Result<&'a str, String> {
@@ -62,9 +105,8 @@ fn entry_name<'a>(topic: Topic, typed: &str, entries: &'a [Entry]) -> Result<&'a
         Topic::Rules => names::rule(typed),
         Topic::Faults => Ok(names::fault(typed)?.info().name),
         _ => {
-            let topic = topic.to_possible_value().expect("no topic is hidden");
             let known = entries.iter().map(|entry| entry.name.as_str());
-            names::pick("name", typed, known, topic.get_name())
+            names::pick("name", typed, known, &topic_name(topic))
         }
     }
 }
@@ -223,7 +265,7 @@ fn scenario(scenario: &Scenario) -> Entry {
         Suite::Deep => "the deep suite".to_owned(),
         Suite::DeepTo(depth) => format!("the deep suite, to depth {depth} and up to symmetry"),
         Suite::None if scenario.name == STALE_TRUNCATION => {
-            "the standard suite, which expects the violation of no-stale-truncation".to_owned()
+            "no suite; the standard one expects plain-isr to violate no-stale-truncation".to_owned()
         }
         Suite::None => "no suite".to_owned(),
     };
@@ -299,10 +341,26 @@ mod tests {
     fn every_topic_prints_in_every_format() {
         for &topic in Topic::value_variants() {
             for &format in ListFormat::value_variants() {
-                let (code, text) = list(&List { topic, name: None, format }).expect("a list");
+                let command = List { topic: topic_name(topic), name: None, format };
+                let (code, text) = list(&command).expect("a list");
                 assert!(code == exit::OK && text.lines().count() > 2, "{topic:?}: {text}");
             }
         }
+    }
+
+    #[test]
+    fn a_name_is_found_without_its_topic() {
+        let named = |typed| entries_named(typed).map(|entries| plain_text(&entries));
+        for (typed, start, topic) in [
+            ("joins", "joins ", "rules"),
+            ("KIP-101", "truncate-to-hw ", "faults"),
+            ("Two crashes", "two-crashes ", "scenarios"),
+        ] {
+            let text = named(typed).expect(typed);
+            assert!(text.starts_with(start) && text.ends_with(&format!("topic: {topic}\n")));
+        }
+        assert!(named("joinz").unwrap_err().contains("did you mean `joins`"));
+        assert!(named("rule").unwrap_err().contains("did you mean `rules`"));
     }
 
     #[test]

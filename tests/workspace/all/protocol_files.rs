@@ -1,4 +1,4 @@
-//! Protocols as files, `fluss-0.9`, and the questions of docs/extending.md.
+//! Protocols as files, `fluss-0.9`, and questions from public threads.
 
 use std::fs;
 
@@ -120,29 +120,50 @@ fn a_link_cannot_name_a_file() {
     assert!(error.starts_with("unknown protocol"), "{error}");
 }
 
-/// Runs each command in a table of docs/extending.md, and looks for the result that its row quotes.
-fn assert_table(heading: &str, rows: usize) {
-    let page = read("docs/extending.md");
-    let section = page.split(heading).nth(1).expect(heading).split("\n#").next().expect("text");
-    let table: Vec<_> = section.lines().filter(|line| line.contains("`check run ")).collect();
-    assert_eq!(table.len(), rows);
-    for row in table {
-        let quoted: Vec<_> = row.split('`').skip(1).step_by(2).collect();
-        let at = quoted.iter().position(|text| text.starts_with("check run ")).expect("a command");
-        let ran = run_in_shell("check", "", &quoted[at]["check ".len()..]);
-        assert!(unwrapped(&ran.out).contains(quoted[at + 1]), "{row}\n{}{}", ran.out, ran.err);
+fn assert_answer(arguments: &str, answer: &str) {
+    let ran = run_in_shell("check", "", &format!("run {arguments}"));
+    assert!(unwrapped(&ran.out).contains(answer), "{arguments}\n{}{}", ran.out, ran.err);
+}
+
+#[test]
+fn the_three_losses_of_fluss_that_need_no_lost_disk_are_found() {
+    for (bounds, property, steps) in [
+        ("--brokers 1 --records 1 --crashes 1", "acknowledged-survives", 8),
+        ("--brokers 3 --min-isr 2 --records 2 --crashes 2", "acknowledged-survives", 13),
+        ("--brokers 3 --min-isr 2 --records 1 --crashes 2", "seen-survives", 9),
+    ] {
+        assert_answer(
+            &format!("--protocol fluss-0.9 {bounds} --property {property}"),
+            &format!("VIOLATED {property} in {steps} steps"),
+        );
     }
 }
 
 #[test]
-fn the_three_losses_of_fluss_are_found() {
-    assert_table("### Apache Fluss", 3);
-}
-
-#[test]
 #[ignore = "slow"]
-fn the_four_public_questions_have_the_answers_of_the_manual() {
-    assert_table("### Questions from public threads", 4);
+fn four_public_questions_have_their_answers() {
+    // KAFKA-19996: below min ISR, only a follower that is caught up may join.
+    assert_answer(
+        "--rule 'joins: leo >= hw and leo >= epoch_start and eligible \
+         and (isr >= min_isr or caught_up)'",
+        "Exhausted: 41 scenarios",
+    );
+    // linkedin/kafka 406: a leader never shrinks the ISR below min ISR.
+    assert_answer(
+        "--rule 'may_propose: not is_open and not is_under_way \
+         and (target > isr or target >= min_isr)'",
+        "Exhausted: 41 scenarios",
+    );
+    // Fluss 673 and 674: a follower truncates to its HW, which is its log end.
+    assert_answer(
+        "--fault truncate-to-hw --rule 'follower_hw: leo' --property acknowledged-survives",
+        "VIOLATED acknowledged-survives in 12 steps",
+    );
+    // Fluss 2146: a proposal whose response is ignored is never released.
+    assert_answer(
+        "--rule 'releases_request: is_open' --records 1 --moves 2 --lag-checks 1 --progress",
+        "VIOLATED can-settle in 3 steps",
+    );
 }
 
 #[test]

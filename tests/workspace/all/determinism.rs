@@ -115,6 +115,7 @@ const EXEMPT: &[(&str, Impurity, &str)] = &[
     ("impl/src/server/command.rs", Impurity::Environment, "finds its own program"),
     ("impl/src/witness/file.rs", Impurity::File, "writes the process log"),
     ("impl/src/main.rs", Impurity::File, "reads a password from standard input"),
+    ("impl/src/main.rs", Impurity::Environment, "tells `help` from `--help` in its arguments"),
     ("impl/src/main.rs", Impurity::Process, "ends the process with a code"),
     ("model/check/src/cli/together.rs", Impurity::Wait, "passes Ctrl-C on to its searches"),
     ("model/search/src/symbolic/parts.rs", Impurity::Clock, "ends a search at its deadline"),

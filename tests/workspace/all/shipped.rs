@@ -35,6 +35,15 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_change_to_klog_itself_is_tried_in_scenario_after_scenario() {
+    let ran = run("check", &["run", "--fault", "KIP-101", "--wrong-disks", "0"]);
+    assert_eq!(ran.code, Some(12), "{}", ran.out);
+    assert!(ran.out.contains("under klog+truncate-to-hw"), "{}", ran.out);
+    assert!(ran.out.contains("VIOLATED committed-survives"), "{}", ran.out);
+}
+
+#[test]
 fn no_comparison_takes_klog_and_plain_isr_for_the_same() {
     let trace = "--trace=traces/diverge/unrecorded-epoch-start.jsonl";
     let refused = run("check", &["compare", "klog", "plain-isr", trace]);

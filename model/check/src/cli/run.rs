@@ -83,7 +83,10 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let mode = command.options.show_progress;
     if let Some(sweep) = sweep_of(command, job) {
         let resize = |bounds| command.model.apply(bounds);
-        let stages = sweep.stages(&resize);
+        let mut stages = sweep.stages(&resize);
+        for stage in &mut stages {
+            stage.scope.wrong_disks = stage.scope.wrong_disks.or(command.wrong_disks);
+        }
         if stages.is_empty() {
             let flag = subject::missing_flag(only, &job.scope()).unwrap_or("a failure");
             return Err(format!(
@@ -165,7 +168,9 @@ fn method(options: &SearchOptions) -> Result<Method, UsageError> {
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
 /// for a single search by giving a scenario, a failure, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
-    let is_open = command.model.leaves_failures_open(&job.protocol) && job.wrong_disks.is_none();
+    // `--wrong-disks 0` selects klog's rules, and names no failure.
+    let has_wrong_disk = job.wrong_disks > Some(0);
+    let is_open = command.model.leaves_failures_open(&job.protocol) && !has_wrong_disk;
     let is_swept = is_open && !needs_single_search(command);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
     is_swept.then(|| Sweep {

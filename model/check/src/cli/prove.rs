@@ -54,6 +54,9 @@ const NOT_PROVED_OF_PLAIN: &str = "That a record keeps its last copy after min I
     lost it. These rules are based on plain-isr, in which a stale response can truncate that copy \
     (docs/recovery.md).";
 
+const COVERED: &str = "It leaves out the rules that `check prove --list` names, and any rule that \
+    reads one of the further facts of `check list rules`.";
+
 const INSTEAD: &str = "Instead of proving";
 const SOLVER: &str = "Solver";
 
@@ -222,7 +225,9 @@ fn obstacles(spec: &Spec, changes: &[Change], prover: &Prover) -> Result<String,
             text += &wrap("  clause  ", &obligation.claim.sentence);
         }
     }
-    text.extend(unread.map(|names| wrap("", &format!("The proof does not cover {names}."))));
+    if let Some(names) = unread {
+        text += &wrap("", &format!("The proof does not cover {names}. {COVERED}"));
+    }
     Ok(text)
 }
 

@@ -59,6 +59,14 @@ fn the_gate_fails_on_a_loss_and_on_what_it_cannot_judge() {
 }
 
 #[test]
+fn a_failing_gate_names_its_topics() {
+    let out = unwrapped(&config(TOPICS, "--fail-on advice").1);
+    assert!(out.contains("c (partition 7) needs a change; it also fails for a, b."), "{out}");
+    let out = unwrapped(&config(TOPICS, "--fail-on loss").1);
+    assert!(out.contains("fails: c (partition 7)") && !out.contains("also fails"), "{out}");
+}
+
+#[test]
 fn a_warning_stands_beside_the_verdict_and_fails_a_strict_gate() {
     let topic = "kind: KafkaTopic\nspec: {replicas: 3, config: {min.insync.replicas: 2}}\n\
                  metadata: {name: a";

@@ -1,6 +1,8 @@
 //! Decides whether a configuration passes `--fail-on` and `--strict`. The sentence, the JSON and
 //! the exit code all follow from the one [`Verdict`].
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::Analysis;
@@ -8,6 +10,7 @@ use super::advice::{ENOUGH, Need};
 use super::failures::Failures;
 use super::groups::Condition;
 use super::overview::{self, Judged};
+use crate::names::shown;
 use crate::screen::counted;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -59,7 +62,7 @@ impl Gate {
             Some(Verdict { outcome, sentence: format!("{} {verb}: {why}.", fail_on.flag()) })
         };
         if let Some(why) = groups.iter().find_map(|judged| fail_on.objection(judged)) {
-            return verdict(Outcome::Fails, why);
+            return verdict(Outcome::Fails, why + &fail_on.further_topics(groups));
         }
         if let Some(why) = groups.iter().find_map(|judged| fail_on.doubt(judged)) {
             return verdict(Outcome::Undecided, why);
@@ -120,6 +123,22 @@ impl FailOn {
         let how =
             if judged.loses_ordinarily(analysis.failures) { "" } else { ", by a gap in Kafka" };
         Some(format!("{topic} can lose a record with up to {most}{how}"))
+    }
+
+    /// Names the topics that fail besides the first, as a further clause.
+    fn further_topics(self, groups: &[Judged]) -> String {
+        const MOST_NAMED: usize = 5;
+        let failing = groups.iter().filter(|judged| self.objection(judged).is_some());
+        let mut topics = failing.flat_map(|judged| judged.group.topics.keys());
+        let first = topics.next();
+        let further: BTreeSet<_> = topics.filter(|topic| Some(*topic) != first).collect();
+        let unnamed = further.len().saturating_sub(MOST_NAMED);
+        let named: Vec<_> = further.iter().take(MOST_NAMED).map(|topic| shown(topic)).collect();
+        match (named.join(", "), unnamed) {
+            (named, _) if named.is_empty() => named,
+            (named, 0) => format!("; it also fails for {named}"),
+            (named, unnamed) => format!("; it also fails for {named} and {unnamed} more"),
+        }
     }
 
     /// Says why these partitions cannot pass, although nothing was found.

@@ -66,7 +66,7 @@ pub struct Summary {
 pub struct Coverage {
     /// Each milestone that the traces have, and whether the replica has reached it.
     pub milestones: BTreeMap<Milestone, bool>,
-    /// The kinds of failure.
+    /// The kinds of failure in the traces that were not declined.
     pub failures: BTreeSet<&'static str>,
 }
 
@@ -82,6 +82,10 @@ impl Coverage {
             let (system, path) = script(protocol, trace);
             for (milestone, steps) in milestones::along(&system, &path) {
                 *coverage.milestones.entry(milestone).or_default() |= steps <= replayed.steps;
+            }
+            // A replica may decline a failure only when the news of it arrives, some steps later.
+            if matches!(replayed.ending, Ending::Declined(_)) {
+                continue;
             }
             let agreed = path.into_iter().take(replayed.steps);
             coverage.failures.extend(agreed.filter_map(Budget::spent_by).map(Budget::label));

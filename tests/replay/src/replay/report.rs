@@ -33,7 +33,9 @@ impl NodeDifference {
 impl fmt::Display for NodeDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Difference { field, left, right } = &self.difference;
-        write!(f, "{}: {field} is {left} in the trace and {right} in the code", name(self.node))
+        // The responses to clients are compared as one list, whichever broker gives them.
+        let owner = if field.starts_with("answers") { "clients".into() } else { name(self.node) };
+        write!(f, "{owner}: {field} is {left} in the trace and {right} in the code")
     }
 }
 

@@ -35,8 +35,10 @@ Exits with 17 if a record is lost, and 15 if a drill has no failure. Exits with 
 course, did not recover or could not be set up.
 
 Steps: write, read, wait, sleep 5s; and with a role: pause, resume, kill, stop, start, cut, heal,
-back, replace-disk, drop-tail, move. After a step with ! the next comes at once.
-Roles: leader, follower, other, followers, all; oldest and newest of those that are away.
+back, replace-disk, drop-tail, move. After a step with ! the next comes at once, but write! first
+waits up to three times --pace-ms for its acknowledgement.
+Roles: leader, follower, other (the second follower), followers, all; oldest and newest of those
+that are away; b1, which leads at first, b2 and b3.
 
 Examples:
   conform drill --list                                   the drills, step by step

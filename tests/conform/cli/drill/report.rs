@@ -82,7 +82,7 @@ impl Row<'_> {
         if let Some(why) = &record.missed {
             return Err(format!("the drill was off course: {why}"));
         }
-        let drill = self.script.drill().ok_or("the model has not found these steps")?;
+        let drill = self.script.drill().ok_or("typed steps are not compared with the model")?;
         if let Some(early) = record.early {
             return Err(format!("r{early} was acknowledged sooner than in the model"));
         }
@@ -198,7 +198,7 @@ impl<'a> Report<'a> {
         let unfinished = self.unfinished().first().map(|_| USAGE);
         let loss = self.with(Outcome::Lost).next().map(|_| DIFFERS);
         let doubts = self.doubts().join("; ");
-        let spared = "a drill has caused no failure; add a pause, kill, stop or move to it";
+        let spared = "a drill has caused no failure; add a pause, cut, kill, stop or move to it";
         Verdict::of(unfinished.or(loss))
             .incomplete_if(!doubts.is_empty(), &doubts)
             .vacuous_if(self.rows.values().any(Row::is_vacuous), spared)
@@ -227,7 +227,10 @@ impl<'a> Report<'a> {
         parts.extend(losses.iter().take(detailed).map(|row| self.details(row)));
         let brief =
             |row: &&Row<'_>| format!("{}: {}\n", row.script.name(), row.trial.decisive().steps);
-        parts.push(losses.iter().skip(detailed).map(brief).collect());
+        let others: String = losses.iter().skip(detailed).map(brief).collect();
+        if !others.is_empty() {
+            parts.push("The other losses, as --steps takes them:\n".to_owned() + &others);
+        }
         for row in self.rows.values().filter(|_| self.args.verbose || self.args.steps.is_some()) {
             for (number, record) in (1..).zip(&row.trial.records) {
                 let is_shown =

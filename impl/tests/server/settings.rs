@@ -120,6 +120,7 @@ fn settings_that_do_not_fit_each_other_are_refused() {
     for (from, to, expected) in [
         ("node.id=2", "node.id=3", "s:5: controller.quorum.voters: this node.id is missing"),
         ("b2.example:9092", "0.0.0.0:9092", "s:4: advertised.listeners: clients need a host"),
+        ("PLAINTEXT://b2", "OUTSIDE://b2", "s:4: advertised.listeners: no listener is named"),
         ("PLAINTEXT://:", "INSIDE://:", "s:3: listeners: a listener has no protocol"),
         ("PLAINTEXT://", "SSL://", "s: listener.security.protocol.map: the quorum's port"),
         (

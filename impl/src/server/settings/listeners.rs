@@ -68,13 +68,16 @@ impl Written {
             }
             all.push(Listener { name: name.clone(), protocol, bound: bound.clone(), advertised });
         }
-        let is_known = |it: &(String, Endpoint)| named(&self.bound, &it.0).is_some();
         let at = all.iter().position(|it| it.name == quorum).filter(|_| all.len() > 1);
         let missing =
             || ("listeners", format!("add a client listener, and {quorum} for the quorum"));
         let controller = all.remove(at.ok_or_else(missing)?);
-        let is_nowhere = |it: &Listener| it.advertised.is_wildcard();
-        if !self.advertised.iter().all(is_known) || all.iter().any(is_nowhere) {
+        let mut advertised = self.advertised.iter().map(|(name, _)| name);
+        if let Some(name) = advertised.find(|name| named(&self.bound, name).is_none()) {
+            let why = format!("no listener is named {name}; use the names in listeners");
+            return Err(("advertised.listeners", why));
+        }
+        if all.iter().any(|listener| listener.advertised.is_wildcard()) {
             let remedy = "write NAME://HOST:PORT for each listener";
             let why = format!("clients need a host to reach this broker at; {remedy}");
             return Err(("advertised.listeners", why));

@@ -84,7 +84,7 @@ fn describe_may_stop_and_the_metrics_follow_a_broker_that_lags_dies_and_returns(
     sums(&listeners[1..], &degraded.map(|name| (name, 1)));
     sums(&listeners[1..], &[("active_controller", 1), ("offline_partitions", 0)]);
     let no = "No. Without broker 2:\n  the quorum has 1 of 3 voters, which is not a majority\n  \
-              orders-0 has the ISR 3, and min ISR 2\n";
+              orders-0 has the ISR {3}, and min ISR 2\n";
     assert_eq!(run(&brokers[2], "may-stop 2"), (1, no.into()));
     let table = run(&brokers[2], "describe brokers").1;
     let row: Vec<_> = table.lines().nth(2).unwrap().split_whitespace().collect();

@@ -95,7 +95,9 @@ fn endangered(
         let min_isr = effective_min_isr(topic.min_isr as u32, it.replicas.len()) as usize;
         let what = match left.len() {
             0 => "no leader".to_owned(),
-            count if count < min_isr => format!("the ISR {}, and min ISR {min_isr}", cell(&left)),
+            count if count < min_isr => {
+                format!("the ISR {{{}}}, and min ISR {min_isr}", cell(&left))
+            }
             _ => return None,
         };
         Some(((topic.name.clone(), it.index), format!("{}-{} has {what}", topic.name, it.index)))

@@ -35,6 +35,13 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
 }
 
 #[test]
+fn a_change_to_klog_itself_has_the_properties_of_its_safeguards() {
+    let flags = "run --fault X4 --wrong-disks 0 --property no-false-alarm --max-states 50";
+    let ran = run("check", &flags.split(' ').collect::<Vec<_>>());
+    assert_eq!(ran.code, Some(3), "{}{}", ran.out, ran.err);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_change_to_klog_itself_is_tried_in_scenario_after_scenario() {
     let ran = run("check", &["run", "--fault", "KIP-101", "--wrong-disks", "0"]);

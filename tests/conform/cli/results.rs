@@ -15,6 +15,7 @@ use super::{UNEXPECTED, complain, exit_after_output, print_text};
 use crate::figures::{FIGURES, Figure, Kind, drills};
 
 const PAGE: &str = "docs/results.md";
+const FINISHED: &str = "target/results";
 const OPEN: &str = "<!-- conform ";
 const TOTAL: &str = ": total";
 const END: &str = "<!-- end -->";
@@ -51,9 +52,8 @@ pub struct Args {
 
 pub fn run(args: &Args) -> u8 {
     let result = match args.print.as_deref().and_then(Figure::named) {
-        Some(figure) => {
-            measure(figure).map(|values| exit_after_output(print_text(&figure.full(&values)), 0))
-        }
+        Some(figure) => measure(figure, None)
+            .map(|values| exit_after_output(print_text(&figure.full(&values)), 0)),
         None => update(args),
     };
     result.unwrap_or_else(|error| complain(&error))
@@ -69,8 +69,10 @@ fn update(args: &Args) -> Result<u8, String> {
     };
     let mut exit = 0;
     for figure in select(args, &marks(&read()?).map_err(in_page)?)? {
-        let note = commit(&args.page).map(|commit| note(figure, &commit)).unwrap_or_default();
-        let values = measure(figure)?;
+        let commit = Commit::checked_out(&args.page);
+        let note = commit.as_ref().map(|commit| commit.note(figure)).unwrap_or_default();
+        let finished = commit.filter(|_| !args.check).and_then(|commit| commit.finished(figure));
+        let values = measure(figure, finished.as_deref())?;
         // The page may have been edited meanwhile.
         let mut page = read()?;
         let mut places = marks(&page).map_err(in_page)?;
@@ -108,6 +110,10 @@ fn update(args: &Args) -> Result<u8, String> {
         if let Some(observed) = drills::observed(&values).filter(|_| is_of_checkout(&args.page)) {
             let file = drills::OBSERVED_PATH;
             fs::write(file, observed).map_err(|e| format!("{file}: {e}; make it writable"))?;
+        }
+        if let Some(folder) = finished {
+            let path = folder.display();
+            fs::remove_dir_all(&folder).map_err(|e| format!("{path}: {e}; delete it"))?;
         }
     }
     Ok(exit)
@@ -147,21 +153,37 @@ fn select(args: &Args, marks: &[Mark]) -> Result<Vec<&'static Figure>, String> {
     Ok(figures)
 }
 
-/// Describes the commit that is checked out, unless the current folder is outside a repository.
-fn commit(page: &Path) -> Option<String> {
-    let git = |arguments: &[&str]| {
-        let output = Command::new("git").args(arguments).output().ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-    };
-    let hash = git(&["rev-parse", "--short=8", "HEAD"])?;
-    let files = git(&["diff", "--name-only", "HEAD"])?;
-    let is_output = |file: &str| page.ends_with(file) || file == drills::OBSERVED_PATH;
-    let changes = if files.lines().all(is_output) { "" } else { " with uncommitted changes" };
-    Some(format!("`{}`{changes}", hash.trim()))
+struct Commit {
+    hash: String,
+    /// Whether a file differs from the commit, other than those that this command writes.
+    is_changed: bool,
 }
 
-fn note(figure: &Figure, commit: &str) -> String {
-    format!("{NOTE}at {commit}:\n`{}`.</sub>\n", figure.commands.join("`;\n`"))
+impl Commit {
+    /// There is none if the current folder is outside a repository.
+    fn checked_out(page: &Path) -> Option<Self> {
+        let git = |arguments: &[&str]| {
+            let output = Command::new("git").args(arguments).output().ok()?;
+            output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+        };
+        let hash = git(&["rev-parse", "--short=8", "HEAD"])?.trim().to_owned();
+        let files = git(&["diff", "--name-only", "HEAD"])?;
+        let is_output = |file: &str| page.ends_with(file) || file == drills::OBSERVED_PATH;
+        Some(Self { hash, is_changed: !files.lines().all(is_output) })
+    }
+
+    fn note(&self, figure: &Figure) -> String {
+        let changes = if self.is_changed { " with uncommitted changes" } else { "" };
+        format!("{NOTE}at `{}`{changes}:\n`{}`.</sub>\n", self.hash, figure.commands.join("`;\n`"))
+    }
+
+    /// The folder in which a slow figure keeps the output of its commands until the page has it.
+    /// Changed sources have no name by which to tell whose output that is.
+    fn finished(&self, figure: &Figure) -> Option<PathBuf> {
+        let is_slow = matches!(figure.kind, Kind::Long | Kind::Clusters);
+        let name = format!("{}-{}", self.hash, figure.name.replace(' ', ""));
+        (is_slow && !self.is_changed).then(|| Path::new(FINISHED).join(name))
+    }
 }
 
 fn without_note(body: &str) -> &str {
@@ -201,9 +223,9 @@ fn figure_names() -> String {
     FIGURES.iter().map(|figure| figure.name).collect::<Vec<_>>().join(", ")
 }
 
-fn measure(figure: &Figure) -> Result<Value, String> {
+fn measure(figure: &Figure, finished: Option<&Path>) -> Result<Value, String> {
     let folder = tempfile::tempdir().map_err(|e| format!("a temporary folder: {e}"))?;
-    figure.measure(&|line| run_command(line, folder.path()))
+    figure.measure(&|line| run_command(line, folder.path()), finished)
 }
 
 /// Runs a command line. `conform` is this program, and cargo builds the others in its profile.

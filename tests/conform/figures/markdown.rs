@@ -13,7 +13,7 @@ pub fn verbatim(text: &str) -> Value {
 }
 
 /// One row for each entry of a JSON array.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Table {
     /// The JSON pointer of the array.
     pub list: &'static str,

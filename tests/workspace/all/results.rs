@@ -154,12 +154,13 @@ fn each_figure_of_the_page_can_be_measured_and_has_its_commands() {
 /// Measures and writes a figure, with these replacements in its command lines.
 fn measure_with(name: &str, changes: &[(&str, &str)]) -> Result<Value, String> {
     let figure = Figure::named(name).unwrap();
-    let values = figure.measure(&|line| {
+    let run = |line: &str| {
         let line = changes.iter().fold(line.to_owned(), |line, (old, new)| line.replace(old, new));
         let mut words = line.trim_start_matches("cargo run --example ").split(' ');
         let mut command = Command::new(binary(words.next().unwrap()));
         command.current_dir(root()).args(words.filter(|word| *word != "--")).output()
-    })?;
+    };
+    let values = figure.measure(&run, None)?;
     // A template panics if it lacks a value.
     println!("{}{}", figure.full(&values), figure.one_line(&values));
     Ok(values)

@@ -13,9 +13,12 @@ use klog_terms::usage::print_error;
 /// The folder of a download that is not yet complete.
 const PARTIAL: &str = "partial";
 
-/// Returns the `java` of `JAVA_HOME`, or else of `PATH`, if the system runs on it.
+/// Returns the `java` of `JAVA_HOME`, or else of `PATH`, if the system runs on it. For a system
+/// that runs only on JDK 8, `JAVA8_HOME` comes first, so that one environment serves all releases.
 pub fn find(system: &str, versions: &RangeInclusive<u32>) -> Result<PathBuf, String> {
-    let home = env::var_os("JAVA_HOME").filter(|home| !home.is_empty());
+    let names =
+        if *versions.end() == 8 { &["JAVA8_HOME", "JAVA_HOME"][..] } else { &["JAVA_HOME"] };
+    let home = names.iter().filter_map(env::var_os).find(|home| !home.is_empty());
     let java = home.map_or_else(|| "java".into(), |home| Path::new(&home).join("bin/java"));
     let found = match version(&java) {
         Some(version) if versions.contains(&version) => return Ok(java),
@@ -27,7 +30,10 @@ pub fn find(system: &str, versions: &RangeInclusive<u32>) -> Result<PathBuf, Str
         (oldest, &u32::MAX) => format!("{oldest} or newer"),
         (oldest, newest) => format!("{oldest} to {newest}"),
     };
-    Err(format!("{system} needs JDK {needed}, but {found}; install one, and set JAVA_HOME to it"))
+    Err(format!(
+        "{system} needs JDK {needed}, but {found}; install one, and set {} to it",
+        names[0]
+    ))
 }
 
 fn version(java: &Path) -> Option<u32> {

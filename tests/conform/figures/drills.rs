@@ -25,21 +25,34 @@ pub(super) const FIGURE: Figure = Figure {
     // A drill that is off course (3) and a loss (17) are results too.
     exits: &[0, 3, 17],
     reader: Reader::Json(read),
-    sentence: "Of {/count} drills, these {rows} lose a record on some system, or in its model.",
+    sentence: "Each system got the same {/count} drills.\n\n{/systems}",
     total: "{/count} drills ran on klog, Fluss, Kafka, NATS and Valkey.",
-    table: Some(Table { list: "/drills", columns: &COLUMNS, sums: false }),
+    table: Some(Table {
+        list: "/losses",
+        columns: &[("drill", "/0"), ("loses a record on", "/1")],
+        sums: false,
+    }),
 };
 
-const COLUMNS: [(&str, &str); 9] = [
-    ("drill", "/0"),
-    ("klog", "/1"),
-    ("Fluss 0.9.1", "/2"),
-    ("Kafka 0.10.2", "/3"),
-    ("Kafka 0.11", "/4"),
-    ("Kafka 3.9", "/5"),
-    ("Kafka 4.4", "/6"),
-    ("NATS", "/7"),
-    ("Valkey", "/8"),
+/// The system of each command.
+const SYSTEMS: [&str; 8] = [
+    "klog",
+    "Fluss 0.9.1",
+    "Kafka 0.10.2",
+    "Kafka 0.11",
+    "Kafka 3.9",
+    "Kafka 4.4",
+    "NATS",
+    "Valkey",
+];
+
+/// Each outcome in a report, its word in the stored file, and its words in the page.
+const OUTCOMES: [[&str; 3]; 5] = [
+    ["lost", "lost", "lost"],
+    ["kept", "kept", "kept"],
+    ["kept-off-course", "off course", "kept off course"],
+    ["did-not-recover", "stuck", "not recovered"],
+    ["not-set-up", "–", "not set up"],
 ];
 
 /// The text for [`OBSERVED_PATH`], if these are the values of the drills.
@@ -47,100 +60,144 @@ pub fn observed(values: &Value) -> Option<&str> {
     values["observed"].as_str()
 }
 
-fn read(systems: &[Value]) -> Result<Value, String> {
+fn read(reports: &[Value]) -> Result<Value, String> {
     // The exit code of a loss hides that of a driver that fails later.
-    if let Some(system) = systems.iter().find(|system| entries(system, "unfinished").is_ok()) {
-        return Err(format!("the driver of {} has failed", system["system"]));
+    if let Some(report) = reports.iter().find(|report| entries(report, "unfinished").is_ok()) {
+        return Err(format!("the driver of {} has failed", report["system"]));
     }
-    let left_out = json!({"outcome": "not-set-up"});
-    let mut rows = Vec::new();
-    let mut lines = vec![COLUMNS.map(|(heading, _)| heading).join(",")];
-    for drill in entries(&systems[0], "drills")? {
-        let name = word(drill, "drill")?;
-        let mut row = vec![format!("{} (`{name}`)", klog_drill::title(name).unwrap_or_default())];
-        let mut line = vec![name];
-        for system in systems {
-            let trials = entries(system, "drills")?;
-            let trial =
-                trials.iter().find(|trial| trial["drill"] == drill["drill"]).unwrap_or(&left_out);
-            row.push(cell(trial)?);
-            line.push(word(trial, "outcome")?);
+    let drills = entries(&reports[0], "drills")?.iter().map(|trial| trial["drill"].as_str());
+    let drills: Vec<&str> = drills.collect::<Option<_>>().ok_or("a drill lacks its name")?;
+    let trials = |report| drills.iter().map(|drill| Trial::read(report, drill)).collect();
+    let systems: Vec<Vec<Trial<'_>>> = reports.iter().map(trials).collect::<Result<_, _>>()?;
+    let systems = || SYSTEMS.iter().zip(&systems);
+
+    let mut losses = Vec::new();
+    let mut lines = vec![format!("drill,{}\n", SYSTEMS.join(","))];
+    for (at, drill) in drills.iter().enumerate() {
+        let words: Vec<_> = systems().map(|(_, trials)| trials[at].outcome[1]).collect();
+        lines.push(format!("{drill},{}\n", words.join(",")));
+        let losers = systems().filter_map(|(system, trials)| trials[at].loss_on(system));
+        let losers = losers.collect::<Vec<_>>().join(", ");
+        if !losers.is_empty() {
+            let title = klog_drill::title(drill).unwrap_or_default();
+            losses.push([verbatim(&format!("{title} (`{drill}`)")), verbatim(&losers)]);
         }
-        if row[1..].iter().any(|cell| cell.contains("lost")) {
-            rows.push(row.iter().map(|cell| verbatim(cell)).collect::<Vec<_>>());
-        }
-        lines.push(line.join(","));
     }
-    Ok(json!({"count": lines.len() - 1, "drills": rows, "observed": lines.join("\n") + "\n"}))
+    let summaries: Vec<_> = systems().map(|(system, trials)| summary(system, trials)).collect();
+    let systems = verbatim(&summaries.join("\n"));
+    let observed = lines.concat();
+    Ok(json!({"count": drills.len(), "systems": systems, "losses": losses, "observed": observed}))
 }
 
-fn word<'a>(trial: &'a Value, field: &str) -> Result<&'a str, String> {
-    let word = trial[field].as_str().ok_or_else(|| format!("a drill lacks `{field}`"))?;
-    Ok(match word {
-        "not-set-up" => "–",
-        "kept-off-course" => "off course",
-        "did-not-recover" => "stuck",
-        other => other,
-    })
+/// Counts a system's outcomes, and names the drills in which its model is wrong.
+fn summary(system: &str, trials: &[Trial<'_>]) -> String {
+    let counts = OUTCOMES.iter().filter_map(|outcome| {
+        let count = trials.iter().filter(|trial| trial.outcome == outcome).count();
+        (count > 0).then(|| format!("{count} {}", outcome[2]))
+    });
+    let line = format!("- **{system}:** {}.", counts.collect::<Vec<_>>().join(", "));
+    let unexpected = trials.iter().filter(|trial| trial.contradicts_model());
+    let unexpected: Vec<_> = unexpected.map(|trial| format!("`{}`", trial.drill)).collect();
+    if unexpected.is_empty() {
+        return line;
+    }
+    format!("{line} Its model predicts otherwise for {}.", unexpected.join(", "))
 }
 
-/// What a drill did on one system, and the prediction of its model if that differs.
-fn cell(trial: &Value) -> Result<String, String> {
-    let attempts = trial["attempts"].as_array().into_iter().flatten();
-    let runs: Vec<_> = attempts.filter(|attempt| attempt["outcome"] != "not-set-up").collect();
-    let lost = runs.iter().filter(|run| run["outcome"] == "lost").count();
-    let result = match (lost, runs.len()) {
-        (0, _) => word(trial, "outcome")?.to_owned(),
-        (3, 3) => "**lost**".to_owned(),
-        (lost, runs) => format!("**lost** in {lost} of {runs}"),
-    };
-    if trial["predicted"].is_null() || trial["predicted"] == trial["outcome"] {
-        return Ok(result);
+/// What a drill did on one system.
+struct Trial<'a> {
+    drill: &'a str,
+    outcome: &'static [&'static str; 3],
+    predicted: Option<&'a str>,
+    /// The runs that were set up, and those of them that lost a record.
+    runs: usize,
+    losses: usize,
+}
+
+impl<'a> Trial<'a> {
+    /// A report leaves out the drills with a step that its driver does not offer.
+    fn read(report: &'a Value, drill: &'a str) -> Result<Self, String> {
+        let trial = entries(report, "drills")?.iter().find(|trial| trial["drill"] == drill);
+        let trial = trial.unwrap_or(&Value::Null);
+        let outcome = if trial.is_null() { Some("not-set-up") } else { trial["outcome"].as_str() };
+        let outcome = OUTCOMES.iter().find(|known| Some(known[0]) == outcome);
+        let runs = || trial["attempts"].as_array().into_iter().flatten().map(|run| &run["outcome"]);
+        Ok(Self {
+            drill,
+            outcome: outcome.ok_or_else(|| format!("{drill} ends as {}", trial["outcome"]))?,
+            predicted: trial["predicted"].as_str(),
+            runs: runs().filter(|outcome| *outcome != "not-set-up").count(),
+            losses: runs().filter(|outcome| *outcome == "lost").count(),
+        })
     }
-    Ok(format!("{result} / {}", word(trial, "predicted")?))
+
+    fn loss_on(&self, system: &str) -> Option<String> {
+        match (self.losses, self.runs) {
+            (0, _) => None,
+            (3, 3) => Some(system.to_owned()),
+            (losses, runs) => Some(format!("{system} ({losses} of {runs} runs)")),
+        }
+    }
+
+    /// A drill that was not set up tests no prediction, and "either" allows both results.
+    fn contradicts_model(&self) -> bool {
+        match self.predicted {
+            _ if self.runs == 0 => false,
+            None | Some("either") => false,
+            Some("lost") => self.losses == 0,
+            Some("kept") => self.losses > 0 || self.outcome[0] == "did-not-recover",
+            Some(_) => self.losses > 0 || self.outcome[0] == "kept",
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn system(fates: &[&str]) -> Value {
+    fn report(predicted: &str, fates: &[&str]) -> Value {
         let attempts: Vec<_> = fates.iter().map(|fate| json!({"outcome": fate})).collect();
-        let trial =
-            json!({"drill": "X1", "outcome": fates[0], "predicted": "lost", "attempts": attempts});
+        let trial = json!({"drill": "X1", "outcome": fates[0], "predicted": predicted, "attempts": attempts});
         json!({"drills": [trial], "unfinished": []})
     }
 
     #[test]
-    fn the_table_and_the_stored_file_have_each_system() {
-        let kept = &["kept"][..];
-        let fates = [
-            kept,
-            &["not-set-up"],
-            kept,
-            kept,
-            &["lost", "kept", "lost"],
-            &["lost"; 3],
-            &["kept-off-course"],
-            kept,
+    fn the_page_and_the_stored_file_have_each_system() {
+        let mut reports = [
+            report("kept", &["kept"]),
+            report("lost", &["not-set-up"]),
+            report("lost", &["kept"]),
+            report("either", &["kept"]),
+            report("kept", &["lost", "kept", "lost"]),
+            report("lost", &["lost"; 3]),
+            report("lost", &["kept-off-course"]),
+            report("kept", &["kept"]),
         ];
-        let mut systems = fates.map(system);
-        systems[6]["drills"][0]["predicted"].take();
-        systems[7]["drills"][0]["drill"] = json!("another");
-        let values = read(&systems).unwrap();
-        let row = "| a leader skips an epoch (`X1`) | kept / lost | – / lost | kept / lost \
-                   | kept / lost | **lost** in 2 of 3 | **lost** | off course | – |";
-        assert_eq!(FIGURE.full(&values).lines().last(), Some(row));
+        reports[6]["drills"][0]["predicted"].take();
+        reports[7]["drills"][0]["drill"] = json!("another");
+        let values = read(&reports).unwrap();
+        let page = "\
+            Each system got the same 1 drills.\n\n\
+            - **klog:** 1 kept.\n\
+            - **Fluss 0.9.1:** 1 not set up.\n\
+            - **Kafka 0.10.2:** 1 kept. Its model predicts otherwise for `X1`.\n\
+            - **Kafka 0.11:** 1 kept.\n\
+            - **Kafka 3.9:** 1 lost. Its model predicts otherwise for `X1`.\n\
+            - **Kafka 4.4:** 1 lost.\n\
+            - **NATS:** 1 kept off course.\n\
+            - **Valkey:** 1 not set up.\n\n\
+            | drill | loses a record on |\n\
+            | --- | --- |\n\
+            | a leader skips an epoch (`X1`) | Kafka 3.9 (2 of 3 runs), Kafka 4.4 |\n";
+        assert_eq!(FIGURE.full(&values), page);
         let header = klog_drill::catalogue::OBSERVED.lines().next().unwrap();
         assert_eq!(
             observed(&values).unwrap(),
             format!("{header}\nX1,kept,–,kept,kept,lost,lost,off course,–\n")
         );
+        assert_eq!(read(&reports[..4]).unwrap()["losses"], json!([]));
 
-        let harmless = read(&systems[6..7]).unwrap();
-        assert_eq!((&harmless["count"], &harmless["drills"]), (&json!(1), &json!([])));
-
-        systems[5]["unfinished"] = json!(["X1-read"]);
-        assert!(read(&systems).is_err());
+        reports[5]["unfinished"] = json!(["X1-read"]);
+        assert!(read(&reports).is_err());
     }
 }

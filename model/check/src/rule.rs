@@ -295,8 +295,10 @@ fn describe(form: &Form, error: &ParseError) -> String {
         (similar, _) if error.is_unknown_name() => {
             format!("did you mean {}? If not, {NEEDS_RUST}", any_of(similar))
         }
-        ([], []) => "it has no facts (see `check list rules`)".to_owned(),
-        ([], all) => format!("its facts are {} (see `check list rules`)", all.join(", ")),
+        ([], []) => "it has no facts".to_owned(),
+        ([], all) => {
+            format!("its facts are {} (see `check list rules {}`)", all.join(", "), form.name)
+        }
         (similar, _) => format!("did you mean {}?", any_of(similar)),
     };
     let message = error.message.replace(char::is_control, "?");

@@ -37,6 +37,9 @@ const NAMED: [Topic; 6] = [
 pub fn list(command: &List) -> CommandResult {
     let entries = match (Topic::from_str(&command.topic, true), &command.name) {
         (Ok(Topic::Cases), None) => return Ok((exit::OK, bug_reports(command.format))),
+        (Ok(Topic::Rules), None) if matches!(command.format, ListFormat::Human) => {
+            return Ok((exit::OK, index_of_rules()));
+        }
         (Ok(topic), None) => entries(topic)?,
         (Ok(topic), Some(typed)) => vec![entry(topic, typed)?],
         (Err(_), None) => entries_named(&command.topic)?,
@@ -70,6 +73,23 @@ fn entries(topic: Topic) -> Result<Vec<Entry>, String> {
     })
 }
 
+/// One line for each rule, since their details take over a thousand.
+fn index_of_rules() -> String {
+    let entries: Vec<_> = Rules::TABLE.iter().map(|info| Entry::new(info.name, info.doc)).collect();
+    plain_text(&entries)
+        + "\n`check list rules NAME` adds a rule's facts, expression and example.\n"
+}
+
+/// Whether a rule's description begins with this id of docs/protocol.md, as in "Rules L3, V1:".
+fn has_id(info: &RuleInfo, id: &str) -> bool {
+    let ids = info.doc.trim_start().strip_prefix("Rule").and_then(|rest| rest.split_once(':'));
+    let is_id = id.contains(|letter: char| letter.is_ascii_digit());
+    is_id
+        && ids.is_some_and(|(ids, _)| {
+            ids.split([' ', ',']).any(|known| known.eq_ignore_ascii_case(id))
+        })
+}
+
 fn entry(topic: Topic, typed: &str) -> Result<Entry, String> {
     let entries = entries(topic)?;
     let name = entry_name(topic, typed, &entries)?.to_owned();
@@ -82,6 +102,9 @@ fn entries_named(typed: &str) -> Result<Vec<Entry>, String> {
     for topic in NAMED {
         known.extend(entries(topic)?);
         found.extend(entry(topic, typed).map(|entry| entry.with("topic", &topic_name(topic))));
+    }
+    if found.is_empty() {
+        found.extend(Rules::TABLE.iter().filter(|info| has_id(info, typed)).map(rule));
     }
     if found.is_empty() {
         return Err(unknown("topic or name", typed, &known));
@@ -361,6 +384,13 @@ mod tests {
         }
         assert!(named("joinz").unwrap_err().contains("did you mean `joins`"));
         assert!(named("rule").unwrap_err().contains("did you mean `rules`"));
+    }
+
+    #[test]
+    fn an_id_of_the_protocol_finds_its_rules() {
+        let names = |id| entries_named(id).unwrap().into_iter().map(|entry| entry.name);
+        assert!(names("e1").eq(["leo_for_expansion", "joins", "reached_log_start"]));
+        assert!(entries_named("gap").is_err());
     }
 
     #[test]

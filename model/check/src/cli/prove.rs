@@ -55,7 +55,7 @@ const NOT_PROVED_OF_PLAIN: &str = "That a record keeps its last copy after min I
     (docs/recovery.md).";
 
 const COVERED: &str = "It leaves out the rules that `check prove --list` names, and any rule that \
-    reads one of the further facts of `check list rules`.";
+    reads one of the further facts of `check list rules NAME`.";
 
 const INSTEAD: &str = "Instead of proving";
 const SOLVER: &str = "Solver";

@@ -230,17 +230,17 @@ impl Sweep {
             let is_last = self.ends_with(&report);
             runs.push(report);
             if is_last {
-                return Ok(runs);
+                return Ok(ended_by(runs.len() - 1, runs, postponed));
             }
         }
-        for (at, stage) in postponed {
-            if decisive(&runs).is_some() {
-                break;
-            }
+        let mut postponed = postponed.into_iter();
+        while decisive(&runs).is_none()
+            && let Some((at, stage)) = postponed.next()
+        {
             let limits = Limits { states: limits.states.or(stage.limit), ..limits.clone() };
             runs[at] = self.search(&stage, &runs, &limits, search)?;
             if self.ends_with(&runs[at]) {
-                return Ok(runs);
+                return Ok(ended_by(at, runs, postponed));
             }
         }
         for stage in large {
@@ -307,6 +307,21 @@ pub(crate) fn ends_sweep(run: &Report) -> bool {
         Some(panic) => refusal::Abort::of(&panic.message) != refusal::Abort::EpochOverflow,
         None => matches!(run.bounded_by, Some("interruption" | "time" | "disk")),
     }
+}
+
+/// If the search at `last` has used up the time or the disk, or was interrupted, that is also what
+/// bounds the postponed searches. Their cap on states was only for the first attempt.
+fn ended_by(
+    last: usize,
+    mut runs: Vec<Report>,
+    postponed: impl IntoIterator<Item = (usize, Stage)>,
+) -> Vec<Report> {
+    if runs[last].panic.is_none() && ends_sweep(&runs[last]) {
+        for (at, _) in postponed {
+            runs[at].bounded_by = runs[last].bounded_by;
+        }
+    }
+    runs
 }
 
 /// Marks each loss as unexpected that is unreachable without the added faults and rules.
@@ -385,4 +400,29 @@ pub fn size(scenario: &str, protocol: &str) -> u64 {
         _ => None,
     };
     STATE_COUNTS.lines().find_map(states).unwrap_or(UNKNOWN_STATES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sweep_that_runs_out_of_time_does_not_blame_its_own_cap() {
+        let protocol = Protocol::plain();
+        let sweep = Sweep { protocol, only: None, checks: Checks::Safety, symmetry: true };
+        let bounds = |limits: &Limits| {
+            let mut causes = ["states", "time"].into_iter();
+            let mut search = |job: &Job, _: &Limits| {
+                let few = Limits { states: Some(10), ..Limits::default() };
+                let mut report = report::run(job, &few, &Files::default())?;
+                report.bounded_by = causes.next();
+                Ok(report)
+            };
+            let runs = sweep.run(limits, &mut search).unwrap();
+            runs.iter().map(|run| run.bounded_by).collect::<Vec<_>>()
+        };
+        assert_eq!(bounds(&Limits::default()), [Some("time"); 2]);
+        let of_user = Limits { states: Some(10), ..Limits::default() };
+        assert_eq!(bounds(&of_user), [Some("states"), Some("time")]);
+    }
 }

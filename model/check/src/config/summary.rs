@@ -143,7 +143,9 @@ fn loses(analysis: &Analysis) -> String {
     if falls_short(analysis.settings, &losses) {
         format!("A record CAN BE LOST with {count}: {words}{because}.")
     } else {
-        format!("Apart from races, the smallest loss found takes {count}: {words}{because}.")
+        format!(
+            "Apart from races, the smallest loss found takes {count}, such as {words}{because}."
+        )
     }
 }
 
@@ -306,6 +308,10 @@ fn left_open(Analysis { settings, rows, failures, .. }: &Analysis) -> Vec<String
         )
     };
     let equivalences = chosen(&[
+        (
+            rows.iter().any(|row| row.failures.count(Failure::CutOff) > 0),
+            "a cut-off ends a session",
+        ),
         (!settings.flushes, "a lost disk counts as a power loss"),
         (settings.flushes, "a power loss is no worse than a crash"),
         (settings.ephemeral, "a shutdown loses the disk"),

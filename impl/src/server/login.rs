@@ -44,7 +44,7 @@ pub async fn demand(
 }
 
 const NOT_YET: &str = "the client has not logged in, and this listener requires SASL";
-const WRONG: &str = "the name or the password is wrong";
+const WRONG: &str = "the name or the password is wrong, or librdkafka is older than 2.6.1";
 
 struct Login<'a> {
     shared: &'a Shared,

@@ -150,7 +150,12 @@ impl Drill {
         if self.causes.is_empty() {
             return "no known fault".into();
         }
-        let causes = self.causes.iter().map(|cause| cause.join(" with "));
+        let in_words = |change: &String| {
+            let rule = change.strip_prefix("own:(").and_then(|rule| rule.strip_suffix(')'));
+            rule.map_or_else(|| change.clone(), |rule| format!("the rule '{rule}'"))
+        };
+        let causes = self.causes.iter().map(|cause| cause.iter().map(in_words).collect::<Vec<_>>());
+        let causes = causes.map(|changes| changes.join(" with "));
         causes.collect::<Vec<_>>().join(", or ")
     }
 

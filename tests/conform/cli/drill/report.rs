@@ -57,7 +57,9 @@ pub fn list(args: &Args, drills: &[Drill]) -> String {
         let cause = format!("It loses {lost} with {}:", drill.explanation());
         titled(args, &drill.name) + "\n" + &wrap("  ", &cause) + &steps(drill)
     };
-    drills.iter().map(entry).collect::<Vec<_>>().join("\n")
+    let usage =
+        "Run a drill by its id. To type one, `conform drill --help` has the words of --steps.\n";
+    drills.iter().map(entry).chain([usage.to_owned()]).collect::<Vec<_>>().join("\n")
 }
 
 impl Row<'_> {

@@ -137,7 +137,8 @@ fn what_failed(failure: &Outcome) -> String {
         "violates" => format!("the code violates a property {at}"),
         "not-enabled" => format!("the code cannot take the action {at}"),
         "not-parted" => format!("the code follows the broken rule {at}"),
-        "unreadable" | "invalid" => "this is not a valid trace".to_owned(),
+        "unreadable" => "this file cannot be read as a trace".to_owned(),
+        "invalid" => "this is not a valid trace".to_owned(),
         _ => format!("the replay itself failed {at}"),
     }
 }

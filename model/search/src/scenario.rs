@@ -169,7 +169,7 @@ fn broker_failures() -> Vec<Scenario> {
     vec![
         Scenario {
             name: "one-crash",
-            sentence: "a broker crashes and the leadership moves once: Kafka 0.10's loss in KIP-101",
+            sentence: "a broker crashes and the leadership moves once: KIP-101 on Kafka 0.10",
             bounds: Bounds { acks: all(), moves: 1, crashes: 1, ..PLAIN },
             witnesses: shows(&[], &[TwoRounds, SameReElected, Coalesced, LastMemberStands]),
             ..STANDARD

@@ -157,7 +157,9 @@ mod tests {
 
     fn report(predicted: &str, fates: &[&str]) -> Value {
         let attempts: Vec<_> = fates.iter().map(|fate| json!({"outcome": fate})).collect();
-        let trial = json!({"drill": "X1", "outcome": fates[0], "predicted": predicted, "attempts": attempts});
+        let trial = json!({
+            "drill": "X1", "outcome": fates[0], "predicted": predicted, "attempts": attempts,
+        });
         json!({"drills": [trial], "unfinished": []})
     }
 

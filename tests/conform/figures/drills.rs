@@ -71,22 +71,39 @@ fn read(reports: &[Value]) -> Result<Value, String> {
     let systems: Vec<Vec<Trial<'_>>> = reports.iter().map(trials).collect::<Result<_, _>>()?;
     let systems = || SYSTEMS.iter().zip(&systems);
 
-    let mut losses = Vec::new();
+    let mut losses: Vec<Loss<'_>> = Vec::new();
     let mut lines = vec![format!("drill,{}\n", SYSTEMS.join(","))];
     for (at, drill) in drills.iter().enumerate() {
         let words: Vec<_> = systems().map(|(_, trials)| trials[at].outcome[1]).collect();
         lines.push(format!("{drill},{}\n", words.join(",")));
         let losers = systems().filter_map(|(system, trials)| trials[at].loss_on(system));
         let losers = losers.collect::<Vec<_>>().join(", ");
-        if !losers.is_empty() {
-            let title = klog_drill::title(drill).unwrap_or_default();
-            losses.push([verbatim(&format!("{title} (`{drill}`)")), verbatim(&losers)]);
+        let title = klog_drill::title(drill).unwrap_or_default();
+        match losses.iter_mut().find(|loss| loss.title == title && loss.systems == losers) {
+            Some(loss) => loss.drills.push(drill),
+            None if losers.is_empty() => {}
+            None => losses.push(Loss { title, drills: vec![drill], systems: losers }),
         }
     }
+    let losses: Vec<_> = losses.iter().map(Loss::row).collect();
     let summaries: Vec<_> = systems().map(|(system, trials)| summary(system, trials)).collect();
     let systems = verbatim(&summaries.join("\n"));
     let observed = lines.concat();
     Ok(json!({"count": drills.len(), "systems": systems, "losses": losses, "observed": observed}))
+}
+
+/// The orders of one outage share a row if the same systems lose a record in them.
+struct Loss<'a> {
+    title: &'a str,
+    drills: Vec<&'a str>,
+    systems: String,
+}
+
+impl Loss<'_> {
+    fn row(&self) -> [Value; 2] {
+        let drill = format!("{} (`{}`)", self.title, self.drills.join("`, `"));
+        [verbatim(&drill), verbatim(&self.systems)]
+    }
 }
 
 /// Counts a system's outcomes, and names the drills in which its model is wrong.
@@ -201,5 +218,17 @@ mod tests {
 
         reports[5]["unfinished"] = json!(["X1-read"]);
         assert!(read(&reports).is_err());
+    }
+
+    #[test]
+    fn the_orders_of_an_outage_share_a_row_if_they_end_alike() {
+        let trial = |drill: &str, runs: usize| {
+            let attempts = vec![json!({"outcome": "lost"}); runs];
+            json!({"drill": drill, "outcome": "lost", "attempts": attempts})
+        };
+        let trials = [trial("outage-123", 3), trial("outage-132", 1), trial("outage-213", 3)];
+        let page = FIGURE.full(&read(&[json!({"drills": trials})]).unwrap());
+        assert!(page.contains("(`outage-123`, `outage-213`) | klog |\n"), "{page}");
+        assert!(page.ends_with("(`outage-132`) | klog (1 of 1 runs) |\n"), "{page}");
     }
 }

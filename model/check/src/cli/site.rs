@@ -115,7 +115,7 @@ fn drills() -> Markup {
             "A drill is a list of signals and writes that loses a record in the model of some bug. "
             "Each ran on three brokers with min ISR 2, and pauses held the window of its race \
              open. "
-            "A dash means that it could not be set up, and an empty cell that it was not run. "
+            "A dash means that it could not be set up, or that the driver lacks a step. "
             "Off course means that the records were kept, but the cluster left the model. "
             "A cluster that is stuck took no write at the end. "
             code { "conform drill DRILL --system SYSTEM" } " repeats a run."

@@ -381,6 +381,21 @@ fn real_brokers_of_klog_keep_every_record() {
     assert_eq!(ran.code, Some(0), "{}{}", ran.out, ran.err);
 }
 
+#[test]
+fn only_a_release_that_needs_jdk_8_takes_it_from_java8_home() {
+    for (release, java8_home, tried) in [
+        ("0.11.0.3", "missing-8", "missing-8"),
+        ("0.11.0.3", "", "missing-17"),
+        ("3.9.1", "missing-8", "missing-17"),
+    ] {
+        let mut conform = Command::new(binary("conform"));
+        conform.args(["drill", "X1", "--system", "kafka", "--release", release]);
+        conform.env("JAVA8_HOME", java8_home).env("JAVA_HOME", "missing-17");
+        let ran = CommandResult::from(conform.output().unwrap());
+        assert!(ran.err.contains(&format!("{tried}/bin/java does not start")), "{}", ran.err);
+    }
+}
+
 // ---- The Python drivers ----
 
 fn with_python(driver: &str, flags: &[&str]) -> CommandResult {

@@ -110,20 +110,27 @@ fn an_edit_during_a_measurement_is_kept() {
     assert!(page.contains('%') && page.ends_with("Edited.\n"), "{page}");
 }
 
+fn git(project: &TempDir, line: &str) -> String {
+    let line = format!("-c user.name=a -c user.email=a@b -c commit.gpgsign=false {line}");
+    let output = Command::new("git").current_dir(project).args(line.split(' ')).output();
+    let ran = CommandResult::from(output.unwrap());
+    assert_eq!(ran.code, Some(0), "{}", ran.err);
+    ran.out
+}
+
+fn committed_project(page: &str) -> TempDir {
+    let project = project(page);
+    for line in ["init", "add .", "commit -m first"] {
+        git(&project, line);
+    }
+    project
+}
+
 #[test]
 #[ignore = "needs git"]
 fn a_figure_has_its_commit_and_stays_current_at_a_later_one() {
-    let project = project("<!-- conform corrupt: total -->\n<!-- end -->\n");
-    let git = |line: &str| {
-        let line = format!("-c user.name=a -c user.email=a@b -c commit.gpgsign=false {line}");
-        let output = Command::new("git").current_dir(&project).args(line.split(' ')).output();
-        let ran = CommandResult::from(output.unwrap());
-        assert_eq!(ran.code, Some(0), "{}", ran.err);
-        ran.out
-    };
-    for line in ["init", "add .", "commit -m first"] {
-        git(line);
-    }
+    let project = committed_project("<!-- conform corrupt: total -->\n<!-- end -->\n");
+    let git = |line| git(&project, line);
     let (_, page) = results_in(&project, &[]);
     let note = format!("at `{}`:\n`conform corrupt`", &git("rev-parse HEAD")[..8]);
     assert!(page.contains(&note), "{page}");
@@ -134,6 +141,30 @@ fn a_figure_has_its_commit_and_stays_current_at_a_later_one() {
 
     git("mv traces/core/001.jsonl traces/core/002.jsonl");
     assert!(results_in(&project, &[]).1.contains("with uncommitted changes"));
+}
+
+/// The project has no crate, so the figure's own command fails whenever it is run.
+#[test]
+#[ignore = "needs git"]
+fn the_output_of_an_interrupted_run_is_used_once_and_only_for_the_same_sources() {
+    let project = committed_project("<!-- conform cross_check: total -->\n<!-- end -->\n");
+    let commit = &git(&project, "rev-parse HEAD")[..8];
+    let folder = project.path().join(format!("target/results/{commit}-cross_check"));
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("1.txt"), "agree on 7 of 9 faults. 2 violate the same invariants")
+        .unwrap();
+    let measure = || results_in(&project, &["--long"]);
+
+    assert_eq!(results_in(&project, &["--long", "--check"]).0.code, Some(2));
+    git(&project, "mv traces/core/001.jsonl traces/core/002.jsonl");
+    assert_eq!(measure().0.code, Some(2));
+    git(&project, "commit -m second");
+    assert_eq!(measure().0.code, Some(2));
+
+    git(&project, &format!("reset --hard {commit}"));
+    let (_, page) = measure();
+    assert!(page.contains("agree on 7 of 9 faults"), "{page}");
+    assert_eq!(measure().0.code, Some(2));
 }
 
 #[test]

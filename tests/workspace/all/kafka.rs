@@ -221,10 +221,12 @@ fn a_trace_that_the_harness_cannot_run_is_not_applicable_and_the_others_go_to_ka
     let CommandResult { out, err, .. } = without_java("replay traces/conform");
     assert!(err.contains("Kafka needs Java"), "{err}");
     for (name, why) in [
-        ("removal-without-leader-epoch", "reassignments"),
-        ("retry-appended-again", "a producer that retries"),
+        ("removal-without-leader-epoch-corrected", "reassignments"),
+        ("retry-appended-again-corrected", "a producer that retries"),
+        ("klog-acknowledged", "klog's epoch starts and objections"),
+        ("wrong-disk-old-tail", "a wrong disk"),
     ] {
-        let file = format!("traces/conform/{name}-corrected.jsonl");
+        let file = format!("traces/conform/{name}.jsonl");
         let row = format!("{file}  not applicable: the harness does not run Kafka with {why}\n");
         assert!(out.contains(&row), "{out}");
         let alone = without_java(&format!("replay {file}"));

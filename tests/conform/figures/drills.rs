@@ -46,20 +46,20 @@ const SYSTEMS: [&str; 8] = [
     "Valkey",
 ];
 
-/// The words for one outcome of a drill.
+/// An outcome's id in a report, its word in the stored file, and its words in the page.
 #[derive(PartialEq)]
 struct Outcome {
-    in_report: &'static str,
-    in_file: &'static str,
-    in_page: &'static str,
+    id: &'static str,
+    stored: &'static str,
+    shown: &'static str,
 }
 
 const OUTCOMES: [Outcome; 5] = [
-    Outcome { in_report: "lost", in_file: "lost", in_page: "lost" },
-    Outcome { in_report: "kept", in_file: "kept", in_page: "kept" },
-    Outcome { in_report: "kept-off-course", in_file: "off course", in_page: "kept off course" },
-    Outcome { in_report: "did-not-recover", in_file: "stuck", in_page: "not recovered" },
-    Outcome { in_report: "not-set-up", in_file: "–", in_page: "not set up" },
+    Outcome { id: "lost", stored: "lost", shown: "lost" },
+    Outcome { id: "kept", stored: "kept", shown: "kept" },
+    Outcome { id: "kept-off-course", stored: "off course", shown: "kept off course" },
+    Outcome { id: "did-not-recover", stored: "stuck", shown: "not recovered" },
+    Outcome { id: "not-set-up", stored: "–", shown: "not set up" },
 ];
 
 /// The text for [`OBSERVED_PATH`], if these are the values of the drills.
@@ -81,7 +81,7 @@ fn read(reports: &[Value]) -> Result<Value, String> {
     let mut losses: Vec<Loss<'_>> = Vec::new();
     let mut lines = vec![format!("drill,{}\n", SYSTEMS.join(","))];
     for (at, drill) in drills.iter().enumerate() {
-        let words: Vec<_> = systems().map(|(_, trials)| trials[at].outcome.in_file).collect();
+        let words: Vec<_> = systems().map(|(_, trials)| trials[at].outcome.stored).collect();
         lines.push(format!("{drill},{}\n", words.join(",")));
         let losers = systems().filter_map(|(system, trials)| trials[at].loss_on(system));
         let losers = losers.collect::<Vec<_>>().join(", ");
@@ -117,7 +117,7 @@ impl Loss<'_> {
 fn summary(system: &str, trials: &[Trial<'_>]) -> String {
     let counts = OUTCOMES.iter().filter_map(|outcome| {
         let count = trials.iter().filter(|trial| trial.outcome == outcome).count();
-        (count > 0).then(|| format!("{count} {}", outcome.in_page))
+        (count > 0).then(|| format!("{count} {}", outcome.shown))
     });
     let line = format!("- **{system}:** {}.", counts.collect::<Vec<_>>().join(", "));
     let unexpected = trials.iter().filter(|trial| trial.contradicts_model());
@@ -144,7 +144,7 @@ impl<'a> Trial<'a> {
         let trial = entries(report, "drills")?.iter().find(|trial| trial["drill"] == drill);
         let trial = trial.unwrap_or(&Value::Null);
         let outcome = if trial.is_null() { Some("not-set-up") } else { trial["outcome"].as_str() };
-        let outcome = OUTCOMES.iter().find(|known| Some(known.in_report) == outcome);
+        let outcome = OUTCOMES.iter().find(|known| Some(known.id) == outcome);
         let runs = || trial["attempts"].as_array().into_iter().flatten().map(|run| &run["outcome"]);
         Ok(Self {
             drill,
@@ -169,8 +169,8 @@ impl<'a> Trial<'a> {
             _ if self.runs == 0 => false,
             None | Some("either") => false,
             Some("lost") => self.losses == 0,
-            Some("kept") => self.losses > 0 || self.outcome.in_report == "did-not-recover",
-            Some(_) => self.losses > 0 || self.outcome.in_report == "kept",
+            Some("kept") => self.losses > 0 || self.outcome.id == "did-not-recover",
+            Some(_) => self.losses > 0 || self.outcome.id == "kept",
         }
     }
 }

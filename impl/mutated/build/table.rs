@@ -813,5 +813,5 @@ rows! {
         "!(may_delete || may_compact || is_needed)" => "false";
 
     "epoch-without-its-last-batch" "storage/log/cleaner.rs"
-        "entry.start == offsets.end" => "false";
+        "self.epoch_starts.contains(&offsets.end)" => "false";
 }

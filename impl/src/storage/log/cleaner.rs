@@ -90,7 +90,9 @@ impl Cleaning {
         mut kept: impl FnMut(&BatchHeader, Offset),
     ) -> Result<Cleaned, LogError> {
         let (latest, clean) = self.map(from, policy)?;
-        let mut sieve = Sieve { cleaning: self, policy, latest, clean, next_expiry: None };
+        let epoch_starts = self.epoch_starts(from, policy)?;
+        let mut sieve =
+            Sieve { start: self.start, epoch_starts, policy, latest, clean, next_expiry: None };
         let mut rest = &self.segments[..self.segments.partition_point(|it| it.base < clean)];
         let (mut groups, mut end) = (Vec::new(), self.start);
         let mut room = policy.room.unwrap_or(u64::MAX);
@@ -156,6 +158,26 @@ impl Cleaning {
         Ok((latest, clean))
     }
 
+    /// Returns where each leader epoch starts, even among the deleted batches. If the stored log
+    /// start is lost, recovery takes the epochs of those offsets from the batches that are left.
+    fn epoch_starts<D: Disk>(
+        &self,
+        disk: &D,
+        policy: &Policy,
+    ) -> Result<BTreeSet<Offset>, LogError> {
+        let mut starts: BTreeSet<_> = self.epochs.iter().map(|entry| entry.start).collect();
+        let mut epoch = None;
+        self.each_batch(disk, &self.segments[0], policy, |header, _| {
+            let is_deleted = header.base_offset < self.start;
+            if is_deleted && header.leader_epoch != epoch {
+                starts.insert(header.base_offset);
+            }
+            epoch = header.leader_epoch;
+            Ok(is_deleted)
+        })?;
+        Ok(starts)
+    }
+
     /// Calls `each` with the checked batches of a segment, while it returns true. A damaged batch
     /// that was copied would get a new checksum, or remove the records that it seems to replace.
     fn each_batch<D: Disk>(
@@ -207,7 +229,9 @@ fn bad<D: Disk>(disk: &D, segment: &Segment) -> impl Fn(BatchError) -> LogError 
 
 /// Decides which records of each batch to keep.
 struct Sieve<'a> {
-    cleaning: &'a Cleaning,
+    /// The log start.
+    start: Offset,
+    epoch_starts: BTreeSet<Offset>,
     policy: &'a Policy,
     latest: Latest,
     clean: Offset,
@@ -233,12 +257,12 @@ impl Sieve<'_> {
         let mut records = unpacked.records().collect::<Result<Vec<_>, _>>()?;
         records.retain(|it| {
             let is_replaced = it.key.and_then(|key| self.latest.get(key)) > Some(&it.offset);
-            !(is_replaced || has_expired && is_tombstone(it) || it.offset < self.cleaning.start)
+            !(is_replaced || has_expired && is_tombstone(it) || it.offset < self.start)
         });
         let offsets = header.base_offset..header.next_offset();
         let is_pinned = policy.pinned.range(offsets.clone()).next().is_some()
-            || self.cleaning.epochs.iter().any(|entry| offsets.contains(&entry.start))
-            || self.cleaning.epochs.iter().any(|entry| entry.start == offsets.end);
+            || self.epoch_starts.range(offsets.clone()).next().is_some()
+            || self.epoch_starts.contains(&offsets.end);
         if records.is_empty() && !is_last && !is_pinned {
             return Ok(None);
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{Disk, Epoch, Log, LogConfig, LogError, MemDisk, Offset, SMALL, open};
 use crate::storage::disk::{AfterFault, Fault, FaultOn, FaultyDisk, Survival};
 use crate::storage::log::batch::{self, NewHeader, NewRecord, build};
+use crate::storage::log::checkpoint::START_FILE;
 use crate::storage::log::cleaner::Policy;
 use crate::storage::log::segment::{Segment, base_of_log};
 
@@ -99,6 +100,23 @@ fn of_every_log_of_five_records_the_latest_stay_and_a_follower_can_copy_them() {
         let follower = reopened(follower.into_disk(), SMALL);
         let copy = (seen(&follower), follower.leo(), follower.epochs());
         assert_eq!(copy, (live(&all), Offset(5), &epochs[..]), "{text}");
+    }
+}
+
+#[test]
+fn a_compacted_log_that_loses_its_start_has_its_former_epochs() {
+    for start in 1..9 {
+        let mut log = log_of(MemDisk::new(), LogConfig::default(), "a a a / a a a / a a a");
+        let epochs = log.epochs().to_vec();
+        log.advance_start(Offset(start)).unwrap();
+        let mut log = open(log.into_disk(), LogConfig::default()).0;
+        clean(&mut log, 0, &at(0)).unwrap();
+
+        let mut disk = log.into_disk();
+        disk.remove(START_FILE).unwrap();
+        let log = open(disk, LogConfig::default()).0;
+        assert_eq!(log.epochs(), epochs, "log start {start}");
+        assert_eq!(seen(&log).len(), 1, "log start {start}");
     }
 }
 

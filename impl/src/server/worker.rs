@@ -280,8 +280,15 @@ impl Worker {
                 self.shard.ask(id, (self.calls, *question), round);
             }
             Mail::Fetched(from, answers, frame, taken) => {
+                // A partition's responses stay in order, as in the model.
+                let queued: BTreeSet<_> =
+                    self.slow_answers.iter().map(|(_, answer, _)| answer.id).collect();
                 let is_slow = |answer: &Answer| {
-                    self.shard.get(answer.id).is_some_and(|hosted| hosted.may_flush_for(answer))
+                    queued.contains(&answer.id)
+                        || self
+                            .shard
+                            .get(answer.id)
+                            .is_some_and(|hosted| hosted.may_flush_for(answer))
                 };
                 let (slow, quick): (Vec<_>, _) = answers.into_iter().partition(is_slow);
                 self.shard.fetched(from, quick, &frame, round);

@@ -814,4 +814,7 @@ rows! {
 
     "epoch-without-its-last-batch" "storage/log/cleaner.rs"
         "self.epoch_starts.contains(&offsets.end)" => "false";
+
+    "leader-copies-without-room" "server/steps/hosted/room.rs"
+        "self.has_room_to_apply(&image.partition, notice)" => "true";
 }

@@ -25,6 +25,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "late-heartbeat-dropped",
     "full-brokers-take-turns",
     "epoch-without-its-last-batch",
+    "leader-copies-without-room",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

@@ -129,6 +129,15 @@ impl Shared {
                 self.metrics.cleanings.inc();
             }
             Event::LacksRoom(id) => _ = lock(&self.lacking_room).insert(*id),
+            Event::CannotLead(id, name) => {
+                lock(&self.unable_to_lead).insert(*id);
+                let message = format!(
+                    "{}-{}: this broker is elected, but has no room for a copy of the records that \
+                     it must truncate first; free some space on its disk",
+                    name.0, name.1
+                );
+                self.warn_seldom("no-room-to-lead", about(name, json!({})), &message);
+            }
             Event::Uncleanable { name, error } => {
                 let message = format!("{}-{} is no longer compacted: {error}", name.0, name.1);
                 self.warn("uncleanable", about(name, json!({})), &message);

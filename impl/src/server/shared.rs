@@ -86,6 +86,8 @@ pub struct Shared {
     pub has_ended: AtomicBool,
     /// The replicas that have lately turned records away, because a disk is full.
     pub lacking_room: Mutex<BTreeSet<PartitionId>>,
+    /// The elected replicas that have lately had no room to truncate. Their disk need not be full.
+    pub unable_to_lead: Mutex<BTreeSet<PartitionId>>,
     /// Set while this broker leaves its partitions to the other replicas, because a disk is full.
     pub stays_fenced: AtomicBool,
     pub repeats: Mutex<Repeats>,
@@ -120,6 +122,7 @@ impl Shared {
             is_leaving: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             lacking_room: Mutex::default(),
+            unable_to_lead: Mutex::default(),
             stays_fenced: AtomicBool::new(false),
             repeats: Mutex::default(),
             first_batches: Mutex::default(),

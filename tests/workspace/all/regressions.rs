@@ -130,6 +130,13 @@ pub const REGRESSIONS: &[Regression] = &[
         likely_seed: Some(110),
         episode: "ordinary-day",
     },
+    Regression {
+        fault: "leader-copies-without-room",
+        script: elect_a_diverged_replica_on_a_full_disk,
+        symptom: "the disk is full",
+        likely_seed: Some(1088),
+        episode: "everything",
+    },
 ];
 
 impl Regression {
@@ -313,10 +320,6 @@ fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
         json!({"peers": "all", "lanes": ["quorum", "brokers"], "way": "both", "harm": "drop"});
     let cut = json!({"cut": links});
     let kill = json!({"die": {"how": "kill"}});
-    let planned = |broker: u8, what: &Value, at_ms: u32, for_ms: u32| {
-        let who = json!({"broker": broker});
-        json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})
-    };
     simulate(&plan(&[
         header,
         lead(1, 1000),
@@ -324,6 +327,46 @@ fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
         planned(1, &tamper, 2000, 1000),
         planned(2, &kill, 7000, 11_000),
     ]))
+}
+
+/// Broker 1 leads again with records that the leader in between lacked, so it must copy and
+/// truncate them. In the first case the copy fits into the reserve. In the last, no other broker
+/// could commit, so broker 1 waits for room.
+fn elect_a_diverged_replica_on_a_full_disk(case: usize) -> Result<(), String> {
+    simulate(&election_on_a_full_disk(case))
+}
+
+fn election_on_a_full_disk(case: usize) -> Plan {
+    let (value_bits, room, min_isr) =
+        [(9, 20_000, 2), (16, 0, 2), (16, 100_000, 2), (16, 0, 3)][case];
+    let mut header = quiet_cluster(case);
+    header["ms"] = json!(8000);
+    header["work"]["topics"][0]["min_isr"] = json!(min_isr);
+    let producer = &mut header["work"]["producers"][0];
+    producer["habits"] = habits(50);
+    producer["habits"]["timeout_ms"] = json!(50);
+    (producer["pipeline"], producer["records"]) = (json!(5), json!(30));
+    producer["value_bits"] = json!(value_bits);
+    let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});
+    plan(&[
+        header,
+        lead(1, 0),
+        planned(1, &cut, 500, 4000),
+        lead(2, 3000),
+        planned(1, &json!({"fill-disk": {"room": room}}), 3500, 4000),
+        lead(1, 4000),
+    ])
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_broker_without_room_to_lead_steps_back_although_its_disk_is_not_full() {
+    let outcome = simulator::run(&election_on_a_full_disk(2), Duration::from_secs(60));
+    let folder = tempfile::tempdir().expect("a folder");
+    outcome.expect("a run").keep(folder.path()).expect("room");
+    let story = fs::read_to_string(folder.path().join("story.txt")).expect("a story");
+    let (_, later) = story.split_once("has no room for a copy").expect("a warning");
+    assert!(later.contains("ISR [2, 3]") && !story.contains("is full"), "{story}");
 }
 
 // ---- Ordinary days ----
@@ -445,7 +488,12 @@ fn cut_quorum_port(who: &Value, meanwhile: &[Value]) -> Value {
 }
 
 fn lead(broker: u8, at_ms: u32) -> Value {
-    json!({"at_ms": at_ms, "what": "lead", "who": {"broker": broker}, "partition": 0, "for_ms": 0})
+    planned(broker, &json!("lead"), at_ms, 0)
+}
+
+fn planned(broker: u8, what: &Value, at_ms: u32, for_ms: u32) -> Value {
+    let who = json!({"broker": broker});
+    json!({"at_ms": at_ms, "what": what, "who": who, "partition": 0, "for_ms": for_ms})
 }
 
 fn plan(lines: &[Value]) -> Plan {

@@ -33,7 +33,9 @@ use super::retention::Retention;
 use crate::controller::{FlushReport, LogReport};
 use crate::partition::{Partition, Payload};
 use crate::replica::Replica;
-use crate::replica::io::{FetchRequest, ReplicaEffect, ReplicaInput, RequestId};
+use crate::replica::io::{
+    FetchRequest, MetadataImage, Notice, ReplicaEffect, ReplicaInput, RequestId,
+};
 use crate::replica::isr::{Membership, Outcome as Proposed};
 use crate::server::settings::TopicConfig;
 use crate::storage::data::layout::TopicPartition;
@@ -88,6 +90,8 @@ pub struct Hosted<D> {
     backed_off: Option<(i64, BrokerId, FetchRequest)>,
     /// The leader epoch of the last fetch, if the disk had no room for its records.
     turned_away_in: Option<Epoch>,
+    /// The latest metadata, if the disk had no room for a copy of the records that it truncates.
+    postponed: Option<Box<(MetadataImage, Notice)>>,
     unflushed_since_ms: Option<i64>,
     /// Until this time, the replica flushes every write, because a reassignment may be removing
     /// another replica.
@@ -126,6 +130,7 @@ impl<D: Disk> Hosted<D> {
             backoff_ms: 0,
             backed_off: None,
             turned_away_in: None,
+            postponed: None,
             unflushed_since_ms: None,
             relied_on_until_ms: None,
             has_deleted: false,
@@ -162,6 +167,7 @@ impl<D: Disk> Hosted<D> {
             backoff_ms: self.backoff_ms,
             backed_off: self.backed_off,
             turned_away_in: self.turned_away_in,
+            postponed: self.postponed.clone(),
             unflushed_since_ms: self.unflushed_since_ms,
             relied_on_until_ms: self.relied_on_until_ms,
             has_deleted: self.has_deleted,
@@ -379,7 +385,8 @@ impl<D: Disk> Hosted<D> {
     // ---- Timers ----
 
     /// Runs the timers that are due, and returns whether there were any.
-    pub fn tick(&mut self, checks_lag: bool, round: &Round<'_>) -> bool {
+    pub fn tick(&mut self, checks_lag: bool, round: &mut Round<'_>) -> bool {
+        let has_retried = self.retry_metadata(round);
         let (replica, now_ms) = (self.replica(), round.now_ms);
         let (mut resends, mut expires) = (false, false);
         if let Some(leader) = replica.leader() {
@@ -395,7 +402,8 @@ impl<D: Disk> Hosted<D> {
             (checks_lag && replica.leader().is_some(), ReplicaInput::check_lag(now_ms)),
             (expires, ReplicaInput::expire_produces(now_ms)),
         ];
-        let mut was_due = self.fetches_at().is_some_and(|at| at <= now_ms)
+        let mut was_due = has_retried
+            || self.fetches_at().is_some_and(|at| at <= now_ms)
             || self.must_flush(now_ms)
             || !self.deletions.is_empty();
         for (_, input) in due.into_iter().filter(|it| it.0) {

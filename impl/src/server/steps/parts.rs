@@ -160,6 +160,8 @@ pub enum Event {
     },
     /// This replica's disk is too full for its records.
     LacksRoom(PartitionId),
+    /// This replica is elected, but its disk has no room for a copy of what it must truncate.
+    CannotLead(PartitionId, TopicPartition),
     Uncleanable {
         name: TopicPartition,
         error: String,

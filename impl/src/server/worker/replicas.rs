@@ -9,7 +9,6 @@ use super::{Worker, drop_logs};
 use crate::controller::Controller;
 use crate::partition::Partition;
 use crate::replica;
-use crate::replica::io::ReplicaInput;
 use crate::server::error::ServerError;
 use crate::server::frames::lock;
 use crate::server::journal::last_copy;
@@ -151,7 +150,7 @@ impl Worker {
             round.now_ms = shared.now_ms();
         }
         if let Some(hosted) = self.shard.touch(id) {
-            let (now_ms, image, notice) = (round.now_ms, controller.image(), controller.notice(me));
+            let (image, notice) = (controller.image(), controller.notice(me));
             hosted.configure(topic.config);
             let forgotten = self.metadata.highest_forgotten_producer(topic, id.1);
             hosted.partition.producers.may_have_forgotten(forgotten);
@@ -159,9 +158,7 @@ impl Worker {
             hosted.standing = Standing::of(me, controller.partition());
             let differs = |known: &Controller| known.image() != image || known.notice(me) != notice;
             if is_new || known.is_none_or(differs) {
-                hosted.step(ReplicaInput::metadata(now_ms, image, notice), round);
-                hosted.doubt_start();
-                hosted.delete_if_allowed(round);
+                hosted.apply(image, notice, round);
             }
             if let Some(known) = known {
                 shared.of_change(topic, id.1, known, controller);
@@ -199,7 +196,8 @@ impl Worker {
         let removing = &now.reassignment().removing;
         let (me, now) = (self.common.shared.settings.node_id, now.partition());
         // An elected broker is in the ISR before it has truncated (rule EP2).
-        let known = known.filter(|known| !known.awaits_start());
+        let lacks_room = self.shard.get(id).is_some_and(Hosted::has_postponed_metadata);
+        let known = known.filter(|known| !known.awaits_start() && !lacks_room);
         let in_sync = known.map(Controller::partition).filter(|it| it.isr.contains(&me));
         let is_later = |epoch: &_| in_sync.is_none_or(|it| it.leader_epoch < *epoch);
         Keeping {

@@ -72,7 +72,7 @@ impl<D: Disk> Hosted<D> {
     }
 
     /// Carries out as much of the planned deletion as the controller has allowed.
-    pub fn delete_if_allowed(&mut self, round: &mut Round<'_>) {
+    pub(super) fn delete_if_allowed(&mut self, round: &mut Round<'_>) {
         let (epoch, from) = (self.leader_epoch(), self.log().start());
         let Some(planned) = self.planned.take().filter(|planned| Some(planned.epoch) == epoch)
         else {
@@ -93,7 +93,7 @@ impl<D: Disk> Hosted<D> {
 
     /// Treats the log as damaged if it starts later than any deletion explains. A starting broker
     /// checks the same, but the allowed deletions may become known only later.
-    pub fn doubt_start(&mut self) {
+    pub(super) fn doubt_start(&mut self) {
         let (start, checks) = (self.log().start(), self.replica().checks());
         let Some(deletable) = checks.and_then(|checks| checks.deletable) else { return };
         if deletable < start && !self.has_lost_front {

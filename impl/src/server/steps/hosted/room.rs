@@ -2,9 +2,9 @@
 
 use klog_host::Room;
 
-use super::{Hosted, Keeping};
+use super::Hosted;
 use crate::replica::follower::truncation_offset;
-use crate::replica::io::{FetchResponse, PartitionImage};
+use crate::replica::io::{FetchResponse, MetadataImage, Notice, PartitionImage, ReplicaInput};
 use crate::server::settings::Cleanup;
 use crate::server::steps::fetcher::Answer;
 use crate::server::steps::parts::{Event, OFFSETS_TOPIC, Output, Round};
@@ -112,11 +112,56 @@ impl<D: Disk> Hosted<D> {
         let shared_end = response.diverging.map_or(log.leo, |(_, end)| end);
         let may_start_again =
             response.error == ErrorCode::OffsetOutOfRange || Some(shared_end) <= response.log_start;
-        let may_be_last_copy = |keeping: Keeping| keeping.may_be_last_copy(self.log());
-        if may_start_again && self.keeping.is_some_and(may_be_last_copy) {
+        if may_start_again && self.may_be_last_copy() {
             return Some(log.start);
         }
         Some(truncation_offset(response.diverging?, &log.epochs, log.leo))
+    }
+
+    /// Applies metadata, or postpones it until the records that it truncates can be copied.
+    pub fn apply(&mut self, image: MetadataImage, notice: Notice, round: &mut Round<'_>) {
+        self.postponed = None;
+        let has_room = self.has_room_to_apply(&image.partition, notice);
+        if !has_room {
+            self.postponed = Some(Box::new((image, notice)));
+            return;
+        }
+        self.step(ReplicaInput::metadata(round.now_ms, image, notice), round);
+        self.doubt_start();
+        self.delete_if_allowed(round);
+    }
+
+    pub fn has_postponed_metadata(&self) -> bool {
+        self.postponed.is_some()
+    }
+
+    /// Returns whether there was any postponed metadata. Only an elected replica keeps that for
+    /// long, because the log of one that is no longer assigned is set aside as it is.
+    pub(super) fn retry_metadata(&mut self, round: &mut Round<'_>) -> bool {
+        let Some((image, notice)) = self.postponed.take().map(|metadata| *metadata) else {
+            return false;
+        };
+        self.apply(image, notice, round);
+        if self.has_postponed_metadata() {
+            round.out.push(Output::Event(Event::CannotLead(self.id, self.name.clone())));
+        }
+        true
+    }
+
+    /// Metadata truncates the log of a new leader (rule EP2), and that of a removed replica (J9).
+    fn has_room_to_apply(&self, partition: &PartitionImage, notice: Notice) -> bool {
+        let me = self.replica().id();
+        if !partition.replicas.contains(&me) {
+            return !self.may_be_last_copy() || self.has_room_to_copy_from(self.log().start());
+        }
+        let begins_to_lead =
+            partition.leader == Some(me) && self.leader_epoch() != Some(partition.leader_epoch);
+        let start = notice.checks.and_then(|checks| checks.epoch_start);
+        !begins_to_lead || start.is_none_or(|start| self.has_room_to_copy_from(start))
+    }
+
+    fn may_be_last_copy(&self) -> bool {
+        self.keeping.is_some_and(|keeping| keeping.may_be_last_copy(self.log()))
     }
 
     /// Whether the records that a truncation would remove can be copied first. A small copy may

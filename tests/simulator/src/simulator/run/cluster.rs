@@ -111,7 +111,7 @@ impl Seat {
 pub struct Incarnation {
     pub machine: Arc<Machine>,
     /// Whether the machine lost power after the process had exited.
-    pub has_lost_power: AtomicBool,
+    has_lost_power: AtomicBool,
     has_started: AtomicBool,
     /// Whether the supervisor has dealt with the exit of this process.
     is_accounted_for: AtomicBool,
@@ -438,6 +438,12 @@ impl Cluster {
         folders.extend(self.stage.quorum_folder(&folders).parent().map(PathBuf::from));
         let is_piece = |name: &String| name.starts_with(".klog_reserve");
         folders.iter().any(|folder| !self.world.disk(broker).names(folder).iter().any(is_piece))
+    }
+
+    /// Cuts the power of a broker whose process has ended, and says so in that process's log.
+    pub fn lose_power_while_down(&self, broker: Place) {
+        self.state().incarnation(broker).has_lost_power.store(true, Relaxed);
+        self.world.power_off(broker);
     }
 
     /// Counts a process's exit. An exit that no injected failure explains becomes a finding.

@@ -302,8 +302,7 @@ impl Blow<'_> {
             world.end(&incarnation.machine, fate);
         } else if fate == Fate::PowerLoss {
             cluster.note(format!("b{broker} loses power while it is down"));
-            incarnation.has_lost_power.store(true, Relaxed);
-            world.power_off(broker);
+            cluster.lose_power_while_down(broker);
         }
     }
 

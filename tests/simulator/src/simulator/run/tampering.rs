@@ -112,7 +112,7 @@ async fn fake_flushes(
         cluster.note(format!("{}: the disk loses power", names(brokers)));
         cluster.note_tried(Tamper::FakeFlushes { age_ms }.kind());
         for broker in brokers {
-            cluster.world.power_off(*broker);
+            cluster.lose_power_while_down(*broker);
         }
         if let Some(voter) = voter {
             cluster.state().seat(voter).fakes_quorum_log = false;

@@ -348,11 +348,14 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Durati
     cluster.note_tried(What::LoseMajority.kind());
     let others = all.iter().copied().filter(|broker| *broker != survivor);
     let lost: Vec<_> = others.take(all.len() / 2 + 1).collect();
+    // No other failure may take the survivor's log, not even while the brokers are being killed.
+    for broker in &lost {
+        cluster.state().seat(*broker).loses_quorum_log();
+    }
     let wipe = async {
         cluster.note(format!("{}: the disk with the metadata log dies", names(&lost)));
         for broker in &lost {
             let quorum = cluster.quorum_folder(*broker);
-            cluster.state().seat(*broker).loses_quorum_log();
             cluster.change(*broker, |disk| disk.remove(quorum.parent().unwrap_or(&quorum)));
         }
         // A log that has deleted more than the surviving metadata allows is reported as damaged.

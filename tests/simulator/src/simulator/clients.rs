@@ -36,6 +36,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use klog::wire::TopicId;
 use klog_host::Host;
 use tokio::sync::oneshot;
 
@@ -158,6 +159,13 @@ impl Clients {
         let mut client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
         let broker = client.any_broker();
         client.elect(broker, (topic, partition), 1).await;
+    }
+
+    /// Deletes and recreates the topic with this id, if the operator has done so before.
+    pub async fn repeat_deletion(&self, id: TopicId) {
+        let Some(topic) = self.scene.judge(|judge| judge.deletes_again(id)) else { return };
+        let client = Client::new(&self.scene, lock(&self.seeds).next_u64(), Habits::PATIENT);
+        Operator::repeat_deletion(client, topic, id).await;
     }
 
     /// Asks once to make a broker a voter or an observer. Returns whether it is one afterwards.

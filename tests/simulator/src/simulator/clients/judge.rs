@@ -163,6 +163,18 @@ impl Judge {
         }
     }
 
+    /// Returns the topic that had this id before the operator deleted it. Its successor is lost
+    /// with the metadata, so the next id begins another incarnation.
+    pub fn deletes_again(&mut self, id: TopicId) -> Option<usize> {
+        let mut topics = self.incarnations.iter();
+        let (&topic, (latest, ids)) = topics
+            .find(|(_, (latest, ids))| ids.iter().take(*latest).any(|former| *former == id))?;
+        if ids.len() > *latest {
+            self.deletes_topic(topic);
+        }
+        Some(topic)
+    }
+
     /// Checks that an id from InitProducerId is unique.
     pub fn producer_id(&mut self, id: i64) {
         if !self.producer_ids.insert(id) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use klog::types::ErrorCode;
-use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use klog::wire::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicId};
 
 use super::Place;
 use super::client::{Client, Layout};
@@ -148,13 +148,23 @@ impl Operator {
     /// Deletes and recreates a topic. Once started, it retries until the topic exists again, even
     /// past the end of the run.
     async fn recreate(&mut self, topic: usize, layout: &Layout) -> Option<()> {
-        let (scene, name) = (self.client.scene.clone(), Place::name(topic));
+        let scene = self.client.scene.clone();
         let is_latest = scene.judge(|it| it.latest(topic)) == layout.incarnation;
         (is_latest && scene.goes_on()).then(|| scene.judge(|it| it.deletes_topic(topic)))?;
+        self.replace(topic, layout.topic_id).await
+    }
+
+    /// Deletes and recreates a topic that a loss of metadata has brought back.
+    pub async fn repeat_deletion(client: Client, topic: usize, id: TopicId) {
+        Self { client, targets: BTreeMap::new() }.replace(topic, id).await;
+    }
+
+    async fn replace(&mut self, topic: usize, id: TopicId) -> Option<()> {
+        let (scene, name) = (self.client.scene.clone(), Place::name(topic));
         self.say(&format!("asks to delete {name}"));
         loop {
             let broker = self.client.any_broker();
-            let error = self.client.delete_topic(broker, layout.topic_id).await;
+            let error = self.client.delete_topic(broker, id).await;
             let mean_ms = self.client.rng.one_of(&[1, 50, 500]);
             scene.host.sleep(self.client.rng.pause(mean_ms)).await;
             if matches!(error, Some(ErrorCode::None | ErrorCode::UnknownTopicId)) {

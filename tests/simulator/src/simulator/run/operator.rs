@@ -65,6 +65,7 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
             accept_damage(&cluster, broker).await;
             restart_damaged_leader(&cluster, broker).await;
         }
+        repeat_lost_deletions(&cluster, &clients).await;
         let metadata = cluster.state().metadata();
         for topic in metadata.topics() {
             for (of, it) in topic.partition_ids().zip(&topic.partitions) {
@@ -82,6 +83,18 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
                 }
             }
         }
+    }
+}
+
+/// After a lost majority, the manual says to repeat the changes that the surviving voter lacked.
+async fn repeat_lost_deletions(cluster: &Cluster, clients: &Clients) {
+    if !cluster.state().has_lost_majority {
+        return;
+    }
+    let metadata = cluster.state().metadata();
+    let ids: Vec<_> = metadata.topics().map(|topic| topic.id).collect();
+    for id in ids {
+        clients.repeat_deletion(id).await;
     }
 }
 

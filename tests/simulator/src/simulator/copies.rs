@@ -151,6 +151,7 @@ struct Partition {
     /// How many batches lost their last good copy when a replica was dropped.
     dropped_batches: u64,
     after_destroyed: u64,
+    lost_at_front: u64,
     lowered_starts: u64,
     claimed_tails: u64,
     lowered_ends: u64,
@@ -193,9 +194,7 @@ impl Copies {
             Event::Line(Line::Step(step)) => {
                 let begun = partition.follow(broker, step);
                 if begun.is_some() && partition.has_lost_front(step.log.start.0) {
-                    (partition.start, partition.deleted) = (step.log.start.0, step.log.start.0);
-                    let loss = partition.cut((now, of), partition.end);
-                    lock(&self.losses).push(Loss { is_at_front: true, ..loss });
+                    lock(&self.losses).push(partition.cut_front((now, of), step.log.start.0));
                 }
                 if let Some(epoch) = begun
                     && let Err(text) =
@@ -345,7 +344,7 @@ impl Copies {
 
     pub fn survival(&self) -> Survival {
         let undeleted = |it: &Loss| it.offsets.end.saturating_sub(it.offsets.start.max(it.start));
-        let lost = |is_forced| {
+        let lost = |is_forced| -> u64 {
             lock(&self.losses).iter().filter(|it| it.is_forced == is_forced).map(undeleted).sum()
         };
         let total = |count: fn(&Partition) -> u64| self.partitions.values().map(count).sum();
@@ -354,7 +353,7 @@ impl Copies {
             records_after_a_destroyed_batch: total(|partition| partition.after_destroyed),
             lowered_log_starts: total(|partition| partition.lowered_starts),
             records_with_one_copy: self.partitions.values().map(|it| it.lone.len() as u64).sum(),
-            records_with_no_copy: lost(false),
+            records_with_no_copy: lost(false) + total(|partition| partition.lost_at_front),
             forced_elections: self.partitions.values().map(|it| it.forced.len() as u64).sum(),
             records_given_up: lost(true),
             lowered_log_ends: total(|partition| partition.lowered_ends),
@@ -590,6 +589,13 @@ impl Partition {
         // Blame the failure only if the damaged replica had the whole committed log. Otherwise any
         // loss began before the failure, and a broker is at fault.
         (best < taken.end && taken.end == self.end).then_some(best)
+    }
+
+    /// Forgets the committed records below `start`, and returns that as a loss.
+    fn cut_front(&mut self, place: (Duration, PartitionId), start: u64) -> Loss {
+        self.lost_at_front += start.min(self.end).saturating_sub(self.deleted);
+        (self.start, self.deleted) = (start, start);
+        Loss { is_at_front: true, ..self.cut(place, self.end) }
     }
 
     /// Forgets the committed records at or above `end`, and returns them as a loss.

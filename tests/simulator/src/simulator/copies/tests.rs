@@ -167,3 +167,13 @@ fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
     assert!(is_excused((5, 5, 5)));
     assert_eq!([(5, 5, 4), (5, 6, 6), (2, 2, 2)].map(is_excused), [false; 3]);
 }
+
+#[test]
+fn the_committed_records_of_a_destroyed_front_count_as_having_no_copy() {
+    let counted = |start| {
+        let mut copies = after("1133", ["1133"; 4]);
+        copies.partitions.get_mut(&OF).unwrap().cut_front((Duration::ZERO, OF), start);
+        copies.survival().records_with_no_copy
+    };
+    assert_eq!([2, 6].map(counted), [2, 4]);
+}

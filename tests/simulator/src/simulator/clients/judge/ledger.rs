@@ -29,6 +29,8 @@ pub struct Log {
     pub high_watermarks: Marks,
     /// The log's end offset after each loss that was no broker's fault, and the time of that loss.
     pub losses: Vec<(u64, Duration)>,
+    /// Failures have destroyed every copy of the records below this offset.
+    pub destroyed_front: u64,
     /// The offsets whose acknowledged records have been counted as lost.
     lost: BTreeSet<u64>,
 }

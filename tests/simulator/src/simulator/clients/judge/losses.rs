@@ -47,7 +47,10 @@ impl Ledger<'_> {
         log.committed.retain(|_, it| it.end <= end);
         // An idempotent producer may send its batch again, and get another offset.
         log.bases.retain(|batch, base| *base < end || self.asked.batches[*batch].stamp.is_none());
-        log.start = log.start.min(end);
+        log.destroyed_front =
+            if loss.is_at_front { loss.start } else { log.destroyed_front.min(end) };
+        // A destroyed front can reach past the committed records.
+        log.start = log.start.min(end).max(log.destroyed_front);
         log.high_watermarks.lower_to(end);
         // Forget the acknowledged deletions, because the surviving replica may have missed them.
         log.deleted.lower_to(0);

@@ -36,7 +36,8 @@ impl Ledger<'_> {
             let may_be_gone = last.is_none() || self.asked.topic.keys.is_some();
             let is_orphan = may_be_gone
                 && self.log.losses.iter().any(|loss| (after..=it.base).contains(&loss.0));
-            if is_heir || is_orphan || self.may_start_at(after.max(1), it.since) {
+            let is_destroyed = (after.max(1)..=it.base).contains(&self.log.destroyed_front);
+            if is_heir || is_orphan || is_destroyed || self.may_start_at(after.max(1), it.since) {
                 self.verdict.note("producers forgotten");
                 continue;
             }

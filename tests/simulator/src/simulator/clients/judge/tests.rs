@@ -106,8 +106,19 @@ impl History {
 
     /// Destroys the last copy of every record from offset `from` on.
     fn destroy(&mut self, topic: usize, from: u64, left: Vec<Vec<u8>>) {
+        let loss = Loss { left, ..self.loss(topic, from) };
+        self.judge.excuse(&[loss], 1);
+    }
+
+    /// Destroys the last copy of every record below `start`. The committed ones end at `end`.
+    fn destroy_front(&mut self, start: u64, end: u64) {
+        let loss = Loss { start, is_at_front: true, ..self.loss(0, end) };
+        self.judge.excuse(&[loss], 1);
+    }
+
+    fn loss(&mut self, topic: usize, from: u64) -> Loss {
         let (at, topic, of) = (self.now(), Place::name(topic), (TopicId([1; 16]), 0));
-        let loss = Loss {
+        Loss {
             at,
             is_forced: false,
             topic,
@@ -115,9 +126,8 @@ impl History {
             offsets: from..9,
             start: 0,
             is_at_front: false,
-            left,
-        };
-        self.judge.excuse(&[loss], 1);
+            left: Vec::new(),
+        }
     }
 
     fn commit(&mut self, generation: i32, error: ErrorCode) {
@@ -459,6 +469,25 @@ fn only_the_offsets_of_destroyed_records_are_given_out_again_and_only_once() {
             }
         });
     }
+}
+
+#[test]
+fn a_log_starts_no_later_than_its_destroyed_front_ends() {
+    differs(PLAIN, [3, 4], (Anomaly, "start-too-high"), |history, start| {
+        history.write(&[1], 0);
+        history.destroy_front(3, 1);
+        history.starts_at(0, start);
+    });
+}
+
+#[test]
+fn a_producer_is_forgotten_only_if_the_destroyed_front_had_its_last_batch() {
+    differs(PLAIN, [2, 1], (Anomaly, "sequence-gap"), |history, start| {
+        let batches = [0, 1, 3].map(|sequence| history.sequence(0, sequence));
+        history.poll(0, &[(batches[0], 0), (batches[1], 1)]);
+        history.destroy_front(start, 2);
+        history.ledger().acknowledged(batches[2], 2);
+    });
 }
 
 #[test]

@@ -154,6 +154,7 @@ impl<'a> Simulation<'a> {
         let claimed = runs(|survival| survival.claimed_tails);
         let compacted = runs(|survival| survival.inherited_compactions);
         let regained = runs(|survival| survival.regained_fronts);
+        let finished = runs(|survival| survival.finished_deletions);
         let told = (self.args.format == Format::Human).then(|| self.tell(all, first));
         let failures = match told.transpose() {
             Ok(text) => text.unwrap_or_default(),
@@ -188,6 +189,7 @@ impl<'a> Simulation<'a> {
             "runs_with_claimed_tail": claimed,
             "runs_with_inherited_compaction": compacted,
             "runs_with_regained_front": regained,
+            "runs_with_finished_deletion": finished,
             "runs_with_lost_majority": unjudged,
             "runs": all,
             "seconds": seconds,

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use klog::controller::RecoveryInput;
+use klog::controller::{CheckInput, RecoveryInput};
 use klog::replica::io::Effect;
 use klog::storage::log::batch::BatchHeader;
 use klog::types::Epoch;
@@ -58,6 +58,9 @@ pub struct Survival {
     pub inherited_compactions: u64,
     /// How often that judge let an altered log regain the front of its first batch.
     pub regained_fronts: u64,
+    /// How often a leader lacked a front that a failure had taken from its log, after an earlier
+    /// leader had been allowed to delete those records but had not got to it.
+    pub finished_deletions: u64,
 }
 
 /// A loss of committed records from the end of a partition's log. No broker is at fault, so the
@@ -142,6 +145,9 @@ struct Partition {
     /// Leaders have deleted the surviving committed records below this offset. It stays when a
     /// leader has missed the deletion, and falls only with a loss.
     deleted: u64,
+    /// The metadata log index of the latest deletion that the controller has allowed, and the
+    /// offset below which that concerns the surviving committed records.
+    allowed: (u64, u64),
     /// The offsets of the records that had only one copy left at some point.
     lone: BTreeSet<u64>,
     /// The committed batches that failures have taken from before the end of each broker's log.
@@ -155,6 +161,7 @@ struct Partition {
     lowered_starts: u64,
     claimed_tails: u64,
     lowered_ends: u64,
+    finished_deletions: u64,
     /// What `committed` and `deleted` were before each loss of deleted records. A later snapshot
     /// can bring the same records back, and their deletion then still counts.
     lost_deletions: Vec<(Epochs, u64)>,
@@ -184,6 +191,13 @@ impl Copies {
             Event::Line(Line::Restored(restored)) => {
                 partition.restore(broker, restored.log.start.0, self.forgetful.contains(&broker));
             }
+            Event::Checked(checked) => {
+                if let CheckInput::AllowDeletion { leader_epoch, below, .. } = checked.took
+                    && leader_epoch == checked.shows.image.partition.leader_epoch
+                {
+                    partition.allow_deletion(checked.index, below.0);
+                }
+            }
             Event::Recovering(it) => {
                 let epoch = it.shows.image.partition.leader_epoch;
                 partition.forced.extend((it.took == RecoveryInput::ElectAnyway).then_some(epoch));
@@ -195,6 +209,9 @@ impl Copies {
                 let begun = partition.follow(broker, step);
                 if begun.is_some() && partition.has_lost_front(step.log.start.0) {
                     lock(&self.losses).push(partition.cut_front((now, of), step.log.start.0));
+                }
+                if begun.is_some() {
+                    partition.finish_deletion(broker, step.log.start.0);
                 }
                 if let Some(epoch) = begun
                     && let Err(text) =
@@ -358,6 +375,7 @@ impl Copies {
             records_given_up: lost(true),
             lowered_log_ends: total(|partition| partition.lowered_ends),
             claimed_tails: total(|partition| partition.claimed_tails),
+            finished_deletions: total(|partition| partition.finished_deletions),
             ..Survival::default()
         }
     }
@@ -480,6 +498,24 @@ impl Partition {
     /// Whether a log starts above the deleted records because failures have destroyed its front.
     fn has_lost_front(&self, start: u64) -> bool {
         self.deleted < start && self.first_destroyed().is_some_and(|hole| hole < start)
+    }
+
+    /// Every broker applies the same entry of the metadata log, and again at each start.
+    fn allow_deletion(&mut self, index: u64, below: u64) {
+        if index > self.allowed.0 {
+            self.allowed = (index, below.min(self.end).max(self.allowed.1));
+        }
+    }
+
+    /// A repair does not copy back the records whose deletion is allowed (rule W2). So they count
+    /// as deleted once a broker leads from `start`, if a failure has taken them from its log.
+    fn finish_deletion(&mut self, broker: Place, start: u64) {
+        let mut holes = self.holes.get(&broker).into_iter().flatten();
+        let is_taken = holes.any(|(base, next)| self.deleted < *next && *base < start);
+        if is_taken && self.deleted < start && start <= self.allowed.1 {
+            self.deleted = start;
+            self.finished_deletions += 1;
+        }
     }
 
     /// Whether every committed record is deleted, and a log from before a loss could look the same.
@@ -610,6 +646,7 @@ impl Partition {
             self.lost_deletions.push((self.committed.clone(), self.deleted));
         }
         self.deleted = self.deleted.min(end);
+        self.allowed.1 = self.allowed.1.min(end);
         Loss {
             at,
             is_forced: false,

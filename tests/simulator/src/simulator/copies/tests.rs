@@ -169,6 +169,34 @@ fn a_lower_log_end_is_excused_only_if_reused_offsets_were_all_deleted_again() {
 }
 
 #[test]
+fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allowed() {
+    let may_lead_from_2 = |(left, allowed)| {
+        let mut copies = after("1133", [left, "1133", "1133", ""]);
+        let partition = copies.partitions.get_mut(&OF).unwrap();
+        partition.allow_deletion(1, allowed);
+        partition.finish_deletion(1, 2);
+        let may_lead = partition.check_leader(1, Epoch(5), 2..4).is_ok();
+        assert_eq!(copies.survival().finished_deletions, u64::from(may_lead));
+        may_lead
+    };
+    assert!(may_lead_from_2(("--33", 2)));
+    assert_eq!([("--33", 1), ("1133", 2)].map(may_lead_from_2), [false; 2]);
+}
+
+#[test]
+fn a_deletion_that_was_allowed_before_a_loss_covers_no_later_record() {
+    let mut partition = after("1133", ["1133"; 4]).partitions.remove(&OF).unwrap();
+    partition.allow_deletion(1, 3);
+    partition.cut((Duration::ZERO, OF), 1);
+    partition.written.insert(2, epochs("1555"));
+    partition.commit(2, Epoch(5), 4);
+    partition.allow_deletion(1, 3);
+    partition.holes.insert(2, [(0, 1), (1, 2)].into());
+    partition.finish_deletion(2, 2);
+    assert!(partition.check_leader(2, Epoch(6), 2..4).is_err());
+}
+
+#[test]
 fn the_committed_records_of_a_destroyed_front_count_as_having_no_copy() {
     let counted = |start| {
         let mut copies = after("1133", ["1133"; 4]);

@@ -76,6 +76,7 @@ pub fn distinct_steps(documents: &[Value]) -> Result<Value, String> {
 pub fn tie(text: &str) -> Result<Value, String> {
     let tied = "TIED in # scenarios: # edges of the model are steps of the proved system, and the \
                 invariant holds in their # states. # of the # kinds of step are taken.";
+    let (text, _) = text.split_once("Not taken:").unwrap_or((text, ""));
     let has_more = !text.trim_end().ends_with("taken.");
     let skipped = if has_more { numbers(text, "# edges are left out,")?[0] } else { 0 };
     Ok(json!({"tied": numbers(text, tied)?, "skipped": skipped}))

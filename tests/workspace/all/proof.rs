@@ -35,6 +35,8 @@ fn without_a_solver_one_line_says_what_to_install() {
 fn the_tie_runs_without_a_solver() {
     let ran = without_a_solver(&["prove", "--tie", "unclean"]);
     assert!(ran.out.starts_with("TIED") && !ran.out.contains("left out"), "{}", ran.out);
+    let (_, untaken) = ran.out.split_once("Not taken:").expect("one scenario lacks some steps");
+    assert!(untaken.contains("retry") && !untaken.contains("elect_uncleanly"), "{untaken}");
 }
 
 #[test]

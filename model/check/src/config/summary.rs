@@ -165,7 +165,7 @@ fn change(analysis: &Analysis, context: &Context<'_>) -> String {
     let upgrade = advice.upgrades.then(|| "Kafka 4.1".to_owned());
     let values = advice.changes.iter().flat_map(|change| assignments(change, context.names));
     let parts: Vec<String> = upgrade.into_iter().chain(values).collect();
-    format!("{start}, unless it must survive that: {}.", listed(&parts))
+    format!("{start}. Surviving that takes {}.", listed(&parts))
 }
 
 /// Returns the change as instructions.

@@ -386,7 +386,8 @@ pub enum Engine {
     Auto,
     /// Keeps sets of states as decision diagrams (only for `check run`).
     Symbolic,
-    /// This project's parallel breadth-first checker.
+    /// The explicit engine: this project's parallel breadth-first checker.
+    #[value(alias = "explicit")]
     Levelwise,
     /// stateright's breadth-first checker, for comparison (not for `check twin`).
     Stateright,

@@ -70,8 +70,8 @@ pub fn tie(spec: &Spec, protocol: &Protocol, named: &[String], threads: usize) -
         let row = |edges: &u64| wrap(&format!("{:>11}  ", thousands(*edges)), sentence);
         text.extend(total.left_out.get(name).map(row));
     }
-    let names = spec.possible_steps().map(|step| step.name);
-    let untaken: Vec<_> = names.filter(|name| !total.taken.contains(name)).collect();
+    let steps = spec.possible_steps().map(|step| step.name);
+    let untaken: Vec<_> = steps.filter(|name| !total.taken.contains(name)).collect();
     if !untaken.is_empty() {
         text += &wrap("Not taken: ", &untaken.join(", "));
     }

@@ -292,8 +292,8 @@ fn optional_advice_names_the_settings_of_the_topic_that_was_asked_about() {
                 offsets.topic.replication.factor=3";
     let sources = read(&[File { name: "file".to_owned(), text: text.to_owned() }]).unwrap();
     for (topic, expected) in [
-        (None, "that: replication.factor=4 and min."),
-        (Some("__consumer_offsets"), "that: offsets.topic.replication.factor=4 and min."),
+        (None, "takes replication.factor=4 and min."),
+        (Some("__consumer_offsets"), "takes offsets.topic.replication.factor=4 and min."),
     ] {
         let groups = plan(&sources, &Flags { topic, ..Flags::default() }).unwrap().groups;
         let answer = lines(&judge(groups, &Protocol::kafka(), |settings, _| {

@@ -133,7 +133,7 @@ impl Shared {
                 lock(&self.unable_to_lead).insert(*id);
                 let message = format!(
                     "{}-{}: this broker is elected, but has no room for a copy of the records that \
-                     it must truncate first; free some space on its disk",
+                     it must truncate first; free some space on its disk, or stop it",
                     name.0, name.1
                 );
                 self.warn_seldom("no-room-to-lead", about(name, json!({})), &message);

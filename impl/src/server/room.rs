@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klog_host::{Files, Host, Listener, Socket, Task};
@@ -20,7 +20,6 @@ use crate::replica::io::PartitionImage;
 use crate::replica::isr::effective_min_isr;
 use crate::storage::reserve::Reserves;
 use crate::types::{BrokerEpoch, BrokerId};
-use crate::witness::PartitionId;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -52,8 +51,8 @@ pub async fn watch(
         if !told.is_empty() {
             reserves.refill();
         }
-        let cannot_lead = is_in_the_way(&shared, &shared.unable_to_lead);
-        let cannot_append = || is_in_the_way(&shared, &shared.lacking_room) && !told.is_empty();
+        let cannot_lead = blocks_a_successor(&shared);
+        let cannot_append = || is_in_the_way(&shared) && !told.is_empty();
         let steps_back = shared.host.now() >= may_step_back_at && (cannot_lead || cannot_append());
         let has_stepped_back = steps_back || shared.stays_fenced.load(Ordering::SeqCst);
         let stays_fenced = has_stepped_back && !told.is_empty() && !is_needed(&shared);
@@ -69,11 +68,21 @@ pub async fn watch(
     Ok(())
 }
 
-/// Takes the partitions that wait for this broker's disk. Returns whether one could commit records
-/// without it.
-fn is_in_the_way(shared: &Shared, waiting: &Mutex<BTreeSet<PartitionId>>) -> bool {
+/// Whether this broker has no room to lead a partition that another member of the ISR could lead.
+/// Min ISR does not matter, because no replica can rejoin until somebody leads. The ELR is left out
+/// so that two such brokers do not take turns for ever.
+fn blocks_a_successor(shared: &Shared) -> bool {
     let (metadata, me) = (shared.metadata(), shared.settings.node_id);
-    std::mem::take(&mut *lock(waiting))
+    std::mem::take(&mut *lock(&shared.unable_to_lead))
+        .into_iter()
+        .filter_map(|(topic, index)| Some(metadata.topic(topic)?.partition(index)?.partition()))
+        .any(|partition| partition.leader == Some(me) && partition.isr.len() > 1)
+}
+
+/// Whether a partition waits for this broker's disk, and could commit records without it.
+fn is_in_the_way(shared: &Shared) -> bool {
+    let (metadata, me) = (shared.metadata(), shared.settings.node_id);
+    std::mem::take(&mut *lock(&shared.lacking_room))
         .into_iter()
         .filter_map(|(topic, index)| Some(metadata.topic(topic)?.partition(index)?.partition()))
         .any(|partition| partition.isr.contains(&me) && !needs(partition, me))

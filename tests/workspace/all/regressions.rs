@@ -330,32 +330,33 @@ fn roll_back_a_voter_of_a_bare_majority(case: usize) -> Result<(), String> {
 }
 
 /// Broker 1 leads again with records that the leader in between lacked, so it must copy and
-/// truncate them. In the first case the copy fits into the reserve. In the last, no other broker
-/// could commit, so broker 1 waits for room.
+/// truncate them. In the first case the copy fits into the reserve. In the last two, one or
+/// both of the others leave the ISR just after the election.
 fn elect_a_diverged_replica_on_a_full_disk(case: usize) -> Result<(), String> {
     simulate(&election_on_a_full_disk(case))
 }
 
 fn election_on_a_full_disk(case: usize) -> Plan {
-    let (value_bits, room, min_isr) =
-        [(9, 20_000, 2), (16, 0, 2), (16, 100_000, 2), (16, 0, 3)][case];
+    let (value_bits, room, leavers) =
+        [(9, 20_000, 0), (16, 0, 0), (16, 100_000, 1), (16, 0, 2)][case];
     let mut header = quiet_cluster(case);
     header["ms"] = json!(8000);
-    header["work"]["topics"][0]["min_isr"] = json!(min_isr);
     let producer = &mut header["work"]["producers"][0];
     producer["habits"] = habits(50);
     producer["habits"]["timeout_ms"] = json!(50);
     (producer["pipeline"], producer["records"]) = (json!(5), json!(30));
     producer["value_bits"] = json!(value_bits);
     let cut = json!({"cut": {"peers": "all", "lanes": ["brokers"], "way": "both", "harm": "drop"}});
-    plan(&[
+    let mut lines = vec![
         header,
         lead(1, 0),
         planned(1, &cut, 500, 4000),
         lead(2, 3000),
         planned(1, &json!({"fill-disk": {"room": room}}), 3500, 4000),
         lead(1, 4000),
-    ])
+    ];
+    lines.extend((2..).take(leavers).map(|broker| planned(broker, &json!("end-session"), 4020, 0)));
+    plan(&lines)
 }
 
 #[test]

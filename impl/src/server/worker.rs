@@ -350,7 +350,7 @@ impl Worker {
     async fn stop(&mut self, round: &mut Round<'_>) -> Result<Vec<Hosted<FsDisk>>, ServerError> {
         self.cancel_cleaning(|_| true).await;
         self.finish_chores()?;
-        self.tell_offline_of_stop(round);
+        self.tell_offline_of_stop(round).await?;
         self.end_round(round).await?;
         self.shard.all().for_each(Hosted::summarize);
         self.links.clear();

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Worker;
+use super::replicas::REMOVED;
 use crate::controller::Controller;
-use crate::replica::io::{PartitionImage, ReplicaInput};
+use crate::replica::io::PartitionImage;
 use crate::server::error::ServerError;
 use crate::server::link;
 use crate::server::peers::list_offsets;
 use crate::server::shared::Mail;
+use crate::server::steps::hosted::Keeping;
 use crate::server::steps::parts::Round;
 use crate::types::{BrokerId, Epoch};
 use crate::wire::LATEST_TIMESTAMP;
@@ -95,22 +97,29 @@ impl Worker {
 
     /// Applies the latest metadata to the offline replicas, which otherwise get no updates. A
     /// replica may stop only after it has seen its broker's shutdown in the metadata (rule BR5).
-    pub(super) fn tell_offline_of_stop(&mut self, round: &mut Round<'_>) {
+    pub(super) async fn tell_offline_of_stop(
+        &mut self,
+        round: &mut Round<'_>,
+    ) -> Result<(), ServerError> {
+        let (metadata, me) = (self.metadata.clone(), self.common.shared.settings.node_id);
         for id in std::mem::take(&mut self.offline.ids) {
-            let controller = self.metadata.topic(id.0).and_then(|it| it.partition(id.1));
-            if let Some((hosted, controller)) = self.shard.touch(id).zip(controller) {
-                // No leader has responded, so this log may be the last copy. Any records that this
-                // step drops are therefore saved in a stray directory.
-                hosted.keeping.iter_mut().for_each(|it| it.has_leader = false);
-                hosted.step(
-                    ReplicaInput::metadata(
-                        round.now_ms,
-                        controller.image(),
-                        controller.notice(hosted.replica().id()),
-                    ),
-                    round,
-                );
+            let Some(topic) = metadata.topic(id.0) else { continue };
+            let Some((hosted, controller)) = self.shard.touch(id).zip(topic.partition(id.1)) else {
+                continue;
+            };
+            // No leader has responded, so this log may be the last copy. Any records that this step
+            // drops are therefore saved in a stray directory.
+            hosted.keeping.iter_mut().for_each(|keeping| keeping.has_leader = false);
+            hosted.apply(controller.image(), controller.notice(me), round);
+            let is_assigned = controller.partition().replicas.contains(&me);
+            if let Some(keeping) = hosted.keeping
+                && hosted.has_postponed_metadata()
+                && !is_assigned
+            {
+                self.unhost((id, topic), Keeping { is_assigned, ..keeping }, REMOVED, round)
+                    .await?;
             }
         }
+        Ok(())
     }
 }

@@ -24,6 +24,8 @@ use crate::witness::PartitionId;
 pub const CREATIONS: usize = 8;
 const CREATION_MS: i64 = 20;
 
+pub(super) const REMOVED: &str = "is no longer a replica, and has removed its log";
+
 impl Worker {
     /// Applies the newest metadata, skipping any versions in between (rule M6).
     pub(super) async fn apply_metadata(
@@ -165,8 +167,7 @@ impl Worker {
             }
         }
         if !has_replica(controller) && may_have_log {
-            let why = "is no longer a replica, and has removed its log";
-            self.unhost((id, topic), keeping, why, round).await?;
+            self.unhost((id, topic), keeping, REMOVED, round).await?;
         }
         Ok(())
     }
@@ -212,7 +213,7 @@ impl Worker {
     /// Removes this broker's log of a partition after a reassignment (rule J9), including one that
     /// happened while the broker was down. A log that is outdated or may be the last copy is set
     /// aside.
-    async fn unhost(
+    pub(super) async fn unhost(
         &mut self,
         (id, topic): (PartitionId, &Topic),
         keeping: Keeping,

@@ -508,10 +508,10 @@ impl Partition {
     }
 
     /// A repair does not copy back the records whose deletion is allowed (rule W2). So they count
-    /// as deleted once a broker leads from `start`, if a failure has taken them from its log.
+    /// as deleted once a broker leads from `start`, if a failure took the batch before that.
     fn finish_deletion(&mut self, broker: Place, start: u64) {
         let mut holes = self.holes.get(&broker).into_iter().flatten();
-        let is_taken = holes.any(|(base, next)| self.deleted < *next && *base < start);
+        let is_taken = holes.any(|(base, next)| *base < start && start <= *next);
         if is_taken && self.deleted < start && start <= self.allowed.1 {
             self.deleted = start;
             self.finished_deletions += 1;

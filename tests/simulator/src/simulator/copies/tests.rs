@@ -180,7 +180,7 @@ fn a_leader_may_lack_a_front_only_if_a_failure_took_it_and_its_deletion_was_allo
         may_lead
     };
     assert!(may_lead_from_2(("--33", 2)));
-    assert_eq!([("--33", 1), ("1133", 2)].map(may_lead_from_2), [false; 2]);
+    assert_eq!([("--33", 1), ("-133", 2), ("1133", 2)].map(may_lead_from_2), [false; 3]);
 }
 
 #[test]

@@ -145,7 +145,7 @@ pub fn on_fetch_response(
 }
 
 /// If `event` makes a follower discard its log and producer state, returns the offset at which the
-/// empty log starts (rules T9, T10). The follower's next state does not always show that this
+/// empty log starts (rules T9 to T11). The follower's next state does not always show that this
 /// happened. The event must be the response to the current fetch. An error response gives `None`.
 pub fn restarts_at(actor: &NodeActor, broker: &BrokerView, event: &Event) -> Option<u8> {
     let Event::Peer(message) = event else { return None };
@@ -158,15 +158,18 @@ fn restart_offset(
     response: &FetchResponse<'_>,
 ) -> Option<u8> {
     let last = broker.epochs.last().filter(|_| response.error == 0)?;
+
+    // Rule T11: no record is left to confirm the log start.
+    let empties_log = |end| divergence_offset(actor, broker, end) <= broker.log_start;
+    if broker.doubts_log_start && response.diverging.is_some_and(empties_log) {
+        return Some(0);
+    }
+
     if !actor.rules.drops_uncomparable_log(actor.facts(broker)) {
         return None;
     }
     let end = if let Some(end) = response.diverging {
         let to = divergence_offset(actor, broker, end);
-        // Rule T11: no record is left to confirm the log start.
-        if broker.doubts_log_start && to <= broker.log_start {
-            return Some(0);
-        }
         // Rule T10: even an empty log can diverge, because its cached epoch may come from records
         // that were never committed. The follower does not truncate below its log start, because
         // all offsets below it are committed.
@@ -292,4 +295,47 @@ pub fn send_request(actor: &NodeActor, broker: &BrokerView, after: LastResponse,
         },
     };
     out.send(id(leader), Event::Peer(request.into()));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use klog_terms::bounds::Bounds;
+    use stateright::actor::{Actor as _, Out};
+
+    use super::*;
+
+    /// Returns the log start of a follower after a response that empties its log.
+    fn start_after_divergence(rules: Rules, doubts_log_start: bool) -> u8 {
+        let actor = NodeActor::new(rules, &Bounds::NOTHING);
+        let state = actor.on_start(id(2), &None, &mut Out::new());
+        let mut follower = state.broker().unwrap().clone();
+        append(&mut follower, &[1, 2].map(|value| Record { epoch: 0, value }));
+        follower.hw = 1;
+        delete(&mut follower, 1);
+        follower.doubts_log_start = doubts_log_start;
+
+        let response = FetchResponse {
+            of: EpochStart { epoch: 0, offset: 2 },
+            error: 0,
+            hw: 0,
+            log_start: 0,
+            records: &[],
+            diverging: Some(EpochStart { epoch: 0, offset: 1 }),
+        };
+        on_fetch_response(&actor, &mut follower, 1, &response, &mut Out::new());
+        assert!(is_empty(&follower));
+        follower.log_start
+    }
+
+    #[test]
+    fn rule_t11_does_not_depend_on_rules_t9_and_t10() {
+        for drops in [true, false] {
+            let mut rules = Rules::correct();
+            rules.drops_uncomparable_log = Arc::new(move |_| drops);
+            assert_eq!(start_after_divergence(rules.clone(), true), 0, "{drops}");
+            assert_eq!(start_after_divergence(rules, false), 1, "{drops}");
+        }
+    }
 }

@@ -11,7 +11,7 @@ use klog_protocol::epoch::OVERFLOW;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
-use klog_search::{Limits, ModelPanic};
+use klog_search::{DISAGREEMENT, Limits, ModelPanic};
 use klog_studies::report::{Job, Report};
 use klog_terms::Action;
 use klog_terms::bounds::Budget;
@@ -42,6 +42,8 @@ pub(crate) enum Abort {
     InvalidResult,
     /// An assertion of the model failed.
     Assertion,
+    /// The explicit and the symbolic engine differ, for which no rule is to blame.
+    Disagreement,
 }
 
 impl Abort {
@@ -51,6 +53,7 @@ impl Abort {
         match message {
             OVERFLOW => Self::EpochOverflow,
             _ if message.starts_with(rule::FAILED) => Self::InvalidResult,
+            _ if message.starts_with(DISAGREEMENT) => Self::Disagreement,
             _ => Self::Assertion,
         }
     }
@@ -66,7 +69,7 @@ pub fn sentence(message: &str) -> Option<String> {
              log, and report this if they are",
             message.replace('\n', " ")
         )),
-        Abort::Assertion => None,
+        Abort::Assertion | Abort::Disagreement => None,
     }
 }
 

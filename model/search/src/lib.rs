@@ -50,6 +50,7 @@ use undecided::Undecided;
 pub use identity::Identity;
 pub use klog_protocol::goal::{Checks, Goal};
 pub use reduced::confined::{Confinement, search_confined};
+pub use symbolic::DISAGREEMENT;
 
 /// The allocator that `check` uses, which makes the tests' searches faster too.
 #[cfg(test)]

@@ -26,14 +26,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use klog_terms::property::Property;
-use levelwise::{Bound, Until};
+use levelwise::{Bound, Until, panic_message};
 
 use crate::system::{Partition, System};
-use crate::{Files, Goal, Limits, SearchResult, Statistics, Target, exempt, search_for};
+use crate::{
+    Files, Goal, Limits, ModelPanic, SearchResult, Statistics, Target, exempt, search_for,
+};
 
 /// After a lesser violation, a search looks for a loss in this many times as many states as an
 /// explicit one. It reaches the last failure late, even if the path is short.
 const PATIENCE: u64 = 50;
+
+/// How the message of a panic begins if the explicit and the symbolic engine differ.
+pub const DISAGREEMENT: &str = "the engines disagree";
 
 /// Searches `head_start` states explicitly, and if there are more, all of them symbolically.
 pub(crate) fn search(
@@ -51,9 +56,29 @@ pub(crate) fn search(
         return first;
     }
     let system = target.goal().map_or_else(|| Arc::clone(system), |goal| system.with_goal(goal));
-    let rest = AssertUnwindSafe(|| complete(first, &system.afresh(), target, limits));
-    // Only the explicit search can show the path to a rule that panics.
-    catch_unwind(rest).unwrap_or_else(|_| explicit(None))
+    let rest = AssertUnwindSafe(|| complete(first.clone(), &system.afresh(), target, limits));
+    let message = match catch_unwind(rest) {
+        Ok(found) => return found,
+        Err(panic) => panic_message(panic.as_ref()),
+    };
+    if message.starts_with(DISAGREEMENT) {
+        return ended_by_panic(first, message);
+    }
+
+    // Only the explicit search can show the path to a rule that panics, or hold a queue of any
+    // length. If it gets through every state, the two engines do not have the same ones.
+    let repeated = explicit(None);
+    if repeated.figures.bound.is_none() && message != queue::OVERFLOW {
+        let message = format!("{DISAGREEMENT}: only the symbolic one fails, with `{message}`");
+        return ended_by_panic(repeated, message);
+    }
+    repeated
+}
+
+fn ended_by_panic(mut found: SearchResult, message: String) -> SearchResult {
+    found.figures.bound = Some(Bound::Panic);
+    found.figures.panic = Some(ModelPanic { message, path: Vec::new() });
+    found
 }
 
 fn complete(first: SearchResult, system: &System, target: Target, limits: &Limits) -> SearchResult {

@@ -7,6 +7,7 @@ use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metada
 
 use crate::report::{Audit, Outcome, Report, Row, RunBounds};
 use klog_search::system::scope::{Scope, never_together};
+use klog_search::{DISAGREEMENT, ModelPanic};
 
 /// The protocol of a report as one word: the version, then `+fault` for each added fault.
 pub fn protocol(report: &Report) -> String {
@@ -225,13 +226,22 @@ pub fn notes(report: &Report) -> String {
     if report.resumed_levels > 0 {
         let _ = writeln!(text, "resumed after level {} of a checkpoint", report.resumed_levels);
     }
-    if let Some(panic) = &report.panic {
-        let (message, path) = (&panic.message, path(&panic.path));
-        let _ = writeln!(
-            text,
-            "the model PANICKED: {message}; the path to the state being expanded:\n{path}"
-        );
-    }
+    let _ = match &report.panic {
+        None => Ok(()),
+        Some(ModelPanic { message, .. }) if message.starts_with(DISAGREEMENT) => {
+            writeln!(
+                text,
+                "check FAILED, because {message}; report this, and use --engine levelwise"
+            )
+        }
+        Some(ModelPanic { message, path: steps }) => {
+            let steps = path(steps);
+            writeln!(
+                text,
+                "the model PANICKED: {message}; the path to the state being expanded:\n{steps}"
+            )
+        }
+    };
     text
 }
 

@@ -1,5 +1,14 @@
 //! `check run` with the symbolic engine: its verdicts, traces, limits and refusals.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use klog_check::cli::verdict::Criterion;
+use klog_check::{names, refusal};
+use klog_search::job::{Job, Method};
+use klog_search::{DISAGREEMENT, Files, Limits, scenario};
+use klog_studies::report::{self, Report};
 use serde_json::Value;
 
 use crate::check_cli::refused;
@@ -103,4 +112,39 @@ fn a_large_search_becomes_symbolic_by_itself() {
 fn a_lesser_violation_does_not_hide_a_loss() {
     let out = text("--scenario two-crashes --protocol kafka-0.10");
     assert!(out.contains("VIOLATED committed-survives in 13 steps"), "{out}");
+}
+
+/// Searches symbolically under a rule that panics the first `times` that a follower's HW rises.
+fn with_panics(times: usize, message: &'static str) -> Report {
+    let calls = Arc::new(AtomicUsize::new(0));
+    // Under a one-line rule, `check` blames the user for any other panic.
+    let protocol = names::protocol("klog+(joins: leo >= hw and eligible)").unwrap();
+    let protocol = protocol.with_own("panics", move |rules| {
+        let (calls, correct) = (Arc::clone(&calls), Arc::clone(&rules.follower_hw));
+        rules.follower_hw = Arc::new(move |hw, leader_hw, leo, at| {
+            assert!(leader_hw == 0 || calls.fetch_add(1, Relaxed) >= times, "{message}");
+            correct(hw, leader_hw, leo, at)
+        });
+    });
+    let job = Job::new("one-crash", protocol, scenario::by_name("one-crash").unwrap().bounds);
+    let job = job.symmetry(true).method(Method::Symbolic);
+    report::run(&job, &Limits::default(), &Files::default()).unwrap()
+}
+
+#[test]
+fn a_disagreement_between_the_engines_is_an_internal_failure() {
+    for message in ["planted", DISAGREEMENT] {
+        let report = refusal::review(with_panics(1, message)).unwrap();
+        let notes = klog_studies::text::notes(&report);
+        assert!(notes.contains(DISAGREEMENT) && notes.contains(message), "{notes}");
+        for criterion in [Criterion::Properties, Criterion::Sweep, Criterion::Expectations] {
+            assert_eq!(criterion.verdict_of(&report).exit(), 70);
+        }
+    }
+}
+
+#[test]
+fn a_rule_that_panics_in_both_engines_is_shown_with_its_path() {
+    let panic = with_panics(usize::MAX, "planted").panic.unwrap();
+    assert!(panic.message == "planted" && panic.path.len() > 2, "{panic:?}");
 }

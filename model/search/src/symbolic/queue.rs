@@ -19,6 +19,9 @@ use crate::system::unread::Accepted;
 /// Only a rule that sends without end fills a part with this many items.
 const MAX_ITEMS: usize = 64;
 
+/// The message of the panic at [`MAX_ITEMS`].
+pub const OVERFLOW: &str = "a queue grows without bound";
+
 /// The queues of one part. A request and its response are on the same line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Line {
@@ -276,7 +279,7 @@ impl<'a> Parts<'a> {
     }
 
     fn number_queue(&mut self, mut queue: Queue) -> Value {
-        assert!(queue.items.len() < MAX_ITEMS, "a queue grows without bound");
+        assert!(queue.items.len() < MAX_ITEMS, "{OVERFLOW}");
         queue.items.sort_by_key(|item| self.item(*item).queue());
         queue.is_quiet = queue.is_quiet && queue.items.iter().any(|item| self.is_broken(*item));
         self.queues.number(queue)

@@ -3,6 +3,7 @@
 use klog_terms::Action;
 use levelwise::system::System as _;
 
+use super::DISAGREEMENT;
 use super::parts::Parts;
 use super::phases::{Collector, end_steps};
 use super::views::{Ghosts, Judge};
@@ -37,7 +38,7 @@ pub fn paths(
         if open.is_empty() || sets.has_stopped {
             return paths;
         }
-        assert!(last != EMPTY, "saturation has reached {open:?}");
+        assert!(last != EMPTY, "{DISAGREEMENT}: only saturation reaches {open:?}");
         let next = successors(&mut sets, last);
         layers.push(sets.forest.minus(next, all));
         all = sets.forest.union(all, next);
@@ -105,11 +106,14 @@ fn replay(
         system.enabled(&state, &mut enabled);
         let after = |action| system.step_with_witnesses(&state, action).0;
         let action = enabled.into_iter().find(|action| parts.split(&after(*action)) == *wanted);
-        let action = action.expect("the system has every step of the symbolic search");
+        let Some(action) = action else {
+            panic!("{DISAGREEMENT}: only the symbolic one has a step after {path:?}");
+        };
         path.push(action);
         state = after(action);
     }
     let bit = 1 << crate::number(system, goal);
-    assert!(parts.partition.judge(&mut (), &state, bit) == bit, "only a view hits {goal:?}");
+    let is_hit = parts.partition.judge(&mut (), &state, bit) == bit;
+    assert!(is_hit, "{DISAGREEMENT}: only a view of the symbolic one hits {goal:?}");
     path
 }

@@ -88,9 +88,10 @@ pub fn main() -> ExitCode {
 
 fn dispatch(args: Args, interrupted: &Arc<AtomicBool>) -> CommandResult {
     match args.command {
-        None => run::validate_engine(&args.options).map(|()| match args.suite {
-            Suite::Ci => suite::standard(&args.options, interrupted),
-            Suite::Deep => suite::deep(&args.options, interrupted),
+        None => run::validate_engine(&args.options).map(|()| match args.suite() {
+            None => overview::alone(&run::limits(&args.options, interrupted)),
+            Some(Suite::Ci) => suite::standard(&args.options, interrupted),
+            Some(Suite::Deep) => suite::deep(&args.options, interrupted),
         }),
         Some(Command::Run(command)) => run::run_one(&command, interrupted),
         Some(Command::Prove(command)) => prove::prove(&command),

@@ -38,7 +38,7 @@ pub const STALE_TRUNCATION: &str = "stale-truncation";
 /// Which suite a scenario is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Suite {
-    /// The standard suite, which `check` runs without arguments.
+    /// The standard suite, which `check --suite ci` runs.
     Ci,
     /// The deep suite, which `check --suite deep` runs.
     Deep,

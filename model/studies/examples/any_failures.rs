@@ -29,7 +29,7 @@ enum Verdict {
     Bounded,
 }
 
-/// Searches as plain `check` does, fewest failures first. Progress is checked after one failure.
+/// Searches as the suite does, fewest failures first. Progress is checked after one failure.
 fn verdict(protocol: &Protocol) -> Verdict {
     let mut verdict = Verdict::Passes;
     for job in ANY_FAILURES.into_iter().flat_map(any_failures).chain(standard_topic()) {

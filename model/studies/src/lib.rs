@@ -1,7 +1,7 @@
 //! What uses the search: its reports, the suites, the recorded traces, public bug reports, mutation
 //! testing, benchmarks, and a port of Kafka's TLA+ modules.
 //!
-//! Plain `check` spends no time here, so the default build does not optimise this crate.
+//! A search spends no time here, so the default build does not optimise this crate.
 //!
 //! This crate is internal, and its API can change in any release. Depend on `klog-model` instead.
 

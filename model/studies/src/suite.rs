@@ -91,8 +91,8 @@ pub const ANY_FAILURES: [(Node, u8, u8); 3] = [(2, 2, 1), (3, 1, 1), (2, 2, 2)];
 /// The clusters in which the deep suite searches every combination of failures.
 pub const DEEP_FAILURES: [(Node, u8, u8); 2] = [(2, 2, 3), (3, 2, 2)];
 
-/// Lists the searches of `check`: the [`suite`], the [`ANY_FAILURES`] under `klog`, any two
-/// failures of the standard topic, a wrong disk, and the violation that `plain-isr` has.
+/// Lists the searches of `check --suite ci`: the [`suite`], the [`ANY_FAILURES`] under `klog`, any
+/// two failures of the standard topic, a wrong disk, and the violation that `plain-isr` has.
 pub fn standard() -> Vec<Job> {
     // Erased values change no step, and can only take states from the target of a progress
     // property. So a property that holds with them holds without them.

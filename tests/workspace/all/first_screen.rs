@@ -1,7 +1,7 @@
 //! Tests what a new user sees first: the output of `check` without arguments, the commands that it
 //! suggests, and `--help`.
 //!
-//! The full search takes a minute, so all but one of these tests stop it early.
+//! The suite takes a minute, so all but one of its tests stop it early.
 
 use std::fs;
 use std::path::Path;
@@ -9,6 +9,7 @@ use std::process::Command;
 
 use klog_check::question::{TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
 use klog_check::screen::{LINES, WIDTH};
+use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::process::Process;
@@ -38,18 +39,47 @@ fn a_bounded_screen_fits_and_claims_nothing() {
     {
         assert!(!ran.out.contains(claim), "{claim}: {}", ran.out);
     }
-    assert!(ran.out.contains("NOT complete") && ran.out.contains("did not finish"), "{}", ran.out);
+    assert!(ran.out.contains("bounded by") && ran.out.contains("did not finish"), "{}", ran.out);
+}
+
+#[test]
+fn the_first_screen_answers_the_question_and_leaves_the_suite_to_its_flag() {
+    let ran = run("check", &[]);
+    assert_eq!(ran.code, Some(0), "{}", ran.out);
+    assert_fits(&ran.out);
+    for said in [
+        "An acknowledged record is LOST in 14 steps",
+        "b3 follows b2 and TRUNCATES v1",
+        "2 crashes, in all 215,462 states",
+        "stateright's ActorModel confirms both (2 brokers",
+        " --suite ci\n",
+    ] {
+        assert!(ran.out.contains(said), "{said}: {}", ran.out);
+    }
+    assert!(!ran.out.contains("more searches"), "{}", ran.out);
+}
+
+#[test]
+fn the_suite_runs_on_request_and_for_every_machine_format() {
+    let searches = klog_studies::suite::standard().len();
+    let bounded = |flags: &[&str]| run("check", &[&BOUNDED[..], flags].concat());
+
+    let ran = bounded(&["--suite", "ci"]);
+    assert_eq!(ran.code, Some(3), "{}", ran.out);
+    assert!(ran.out.contains(&format!("The suite has {searches} more searches")), "{}", ran.out);
+    assert!(ran.out.contains("NOT complete") && !ran.out.contains("passes"), "{}", ran.out);
+
+    let document: Value = serde_json::from_str(&bounded(&["--format", "json"]).out).unwrap();
+    assert_eq!(document["runs"].as_array().unwrap().len(), searches);
+    assert_eq!(bounded(&["--format", "junit"]).out.matches("<testsuite ").count(), searches);
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_whole_screen_fits_and_tells_one_story() {
-    let ran = run("check", &[]);
+fn the_summary_of_the_suite_fits_on_the_first_screen() {
+    let ran = run("check", &["--suite", "ci"]);
     assert_eq!(ran.code, Some(0), "{}", ran.out);
     assert_fits(&ran.out);
-    for said in ["An acknowledged record is LOST in 14 steps", "2 crashes, in all 215,462 states"] {
-        assert!(ran.out.contains(said), "{said}: {}", ran.out);
-    }
     let lines = |start| {
         let paragraph = ran.out.split("\n\n").find(|text| text.starts_with(start));
         paragraph.expect(&ran.out).lines().count()

@@ -366,8 +366,7 @@ pub struct SearchOptions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ShowProgress {
-    /// `line` on a terminal. Otherwise `plain`, or `none` for the overview that `check` prints
-    /// without a subcommand.
+    /// `line` on a terminal. Otherwise `plain`, or `none` for the summary of `check --suite ci`.
     Auto,
     /// One line, with a bar if there are several searches, redrawn ten times a second.
     Line,

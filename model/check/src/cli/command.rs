@@ -14,7 +14,7 @@ pub const MAINTAINERS: [&str; 4] = ["twin", "mutants", "bench", "record"];
 
 const ABOUT: &str = "\
 A model checker for Kafka-style log replication: does any interleaving lose a committed record?
-Without a command it checks this with and without leader epochs, then runs the standard suite.";
+Without a command it checks this with and without leader epochs, in a few seconds.";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -48,14 +48,16 @@ Examples:
 pub struct Args {
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// The suite to run: ci takes a minute on two cores; deep takes up to an hour.
-    #[arg(long, value_enum, default_value_t = Suite::Ci, hide_possible_values = true)]
-    pub suite: Suite,
+    /// Run a suite: ci takes a minute on two cores; deep takes up to an hour.
+    ///
+    /// --verbose and every --format but human also run the suite ci.
+    #[arg(long, value_enum, hide_possible_values = true)]
+    pub suite: Option<Suite>,
     #[command(flatten)]
     pub options: SearchOptions,
 }
 
-/// The suite that `check` runs when no subcommand is given.
+/// A built-in list of searches, with the expected result of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Suite {
     /// The standard suite: each Kafka version, each fault, and klog in every small scenario.
@@ -65,6 +67,12 @@ pub enum Suite {
 }
 
 impl Args {
+    /// The suite to run, if any. `--verbose` and the machine formats list the standard one.
+    pub fn suite(&self) -> Option<Suite> {
+        let lists_searches = self.options.verbose || !self.options.format.is_human();
+        self.suite.or(lists_searches.then_some(Suite::Ci))
+    }
+
     /// Whether the command prints a partial result when it is interrupted.
     pub fn searches(&self) -> bool {
         use Command::{Mutants, Run, Suite, Twin};

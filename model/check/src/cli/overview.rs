@@ -1,6 +1,6 @@
 //! The overview that `check` prints without a subcommand. It shows whether acknowledged records
-//! survive with and without epoch-based truncation, summarizes the standard suite, and suggests
-//! further commands.
+//! survive with and without epoch-based truncation, and suggests further commands. `--suite ci`
+//! adds a summary of the standard suite.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
@@ -18,17 +18,34 @@ use klog_studies::report::{Job, Report, run};
 use klog_studies::text::{self, thousands};
 
 use super::answer::answer;
-use super::formats::{suite, title, verdict};
+use super::formats::{colourize, suite, title, verdict};
 use super::invocation::Invocation;
 use super::verdict::{Criterion, RowStatus, Verdict};
 use crate::account::{self, CAUSE};
 use crate::question::{self, PROPERTY, SCENARIO, TRACE_WITH_EPOCHS, TRACE_WITHOUT_EPOCHS};
-use crate::screen::wrap;
+use crate::screen::{wrap, write_out};
 use crate::subject::{self, vacuity, with_failures};
+
+/// Answers the question, and names the command that runs the suite.
+pub fn alone(limits: &Limits) -> (u8, String) {
+    let verdict = question(limits);
+
+    let programs = Invocation::current();
+    let suite = format!(
+        "The suite checks klog, each release of Kafka and {} known bugs, in about a minute:\n  \
+         {} --suite ci\n\n",
+        Fault::ALL.len(),
+        programs.check
+    );
+    (verdict.exit(), suite + &next(&programs))
+}
 
 /// Searches one scenario with and without epoch-based truncation, and has stateright confirm both
 /// results. Prints each part when it is known, and passes if all three are as expected.
-pub fn question(limits: &Limits, print: &mut dyn FnMut(String)) -> Verdict {
+pub fn question(limits: &Limits) -> Verdict {
+    // A write error is reported later, when the command prints the rest.
+    let print = |text| drop(write_out(&colourize(text)));
+
     let bounds = job(question::with_epochs()).bounds;
     let head = format!(
         "Does an acknowledged record survive? This tries every order of messages and failures \

@@ -34,18 +34,15 @@ use crate::names::CUSTOM;
 use crate::names::arguments::respell;
 use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::read_json;
-use crate::screen::write_out;
 use crate::subject::{self, Failure};
 use crate::{refusal, sweep};
 
-/// Runs the standard suite, as `check` does without a subcommand.
+/// Runs the standard suite. The human format answers the main question first.
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {
     let (mut options, limits) = (options.clone(), limits(options, interrupted));
     let mut of_question = Verdict::Passed;
     if options.format.is_human() {
-        // First print whether records survive with and without leader epochs. A write error is
-        // reported later, when the suite's results are printed.
-        of_question = overview::question(&limits, &mut |text| drop(write_out(&colourize(text))));
+        of_question = overview::question(&limits);
         if options.show_progress == ShowProgress::Auto && !can_redraw() {
             options.show_progress = ShowProgress::None;
         }

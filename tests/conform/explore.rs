@@ -44,11 +44,7 @@ impl Side for CodeSide {
     fn start(&self) -> (LockstepState, Start) {
         let bounds = self.0.bounds();
         let begin = || -> Result<_, AdapterError> {
-            let cluster = Cluster::<MemDisk>::within(
-                bounds,
-                self.system().scope().wrong_disks,
-                klog_terms::MetadataVersion::V4,
-            )?;
+            let cluster = crate::lockstep::cluster_for(self.system())?;
             let ids = 1..=cluster.brokers();
             let brokers = ids
                 .map(|id| Ok((id, cluster.observe(id)?)))

@@ -392,6 +392,6 @@ fn difference_at(system: &System, path: &[Action]) -> Difference {
 
 /// Creates the cluster whose code has the rules of the version that this model is based on.
 pub(crate) fn cluster_for(system: &System) -> Result<Cluster<MemDisk>, AdapterError> {
-    let version = system.protocol.corrected().metadata_version();
-    Cluster::within(&system.bounds, system.scope().wrong_disks, version)
+    let wrong_disks = system.scope().wrong_disks.unwrap_or(0);
+    Cluster::under(system.protocol.corrected().rule_set(), &system.bounds, wrong_disks)
 }

@@ -38,7 +38,7 @@ impl<'a> TraceBuilder<'a> {
             row = outcome.row;
         }
         trace.header.steps = trace.steps.len();
-        trace.header.version = self.system.protocol.metadata_version().trace_format();
+        trace.header.version = self.system.rule_set().metadata.trace_format();
         trace.header.version = trace.needed_version();
         trace
     }

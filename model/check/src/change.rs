@@ -64,7 +64,8 @@ impl Change {
     pub fn is_subject_of(sweep: &Sweep, stages: &[Stage]) -> bool {
         let goal = sweep.only.and_then(Goal::of);
         let seeks_witness = goal.is_some_and(|goal| goal.row().1 == Kind::Witness);
-        let is_changed = sweep.protocol.name == KAFKA && !sweep.protocol.added().is_empty();
+        let is_kafka = sweep.protocol.name == KAFKA && !sweep.protocol.rule_set().has_safeguards();
+        let is_changed = is_kafka && !sweep.protocol.added().is_empty();
         is_changed && !seeks_witness && stages.iter().any(is_compared)
     }
 
@@ -99,7 +100,7 @@ pub fn compare(
 
 /// Kafka has no defence against a wrong disk.
 fn is_compared(stage: &Stage) -> bool {
-    stage.scope.wrong_disks.is_none()
+    stage.scope.wrong_disks.unwrap_or(0) == 0
 }
 
 struct Comparison<'a> {
@@ -155,7 +156,7 @@ impl Comparison<'_> {
         for row in old.run.violated().filter(|row| new.holds(row.id) && !is_vacuous) {
             self.change.removes.push(self.finding(row, &old.system));
         }
-        let kafka = System::new(Protocol::kafka(), old.system.scope());
+        let kafka = old.system.under(Protocol::kafka());
         let mut kept = Vec::new();
         for row in new.run.violated() {
             let is_of_kafka = replays(row, &kafka);

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::Rules;
-use klog_protocol::{KAFKA, LADDER, PLAIN, Protocol};
+use klog_protocol::{FULL_KLOG, KAFKA, LADDER, PLAIN, Protocol};
 use klog_search::scenario::{self, Scenario};
 use klog_show::predicate::{any_of, suggestions};
 use klog_studies::cases::{Coverage, cases};
@@ -213,10 +213,20 @@ pub fn protocol_or_file(typed: &str, folder: &Path) -> Result<Protocol, String> 
     with_parts(described.map_err(|error| format!("{}: {error}", path.display()))?, &parts[1..])
 }
 
+/// Refuses a change to `full-klog`, for a `tool` that knows only changes to `plain-isr`.
+pub fn require_plain_change(protocol: &Protocol, tool: &str) -> Result<(), String> {
+    if protocol.rule_set().has_safeguards() && !protocol.is_correct() {
+        return Err(format!(
+            "{tool} takes no change to {FULL_KLOG}; use --protocol {PLAIN}, or `check run`"
+        ));
+    }
+    Ok(())
+}
+
 /// Finds a version of the ladder or a shipped file.
 fn version(typed: &str) -> Result<Protocol, String> {
     let known = LADDER.iter().map(|version| version.0).chain(SHIPPED.iter().map(|file| file.0));
-    let known = known.chain([PLAIN]);
+    let known = known.chain([PLAIN, FULL_KLOG]);
     let name = rung(typed).map_or_else(|| pick("protocol", typed, known, "protocols"), Ok)?;
     match ProtocolFile::shipped(name) {
         Some(file) => Ok(described_by(&file, "")?.named(name)),

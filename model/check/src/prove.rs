@@ -61,7 +61,7 @@ pub fn models_of_every_step() -> Vec<(&'static str, System)> {
 
 /// Whether these are the rules that `klog serve` runs, so that [`KLOG`] specifies them.
 pub fn is_shipped(protocol: &Protocol) -> bool {
-    protocol.is_klog() && protocol.fault_names().is_empty()
+    protocol.rule_set().has_safeguards() && protocol.fault_names().is_empty()
 }
 
 /// Builds the specification of the plain ISR protocol, with the one-line rules in `changed`.

@@ -2,6 +2,7 @@
 //!
 //! Properties hold trivially in a search that did not, so such a search is *vacuous*.
 
+use klog_protocol::Protocol;
 use klog_search::system::scope::Scope;
 use klog_search::{Engine, Files, Limits, Observer, scenario};
 use klog_studies::report::{self, Job, Outcome, Report};
@@ -132,23 +133,62 @@ pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
     } else if may_pass && is_idle && !asks_for_a_write(job) && !is_about_metadata(&run) {
         run.unreached.push(Acknowledged.id());
     }
-    if may_pass && missing_flag(job.only, &job.scope().under(&job.protocol)).is_some() {
+    if may_pass && missing_flag(job.only, &job.protocol, &job.scope()).is_some() {
         run.unreached.extend(job.only);
     }
     run
 }
 
-/// If a property is about something that the scope lacks, returns the flag that adds it.
-pub fn missing_flag(property: Option<&str>, scope: &Scope) -> Option<&'static str> {
-    let (is_there, flag) = match Property::by_id(property?)? {
-        Property::AcknowledgedSurvives => (needs_acks_all(&scope.bounds), "--acks all"),
-        Property::NoDuplicates | Property::NoGaps => (scope.bounds.sends > 1, "--sends 2"),
-        Property::NoFalseAlarm => (scope.wrong_disks.is_some(), "--wrong-disks 0"),
-        Property::KnownCommittedKept => (scope.wrong_disks.is_some(), "--wrong-disks 1"),
-        Property::DisputeLosesNothing => (scope.wrong_disks > Some(0), "--wrong-disks 1"),
-        _ => return None,
+/// If a property is about something that a search lacks, returns the flag that adds it.
+pub fn missing_flag(
+    property: Option<&str>,
+    protocol: &Protocol,
+    scope: &Scope,
+) -> Option<&'static str> {
+    let need = Need::of(property?)?;
+    let is_met = match need {
+        Need::AcksAll => needs_acks_all(&scope.bounds),
+        Need::Retries => scope.bounds.sends > 1,
+        Need::Safeguards | Need::SafeguardsAtWork => {
+            protocol.rule_set().facing(scope.wrong_disks).within(&scope.bounds).has_safeguards()
+        }
+        Need::WrongDisk => scope.wrong_disks > Some(0),
     };
-    (!is_there).then_some(flag)
+    (!is_met).then(|| need.flag())
+}
+
+/// What a search must have for a property to say anything.
+#[derive(Clone, Copy)]
+enum Need {
+    AcksAll,
+    Retries,
+    Safeguards,
+    /// The property can be checked with the safeguards alone, but a wrong disk tests it best.
+    SafeguardsAtWork,
+    WrongDisk,
+}
+
+impl Need {
+    fn of(property: &str) -> Option<Self> {
+        match Property::by_id(property)? {
+            Property::AcknowledgedSurvives => Some(Self::AcksAll),
+            Property::NoDuplicates | Property::NoGaps => Some(Self::Retries),
+            Property::NoFalseAlarm => Some(Self::Safeguards),
+            Property::KnownCommittedKept => Some(Self::SafeguardsAtWork),
+            Property::DisputeLosesNothing => Some(Self::WrongDisk),
+            _ => None,
+        }
+    }
+
+    fn flag(self) -> &'static str {
+        match self {
+            Self::AcksAll => "--acks all",
+            Self::Retries => "--sends 2",
+            // Unlike `--protocol full-klog`, this works for every protocol, and without the ELR.
+            Self::Safeguards => "--wrong-disks 0",
+            Self::SafeguardsAtWork | Self::WrongDisk => "--wrong-disks 1",
+        }
+    }
 }
 
 /// Marks a run as bounded, because its verdict needs another search that did not finish.
@@ -193,7 +233,7 @@ pub fn vacuity(run: &Report) -> Option<String> {
         reasons.push(format!("no write {how} here"));
     }
     for id in &run.unreached {
-        let flag = missing_flag(Some(id), &scope);
+        let flag = Need::of(id).map(Need::flag);
         reasons.extend(flag.map(|flag| format!("{id} has nothing to check without {flag}")));
     }
     if run.unreached.contains(&ANY_FAILURE) {

@@ -154,7 +154,7 @@ impl Sweep {
             // `validate` does not ask this of any N failures, but a stage is a single search.
             && scope.bounds.never_spent().next().is_none()
             && !Failure::allowed_in(scope).is_empty()
-            && subject::missing_flag(self.only, &scope.clone().under(&self.protocol)).is_none()
+            && subject::missing_flag(self.only, &self.protocol, scope).is_none()
     }
 
     /// A further broker or record multiplies the states, so a scenario grows only if it catches a

@@ -10,6 +10,7 @@ pub mod broker;
 pub mod fault;
 pub mod goal;
 pub mod mutants;
+mod names;
 pub mod node;
 pub mod protocol;
 pub mod recovery;

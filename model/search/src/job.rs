@@ -175,9 +175,10 @@ impl Job {
         self.reductions(self.target()).is_some()
     }
 
-    /// The reductions are not known to be sound with wrong disks.
     fn reductions(&self, target: Target) -> Option<Reductions> {
-        Reductions::of(&self.protocol, &self.bounds, target).filter(|_| self.wrong_disks.is_none())
+        // Both fields are public, so a caller may have set them since the job was made.
+        let protocol = self.protocol.clone().facing(self.wrong_disks);
+        Reductions::of(&protocol, &self.bounds, target)
     }
 
     /// Identifies the search, so that checkpoints and peers of a different one are rejected.

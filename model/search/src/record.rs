@@ -5,7 +5,7 @@
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::diff::{Difference, diff};
 use klog_terms::trace::{DiscardedMessage, Divergence, Expect, Header, Start};
-use klog_terms::{Action, Step, Trace};
+use klog_terms::{Action, FULL_KLOG, PLAIN, Step, Trace};
 
 use crate::system::network;
 use crate::system::state::{State, StateExt as _};
@@ -43,7 +43,7 @@ pub fn record(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace 
 /// Records the actions of `path` under the correct protocol. Actions that are not enabled there are
 /// skipped, and listed in the header.
 pub fn record_corrected(system: &System, path: &[Action], purpose: &Purpose<'_>) -> Trace {
-    let correct = System::new(system.protocol.corrected(), system.scope());
+    let correct = system.under(system.protocol.corrected());
     let (taken, skipped) = split_enabled(&correct, path);
     let mut trace = record(&correct, &taken, purpose);
     trace.header.skipped = skipped;
@@ -78,11 +78,11 @@ fn assemble(
     let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
     header.wrong_disks = system.scope().wrong_disks;
-    if system.protocol.name != klog_terms::PLAIN {
+    if ![PLAIN, FULL_KLOG].contains(&system.protocol.name.as_str()) {
         header.protocol.clone_from(&system.protocol.name);
     }
     header.faults = system.protocol.without_former_rules().fault_names();
-    header.version = system.protocol.metadata_version().trace_format();
+    header.version = system.rule_set().metadata.trace_format();
     header.property = purpose.property.into();
     header.verdict = purpose.verdict.into();
     header.expect = expect;
@@ -133,7 +133,7 @@ pub fn step_of(
 /// The faulty run decides which stale messages both runs drop. So the correct protocol may receive
 /// a stale message, which it ignores.
 pub fn diverges_at(system: &System, path: &[Action]) -> Option<Divergence> {
-    let correct = System::new(system.protocol.corrected(), system.scope());
+    let correct = system.under(system.protocol.corrected());
     let (mut faulty_state, mut correct_state) = (system.initial(), correct.initial());
     for (index, action) in path.iter().enumerate() {
         let faulty = system.step(&faulty_state, *action);

@@ -19,6 +19,7 @@ use klog_protocol::fault::Fault;
 use klog_protocol::order::{MAX_BROKERS, NODES, ORDERS, Order, Orders};
 use klog_protocol::{FORMER_RULES, KAFKA_ALONE, KAFKA_RECOVERY, LADDER, Protocol};
 use klog_terms::Action;
+use klog_terms::RuleSet;
 use klog_terms::acks::weak_acks;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
@@ -65,6 +66,13 @@ impl Reductions {
     }
 
     fn sound_for(protocol: &Protocol, bounds: &Bounds, target: Target) -> Option<Self> {
+        // With the safeguards, they are known to be sound only for the rules that the broker runs.
+        let rule_set = protocol.rule_set();
+        let is_shipped = rule_set == RuleSet::KLOG && protocol.is_correct();
+        if rule_set.has_safeguards() && !is_shipped {
+            return None;
+        }
+
         // The reductions are known to be sound if the partition recovers as klog or as Kafka does.
         let recovers_as_kafka = KAFKA_RECOVERY.iter().all(|fault| protocol.faults.contains(fault));
         let is_since = |name: &str| {
@@ -81,7 +89,7 @@ impl Reductions {
             bounds.min_isr_changes == 0 && !protocol.faults.contains(&Fault::HwUnderMinIsr);
         let min_isr = if is_enforced { bounds.min_isr.min(bounds.brokers) } else { 0 };
         let loss = match target {
-            _ if protocol.keeps_history(bounds) => None,
+            _ if rule_set.within(bounds).has_safeguards() => None,
             _ if !is_plain || !is_since("kafka-2.7") => None,
             Target::One(Violate(Property::DataLoss)) if weak_acks(&bounds.acks).is_some() => {
                 Some(Promise::Append)

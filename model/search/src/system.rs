@@ -33,7 +33,7 @@ use klog_protocol::{KAFKA_RECOVERY, Protocol};
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Bounds;
 use klog_terms::property::{Checked, Property};
-use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, Envelope};
+use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, Envelope, RuleSet};
 use levelwise::Space as _;
 use levelwise::system::{Actors, System as _, Worker};
 use smallvec::SmallVec;
@@ -85,20 +85,37 @@ impl System {
 
     /// Like [`Self::new`], with this fingerprint seed.
     pub fn with_seed(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
-        let partition = Partition::within(&protocol, &scope.into());
+        let scope = scope.into();
+        let protocol = protocol.facing(scope.wrong_disks);
+        let partition = Partition::within(&protocol, &scope);
         Self::of(protocol, partition, seed)
     }
 
     /// Creates a system with symmetry reduction, which is sound unless
     /// [`Protocol::asymmetric_rule`] names a rule.
     pub fn up_to_symmetry(protocol: Protocol, scope: impl Into<Scope>, seed: u64) -> Self {
-        let partition = Partition::within(&protocol, &scope.into()).up_to_symmetry();
-        Self::of(protocol, partition, seed)
+        let whole = Self::with_seed(protocol, scope, seed);
+        let partition = whole.space.system().clone().up_to_symmetry();
+        Self::of(whole.protocol, partition, seed)
     }
 
-    /// The bounds, with the limit on all failures together.
+    /// Returns a system with the same bounds and safeguards, and this protocol's other rules.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn under(&self, protocol: Protocol) -> Self {
+        let protocol = protocol.with_safeguards(self.rule_set().safeguards);
+        Self::new(protocol, self.space.system().scope())
+    }
+
+    /// The rules that are in force.
+    pub fn rule_set(&self) -> RuleSet {
+        self.space.system().rule_set
+    }
+
+    /// The bounds, with the limit on all failures together. As in a trace's header, there is a
+    /// budget of wrong disks whenever the safeguards are in force.
     pub fn scope(&self) -> Scope {
-        self.space.system().scope()
+        self.space.system().scope().under(&self.protocol)
     }
 
     /// Turns off the memoization of steps. Searches become slower, but do not rely on each action's
@@ -160,7 +177,6 @@ impl System {
     }
 
     fn of(protocol: Protocol, partition: Partition, seed: u64) -> Self {
-        let protocol = protocol.facing(partition.wrong_disks);
         let bounds = partition.bounds.clone();
         let space = Arc::new(Actors::new(partition, seed));
         let worker = Mutex::new(space.worker());
@@ -189,7 +205,7 @@ impl System {
     /// Returns the same system with the recovery rules of metadata version 1, which are Kafka's.
     pub fn with_former_recovery(&self) -> &Self {
         let protocol = || self.protocol.clone().with_faults(KAFKA_RECOVERY).with_former_rules();
-        self.former.get_or_init(|| Box::new(Self::new(protocol(), self.scope())))
+        self.former.get_or_init(|| Box::new(self.under(protocol())))
     }
 
     /// The state space, for the search engine.

@@ -32,7 +32,7 @@ impl<'a> Undecided<'a> {
         let mut others = Budget::ALL.into_iter().filter(|it| !FAILURES.contains(it));
         let is_of_recovery = |rule| Rules::info(rule).is_some_and(RuleInfo::is_of_recovery);
         let applies = system.space().system().up_to_symmetry
-            && system.scope().wrong_disks.is_none()
+            && !system.rule_set().has_safeguards()
             && others.all(|it| system.bounds.budget(it) == 0)
             && system
                 .protocol

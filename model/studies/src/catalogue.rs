@@ -10,7 +10,7 @@ use klog_terms::bounds::Bounds;
 use klog_terms::progress::Progress;
 use klog_terms::property::{Kind, Property};
 use klog_terms::witness::Witness;
-use klog_terms::{Action, Trace};
+use klog_terms::{Action, RuleSet, Trace};
 
 use crate::scripts;
 use klog_search::bfs::Bfs;
@@ -156,7 +156,7 @@ pub fn catalogue() -> Vec<Entry> {
                 wrong_disks: None,
             };
             let is_first = *times == 1 && scenario.suite == Suite::Ci;
-            if is_first && Protocol::klog().keeps_history(&scenario.bounds) {
+            if is_first && RuleSet::KLOG.within(&scenario.bounds).has_safeguards() {
                 let name = format!("klog-{}", witness.id());
                 entries.push(Entry { name, protocol: Protocol::klog(), ..entry.clone() });
             }

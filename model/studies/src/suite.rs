@@ -59,9 +59,10 @@ fn expecting(
 }
 
 /// Returns the result that the suite expects of this run. If the suite lacks the run and the rules
-/// are correct, every property is expected to hold. Returns `None` for custom rules or bounds.
+/// are correct, every property is expected to hold. Returns `None` for custom rules or bounds,
+/// and for a fault that the safeguards may mask.
 pub fn expectation(name: &str, protocol: &Protocol, bounds: &Bounds) -> Option<Expectation> {
-    if !protocol.own.is_empty() {
+    if !protocol.own.is_empty() || protocol.rule_set().has_safeguards() && !protocol.is_correct() {
         return None;
     }
     let scenario = by_name(name).filter(|scenario| scenario.bounds == *bounds)?;

@@ -134,10 +134,10 @@ pub fn obstacle(trace: &Trace) -> Option<String> {
         "brokers without a replica".to_owned()
     } else if bounds.sends > 0 {
         "a producer that retries".to_owned()
-    } else if trace.header.wrong_disks == Some(0) {
-        "klog's epoch starts and objections".to_owned()
-    } else if trace.header.wrong_disks.is_some() {
+    } else if trace.header.wrong_disks > Some(0) {
         "a wrong disk".to_owned()
+    } else if trace.header.has_safeguards() {
+        "klog's epoch starts and objections".to_owned()
     } else if bounds.brokers > brokers {
         format!("more than {brokers} brokers")
     } else if usize::from(bounds.records) > records {

@@ -11,7 +11,7 @@ use klog_terms::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
 use klog_terms::view::Session;
 use klog_terms::{
     Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, MetadataVersion,
-    ProcessState, Role,
+    ProcessState, Role, RuleSet,
 };
 use serde::Serialize;
 
@@ -56,7 +56,7 @@ impl Simulation {
 
     fn with(bounds: &Bounds, run: Option<&str>) -> Result<Self, AdapterError> {
         let bounds = Bounds { interleaving: Interleaving::Full, ..bounds.clone() };
-        let cluster = Cluster::within(&bounds, None, MetadataVersion::V1)?;
+        let cluster = Cluster::under(RuleSet::plain_at(MetadataVersion::V1), &bounds, 0)?;
         let recorder = Recorder::for_cluster(&cluster, run, &bounds)?;
         let brokers = (1..=bounds.brokers).map(|id| cluster.observe(id));
         let size = usize::from(bounds.brokers) + 1;

@@ -201,7 +201,7 @@ fn brokers(program: &Shared, system: &System) -> Brokers<Remote> {
 }
 
 fn replay(program: &Shared, protocol: &Protocol, trace: &Trace) -> Result<Replayed, String> {
-    if trace.header.wrong_disks.is_some() {
+    if trace.header.has_safeguards() {
         let ending = Ending::Declined("a wrong disk (the protocol has no such input)".to_owned());
         return Ok(Replayed { steps: 0, skipped: 0, ending });
     }

@@ -42,7 +42,9 @@ use klog::wire::TopicId;
 use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::bounds::{self, Bounds, Interleaving};
 use klog_terms::message::Kind;
-use klog_terms::{Action, ClientResponse, Connection, Envelope, MetadataVersion, Step, Trace};
+use klog_terms::{
+    Action, ClientResponse, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace,
+};
 
 use broker::{Broker, BrokerCache, BrokerInput, Process};
 use clients::Clients;
@@ -70,9 +72,10 @@ pub struct Cluster<D: Storage> {
     old_controller: Option<Shared<ControllerNode, ControllerCache>>,
     budget: Budget,
     interleaving: Interleaving,
-    metadata_version: MetadataVersion,
-    /// How many more disks may go wrong, or `None` if the model's bounds have no wrong disks.
-    wrong_disks: Option<u8>,
+    /// The rules that are in force within the bounds.
+    rule_set: RuleSet,
+    /// How many more disks may go wrong.
+    wrong_disks: u8,
     network: Network,
     /// Messages that the model discarded as stale, and that could still arrive.
     stale: Vec<(Connection, SharedMessage)>,
@@ -118,23 +121,24 @@ impl<D: Storage> Cluster<D> {
     ///
     /// The bounds must have at least one broker and a min ISR of at least 1.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Self::within(bounds, None, MetadataVersion::V4)
+        Self::under(RuleSet::PLAIN, bounds, 0)
     }
 
     /// Creates the cluster for replaying a trace. A trace in format version 1 may depend on Kafka's
     /// recovery rules. For such a trace, klog runs at metadata version 1, and brokers cannot
     /// distinguish a crash from a power loss. A trace before format 4 may need metadata version 2.
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
-        Self::within(&trace.header.bounds, trace.header.wrong_disks, MetadataVersion::of(trace))
+        let wrong_disks = trace.header.wrong_disks.unwrap_or(0);
+        Self::under(RuleSet::of(trace), &trace.header.bounds, wrong_disks)
     }
 
-    /// Like [`Self::new`], with wrong disks and the rules of this metadata version.
-    #[doc(hidden)]
-    pub fn within(
+    /// Like [`Self::new`], with these rules and a budget of wrong disks.
+    pub fn under(
+        rule_set: RuleSet,
         bounds: &Bounds,
-        wrong_disks: Option<u8>,
-        metadata_version: MetadataVersion,
+        wrong_disks: u8,
     ) -> Result<Self, AdapterError> {
+        let rule_set = rule_set.within(bounds);
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
         let storage_root = D::home()?;
         let ids = (1..=bounds.replicas()).map(|id| BrokerId(id.into())).collect();
@@ -148,16 +152,16 @@ impl<D: Storage> Cluster<D> {
         };
         let mut controller =
             Controller::new(ids, min_isr.into(), elr).with_unclean_election(unclean);
-        if metadata_version >= MetadataVersion::V2 {
+        if rule_set.metadata >= MetadataVersion::V2 {
             controller = controller.with_recovery_by_logs();
         }
-        if metadata_version >= MetadataVersion::V3 {
+        if rule_set.metadata >= MetadataVersion::V3 {
             controller = controller.with_safeguards();
         }
-        if wrong_disks.is_some() {
+        if rule_set.has_safeguards() {
             controller = controller.with_nothing_deleted();
         }
-        if wrong_disks.is_some() && metadata_version >= MetadataVersion::V4 {
+        if rule_set.has_epoch_starts() {
             controller = controller.with_epoch_starts();
         }
         for spare in (1..=brokers).skip(bounds.replicas().into()) {
@@ -173,7 +177,7 @@ impl<D: Storage> Cluster<D> {
             old_controller: None,
             budget: Budget::of(bounds),
             interleaving,
-            metadata_version,
+            rule_set,
             wrong_disks,
             network: Network::default(),
             stale: Vec::new(),
@@ -188,7 +192,7 @@ impl<D: Storage> Cluster<D> {
         for id in 1..=brokers {
             let disk = D::fresh(&cluster.storage_root, id)?;
             let replica = cluster.time.config(BrokerEpoch(id.into()));
-            let node = open_node(disk, config(id, replica), metadata_version)?;
+            let node = open_node(disk, config(id, replica), rule_set.metadata)?;
             let notice = cluster.controller.controller().notice(BrokerId(id.into()));
             cluster.brokers.push(Shared::new(Broker {
                 process: Some(Process::Up(Box::new(node))),

@@ -153,7 +153,7 @@ fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
 #[doc(hidden)]
 pub fn shows_last_known_elr(trace: &Trace) -> bool {
     let mut controllers = trace.steps.iter().filter_map(|step| step.controller.as_ref());
-    let is_of_klog = trace.header.wrong_disks.is_some() && trace.header.faults.is_empty();
+    let is_of_klog = trace.header.has_safeguards() && trace.header.faults.is_empty();
     trace.header.version == LAST_KNOWN_ELR_VERSION
         || is_of_klog
         || controllers.any(|controller| !controller.last_known_elr.is_empty())

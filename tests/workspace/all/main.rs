@@ -50,6 +50,7 @@ mod regressions;
 mod replicas;
 mod results;
 mod retries;
+mod rule_sets;
 mod shipped;
 mod simulator;
 mod spellings;

@@ -21,12 +21,14 @@ fn a_search_is_named_klog_exactly_if_it_has_epoch_starts() {
         ("--protocol plain-isr", "plain-isr"),
         ("--fault no-hw-after-revert", "plain-isr"),
         ("--fault no-hw-after-revert --wrong-disks 0", "klog"),
+        ("--fault no-hw-after-revert --protocol full-klog", "full-klog"),
     ] {
         let command = format!("run --records 1 --moves 1 --format json {flags}");
         let out = run("check", &command.split_whitespace().collect::<Vec<_>>()).out;
         let search = &serde_json::from_str::<Value>(&out).unwrap()["runs"][0];
         assert_eq!(search["protocol"], name, "{flags}");
-        assert_eq!(search["actions"]["begin-epoch"].as_u64() > Some(0), name == "klog", "{flags}");
+        let has_epoch_starts = search["actions"]["begin-epoch"].as_u64() > Some(0);
+        assert_eq!(has_epoch_starts, name != "plain-isr", "{flags}");
     }
     for protocol in ["plain-isr", "plain-isr+truncate-to-hw"] {
         let refused = run("check", &["run", "--protocol", protocol, "--wrong-disks", "0"]);
@@ -71,7 +73,7 @@ fn a_trace_keeps_the_rules_that_it_was_recorded_under() {
 #[test]
 fn the_standard_suite_expects_no_violation_under_klog() {
     let mut jobs = klog_studies::suite::standard();
-    jobs.retain(|job| job.protocol.is_klog() && job.protocol.is_correct());
+    jobs.retain(|job| job.protocol.rule_set().has_safeguards() && job.protocol.is_correct());
     assert!(jobs.len() > 50);
     assert!(jobs.into_iter().all(|job| job.expected.unwrap().violated.is_empty()));
 }

@@ -32,7 +32,7 @@ pub use action::{Acks, Action, Connection};
 pub use ghost::Ghost;
 pub use message::{ClientResponse, Envelope, Image, Message};
 pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};
-pub use version::{KLOG, MetadataVersion, PLAIN};
+pub use version::{FULL_KLOG, KLOG, MetadataVersion, PLAIN, RuleSet, Safeguards};
 pub use view::{
     BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Record, Role, World,
 };

@@ -104,12 +104,6 @@ pub struct Header {
 }
 
 impl Header {
-    /// The name that `check list protocols` has for the trace's protocol.
-    pub fn protocol_name(&self) -> &str {
-        let is_plain = self.protocol == crate::KLOG && self.wrong_disks.is_none();
-        if is_plain { crate::PLAIN } else { &self.protocol }
-    }
-
     /// The header of a conforming trace under `klog`, which shows nothing yet. [`Trace::new`] fills
     /// in the fields that depend on the steps.
     pub fn new(scenario: &str, bounds: Bounds) -> Self {
@@ -317,7 +311,7 @@ impl Trace {
     /// The steps do not always show under which rules a reassignment was recorded, so the recorder
     /// asks for [`LATEST_VERSION`] in the header.
     pub fn needed_version(&self) -> u32 {
-        if self.header.version == LATEST_VERSION && self.header.wrong_disks.is_some() {
+        if self.header.version == LATEST_VERSION && self.header.has_safeguards() {
             return LATEST_VERSION;
         }
         if self.header.version >= SAFEGUARDS_VERSION && self.meets_latest_rules() {
@@ -343,7 +337,7 @@ impl Trace {
     fn meets_latest_rules(&self) -> bool {
         let has = |is_it: fn(&Action) -> bool| self.steps.iter().any(|step| is_it(&step.action));
         let deletes = has(|action| matches!(action, Action::DeleteRecords { .. }));
-        self.header.wrong_disks.is_some()
+        self.header.has_safeguards()
             || self.reassigns_or_elects_uncleanly()
             || self.changes_min_isr_without_leader()
             || self.ends_a_log_below_its_checkpoint()

@@ -75,7 +75,7 @@ impl Blame {
             let (view, history) = ending(system, &actions);
             history.shows(harm) && !(is_violation && view.ghost.outside_claim())
         };
-        let klog = System::new(Protocol::plain(), system.scope());
+        let klog = system.under(Protocol::plain());
         let (view, history) = ending(&klog, &actions);
         let under_klog = cause_of(harm, &view, &history);
         if harms(&klog) {
@@ -98,7 +98,7 @@ impl Blame {
             return Self::of(system, actions, loss);
         }
         let violates = |fewer: &System| violation_after(fewer, actions, property).is_some();
-        if violates(&System::new(Protocol::plain(), system.scope())) {
+        if violates(&system.under(Protocol::plain())) {
             return Self::Klog;
         }
         Self::Rules(Culprits::of(system, actions, &violates, &|_| false))
@@ -196,7 +196,7 @@ type Test<'a> = dyn Fn(&System) -> bool + 'a;
 /// Reduces the system's faults and custom rules to a minimal set with which the steps still
 /// `harm`. Returns the `klog` protocol with that set added.
 fn needed(system: &System, harms: &Test<'_>) -> Protocol {
-    let harms = |protocol: &Protocol| harms(&System::new(protocol.clone(), system.scope()));
+    let harms = |protocol: &Protocol| harms(&system.under(protocol.clone()));
     let mut needed = system.protocol.based_on_klog();
     let mut faults = needed.faults.clone();
     // Try to remove the gaps of today's Kafka first. They then get the blame only if the remaining
@@ -220,11 +220,10 @@ impl Culprits {
     /// enable a step, or without which the harm is there but `is_hidden`.
     fn of(system: &System, actions: &[Action], harms: &Test<'_>, is_hidden: &Test<'_>) -> Self {
         let protocol = needed(system, harms);
-        let under = |protocol: Protocol| System::new(protocol, system.scope());
         let skipped = |system: &System| split_enabled(system, actions).1.len();
-        let skipped_anyway = skipped(&under(protocol.clone()));
+        let skipped_anyway = skipped(&system.under(protocol.clone()));
         let is_minor = |fault: &Fault| {
-            let fewer = under(protocol.keeping(|other| other != fault));
+            let fewer = system.under(protocol.keeping(|other| other != fault));
             !fault.is_of_recovery() && (skipped(&fewer) > skipped_anyway || is_hidden(&fewer))
         };
         let (mut enablers, mut faults): (Vec<_>, Vec<_>) =

@@ -35,9 +35,9 @@ pub struct Run {
     pub progress: bool,
     /// Budget of disks that go wrong while their broker is crashed, without it noticing.
     ///
-    /// The disk is replaced, shortened or rolled back, or its log is altered undetectably. With any
-    /// budget, even 0, a fault or a rule changes klog, and not plain-isr. Above 0, the search
-    /// checks only the properties that a wrong disk must not break.
+    /// The disk is replaced, shortened or rolled back, or its log is altered undetectably. Above 0,
+    /// the search checks only the properties that a wrong disk must not break. Any budget turns
+    /// klog's safeguards on.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=20))]
     #[arg(help_heading = WHAT, display_order = 6)]
     pub wrong_disks: Option<u8>,

@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use klog_protocol::fault::Fault;
-use klog_protocol::{KLOG, LADDER, PLAIN, Protocol};
+use klog_protocol::{FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
 use klog_show::lanes::lanes_text;
 use klog_show::text::indented;
-use klog_terms::Trace;
+use klog_terms::{RuleSet, Trace};
 
 use super::args::Compare;
 use super::exit::{self, CommandResult};
@@ -28,16 +28,17 @@ pub fn compare(command: &Compare) -> CommandResult {
     // A trace without epoch starts lacks the steps by which klog's leaders begin.
     let resolve = |typed: &str| {
         let protocol = protocol_or_file(typed, Path::new(""))?;
-        let protocol = protocol.made_plain().facing(trace.header.wrong_disks);
+        let protocol = protocol.with_safeguards(RuleSet::of(&trace).safeguards);
         let rules = protocol_spec(&protocol);
-        let is_renamed = [KLOG, PLAIN].contains(&parts(typed)[0]);
+        let is_renamed = [KLOG, FULL_KLOG, PLAIN].contains(&parts(typed)[0]);
         let name = if is_renamed { rules.clone() } else { typed.to_owned() };
         let side = ModelSide::new(&rules, &trace.header.scenario, &trace)?;
         Ok::<_, String>((name, CachingNavigator::new(side)))
     };
     let (one, other) = (resolve(&command.one)?, resolve(&command.other)?);
     let bases = [&command.one, &command.other].map(|typed| parts(typed)[0]);
-    if one.0 == other.0 && bases.contains(&KLOG) && bases.contains(&PLAIN) {
+    let has_klog = bases.contains(&KLOG) || bases.contains(&FULL_KLOG);
+    if one.0 == other.0 && has_klog && bases.contains(&PLAIN) {
         return Err(format!(
             "{KLOG} and {PLAIN} elect in different steps, so no trace fits both; compare {KLOG} \
              with {KLOG}+unrecorded-epoch-start along a trace of {KLOG}"

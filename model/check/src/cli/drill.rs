@@ -115,6 +115,7 @@ impl Searched {
 
 pub fn drill(args: &Args) -> CommandResult {
     let protocols = if args.all { every_protocol()? } else { vec![args.what.model().resolve()?.1] };
+    names::require_plain_change(&protocols[0], "the search for drills")?;
     let kits: &[Kit] = if args.links { &[Kit::Links] } else { &Kit::USUAL };
     let mut searched: Vec<Searched> = protocols.iter().map(Searched::new).collect();
     let mut drills = Vec::new();

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::ValueEnum as _;
 use klog_protocol::fault::{Detection, Fault};
 use klog_protocol::rules::{RuleInfo, Rules};
-use klog_protocol::{LADDER, PLAIN, Protocol};
+use klog_protocol::{ABOUT_FULL_KLOG, ABOUT_PLAIN, FULL_KLOG, LADDER, PLAIN, Protocol};
 use klog_search::scenario::STALE_TRUNCATION;
 use klog_search::scenario::{self, Scenario, Suite};
 use klog_studies::cases;
@@ -173,7 +173,8 @@ fn protocols() -> Vec<Entry> {
             .with("adds faults", &difference(name, newer))
             .with("omits faults", &difference(newer, name))
     });
-    let entries = entries.chain([Entry::new(PLAIN, klog_protocol::ABOUT_PLAIN)]);
+    let entries =
+        entries.chain([Entry::new(FULL_KLOG, ABOUT_FULL_KLOG), Entry::new(PLAIN, ABOUT_PLAIN)]);
     entries.chain(SHIPPED.iter().map(|(name, _)| shipped_protocol(name))).collect()
 }
 

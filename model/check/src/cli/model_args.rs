@@ -64,7 +64,10 @@ pub struct ModelArgs {
     /// `check run` tries one scenario after another in your sizes.
     #[arg(long, value_name = "NAME", help_heading = WHAT, display_order = 0)]
     pub scenario: Option<String>,
-    /// klog, plain-isr, a release such as kafka-3.9, or a protocol file.
+    /// klog, full-klog, plain-isr, a release such as kafka-3.9, or a protocol file.
+    ///
+    /// A fault or a rule takes klog's safeguards away, because they could mask it. Use full-klog to
+    /// apply it to all of klog's rules.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROTOCOL)]
     #[arg(help_heading = WHAT, display_order = 1)]
     pub protocol: String,

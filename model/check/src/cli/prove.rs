@@ -22,6 +22,7 @@ use super::model_args::ProtocolArgs;
 use super::progress::Counter;
 use super::run::run_sweep;
 use super::verdict::Verdict;
+use crate::names;
 use crate::parallel::threads;
 use crate::prove::{Change, KLOG, PLAIN, Prover, changes, is_shipped, loss, spec, spec_of};
 use crate::refusal;
@@ -102,6 +103,7 @@ pub struct Args {
 
 pub fn prove(args: &Args) -> CommandResult {
     let protocol = args.what.model().resolve_quietly()?.1;
+    names::require_plain_change(&protocol, "the proof")?;
     let changes = changes(&protocol);
     let spec = if is_shipped(&protocol) { KLOG.clone() } else { spec_of(&changes)? };
     let threads = threads(args.threads);

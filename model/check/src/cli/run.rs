@@ -42,6 +42,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let method = method(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
     command.model.allow_wrong_disks(command.wrong_disks)?;
+    let protocol = protocol.facing(command.wrong_disks);
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     validate_progress(command, only, asked)?;
@@ -88,7 +89,8 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
             stage.scope.wrong_disks = stage.scope.wrong_disks.or(command.wrong_disks);
         }
         if stages.is_empty() {
-            let flag = subject::missing_flag(only, &job.scope()).unwrap_or("a failure");
+            let flag =
+                subject::missing_flag(only, &job.protocol, &job.scope()).unwrap_or("a failure");
             return Err(format!(
                 "these flags leave no scenario with anything to check; add {flag}"
             ));
@@ -168,7 +170,6 @@ fn method(options: &SearchOptions) -> Result<Method, UsageError> {
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
 /// for a single search by giving a scenario, a failure, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
-    // `--wrong-disks 0` selects klog's rules, and names no failure.
     let has_wrong_disk = job.wrong_disks > Some(0);
     let is_open = command.model.leaves_failures_open(&job.protocol) && !has_wrong_disk;
     let is_swept = is_open && !needs_single_search(command);

@@ -2,6 +2,7 @@
 
 use klog_protocol::fault::Fault;
 use klog_protocol::{KAFKA, Protocol};
+use klog_terms::Safeguards;
 
 use super::groups::{ASSUMED, Flags};
 use super::settings::{Key, has_elr};
@@ -80,7 +81,7 @@ fn with_added_faults(typed: &str) -> Result<(Protocol, Vec<Fault>), String> {
     let Protocol { name, mut faults, own, .. } = names::protocol(typed)?;
     let refusal = "--protocol accepts no such faults or rules here; try them with `check run`";
     // The reductions that these searches need are known to be sound only without epoch starts.
-    let plain = Protocol::by_name(&name).ok_or(refusal)?.made_plain();
+    let plain = Protocol::by_name(&name).ok_or(refusal)?.with_safeguards(Safeguards::Off);
     faults.retain(|fault| !plain.faults.contains(fault));
     let is_of_setting = |fault: &Fault| !plain.is_correct() && versions::can_add(*fault);
     if !own.is_empty() || !faults.iter().all(is_of_setting) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use klog_protocol::fault::Fault;
-use klog_protocol::{ABOUT_PLAIN, FORMER_RULES, KLOG, LADDER, PLAIN, Protocol};
+use klog_protocol::{ABOUT_PLAIN, FORMER_RULES, FULL_KLOG, KLOG, LADDER, PLAIN, Protocol};
 use klog_search::record::{Purpose, record, start_of, step_of};
 use klog_search::scenario::scenarios;
 use klog_search::system::System;
@@ -13,7 +13,7 @@ use klog_search::system::scope::Scope;
 use klog_studies::text::any_failures;
 use klog_terms::bounds::Bounds;
 use klog_terms::trace::{Header, Start};
-use klog_terms::{Action, Connection, Envelope, MetadataVersion, Step, Trace};
+use klog_terms::{Action, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace};
 
 use super::free;
 use super::library::{Item, Library, NavigatorCache, Story};
@@ -203,15 +203,15 @@ impl Library for Models {
     fn import(&self, trace: &Trace) -> Result<String, String> {
         let rules = trace_protocol_spec(trace)?;
         let name = format!("{IMPORT_PREFIX}{}", trace.fingerprint());
+        let compare_with = match rules.as_str() {
+            KLOG | PLAIN => "kafka-0.10",
+            _ if trace.header.has_safeguards() => KLOG,
+            _ => PLAIN,
+        };
         let story = Story {
             name: name.clone(),
             title: klog_show::sequence::title(trace),
-            compare_with: if [KLOG, PLAIN].contains(&rules.as_str()) {
-                "kafka-0.10"
-            } else {
-                PLAIN
-            }
-            .to_owned(),
+            compare_with: compare_with.to_owned(),
             rules,
             path: StepCode::path(&trace.steps),
             captions: Vec::new(),
@@ -241,15 +241,18 @@ impl Library for Models {
 /// Formats a protocol as links and commands spell it: `NAME+FAULT+own:(RULE)`; see
 /// [`names::protocol`].
 pub fn protocol_spec(protocol: &Protocol) -> String {
-    let added = protocol.added().into_iter().map(|name| format!("+{name}"));
-    std::iter::once(protocol.name.clone()).chain(added).collect()
+    let added = protocol.added();
+    // `klog+FAULT` would be read back without the safeguards.
+    let is_full = protocol.name == KLOG && !added.is_empty();
+    let base = if is_full { FULL_KLOG } else { &protocol.name };
+    [vec![base.to_owned()], added].concat().join("+")
 }
 
 /// Formats the protocol that a trace was recorded under, as `protocol_spec` does.
 pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let header = &trace.header;
     let version = names::protocol(header.protocol_name())?;
-    let is_former = version.metadata_version() < MetadataVersion::V3 || trace.lacks_latest_rules();
+    let is_former = version.rule_set().metadata < MetadataVersion::V3 || trace.lacks_latest_rules();
     let implied =
         Protocol::implied_by(trace).iter().chain(FORMER_RULES.iter().filter(|_| is_former));
     let implied = implied.map(|fault| fault.info().name.to_owned());
@@ -260,7 +263,8 @@ pub fn trace_protocol_spec(trace: &Trace) -> Result<String, String> {
     let base = if is_subset { version } else { Protocol::plain() };
     let added = listed.iter().filter(|name| !base.inherited.contains(name));
     let parts: Vec<&str> = [&base.name].into_iter().chain(added).map(String::as_str).collect();
-    Ok(protocol_spec(&names::protocol(&parts.join("+"))?.facing(header.wrong_disks)))
+    let protocol = names::protocol(&parts.join("+"))?;
+    Ok(protocol_spec(&protocol.with_safeguards(RuleSet::of(trace).safeguards)))
 }
 
 /// Returns a navigator with the trace's protocol and bounds. Fails if the protocol is unknown.

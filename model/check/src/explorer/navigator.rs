@@ -13,7 +13,7 @@ use klog_terms::bounds::Bounds;
 use klog_terms::property::{Property, Reason, violations};
 use klog_terms::trace::Start;
 use klog_terms::witness::{Transition, WITNESSES, Witness};
-use klog_terms::{Action, ClusterView, Connection, Envelope, Step, Trace};
+use klog_terms::{Action, ClusterView, Connection, Envelope, RuleSet, Step, Trace};
 
 use super::link::StepCode;
 use super::loss::shortest_counterexample;
@@ -76,6 +76,8 @@ pub trait Navigator: Send + Sync {
 
     /// The bounds, with the limit on all failures together.
     fn scope(&self) -> Scope;
+    /// The rules that are in force.
+    fn rule_set(&self) -> RuleSet;
 
     /// Replays the path, and keeps up to `recent` of its last steps.
     fn follow(&self, path: &[StepCode], recent: usize) -> Position;
@@ -319,6 +321,10 @@ impl<S: Side> Navigator for CachingNavigator<S> {
 
     fn scope(&self) -> Scope {
         self.side.system().scope()
+    }
+
+    fn rule_set(&self) -> RuleSet {
+        self.side.system().rule_set()
     }
 
     fn follow(&self, path: &[StepCode], recent: usize) -> Position {

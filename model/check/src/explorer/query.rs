@@ -206,8 +206,7 @@ impl PageState {
             refused => (library.open(of, rules)?, refused.and_then(Result::err)),
         };
         let rules = navigator.name().to_owned();
-        let with =
-            if navigator.scope().wrong_disks.is_some() { with } else { with.map(made_plain) };
+        let with = if navigator.rule_set().has_safeguards() { with } else { with.map(made_plain) };
         let with = with.map(|rules| library.open(of, rules)).transpose()?;
         let own = story.as_ref().map(|story| &story.compare_with);
         let mut others = own.into_iter().chain(library.rules().iter().map(|item| &item.name));

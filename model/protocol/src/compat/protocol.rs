@@ -93,7 +93,7 @@ pub const KAFKA_ALONE: &[Fault] = &[
 impl today::Protocol {
     /// Whether the protocol is based on a version that has the [`today::FORMER_RULES`].
     pub fn has_former_rules(&self) -> bool {
-        self.metadata_version() < MetadataVersion::V3
+        self.rule_set().metadata < MetadataVersion::V3
     }
 }
 

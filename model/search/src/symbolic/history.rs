@@ -143,7 +143,7 @@ impl<'a> Parts<'a> {
         }
         let Some(controller) = local.controller() else { return self.number(n, local.clone()) };
         // The assignment matters only if a reassignment can take a last copy.
-        if self.partition.drops_after_flush && self.partition.wrong_disks <= Some(0) {
+        if self.partition.drops_after_flush && self.partition.wrong_disks == 0 {
             return self.blank[usize::from(CONTROLLER)];
         }
         self.controller_with(|copy| copy.image.assignment.clone_from(&controller.image.assignment))

@@ -55,7 +55,7 @@ impl Partition {
                 each(action);
             }
         });
-        if self.wrong_disks.is_none() {
+        if !self.rule_set.has_safeguards() {
             return;
         }
         let image = &state.controller().image;

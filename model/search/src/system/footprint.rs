@@ -172,7 +172,7 @@ impl Partition {
         let deletes = broker.checks.filter(|_| self.bounds.deletions > 0).zip(broker.leads());
         let reports = self.actor.keeps_history.then(|| (report(broker), deletes));
         let disk = (&broker.log, broker.log_start, &broker.snapshot, broker.life, epoch);
-        let disk = (self.wrong_disks > Some(0)).then_some(disk);
+        let disk = (self.wrong_disks > 0).then_some(disk);
         Summary {
             enabling: of_value(&(enabling, leaderless_epoch(broker), flushes_in, reports, disk), 0),
             narrow: u64::from(is_up) << 16 | epoch.map_or(0, |epoch| u64::from(epoch) + 1),

@@ -14,7 +14,7 @@ use klog_terms::ghost::Exemption;
 use klog_terms::property::{Checked, Kind, Property};
 use klog_terms::view::Policy;
 use klog_terms::witness::Transition;
-use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message, MetadataVersion};
+use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message, MetadataVersion, RuleSet};
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, RowView, Start, Step, StepOutcome,
     Stimulus, Summary, System,
@@ -37,7 +37,9 @@ pub struct Partition {
     /// See [`Scope::failures`].
     pub(super) failures: Option<u8>,
     /// See [`Scope::wrong_disks`].
-    pub(crate) wrong_disks: Option<u8>,
+    pub(crate) wrong_disks: u8,
+    /// The rules that are in force within the bounds.
+    pub(crate) rule_set: RuleSet,
     pub(crate) actor: NodeActor,
     /// The actor of each broker, if a rule reads the id.
     actors_by_id: Vec<NodeActor>,
@@ -159,25 +161,30 @@ impl Partition {
     /// Like [`Self::new`], with the scope's total and its wrong disks.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn within(protocol: &Protocol, scope: &Scope) -> Self {
-        let Scope { ref bounds, failures, wrong_disks } = scope.clone().under(protocol);
+        let Scope { ref bounds, failures, .. } = *scope;
         let &Bounds { brokers, min_isr, .. } = bounds;
-        let keeps_history = wrong_disks.is_some();
+        let wrong_disks = scope.wrong_disks.unwrap_or(0);
+        let rule_set = protocol.rule_set().within(bounds);
+
         let mut actor = NodeActor::new(protocol.rules(), bounds);
-        actor.keeps_history = keeps_history;
-        let is_former = protocol.metadata_version() < MetadataVersion::V4;
+        actor.keeps_history = rule_set.has_safeguards();
         actor.delays_reports =
-            keeps_history && !is_former && bounds.interleaving == Interleaving::Full;
+            rule_set.has_epoch_starts() && bounds.interleaving == Interleaving::Full;
+        let is_former = rule_set.metadata < MetadataVersion::V4;
         if is_former {
             actor.rules.records_epoch_starts = Arc::new(|| false);
         }
+
         // Without epoch starts, an election by logs can fail (rule Y7) only if two replicas are
         // outside the last known ELR. If records can be deleted, one such replica is enough.
         let is_fixed = bounds.min_isr_changes == 0 && bounds.has_fixed_replicas();
         let outside = brokers.saturating_sub(if is_fixed { min_isr } else { 1 });
-        let may_be_undecided = match wrong_disks {
-            None => outside > u8::from(bounds.deletions == 0),
-            Some(most) => most > 0 || !actor.rules.records_epoch_starts(),
+        let may_be_undecided = if rule_set.has_safeguards() {
+            wrong_disks > 0 || !actor.rules.records_epoch_starts()
+        } else {
+            outside > u8::from(bounds.deletions == 0)
         };
+
         let elects_by_logs = actor.elects_by_logs();
         let ids = (1..=brokers).filter(|_| actor.rules.reads(Knowledge::Id));
         // No footprint says that a step of the controller reads logs.
@@ -187,6 +194,7 @@ impl Partition {
             bounds: bounds.clone(),
             failures,
             wrong_disks,
+            rule_set,
             drops_after_flush: actor.rules.drops_after_flush(),
             names_stale_truncation: false,
             actor,
@@ -223,13 +231,14 @@ impl Partition {
         self.actors_by_id.get(usize::from(broker) - 1).unwrap_or(&self.actor)
     }
 
-    /// Whether the property applies, if the budget of wrong disks decides that.
+    /// Whether the property applies, if the safeguards and the wrong disks decide that.
     pub(super) fn applies(&self, property: Property) -> Option<bool> {
-        property.applies_with(self.wrong_disks?)
+        property.applies_with(self.wrong_disks).filter(|_| self.rule_set.has_safeguards())
     }
 
     pub(super) fn scope(&self) -> Scope {
-        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
+        let wrong_disks = (self.wrong_disks > 0).then_some(self.wrong_disks);
+        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(wrong_disks)
     }
 
     /// Adds a goal that is searched for alone. If the engine has no bit left, it takes that of the
@@ -308,8 +317,9 @@ impl Partition {
     /// leader's copy any more, so the election of such a log would violate `one-copy-suffices`.
     #[must_use]
     pub(super) fn skipping_idle_reports(self) -> Self {
-        let is_safe = self.is_correct && self.actor.elects_by_logs() && self.wrong_disks == Some(0);
-        Self { skips_idle_reports: is_safe, ..self }
+        let is_klog =
+            self.is_correct && self.rule_set.has_safeguards() && self.actor.elects_by_logs();
+        Self { skips_idle_reports: is_klog && self.wrong_disks == 0, ..self }
     }
 
     /// Turns on the reductions of `unread.rs`, if they are sound. Dropping a record keeps the
@@ -327,7 +337,7 @@ impl Partition {
     #[must_use]
     pub(super) fn naming_stale_truncation(self) -> Self {
         let is_klog = self.is_correct && self.drops_after_flush && self.actor.elects_by_logs();
-        Self { names_stale_truncation: is_klog && self.wrong_disks.is_none(), ..self }
+        Self { names_stale_truncation: is_klog && !self.rule_set.has_safeguards(), ..self }
     }
 
     /// Returns the view of a state on which properties are evaluated.
@@ -460,7 +470,7 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        if self.wrong_disks > Some(0) {
+        if self.wrong_disks > 0 {
             return Budgets::WORDS;
         }
         // The last word holds only the wrong disks. The one before it holds only the budget of

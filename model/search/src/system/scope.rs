@@ -5,7 +5,6 @@
 //! change the actors need searches of their own: the clock, and the kind of producer. The runs with
 //! a deletion are apart too, because all others allow one more reduction.
 
-use klog_protocol::Protocol;
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Budget, Clock};
 use klog_terms::{Acks, Action, Trace};
@@ -18,8 +17,8 @@ pub struct Scope {
     pub bounds: Bounds,
     /// A limit on all failures together, if there is one.
     pub failures: Option<u8>,
-    /// The budget of disks that go wrong unnoticed, which does not count towards `failures`. With a
-    /// budget, even of 0, a changed protocol also keeps the rules that only `klog` has.
+    /// The budget of disks that go wrong unnoticed, which does not count towards `failures`. A
+    /// system or a job that is given one, even of 0, turns its protocol's safeguards on.
     pub wrong_disks: Option<u8>,
 }
 
@@ -48,14 +47,6 @@ impl Scope {
     #[must_use]
     pub fn with_wrong_disks(self, wrong_disks: Option<u8>) -> Self {
         Self { wrong_disks, ..self }
-    }
-
-    /// Adds the budget of 0 wrong disks that `klog` implies.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn under(self, protocol: &Protocol) -> Self {
-        let implied = protocol.keeps_history(&self.bounds).then_some(0);
-        Self { wrong_disks: self.wrong_disks.or(implied), ..self }
     }
 
     /// Returns the bounds of a cluster in which each kind of failure may happen this often.

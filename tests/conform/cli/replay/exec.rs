@@ -9,7 +9,7 @@ use klog_protocol::fault::Fault;
 use klog_protocol::{PLAIN, Protocol};
 use klog_sim::reach::named;
 use klog_studies::text::counted;
-use klog_terms::Trace;
+use klog_terms::{Safeguards, Trace};
 use serde_json::{Value, json};
 
 use crate::cli::{DIFFERS, Format, NO_REPLAY, Verdict, complain};
@@ -18,9 +18,8 @@ use crate::own::milestones::Milestone;
 use crate::own::traces::{Ending, Summary, replay_all};
 
 pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: Format) -> u8 {
-    let protocol = match names::protocol_or_file(protocol.unwrap_or(PLAIN), Path::new("")) {
-        // The pipe has no input for epoch starts or objections.
-        Ok(protocol) => protocol.made_plain(),
+    let protocol = match protocol_of_pipe(protocol.unwrap_or(PLAIN)) {
+        Ok(protocol) => protocol,
         Err(error) => return complain(&format!("conform: {error}")),
     };
     let traces: Result<Vec<Trace>, String> = paths.iter().map(|path| files::read(path)).collect();
@@ -35,6 +34,13 @@ pub fn run(command: &str, protocol: Option<&str>, paths: &[PathBuf], format: For
     let verdict = verdict(&summary);
     let text = answer(&summary, &protocol, paths, &verdict) + &extent(&summary, &protocol);
     verdict.report(format, &text, &document(&summary, &protocol, paths))
+}
+
+/// The pipe has no input for epoch starts or objections.
+fn protocol_of_pipe(typed: &str) -> Result<Protocol, String> {
+    let protocol = names::protocol_or_file(typed, Path::new(""))?;
+    names::require_plain_change(&protocol, "--exec")?;
+    Ok(protocol.with_safeguards(Safeguards::Off))
 }
 
 /// The protocol as `--protocol` takes it.

@@ -65,7 +65,7 @@ fn summary(all: &[Replayed], failures: &[&Outcome]) -> String {
     let steps: usize = agreeing.iter().map(|it| it.steps).sum();
     let mut text = String::new();
     let headers = all.iter().filter_map(|replayed| Some(&replayed.trace.as_ref()?.header));
-    let plain = headers.filter(|header| header.wrong_disks.is_none()).count();
+    let plain = headers.filter(|header| !header.has_safeguards()).count();
     for (count, what) in [
         (agreeing.len(), format!("agree: the real code follows the model in all {steps} steps")),
         (

@@ -47,11 +47,11 @@ impl<D: Storage> Cluster<D> {
     /// Takes the disk of a broker that is down, and charges it to the budget.
     fn spend_disk(&mut self, id: Id) -> Result<(D, Box<BrokerView>), AdapterError> {
         let spent = || AdapterError::not_enabled("the wrong disks of the header are spent");
-        let left = self.wrong_disks.and_then(|left| left.checked_sub(1)).ok_or_else(spent)?;
+        let left = self.wrong_disks.checked_sub(1).ok_or_else(spent)?;
         let Some(Process::Down(disk, view)) = self.broker(id).process.take() else {
             return Err(AdapterError::not_enabled(format!("b{id} is up")));
         };
-        self.wrong_disks = Some(left);
+        self.wrong_disks = left;
         Ok((disk.reopened()?, view))
     }
 }

@@ -140,7 +140,7 @@ impl<D: Storage> Cluster<D> {
         // Rule Y1: the log is intact if only the process crashed. A real broker detects that by
         // comparing boot ids; here the adapter decides.
         let is_same_boot =
-            view.life == ProcessState::Crashed && self.metadata_version >= MetadataVersion::V2;
+            view.life == ProcessState::Crashed && self.rule_set.metadata >= MetadataVersion::V2;
         let clean_shutdown =
             marker.or(is_same_boot.then_some(BrokerEpoch(view.broker_epoch.into())));
         let register = ControllerInput::Register { broker, clean_shutdown };
@@ -167,7 +167,7 @@ impl<D: Storage> Cluster<D> {
         let unregistered =
             || AdapterError::hidden(format!("b{id} was not assigned a broker epoch"));
         let epoch = output.as_ref().and_then(assigned_epoch).ok_or_else(unregistered)?;
-        let node = open_node(disk, config(id, self.time.config(epoch)), self.metadata_version)?;
+        let node = open_node(disk, config(id, self.time.config(epoch)), self.rule_set.metadata)?;
         self.broker(id).process = Some(Process::Up(Box::new(node)));
         self.broker(id).late_report = None;
         self.check_fetch_retries(id)
@@ -324,7 +324,7 @@ impl<D: Storage> Cluster<D> {
         }
         let (replica, below) = (self.running(id)?.replica(), Offset(to.into()));
         // As a broker does, ask only for committed records. The replica must refuse the others.
-        let asks = self.wrong_disks.is_some() && below <= replica.hw();
+        let asks = self.rule_set.has_safeguards() && below <= replica.hw();
         if let Some(partition) = replica.registration().filter(|_| asks) {
             let leader_epoch = partition.leader_epoch;
             self.accepts(CheckInput::AllowDeletion { leader_epoch, below });

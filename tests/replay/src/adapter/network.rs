@@ -248,7 +248,7 @@ impl<D: Storage> Cluster<D> {
             None => self.running(id).ok().and_then(|node| node.replica().checks()),
         };
         let of_follower = |mut checks: klog::replica::io::Checks| {
-            checks.had_records &= self.metadata_version < klog_terms::MetadataVersion::V4;
+            checks.had_records &= self.rule_set.metadata < klog_terms::MetadataVersion::V4;
             checks
         };
         let key = |it: &MetadataImage| {
@@ -257,7 +257,7 @@ impl<D: Storage> Cluster<D> {
         self.interleaving == Interleaving::Full
             || image.partition.leader == Some(BrokerId(id.into()))
             || before.is_none_or(|before| key(before) != key(image))
-            || self.wrong_disks.is_some()
+            || self.rule_set.has_safeguards()
                 && checks.map(of_follower) != notice.checks.map(of_follower)
             || was_relied_on
             || notice.is_relied_on

@@ -3,7 +3,6 @@
 use klog::controller::{CheckInput, LogReport, RecoveryInput};
 use klog::node::ControllerOutput;
 use klog::types::Epoch;
-use klog_terms::MetadataVersion;
 use klog_terms::action::Node as Id;
 use klog_terms::bounds::Interleaving;
 use klog_terms::checks::Report;
@@ -73,8 +72,7 @@ impl<D: Storage> Cluster<D> {
 
     /// Lets the report of a broker that is about to die arrive later.
     pub(super) fn delay_report(&mut self, id: Id) {
-        let is_klog = self.wrong_disks.is_some() && self.metadata_version >= MetadataVersion::V4;
-        if is_klog && self.interleaving == Interleaving::Full {
+        if self.rule_set.has_epoch_starts() && self.interleaving == Interleaving::Full {
             self.broker(id).late_report = self.report(id);
         }
     }

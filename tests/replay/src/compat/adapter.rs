@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use klog::disk::MemDisk;
-use klog_terms::MetadataVersion;
 use klog_terms::compat::action::Node;
 use klog_terms::compat::trace::{Bounds, DiscardedMessage};
 use klog_terms::compat::{
     Action, BrokerView, ControllerView, Envelope, Step, Trace, World, open_world,
 };
+use klog_terms::{MetadataVersion, RuleSet};
 
 use crate::adapter::{self as today, Cluster as Open};
 pub use crate::adapter::{
@@ -50,7 +50,7 @@ where
 impl<D: Storage> Cluster<D> {
     /// The closed actions cannot complete a reassignment, so the rules are those of the release.
     pub fn new(bounds: &Bounds) -> Result<Self, AdapterError> {
-        Open::within(bounds, None, MetadataVersion::V2).map(Self)
+        Open::under(RuleSet::plain_at(MetadataVersion::V2), bounds, 0).map(Self)
     }
 
     klog_terms::delegate! {
@@ -125,4 +125,17 @@ impl SnapshotDisk {
 
 impl CrashKind {
     klog_terms::renamed! { fn of => apply(self: Self, disk: &MemDisk) -> MemDisk; }
+}
+
+impl<D: Storage> Open<D> {
+    /// [`Self::under`], with the safeguards spelled as a budget of wrong disks.
+    #[doc(hidden)]
+    pub fn within(
+        bounds: &Bounds,
+        wrong_disks: Option<u8>,
+        metadata_version: MetadataVersion,
+    ) -> Result<Self, AdapterError> {
+        let rule_set = RuleSet::plain_at(metadata_version).facing(wrong_disks);
+        Self::under(rule_set, bounds, wrong_disks.unwrap_or(0))
+    }
 }

@@ -1,0 +1,26 @@
+//! How release 0.4 asked for the parts of a [`RuleSet`](klog_terms::RuleSet).
+
+use klog_terms::bounds::Bounds;
+use klog_terms::{MetadataVersion, Safeguards};
+
+use crate::Protocol;
+
+#[doc(hidden)]
+impl Protocol {
+    #[must_use]
+    pub fn made_plain(self) -> Self {
+        self.with_safeguards(Safeguards::Off)
+    }
+
+    pub fn is_klog(&self) -> bool {
+        self.rule_set().has_safeguards()
+    }
+
+    pub fn keeps_history(&self, bounds: &Bounds) -> bool {
+        self.rule_set().within(bounds).has_safeguards()
+    }
+
+    pub fn metadata_version(&self) -> MetadataVersion {
+        self.rule_set().metadata
+    }
+}

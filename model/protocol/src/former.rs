@@ -1,0 +1,127 @@
+//! klog's former metadata versions, as faults, and the protocol that a trace was recorded under.
+
+use klog_terms::MetadataVersion::{self, V1, V2, V3, V4};
+use klog_terms::{RuleSet, Trace};
+
+use crate::Protocol;
+use crate::fault::Fault;
+
+/// The faults of recovery that every release of Kafka has, as has klog at metadata version 1.
+pub const KAFKA_RECOVERY: &[Fault] = &[Fault::CrashCountsAsPowerLoss, Fault::ElectLastKnownLeader];
+
+/// The faults that every release of Kafka has, as has klog below metadata version 3. The format of
+/// a trace implies them, so its header does not list them.
+pub const FORMER_RULES: &[Fault] = &[
+    Fault::ReassignmentWithoutFlush,
+    Fault::StaleLogStart,
+    Fault::StaleCheckpoint,
+    Fault::ElectPastEmptiedLog,
+    Fault::ObeyAnyLeader,
+    Fault::ElrClearedWithoutLeader,
+];
+
+/// The same for klog at metadata version 3.
+const VERSION_3_RULES: &[Fault] = &[Fault::UnrecordedEpochStart];
+
+impl Protocol {
+    /// The rules that the protocol is based on, apart from its other faults.
+    pub fn rule_set(&self) -> RuleSet {
+        // A former version is a set of faults, any of which a caller may have removed.
+        let has_all = |faults: &[Fault]| faults.iter().all(|fault| self.faults.contains(fault));
+
+        let mut rule_set = self.base;
+        rule_set.metadata = match self.base.metadata {
+            V2 if has_all(FORMER_RULES) && has_all(KAFKA_RECOVERY) => V1,
+            V2 if has_all(FORMER_RULES) => V2,
+            V3 if has_all(VERSION_3_RULES) => V3,
+            _ => V4,
+        };
+        rule_set
+    }
+
+    /// The protocol that has exactly these rules.
+    fn of_rule_set(rule_set: RuleSet) -> Self {
+        let protocol = match rule_set.metadata {
+            V1 => Self::klog_with(KAFKA_RECOVERY).with_former_rules(),
+            V2 => Self::plain().with_former_rules(),
+            V3 => Self::plain().based_on(V3, VERSION_3_RULES),
+            _ => Self::plain(),
+        };
+        protocol.with_safeguards(rule_set.safeguards)
+    }
+
+    /// `klog` at metadata version 1, which recovers as Kafka does.
+    pub fn former_klog() -> Self {
+        Self::of_rule_set(RuleSet::plain_at(V1))
+    }
+
+    /// Returns the same protocol, but based on a version that has the [`FORMER_RULES`].
+    #[must_use]
+    pub fn with_former_rules(self) -> Self {
+        self.based_on(V2, FORMER_RULES)
+    }
+
+    fn based_on(mut self, version: MetadataVersion, faults: &[Fault]) -> Self {
+        self.base.metadata = version;
+        for &fault in faults {
+            if !self.inherits(fault) {
+                self.inherited.push(fault.info().name.to_owned());
+            }
+        }
+        self.with_faults(faults)
+    }
+
+    /// Returns the protocol without the [`FORMER_RULES`] of the version that it is based on.
+    #[must_use]
+    pub fn without_former_rules(&self) -> Self {
+        let former = match self.rule_set().metadata {
+            V1 | V2 => FORMER_RULES,
+            V3 => VERSION_3_RULES,
+            _ => &[],
+        };
+        self.keeping(|fault| !former.contains(fault))
+    }
+
+    /// The version of `klog` whose code replays this protocol's traces.
+    #[must_use]
+    pub fn corrected(&self) -> Self {
+        let mut rule_set = self.rule_set();
+        // Kafka's recovery counts among the faults to correct.
+        rule_set.metadata = rule_set.metadata.max(V2);
+        Self::of_rule_set(rule_set)
+    }
+
+    /// Returns the version of `klog` on which to replay a trace. The expected result in the trace's
+    /// header applies to that version.
+    pub fn klog_for(trace: &Trace) -> Self {
+        Self::of_rule_set(RuleSet::of(trace))
+    }
+
+    /// Returns the faults that a trace was recorded with, but that its header may not list. Older
+    /// programs took a release's name, or the format's version, to imply how the partition
+    /// recovers.
+    pub fn implied_by(trace: &Trace) -> &'static [Fault] {
+        let version = Self::by_name(&trace.header.protocol);
+        let is_release = version.is_some_and(|version| !version.is_correct());
+        if is_release || RuleSet::of(trace).metadata == V1 { KAFKA_RECOVERY } else { &[] }
+    }
+
+    /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
+    pub fn of_trace(trace: &Trace) -> Option<Self> {
+        let name = trace.header.protocol_name();
+        let version = Self::by_name(name).unwrap_or_else(|| Self::plain().named(name));
+        let is_former = version.rule_set().metadata < V3 || trace.lacks_latest_rules();
+
+        let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
+        let faults = listed.collect::<Option<_>>()?;
+        let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
+
+        let recorded = RuleSet::of(trace);
+        let protocol = match recorded.metadata {
+            _ if is_former => protocol.with_former_rules(),
+            V3 => protocol.based_on(V3, VERSION_3_RULES),
+            _ => protocol,
+        };
+        Some(protocol.with_safeguards(recorded.safeguards))
+    }
+}

@@ -100,7 +100,7 @@ const EPOCHS: &[&str] = &["older", "same", "newer"];
 /// A class of steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Class {
-    /// An index into [`Action::KINDS`].
+    /// An index into [`Action::kinds`].
     pub(crate) kind: u8,
     acks: Option<Acks>,
     response: Response,
@@ -168,7 +168,7 @@ impl Class {
 
     /// The kind of action.
     pub fn kind(&self) -> &'static str {
-        Action::KINDS[usize::from(self.kind)]
+        Action::kinds()[usize::from(self.kind)]
     }
 
     /// Returns the conditions that decided the step, other than the broker's status. Each entry has
@@ -246,7 +246,7 @@ pub fn uncovered_values<'a>(classes: impl Iterator<Item = &'a Class>) -> (Vec<St
         }
     }
     let describe = |(kind, name, value): &(u8, &str, &str)| {
-        format!("{}: {name} {value}", Action::KINDS[usize::from(*kind)])
+        format!("{}: {name} {value}", Action::kinds()[usize::from(*kind)])
     };
     (possible.difference(&covered).map(describe).collect(), possible.len())
 }

@@ -7,6 +7,7 @@ use klog_search::system::state::StateExt as _;
 use klog_search::system::{System, Walk};
 use klog_terms::action::Node;
 use klog_terms::bounds::Bounds;
+use klog_terms::known::Known;
 use klog_terms::view::{ProcessState, Session};
 use klog_terms::{Acks, Action, World as _};
 
@@ -369,8 +370,8 @@ impl<'a> Cluster<'a> {
 
     fn spontaneous(&self, timers: Timers) -> Vec<Action> {
         let mut actions = self.walk.enabled();
-        actions.retain(|action| match *action {
-            Action::ApplyMetadata { broker, records } => {
+        actions.retain(|action| match Known::of(*action) {
+            Known::ApplyMetadata { broker, records } => {
                 let is_batch = match self.backlog {
                     Backlog::AtOnce => usize::from(records) == self.walk.unread(broker),
                     Backlog::OneByOne => records == 1,
@@ -378,27 +379,50 @@ impl<'a> Cluster<'a> {
                 };
                 is_batch && self.is_heard(broker)
             }
-            Action::DeliverFetch { from, to, .. } | Action::DeliverFetchAnswer { from, to } => {
+            Known::DeliverFetch { from, to, .. } | Known::DeliverFetchAnswer { from, to } => {
                 self.runs(to) && self.are_linked(from, to)
             }
-            Action::Verdict { broker }
-            | Action::Resend { broker }
-            | Action::Truncate { broker } => self.runs(broker),
-            Action::DeliverAlterPartitionAnswer { to: broker }
-            | Action::Stop { broker }
-            | Action::BeginEpoch { broker }
-            | Action::Object { broker }
-            | Action::ReportRecords { broker }
-            | Action::Unfence { broker } => self.is_heard(broker),
-            Action::DeliverAlterPartition { from, .. } => self.are_linked(from, CONTROLLER),
-            Action::Fence { broker } => {
+            Known::Verdict { broker } | Known::Resend { broker } | Known::Truncate { broker } => {
+                self.runs(broker)
+            }
+            Known::DeliverAlterPartitionAnswer { to: broker }
+            | Known::Stop { broker }
+            | Known::BeginEpoch { broker }
+            | Known::Object { broker }
+            | Known::ReportRecords { broker }
+            | Known::Unfence { broker } => self.is_heard(broker),
+            Known::DeliverAlterPartition { from, .. } => self.are_linked(from, CONTROLLER),
+            Known::Fence { broker } => {
                 !(timers.restarts.has(broker) && self.can_resume_session(broker))
             }
-            Action::ElectByLogs => (1..=BROKERS)
+            Known::ElectByLogs => (1..=BROKERS)
                 .all(|broker| self.is_heard(broker) || self.life(broker) != ProcessState::Up),
-            Action::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
-            Action::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
-            _ => false,
+            Known::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
+            Known::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
+            Known::Produce { .. }
+            | Known::LagCheck { .. }
+            | Known::Crash { .. }
+            | Known::PowerLoss { .. }
+            | Known::Restart { .. }
+            | Known::Move { .. }
+            | Known::ShutDown { .. }
+            | Known::Reset { .. }
+            | Known::ChangeMinIsr { .. }
+            | Known::TimeOut { .. }
+            | Known::Tick { .. }
+            | Known::ClockJump
+            | Known::ClockSetback
+            | Known::DeleteRecords { .. }
+            | Known::ControllerFailover
+            | Known::AskOldController { .. }
+            | Known::StepDown
+            | Known::Flush { .. }
+            | Known::Reassign { .. }
+            | Known::Send { .. }
+            | Known::CompleteReassignment
+            | Known::AlterDisk { .. }
+            | Known::Snapshot { .. }
+            | Known::RollBack { .. } => false,
         });
         if self.schedule.is_reversed {
             actions.reverse();

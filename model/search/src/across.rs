@@ -61,7 +61,7 @@ impl Statistics {
             bound: outcome.bound(),
             left: Some(outcome.verdict.left()),
             panic,
-            actions: outcome.counts.kinds.clone(),
+            actions: crate::action_counts(outcome.counts.kinds.iter().copied()),
             refused: outcome.counts.refused.clone(),
             memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
             bytes: Some(outcome.bytes),

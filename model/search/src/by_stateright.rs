@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use klog_terms::Action;
+use klog_terms::known::ActionKind;
 use klog_terms::witness::Witness;
 use levelwise::Bound;
 use levelwise::system::System as _;
@@ -35,7 +36,7 @@ struct Counters {
 
 /// A counter for each kind of action.
 #[derive(Debug)]
-struct ByKind([AtomicU64; Action::KINDS.len()]);
+struct ByKind([AtomicU64; ActionKind::ALL.len()]);
 
 impl Default for ByKind {
     fn default() -> Self {
@@ -113,7 +114,9 @@ impl Search {
             bound,
             left: bound.is_none().then_some(0),
             panic: None,
-            actions: counters.actions.0.iter().map(|count| count.load(Relaxed)).collect(),
+            actions: crate::action_counts(
+                counters.actions.0.iter().map(|count| count.load(Relaxed)),
+            ),
             refused: Vec::new(),
             memo: None,
             bytes: None,

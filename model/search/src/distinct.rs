@@ -8,6 +8,7 @@
 use std::sync::Mutex;
 
 use klog_terms::Action;
+use klog_terms::known::ActionKind;
 use levelwise::system::Actors;
 use levelwise::{Edits, Goal, Sink, Space, Until};
 
@@ -40,12 +41,12 @@ pub fn distinct_steps(system: &System, limits: &Limits) -> DistinctSteps {
     let mut paths = space.paths.into_inner().expect("not poisoned");
     paths.sort_unstable();
     figures.unique -= paths.len() as u64;
-    figures.actions.truncate(TO_STEP);
+    figures.actions = crate::action_counts(figures.actions.iter().copied().take(TO_STEP));
     DistinctSteps { figures, paths }
 }
 
 /// The kind of the edges that lead to distinct steps.
-const TO_STEP: usize = Action::KINDS.len();
+const TO_STEP: usize = ActionKind::ALL.len();
 
 /// Splits a row into the system's row and the path. A distinct step has only the path.
 fn split(row: &[u32]) -> (&[u32], &[u32]) {

@@ -346,7 +346,7 @@ pub struct Statistics {
     pub left: Option<u64>,
     /// A panic of the model, which ended the search.
     pub panic: Option<ModelPanic>,
-    /// How often each kind of action was taken.
+    /// How often each kind of action was taken, by [`Action::kind_index`].
     pub actions: Vec<u64>,
     /// How often each guard rejected a request or step; empty if the engine does not count this.
     pub refused: Vec<u64>,
@@ -379,7 +379,7 @@ impl Statistics {
             bound: outcome.bound(),
             left: Some(outcome.verdict.left()),
             panic,
-            actions: outcome.counts.kinds.clone(),
+            actions: action_counts(outcome.counts.kinds.iter().copied()),
             refused: outcome.counts.refused.clone(),
             memo: (outcome.memo != MemoStats::default()).then_some(outcome.memo),
             bytes: Some(outcome.bytes),
@@ -389,6 +389,16 @@ impl Statistics {
             trouble: None,
         }
     }
+}
+
+/// Collects a count for each kind of action. Released programs index [`Action::KINDS`] by the
+/// positions, so a newer kind has one only if it was taken.
+fn action_counts(counts: impl Iterator<Item = u64>) -> Vec<u64> {
+    let mut counts: Vec<u64> = counts.collect();
+    while counts.len() > Action::KINDS.len() && counts.last() == Some(&0) {
+        counts.pop();
+    }
+    counts
 }
 
 /// Explores every state or, given a goal, only searches for the shortest path to it.
@@ -551,13 +561,13 @@ impl Channels {
     fn names(self) -> Vec<String> {
         let pairs = (0..self.pairs()).map(|pair| (pair / self.nodes, pair % self.nodes));
         let named = |kind| pairs.clone().map(move |(one, other)| format!("{kind} {one} {other}"));
-        Action::KINDS.iter().flat_map(named).collect()
+        Action::kinds().iter().flat_map(named).collect()
     }
 
     /// Every channel of these action kinds.
     fn of_kinds(self, kinds: &[&str]) -> Kinds {
-        let all = 0..Action::KINDS.len() * self.pairs();
-        all.filter(|number| kinds.contains(&Action::KINDS[number / self.pairs()])).collect()
+        let all = 0..Action::kinds().len() * self.pairs();
+        all.filter(|number| kinds.contains(&Action::kinds()[number / self.pairs()])).collect()
     }
 
     /// Sums counts per channel into counts per action kind.

@@ -23,6 +23,7 @@ use klog_terms::RuleSet;
 use klog_terms::acks::weak_acks;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Unclean};
+use klog_terms::known::Known;
 use klog_terms::property::Property;
 use levelwise::system::{Actors, System as _};
 use levelwise::{Edits, Goal, Hit, MemoStats, Outcome, Sink, Space, apply_edits};
@@ -151,11 +152,48 @@ pub(super) struct Worker {
 /// shutting down the leader, or comparing logs. Before any other election, no active broker is
 /// eligible, so the only candidate is the broker that has just become eligible.
 fn has_choice(leader: Option<Node>, action: Action) -> bool {
-    match action {
-        Action::Fence { broker }
-        | Action::FenceRunning { broker }
-        | Action::ShutDown { broker } => leader == Some(broker),
-        _ => action == Action::ElectByLogs,
+    match Known::of(action) {
+        Known::Fence { broker } | Known::FenceRunning { broker } | Known::ShutDown { broker } => {
+            leader == Some(broker)
+        }
+        Known::ElectByLogs => true,
+        Known::Produce { .. }
+        | Known::DeliverFetch { .. }
+        | Known::DeliverFetchAnswer { .. }
+        | Known::Verdict { .. }
+        | Known::ApplyMetadata { .. }
+        | Known::LagCheck { .. }
+        | Known::DeliverAlterPartition { .. }
+        | Known::DeliverAlterPartitionAnswer { .. }
+        | Known::Crash { .. }
+        | Known::PowerLoss { .. }
+        | Known::Restart { .. }
+        | Known::Unfence { .. }
+        | Known::Move { .. }
+        | Known::Checkpoint { .. }
+        | Known::Stop { .. }
+        | Known::Reset { .. }
+        | Known::Resend { .. }
+        | Known::ChangeMinIsr { .. }
+        | Known::TimeOut { .. }
+        | Known::Truncate { .. }
+        | Known::Tick { .. }
+        | Known::ClockJump
+        | Known::ClockSetback
+        | Known::DeleteRecords { .. }
+        | Known::ControllerFailover
+        | Known::AskOldController { .. }
+        | Known::StepDown
+        | Known::Flush { .. }
+        | Known::Reassign { .. }
+        | Known::Send { .. }
+        | Known::CompleteReassignment
+        | Known::AlterDisk { .. }
+        | Known::Object { .. }
+        | Known::ReportRecords { .. }
+        | Known::BeginEpoch { .. }
+        | Known::Snapshot { .. }
+        | Known::RollBack { .. } => false,
     }
 }
 

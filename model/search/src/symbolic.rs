@@ -25,6 +25,7 @@ mod views;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use klog_terms::Action;
 use klog_terms::property::Property;
 use levelwise::{Bound, Until, panic_message};
 
@@ -98,9 +99,11 @@ fn complete(first: SearchResult, system: &System, target: Target, limits: &Limit
     };
     let reached = phases::reach(system, open, limits, &is_enough);
     paths.extend(reached.paths);
-    for (kind, count) in figures.actions.iter_mut().enumerate() {
-        *count = (*count).max(reached.kinds >> kind & 1);
-    }
+    let least_count = |kind: usize| {
+        let counted = figures.actions.get(kind).copied().unwrap_or(0);
+        counted.max(reached.kinds >> kind & 1)
+    };
+    figures.actions = crate::action_counts((0..Action::kinds().len()).map(least_count));
     SearchResult {
         paths,
         reached: reached.goals,

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use klog_terms::action::{CONTROLLER, Connection, Node};
+use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::trace::DiscardedMessage;
 use klog_terms::{Action, Envelope, ProcessState, Step, Trace};
@@ -181,40 +182,56 @@ pub fn node_of(action: Action) -> Node {
 
 /// Returns the node at which a step happens, and the channel it receives from, if any.
 fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
-    match action {
-        Action::DeliverFetch { from, to, connection } => {
-            (to, Some((from, connection, Kind::Fetch)))
-        }
-        Action::DeliverFetchAnswer { from, to } => {
+    match Known::of(action) {
+        Known::DeliverFetch { from, to, connection } => (to, Some((from, connection, Kind::Fetch))),
+        Known::DeliverFetchAnswer { from, to } => {
             (to, Some((from, Connection::Open, Kind::FetchAnswer)))
         }
-        Action::DeliverAlterPartition { from, connection } => {
+        Known::DeliverAlterPartition { from, connection } => {
             (CONTROLLER, Some((from, connection, Kind::AlterPartition)))
         }
-        Action::AskOldController { from } => {
+        Known::AskOldController { from } => {
             (CONTROLLER, Some((from, Connection::Open, Kind::AlterPartition)))
         }
-        Action::DeliverAlterPartitionAnswer { to } => {
+        Known::DeliverAlterPartitionAnswer { to } => {
             (to, Some((CONTROLLER, Connection::Open, Kind::AlterPartitionAnswer)))
         }
-        Action::Produce { broker, .. }
-        | Action::Send { broker, .. }
-        | Action::Verdict { broker }
-        | Action::ApplyMetadata { broker, .. }
-        | Action::LagCheck { broker }
-        | Action::Crash { broker }
-        | Action::PowerLoss { broker, .. }
-        | Action::Restart { broker }
-        | Action::Stop { broker }
-        | Action::Resend { broker }
-        | Action::TimeOut { broker }
-        | Action::Truncate { broker }
-        | Action::Tick { broker }
-        | Action::Reset { other: broker, .. }
-        | Action::DeleteRecords { broker, .. }
-        | Action::Flush { broker }
-        | Action::Checkpoint { broker } => (broker, None),
-        _ => (CONTROLLER, None),
+        Known::Produce { broker, .. }
+        | Known::Send { broker, .. }
+        | Known::Verdict { broker }
+        | Known::ApplyMetadata { broker, .. }
+        | Known::LagCheck { broker }
+        | Known::Crash { broker }
+        | Known::PowerLoss { broker, .. }
+        | Known::Restart { broker }
+        | Known::Stop { broker }
+        | Known::Resend { broker }
+        | Known::TimeOut { broker }
+        | Known::Truncate { broker }
+        | Known::Tick { broker }
+        | Known::Reset { other: broker, .. }
+        | Known::DeleteRecords { broker, .. }
+        | Known::Flush { broker }
+        | Known::Checkpoint { broker } => (broker, None),
+        Known::Fence { .. }
+        | Known::Unfence { .. }
+        | Known::Move { .. }
+        | Known::FenceRunning { .. }
+        | Known::ShutDown { .. }
+        | Known::ChangeMinIsr { .. }
+        | Known::ClockJump
+        | Known::ClockSetback
+        | Known::ControllerFailover
+        | Known::StepDown
+        | Known::Reassign { .. }
+        | Known::ElectByLogs
+        | Known::CompleteReassignment
+        | Known::AlterDisk { .. }
+        | Known::Object { .. }
+        | Known::ReportRecords { .. }
+        | Known::BeginEpoch { .. }
+        | Known::Snapshot { .. }
+        | Known::RollBack { .. } => (CONTROLLER, None),
     }
 }
 

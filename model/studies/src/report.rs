@@ -328,7 +328,7 @@ fn run_once(
     let started = Instant::now();
     let (goals, found) = job::search(job, limits, files, is_audit)?;
     let properties = goals.into_iter().map(|goal| row(job, &found, goal)).collect();
-    let names = (Action::KINDS, &Partition::guard_names()[..]);
+    let names = (Action::kinds(), &Partition::guard_names()[..]);
     let ended_at_violation =
         job.only.and_then(Goal::of).is_none() && found.figures.bound == Some(Bound::Goal);
     let mut report = Report::new(job::subject(job), found.figures, names, properties, started);

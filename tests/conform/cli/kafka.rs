@@ -441,7 +441,7 @@ impl Survey<'_> {
         all.difference(&self.classes)
             .try_for_each(|class| writeln!(out, "  not covered: {class}"))?;
         let is_missing = |kind: &&str| !self.classes.iter().any(|class| class.kind() == *kind);
-        let missing: Vec<&str> = Action::KINDS.iter().copied().filter(is_missing).collect();
+        let missing: Vec<&str> = Action::kinds().iter().copied().filter(is_missing).collect();
         writeln!(out, "kinds of steps that did not occur: {}", missing.join(", "))
     }
 

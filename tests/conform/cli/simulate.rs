@@ -237,7 +237,7 @@ fn compare_coverage(args: &Args, bounds: &[Bounds]) -> Output {
         Format::Human => both
             .map(|(name, coverage)| {
                 let Coverage { kinds, classes, steps, .. } = coverage;
-                let (kinds, all, classes) = (kinds.len(), Action::KINDS.len(), classes.len());
+                let (kinds, all, classes) = (kinds.len(), Action::kinds().len(), classes.len());
                 let (covered, core) = (of_core(coverage), core.len());
                 format!(
                     "{name}: {steps} steps, {kinds} of {all} kinds, {classes} classes of steps, \

@@ -105,7 +105,7 @@ pub fn cause(finding: Finding, trace: &Trace) -> Option<Cause> {
     let mut before = usize::MAX;
     while steps.len() < before {
         before = steps.len();
-        for &kind in Action::KINDS {
+        for &kind in Action::kinds() {
             let others: Vec<Action> =
                 steps.iter().copied().filter(|it| it.kind() != kind).collect();
             steps = path_to_finding(&kafka, &others).unwrap_or(steps);

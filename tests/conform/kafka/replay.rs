@@ -11,6 +11,7 @@ use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_search::system::System;
 use klog_terms::diff::{Difference, diff};
+use klog_terms::known::Known;
 use klog_terms::{Action, Step, Trace};
 use serde_json::{Value, json};
 
@@ -193,35 +194,34 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
 
 /// The rules of docs/protocol.md that govern a kind of step.
 pub fn rules_of(action: Action) -> &'static str {
-    use Action as A;
-    match action {
-        A::Produce { .. } => "A1 to A7, H1 to H5",
-        A::Verdict { .. } | A::TimeOut { .. } => "V1 to V4",
-        A::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
-        A::DeliverFetchAnswer { .. } | A::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
-        A::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
-        A::ElectByLogs => "Y2 to Y7",
-        A::CompleteReassignment => "J12",
-        A::AlterDisk { .. } | A::Object { .. } | A::ReportRecords { .. } => "W1 to W5",
-        A::BeginEpoch { .. } => "EP1",
-        A::Snapshot { .. } | A::RollBack { .. } => "Y1",
-        A::LagCheck { .. } | A::Tick { .. } => "S1 to S3, C1",
-        A::ClockJump | A::ClockSetback => "C1",
-        A::DeliverAlterPartition { .. } | A::AskOldController { .. } => "18, K1, Z1, Z2",
-        A::DeliverAlterPartitionAnswer { .. } => "R0 to R4, H5",
-        A::Reset { .. } | A::Resend { .. } => "R4, P1, Q1",
-        A::Crash { .. } | A::PowerLoss { .. } | A::Stop { .. } => "D3, D5",
-        A::Checkpoint { .. } | A::Flush { .. } => "D1, D2",
-        A::DeleteRecords { .. } => "G5",
-        A::Restart { .. } => "BR1, BR2, D1",
-        A::Fence { .. } | A::FenceRunning { .. } | A::Unfence { .. } | A::ShutDown { .. } => {
-            "BR3 to BR7, O1 to O6, Z1 to Z3"
-        }
-        A::Move { .. } | A::ControllerFailover | A::StepDown => "K1",
-        A::ChangeMinIsr { .. } => "Z4, Z5",
-        A::Reassign { .. } => "J1 to J6",
-        A::Send { .. } => "A8, A9",
-        _ => "not listed for this kind of step",
+    match Known::of(action) {
+        Known::Produce { .. } => "A1 to A7, H1 to H5",
+        Known::Verdict { .. } | Known::TimeOut { .. } => "V1 to V4",
+        Known::DeliverFetch { .. } => "F1 to F7, U1 to U4, E1, H1 to H5",
+        Known::DeliverFetchAnswer { .. } | Known::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
+        Known::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
+        Known::ElectByLogs => "Y2 to Y7",
+        Known::CompleteReassignment => "J12",
+        Known::AlterDisk { .. } | Known::Object { .. } | Known::ReportRecords { .. } => "W1 to W5",
+        Known::BeginEpoch { .. } => "EP1",
+        Known::Snapshot { .. } | Known::RollBack { .. } => "Y1",
+        Known::LagCheck { .. } | Known::Tick { .. } => "S1 to S3, C1",
+        Known::ClockJump | Known::ClockSetback => "C1",
+        Known::DeliverAlterPartition { .. } | Known::AskOldController { .. } => "18, K1, Z1, Z2",
+        Known::DeliverAlterPartitionAnswer { .. } => "R0 to R4, H5",
+        Known::Reset { .. } | Known::Resend { .. } => "R4, P1, Q1",
+        Known::Crash { .. } | Known::PowerLoss { .. } | Known::Stop { .. } => "D3, D5",
+        Known::Checkpoint { .. } | Known::Flush { .. } => "D1, D2",
+        Known::DeleteRecords { .. } => "G5",
+        Known::Restart { .. } => "BR1, BR2, D1",
+        Known::Fence { .. }
+        | Known::FenceRunning { .. }
+        | Known::Unfence { .. }
+        | Known::ShutDown { .. } => "BR3 to BR7, O1 to O6, Z1 to Z3",
+        Known::Move { .. } | Known::ControllerFailover | Known::StepDown => "K1",
+        Known::ChangeMinIsr { .. } => "Z4, Z5",
+        Known::Reassign { .. } => "J1 to J6",
+        Known::Send { .. } => "A8, A9",
     }
 }
 

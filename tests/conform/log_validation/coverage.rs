@@ -34,7 +34,7 @@ const DELIVERIES: [&str; 5] = [
 /// What simulations have covered so far.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
-    /// Kinds of action, as indices into [`Action::KINDS`].
+    /// Kinds of action, as indices into [`Action::kinds`].
     pub kinds: BTreeSet<usize>,
     /// The classes of the steps that were logged as events.
     pub classes: BTreeSet<Class>,
@@ -143,7 +143,7 @@ impl Explorer<'_, '_> {
         let mut kinds: Vec<usize> = enabled.iter().map(Action::kind_index).collect();
         kinds.sort_unstable();
         kinds.dedup();
-        let weight = |kind: usize| if DELIVERIES.contains(&Action::KINDS[kind]) { 4 } else { 1 };
+        let weight = |kind: usize| if DELIVERIES.contains(&Action::kinds()[kind]) { 4 } else { 1 };
         let kind = self.rng.weighted(&kinds, weight)?;
         enabled.retain(|action| action.kind_index() == kind);
         Some(enabled[self.rng.below(enabled.len())])

@@ -8,6 +8,7 @@ use klog_replay::adapter::{AdapterError, Cluster, FrameId, InFlightMessage, Step
 use klog_sim::rng::SplitMix64;
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::{Bounds, Budget, Clock, Interleaving, Metadata};
+use klog_terms::known::Known;
 use klog_terms::view::Session;
 use klog_terms::{
     Action, BrokerView, ClientResponse, ControllerView, Envelope, Message, MetadataVersion,
@@ -425,52 +426,64 @@ impl Simulation {
             time: self.count_shared(broker, broker),
             says,
         };
-        Ok(match action {
-            Action::DeliverFetch { .. }
-            | Action::DeliverFetchAnswer { .. }
-            | Action::DeliverAlterPartition { .. }
-            | Action::DeliverAlterPartitionAnswer { .. } => {
+        Ok(match Known::of(action) {
+            Known::DeliverFetch { .. }
+            | Known::DeliverFetchAnswer { .. }
+            | Known::DeliverAlterPartition { .. }
+            | Known::DeliverAlterPartitionAnswer { .. } => {
                 let (from, number) = delivered.ok_or_else(unread)?;
                 EventKind::Message { from, number }
             }
-            Action::AskOldController { .. } => {
+            Known::AskOldController { .. } => {
                 let (from, number) = delivered.ok_or_else(unread)?;
                 EventKind::OldMessage { from, number }
             }
-            Action::Produce { acks, .. } => {
+            Known::Produce { acks, .. } => {
                 self.produce_requests += 1;
                 EventKind::Produce { number: self.produce_requests, acks }
             }
-            Action::Unfence { broker } => heartbeat(broker, HeartbeatKind::CaughtUp),
-            Action::ShutDown { broker } => heartbeat(broker, HeartbeatKind::ShutsDown),
-            Action::Stop { broker } => heartbeat(broker, HeartbeatKind::MayStop),
-            Action::Restart { broker } => {
+            Known::Unfence { broker } => heartbeat(broker, HeartbeatKind::CaughtUp),
+            Known::ShutDown { broker } => heartbeat(broker, HeartbeatKind::ShutsDown),
+            Known::Stop { broker } => heartbeat(broker, HeartbeatKind::MayStop),
+            Known::Restart { broker } => {
                 let life = self.brokers[usize::from(broker) - 1].broker_epoch;
                 EventKind::Registered { broker, life }
             }
-            Action::Reset { one, other } => {
+            Known::Reset { one, other } => {
                 EventKind::Disconnected { one, other, time: self.count_shared(one, other) }
             }
-            Action::ClockJump => EventKind::ClockJump { time: self.count_shared(0, 0) },
-            Action::ClockSetback => EventKind::ClockSetback { time: self.count_shared(0, 0) },
-            Action::ApplyMetadata { records, .. } => EventKind::Metadata { records },
-            Action::Verdict { .. } => EventKind::CompleteProduces,
-            Action::LagCheck { .. } | Action::Tick { .. } => EventKind::CheckLag,
-            Action::Resend { .. } => EventKind::ResendProposal,
-            Action::TimeOut { .. } => EventKind::ExpireProduces,
-            Action::Checkpoint { .. } => EventKind::Checkpoint,
-            Action::Flush { .. } => EventKind::Flush,
-            Action::DeleteRecords { to, .. } => EventKind::DeleteRecords { to },
-            Action::Crash { .. } => EventKind::Crash,
-            Action::PowerLoss { keep, .. } => EventKind::PowerLoss { keep },
-            Action::Fence { broker } | Action::FenceRunning { broker } => {
+            Known::ClockJump => EventKind::ClockJump { time: self.count_shared(0, 0) },
+            Known::ClockSetback => EventKind::ClockSetback { time: self.count_shared(0, 0) },
+            Known::ApplyMetadata { records, .. } => EventKind::Metadata { records },
+            Known::Verdict { .. } => EventKind::CompleteProduces,
+            Known::LagCheck { .. } | Known::Tick { .. } => EventKind::CheckLag,
+            Known::Resend { .. } => EventKind::ResendProposal,
+            Known::TimeOut { .. } => EventKind::ExpireProduces,
+            Known::Checkpoint { .. } => EventKind::Checkpoint,
+            Known::Flush { .. } => EventKind::Flush,
+            Known::DeleteRecords { to, .. } => EventKind::DeleteRecords { to },
+            Known::Crash { .. } => EventKind::Crash,
+            Known::PowerLoss { keep, .. } => EventKind::PowerLoss { keep },
+            Known::Fence { broker } | Known::FenceRunning { broker } => {
                 EventKind::SessionExpired { broker }
             }
-            Action::Move { to } => EventKind::Move { to },
-            Action::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
-            Action::ControllerFailover => EventKind::TakeOver,
-            Action::StepDown => EventKind::StepDown,
-            _ => return Err(AdapterError::Internal(format!("{action}: no step"))),
+            Known::Move { to } => EventKind::Move { to },
+            Known::ChangeMinIsr { to } => EventKind::ChangeMinIsr { to },
+            Known::ControllerFailover => EventKind::TakeOver,
+            Known::StepDown => EventKind::StepDown,
+            Known::Truncate { .. }
+            | Known::Reassign { .. }
+            | Known::Send { .. }
+            | Known::ElectByLogs
+            | Known::CompleteReassignment
+            | Known::AlterDisk { .. }
+            | Known::Object { .. }
+            | Known::ReportRecords { .. }
+            | Known::BeginEpoch { .. }
+            | Known::Snapshot { .. }
+            | Known::RollBack { .. } => {
+                return Err(AdapterError::Internal(format!("{action}: no step")));
+            }
         })
     }
 }

@@ -12,6 +12,7 @@ use klog_search::system::{Outcome, System};
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Bounds;
 use klog_terms::diff::diff;
+use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::{Action, BrokerView, Connection, Envelope, World};
 
@@ -333,61 +334,68 @@ fn inputs<'a>(
         let up = (1..).take(after.actors() - 2).filter(|n| before.is_reachable(*n));
         Some(up.map(|n| (n, input)).collect())
     };
-    match action {
-        Action::Produce { broker, acks } => {
+    match Known::of(action) {
+        Known::Produce { broker, acks } => {
             // The first values belong to the idempotent producer, if there is one beside this one.
             let batches = if bounds.has_two_producers() { bounds.records } else { 0 };
             one(broker, Input::Produce { value: batches + before.client().produced + 1, acks })
         }
-        Action::DeliverFetch { from, to, connection } => {
+        Known::DeliverFetch { from, to, connection } => {
             delivered(from, to, connection, Kind::Fetch)
         }
-        Action::DeliverFetchAnswer { from, to } => {
+        Known::DeliverFetchAnswer { from, to } => {
             delivered(from, to, Connection::Open, Kind::FetchAnswer)
         }
-        Action::DeliverAlterPartitionAnswer { to } => {
+        Known::DeliverAlterPartitionAnswer { to } => {
             delivered(CONTROLLER, to, Connection::Open, Kind::AlterPartitionAnswer)
         }
-        Action::ApplyMetadata { broker, records } => {
+        Known::ApplyMetadata { broker, records } => {
             let newest = network::unread(before, broker).nth(usize::from(records) - 1)?;
             one(broker, Input::Metadata(network::image_of(newest)))
         }
-        Action::Verdict { broker } => one(broker, Input::AnswerProduces),
-        Action::TimeOut { broker } => one(broker, Input::TimeOut),
-        Action::LagCheck { broker } | Action::Tick { broker } => one(broker, Input::CheckLag),
-        Action::Resend { broker } => one(broker, Input::Resend),
-        Action::Reset { one, other } => {
+        Known::Verdict { broker } => one(broker, Input::AnswerProduces),
+        Known::TimeOut { broker } => one(broker, Input::TimeOut),
+        Known::LagCheck { broker } | Known::Tick { broker } => one(broker, Input::CheckLag),
+        Known::Resend { broker } => one(broker, Input::Resend),
+        Known::Reset { one, other } => {
             let ends = [(one, other), (other, one)].into_iter().filter(|(me, _)| *me != CONTROLLER);
             Some(ends.map(|(me, from)| (me, Input::Disconnected { from })).collect())
         }
-        Action::DeleteRecords { broker, to } => one(broker, Input::DeleteRecords { to }),
-        Action::Checkpoint { broker } => one(broker, Input::Checkpoint),
-        Action::Flush { broker } => one(broker, Input::Flush),
-        Action::ClockJump => all(Input::ClockJump),
-        Action::ClockSetback => all(Input::ClockSetback),
-        Action::Crash { broker } => one(broker, Input::Crash),
-        Action::PowerLoss { broker, keep } => one(broker, Input::PowerLoss { keep }),
-        Action::Stop { broker } => one(broker, Input::Stop),
-        Action::Restart { broker } => {
+        Known::DeleteRecords { broker, to } => one(broker, Input::DeleteRecords { to }),
+        Known::Checkpoint { broker } => one(broker, Input::Checkpoint),
+        Known::Flush { broker } => one(broker, Input::Flush),
+        Known::ClockJump => all(Input::ClockJump),
+        Known::ClockSetback => all(Input::ClockSetback),
+        Known::Crash { broker } => one(broker, Input::Crash),
+        Known::PowerLoss { broker, keep } => one(broker, Input::PowerLoss { keep }),
+        Known::Stop { broker } => one(broker, Input::Stop),
+        Known::Restart { broker } => {
             let broker_epoch = after.controller().image.registered(broker).epoch;
             one(broker, Input::Restart { broker_epoch })
         }
-        Action::DeliverAlterPartition { .. }
-        | Action::Fence { .. }
-        | Action::Unfence { .. }
-        | Action::FenceRunning { .. }
-        | Action::ShutDown { .. }
-        | Action::Move { .. }
-        | Action::ChangeMinIsr { .. }
-        | Action::Reassign { .. }
-        | Action::ControllerFailover
-        | Action::AskOldController { .. }
-        | Action::ElectByLogs
-        | Action::CompleteReassignment
-        | Action::StepDown => Some(Vec::new()),
+        Known::DeliverAlterPartition { .. }
+        | Known::Fence { .. }
+        | Known::Unfence { .. }
+        | Known::FenceRunning { .. }
+        | Known::ShutDown { .. }
+        | Known::Move { .. }
+        | Known::ChangeMinIsr { .. }
+        | Known::Reassign { .. }
+        | Known::ControllerFailover
+        | Known::AskOldController { .. }
+        | Known::ElectByLogs
+        | Known::CompleteReassignment
+        | Known::StepDown => Some(Vec::new()),
         // `Input` has no variant for the other actions, such as a truncation in a step of its own,
         // or the batch of an idempotent producer.
-        _ => None,
+        Known::Truncate { .. }
+        | Known::Send { .. }
+        | Known::AlterDisk { .. }
+        | Known::Object { .. }
+        | Known::ReportRecords { .. }
+        | Known::BeginEpoch { .. }
+        | Known::Snapshot { .. }
+        | Known::RollBack { .. } => None,
     }
 }
 

@@ -41,6 +41,7 @@ use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
 use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::bounds::{self, Bounds, Interleaving};
+use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::{
     Action, ClientResponse, Connection, Envelope, MetadataVersion, RuleSet, Step, Trace,
@@ -246,72 +247,69 @@ impl<D: Storage> Cluster<D> {
     }
 
     fn act(&mut self, action: Action, output: &mut StepOutput) -> Result<(), AdapterError> {
-        match action {
-            Action::Produce { broker, acks } => self.produce(broker, acks, output),
-            Action::Send { broker, value } => self.send_idempotent(broker, value, output),
-            Action::DeliverFetch { from, to, connection } => {
+        match Known::of(action) {
+            Known::Produce { broker, acks } => self.produce(broker, acks, output),
+            Known::Send { broker, value } => self.send_idempotent(broker, value, output),
+            Known::DeliverFetch { from, to, connection } => {
                 self.deliver((from, to, connection, Kind::Fetch), output)
             }
-            Action::DeliverFetchAnswer { from, to } => {
+            Known::DeliverFetchAnswer { from, to } => {
                 self.deliver((from, to, Connection::Open, Kind::FetchAnswer), output)
             }
-            Action::Verdict { broker } => {
+            Known::Verdict { broker } => {
                 self.dispatch(broker, BrokerInput::CompleteProduces, output)
             }
-            Action::ApplyMetadata { broker, records } => {
+            Known::ApplyMetadata { broker, records } => {
                 self.apply_metadata(broker, records, output)
             }
-            Action::ElectByLogs => self.recover(),
-            Action::LagCheck { broker } | Action::Tick { broker } => {
+            Known::ElectByLogs => self.recover(),
+            Known::LagCheck { broker } | Known::Tick { broker } => {
                 self.time.check(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)
             }
-            Action::Resend { broker } => self.dispatch(broker, BrokerInput::ResendProposal, output),
-            Action::TimeOut { broker } => {
-                self.dispatch(broker, BrokerInput::ExpireProduces, output)
-            }
-            Action::DeliverAlterPartition { from, connection } => {
+            Known::Resend { broker } => self.dispatch(broker, BrokerInput::ResendProposal, output),
+            Known::TimeOut { broker } => self.dispatch(broker, BrokerInput::ExpireProduces, output),
+            Known::DeliverAlterPartition { from, connection } => {
                 self.deliver((from, CONTROLLER, connection, Kind::AlterPartition), output)
             }
-            Action::DeliverAlterPartitionAnswer { to } => {
+            Known::DeliverAlterPartitionAnswer { to } => {
                 let kind = Kind::AlterPartitionAnswer;
                 self.deliver((CONTROLLER, to, Connection::Open, kind), output)
             }
-            Action::Crash { broker } => self.crash(broker, None),
-            Action::PowerLoss { broker, keep } => self.crash(broker, Some(keep)),
-            Action::Restart { broker } => self.restart(broker),
-            Action::Flush { broker } => self.flush(broker),
-            Action::Stop { broker } => self.stop(broker),
-            Action::Reset { one, other } => self.reset(one, other, output),
-            Action::Fence { broker } => self.fence(broker, Alive::No),
-            Action::FenceRunning { broker } => self.fence(broker, Alive::Yes),
-            Action::ShutDown { broker } => self.shut_down(broker),
-            Action::ChangeMinIsr { to } => self.change_min_isr(to),
-            Action::Reassign { to } => self.reassign(to),
-            Action::CompleteReassignment => self.complete_reassignment(),
-            Action::Truncate { broker } => Err(AdapterError::not_enabled(format!(
+            Known::Crash { broker } => self.crash(broker, None),
+            Known::PowerLoss { broker, keep } => self.crash(broker, Some(keep)),
+            Known::Restart { broker } => self.restart(broker),
+            Known::Flush { broker } => self.flush(broker),
+            Known::Stop { broker } => self.stop(broker),
+            Known::Reset { one, other } => self.reset(one, other, output),
+            Known::Fence { broker } => self.fence(broker, Alive::No),
+            Known::FenceRunning { broker } => self.fence(broker, Alive::Yes),
+            Known::ShutDown { broker } => self.shut_down(broker),
+            Known::ChangeMinIsr { to } => self.change_min_isr(to),
+            Known::Reassign { to } => self.reassign(to),
+            Known::CompleteReassignment => self.complete_reassignment(),
+            Known::Truncate { broker } => Err(AdapterError::not_enabled(format!(
                 "b{broker} has already truncated its log: truncation is not a separate step here"
             ))),
-            Action::ClockJump | Action::ClockSetback => {
+            Known::ClockJump | Known::ClockSetback => {
                 // On every broker, moving the clock changes which timestamps are within
                 // `replica.lag.time.max.ms`.
                 self.touched = u32::MAX;
                 self.time.shift(action)
             }
-            Action::ControllerFailover => self.fail_over(),
-            Action::AskOldController { from } => self.deliver_to_old_controller(from, output),
-            Action::StepDown => self.step_down(),
-            Action::Unfence { broker } => self.unfence(broker),
-            Action::Move { to } => self.move_leader(to),
-            Action::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
-            Action::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
-            Action::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
-            Action::Snapshot { broker } => self.take_snapshot(broker),
-            Action::RollBack { broker, end } => self.roll_back(broker, end),
-            Action::BeginEpoch { broker }
-            | Action::Object { broker }
-            | Action::ReportRecords { broker } => self.check(broker),
-            _ => Err(AdapterError::Internal(format!("{action}: the adapter has no such step"))),
+            Known::ControllerFailover => self.fail_over(),
+            Known::AskOldController { from } => self.deliver_to_old_controller(from, output),
+            Known::StepDown => self.step_down(),
+            Known::Unfence { broker } => self.unfence(broker),
+            Known::Move { to } => self.move_leader(to),
+            Known::DeleteRecords { broker, to } => self.delete_records(broker, to, output),
+            Known::Checkpoint { broker } => self.node(broker)?.checkpoint_hw().map_err(Into::into),
+            Known::AlterDisk { broker, start, end } => self.alter_disk(broker, start, end),
+            Known::Snapshot { broker } => self.take_snapshot(broker),
+            Known::RollBack { broker, end } => self.roll_back(broker, end),
+            Known::BeginEpoch { broker }
+            | Known::Object { broker }
+            | Known::ReportRecords { broker } => self.check(broker),
         }
     }
 

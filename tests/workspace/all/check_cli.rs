@@ -521,7 +521,7 @@ fn the_lists_name_what_there_is() {
         ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
         ("cases", klog_studies::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
-        ("actions", klog_terms::Action::KINDS.len()),
+        ("actions", klog_terms::Action::kinds().len()),
         ("traces", recorded().len()),
     ] {
         let (code, out, err) = check(&["list", what]);
@@ -586,7 +586,7 @@ fn the_standard_suite_passes_takes_every_action_and_keeps_its_counts() {
     let document = document(&[]);
     assert_eq!(document["exit"], 0);
     let runs = document["runs"].as_array().expect("a list of runs");
-    for kind in klog_terms::Action::KINDS {
+    for kind in klog_terms::Action::kinds() {
         assert!(runs.iter().any(|run| run["actions"][kind].as_u64() > Some(0)), "no {kind}");
     }
     let columns = ["scenario", "protocol", "verdict", "unique", "outside_claim", "depth"];

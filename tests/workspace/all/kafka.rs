@@ -159,7 +159,7 @@ fn walks_depend_on_their_seed_alone_and_take_every_kind_of_step_that_the_kafka_m
     assert!(walk(7) == walk(7) && walk(7) != walk(41));
     let steps = (0..68).flat_map(|seed| actions(&walk(seed)));
     let taken: BTreeSet<&str> = steps.map(|action| action.kind()).collect();
-    let mut missing = Action::KINDS.to_vec();
+    let mut missing = Action::kinds().to_vec();
     missing.retain(|kind| !taken.contains(kind));
     let of_klog = [
         "elect-by-logs",

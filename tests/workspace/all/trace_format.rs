@@ -144,7 +144,7 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::Snapshot { broker: 1 },
         Action::RollBack { broker: 1, end: 0 },
     ];
-    assert_eq!(samples.len(), Action::KINDS.len());
+    assert_eq!(samples.len(), Action::kinds().len());
     for (index, action) in samples.iter().enumerate() {
         let json = serde_json::to_value(action).unwrap();
         assert_eq!(action.kind_index(), index);

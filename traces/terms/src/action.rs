@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::assignment::BrokerSet;
 use crate::is_default;
+use crate::known::ActionKind;
 
 /// A node id: brokers are 1, 2, 3, ... and [`CONTROLLER`] is 0.
 pub type Node = u8;
@@ -187,97 +188,16 @@ pub enum Action {
 }
 
 impl Action {
-    /// The name of each kind of action.
-    pub const KINDS: &'static [&'static str] = &[
-        "produce",
-        "deliver-fetch",
-        "deliver-fetch-answer",
-        "verdict",
-        "apply-metadata",
-        "lag-check",
-        "deliver-alter-partition",
-        "deliver-alter-partition-answer",
-        "crash",
-        "power-loss",
-        "restart",
-        "fence",
-        "unfence",
-        "move",
-        "checkpoint",
-        "fence-running",
-        "shut-down",
-        "stop",
-        "reset",
-        "resend",
-        "change-min-isr",
-        "time-out",
-        "truncate",
-        "tick",
-        "clock-jump",
-        "clock-setback",
-        "delete-records",
-        "controller-failover",
-        "ask-old-controller",
-        "step-down",
-        "flush",
-        "reassign",
-        "send",
-        "elect-by-logs",
-        "complete-reassignment",
-        "alter-disk",
-        "object",
-        "report-records",
-        "begin-epoch",
-        "snapshot",
-        "roll-back",
-    ];
+    /// The name of each kind of action. A later version may append some.
+    pub fn kinds() -> &'static [&'static str] {
+        ActionKind::NAMES
+    }
 
-    /// Index of this action's kind in [`Action::KINDS`].
+    /// The index of this action's kind in [`Action::kinds`]. It is also one of [`Action::KINDS`],
+    /// unless the caller has asked for a kind of action that is newer than that list.
     #[inline]
     pub fn kind_index(&self) -> usize {
-        match self {
-            Self::Produce { .. } => 0,
-            Self::DeliverFetch { .. } => 1,
-            Self::DeliverFetchAnswer { .. } => 2,
-            Self::Verdict { .. } => 3,
-            Self::ApplyMetadata { .. } => 4,
-            Self::LagCheck { .. } => 5,
-            Self::DeliverAlterPartition { .. } => 6,
-            Self::DeliverAlterPartitionAnswer { .. } => 7,
-            Self::Crash { .. } => 8,
-            Self::PowerLoss { .. } => 9,
-            Self::Restart { .. } => 10,
-            Self::Fence { .. } => 11,
-            Self::Unfence { .. } => 12,
-            Self::Move { .. } => 13,
-            Self::Checkpoint { .. } => 14,
-            Self::FenceRunning { .. } => 15,
-            Self::ShutDown { .. } => 16,
-            Self::Stop { .. } => 17,
-            Self::Reset { .. } => 18,
-            Self::Resend { .. } => 19,
-            Self::ChangeMinIsr { .. } => 20,
-            Self::TimeOut { .. } => 21,
-            Self::Truncate { .. } => 22,
-            Self::Tick { .. } => 23,
-            Self::ClockJump => 24,
-            Self::ClockSetback => 25,
-            Self::DeleteRecords { .. } => 26,
-            Self::ControllerFailover => 27,
-            Self::AskOldController { .. } => 28,
-            Self::StepDown => 29,
-            Self::Flush { .. } => 30,
-            Self::Reassign { .. } => 31,
-            Self::Send { .. } => 32,
-            Self::ElectByLogs => 33,
-            Self::CompleteReassignment => 34,
-            Self::AlterDisk { .. } => 35,
-            Self::Object { .. } => 36,
-            Self::ReportRecords { .. } => 37,
-            Self::BeginEpoch { .. } => 38,
-            Self::Snapshot { .. } => 39,
-            Self::RollBack { .. } => 40,
-        }
+        ActionKind::of(*self) as usize
     }
 
     /// The nodes that the action names, if any. A single node is returned twice.
@@ -352,7 +272,7 @@ impl Action {
     /// The kind's name, as in the `kind` field of a trace.
     #[inline]
     pub fn kind(&self) -> &'static str {
-        Self::KINDS[self.kind_index()]
+        ActionKind::of(*self).name()
     }
 }
 

@@ -361,7 +361,30 @@ impl Budget {
             Action::Flush { .. } => Self::Flushes,
             Action::Reassign { .. } => Self::Reassignments,
             Action::Send { .. } => Self::Sends,
-            _ => return None,
+            Action::Produce { .. }
+            | Action::DeliverFetch { .. }
+            | Action::DeliverFetchAnswer { .. }
+            | Action::Verdict { .. }
+            | Action::ApplyMetadata { .. }
+            | Action::DeliverAlterPartition { .. }
+            | Action::DeliverAlterPartitionAnswer { .. }
+            | Action::Restart { .. }
+            | Action::Fence { .. }
+            | Action::Unfence { .. }
+            | Action::Stop { .. }
+            | Action::Resend { .. }
+            | Action::Truncate { .. }
+            | Action::Tick { .. }
+            | Action::AskOldController { .. }
+            | Action::StepDown
+            | Action::ElectByLogs
+            | Action::CompleteReassignment
+            | Action::AlterDisk { .. }
+            | Action::Object { .. }
+            | Action::ReportRecords { .. }
+            | Action::BeginEpoch { .. }
+            | Action::Snapshot { .. }
+            | Action::RollBack { .. } => return None,
         })
     }
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::{Acks, Action, Node};
 use crate::bounds::{Elr, Unclean};
+use crate::known::ActionKind;
 use crate::message::{ClientResponse, Image};
 use crate::trace::CommittedRecord;
 use crate::view::{BrokerView, Policy, ProcessState, Record, World};
@@ -146,7 +147,7 @@ impl Ghost {
             !std::ptr::eq(old, new) && affects_ghost(old, new)
         };
         old.leader_epoch != new.leader_epoch
-            || matches!(action, Action::RollBack { .. })
+            || always_affects_ghost(action)
             || shares_epoch(old, new)
             || acknowledges_or_rejects(action, responses)
             || after.nodes().any(affects)
@@ -396,6 +397,54 @@ impl Ghost {
             held.push(by);
         }
         self.held = held;
+    }
+}
+
+/// Whether the ghost state must note this action, even if it changes no log, epoch or response.
+#[inline]
+fn always_affects_ghost(action: Action) -> bool {
+    match ActionKind::of(action) {
+        ActionKind::RollBack => true,
+        ActionKind::Produce
+        | ActionKind::DeliverFetch
+        | ActionKind::DeliverFetchAnswer
+        | ActionKind::Verdict
+        | ActionKind::ApplyMetadata
+        | ActionKind::LagCheck
+        | ActionKind::DeliverAlterPartition
+        | ActionKind::DeliverAlterPartitionAnswer
+        | ActionKind::Crash
+        | ActionKind::PowerLoss
+        | ActionKind::Restart
+        | ActionKind::Fence
+        | ActionKind::Unfence
+        | ActionKind::Move
+        | ActionKind::Checkpoint
+        | ActionKind::FenceRunning
+        | ActionKind::ShutDown
+        | ActionKind::Stop
+        | ActionKind::Reset
+        | ActionKind::Resend
+        | ActionKind::ChangeMinIsr
+        | ActionKind::TimeOut
+        | ActionKind::Truncate
+        | ActionKind::Tick
+        | ActionKind::ClockJump
+        | ActionKind::ClockSetback
+        | ActionKind::DeleteRecords
+        | ActionKind::ControllerFailover
+        | ActionKind::AskOldController
+        | ActionKind::StepDown
+        | ActionKind::Flush
+        | ActionKind::Reassign
+        | ActionKind::Send
+        | ActionKind::ElectByLogs
+        | ActionKind::CompleteReassignment
+        | ActionKind::AlterDisk
+        | ActionKind::Object
+        | ActionKind::ReportRecords
+        | ActionKind::BeginEpoch
+        | ActionKind::Snapshot => false,
     }
 }
 

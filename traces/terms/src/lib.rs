@@ -16,6 +16,7 @@ pub mod diff;
 mod fixture;
 pub mod ghost;
 pub mod json;
+pub mod known;
 pub mod message;
 pub mod progress;
 pub mod property;

@@ -5,7 +5,10 @@
 //! actions can reach a goal from every state. A liveness property requires that every run that is
 //! fair to those actions visits a goal.
 
+use std::sync::LazyLock;
+
 use crate::action::Node;
+use crate::known::ActionKind;
 use crate::property::first_missing;
 use crate::view::{FollowerState, ProcessState, Role, Session, World};
 
@@ -52,42 +55,75 @@ pub enum Requirement {
     Fair,
 }
 
-/// Message deliveries and the brokers' background tasks.
-const DELIVERIES: [&str; 11] = [
-    "deliver-fetch",
-    "deliver-fetch-answer",
-    "deliver-alter-partition",
-    "deliver-alter-partition-answer",
-    "verdict",
-    "resend",
-    "truncate",
-    "tick",
-    "elect-by-logs",
-    "object",
-    "begin-epoch",
-];
+/// What a kind of action does for progress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Contribution {
+    /// It delivers a message, or is a broker's background task.
+    Delivery,
+    /// It recovers from a disruption.
+    Recovery,
+    /// It is a disruption or a client's request, or no progress may depend on it.
+    Nothing,
+}
 
-/// [`DELIVERIES`] and the steps that recover from a disruption.
-const RECOVERY: [&str; 18] = [
-    "deliver-fetch",
-    "deliver-fetch-answer",
-    "deliver-alter-partition",
-    "deliver-alter-partition-answer",
-    "verdict",
-    "resend",
-    "truncate",
-    "apply-metadata",
-    "restart",
-    "fence",
-    "unfence",
-    "stop",
-    "tick",
-    "elect-by-logs",
-    "step-down",
-    "complete-reassignment",
-    "object",
-    "begin-epoch",
-];
+impl Contribution {
+    fn of(kind: ActionKind) -> Self {
+        match kind {
+            ActionKind::DeliverFetch
+            | ActionKind::DeliverFetchAnswer
+            | ActionKind::Verdict
+            | ActionKind::DeliverAlterPartition
+            | ActionKind::DeliverAlterPartitionAnswer
+            | ActionKind::Resend
+            | ActionKind::Truncate
+            | ActionKind::Tick
+            | ActionKind::ElectByLogs
+            | ActionKind::Object
+            | ActionKind::BeginEpoch => Self::Delivery,
+            ActionKind::ApplyMetadata
+            | ActionKind::Restart
+            | ActionKind::Fence
+            | ActionKind::Unfence
+            | ActionKind::Stop
+            | ActionKind::StepDown
+            | ActionKind::CompleteReassignment => Self::Recovery,
+            ActionKind::Produce
+            | ActionKind::LagCheck
+            | ActionKind::Crash
+            | ActionKind::PowerLoss
+            | ActionKind::Move
+            | ActionKind::Checkpoint
+            | ActionKind::FenceRunning
+            | ActionKind::ShutDown
+            | ActionKind::Reset
+            | ActionKind::ChangeMinIsr
+            | ActionKind::TimeOut
+            | ActionKind::ClockJump
+            | ActionKind::ClockSetback
+            | ActionKind::DeleteRecords
+            | ActionKind::ControllerFailover
+            | ActionKind::AskOldController
+            | ActionKind::Flush
+            | ActionKind::Reassign
+            | ActionKind::Send
+            | ActionKind::AlterDisk
+            | ActionKind::ReportRecords
+            | ActionKind::Snapshot
+            | ActionKind::RollBack => Self::Nothing,
+        }
+    }
+}
+
+fn kinds_that_contribute(wanted: &[Contribution]) -> Vec<&'static str> {
+    let kinds = ActionKind::ALL.iter().filter(|kind| wanted.contains(&Contribution::of(**kind)));
+    kinds.map(|kind| kind.name()).collect()
+}
+
+static DELIVERIES: LazyLock<Vec<&str>> =
+    LazyLock::new(|| kinds_that_contribute(&[Contribution::Delivery]));
+
+static RECOVERY: LazyLock<Vec<&str>> =
+    LazyLock::new(|| kinds_that_contribute(&[Contribution::Delivery, Contribution::Recovery]));
 
 impl Progress {
     /// The id used on the command line and in files.
@@ -234,13 +270,11 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::action::Action;
 
     #[test]
-    fn rows_are_indexed_by_discriminant_and_name_existing_kinds() {
+    fn rows_are_indexed_by_discriminant() {
         for (index, (progress, id, _)) in PROGRESS.iter().enumerate() {
             assert_eq!((*progress as usize, Progress::by_id(id)), (index, Some(*progress)));
-            assert!(progress.action_kinds().iter().all(|kind| Action::KINDS.contains(kind)));
         }
         assert_eq!(Progress::by_id("logs-match"), None);
     }

@@ -280,7 +280,7 @@ fn actions() -> Vec<Entry> {
         let variant = variants.iter().find(|it| it["properties"]["kind"]["const"] == kind);
         Entry::new(kind, variant.and_then(|it| it["description"].as_str()).unwrap_or_default())
     };
-    Action::KINDS.iter().copied().map(entry).collect()
+    Action::kinds().iter().copied().map(entry).collect()
 }
 
 fn scenario(scenario: &Scenario) -> Entry {

@@ -7,6 +7,7 @@ use klog_search::system::network::{image_of, unread};
 use klog_search::system::state::StateExt as _;
 use klog_terms::action::Node;
 use klog_terms::checks::Report;
+use klog_terms::known::Known;
 use klog_terms::view::{BrokerState, FollowerState, Proposal, Role};
 use klog_terms::{Acks, Action, BrokerView, Image, Message, ProcessState};
 
@@ -17,30 +18,30 @@ use crate::line::word;
 impl Twin<'_> {
     pub(super) fn follow_broker(&mut self, edge: &Edge<'_, '_>, n: Node) -> Followed {
         let (old, new) = edge.broker(n);
-        match edge.action {
-            Action::Send { broker, .. } if broker == n => self.produce(edge, n, true)?,
+        match Known::of(edge.action) {
+            Known::Send { broker, .. } if broker == n => self.produce(edge, n, true)?,
             _ if std::ptr::eq(old, new) => return Ok(()),
-            Action::Produce { acks, .. } => self.produce(edge, n, acks == Acks::All)?,
-            Action::ApplyMetadata { records, .. } => {
+            Known::Produce { acks, .. } => self.produce(edge, n, acks == Acks::All)?,
+            Known::ApplyMetadata { records, .. } => {
                 let record = unread(edge.before, n).nth(usize::from(records) - 1);
                 self.apply_metadata(edge, n, image_of(record.expect("it is unread")))?;
                 if new.flushes_appends != old.flushes_appends {
                     take!(self, switch_flushing, n = n)?;
                 }
             }
-            Action::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
-            Action::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,
-            Action::DeliverAlterPartitionAnswer { .. } | Action::Reset { .. } => {
+            Known::DeliverFetch { from, .. } => self.count_fetch(edge, n, from)?,
+            Known::DeliverFetchAnswer { .. } => self.take_response(edge, n)?,
+            Known::DeliverAlterPartitionAnswer { .. } | Known::Reset { .. } => {
                 self.close_proposal(edge, n)?;
             }
-            Action::DeleteRecords { to, .. } => {
+            Known::DeleteRecords { to, .. } => {
                 if i32::from(to) > get!(self, length(self.here.deleted)) {
                     self.here.deleted = self.log_below(old, to)?;
                 }
                 take!(self, delete_records, m = n, to = to, x = self.log_below(old, to)?)?;
             }
-            Action::Checkpoint { .. } => self.save_hw(n, old)?,
-            Action::Stop { .. } | Action::Crash { .. } | Action::PowerLoss { .. } => {
+            Known::Checkpoint { .. } => self.save_hw(n, old)?,
+            Known::Stop { .. } | Known::Crash { .. } | Known::PowerLoss { .. } => {
                 if matches!(edge.action, Action::Stop { .. }) {
                     self.save_hw(n, old)?;
                 }
@@ -54,13 +55,41 @@ impl Twin<'_> {
                 let loses_power = new.life == ProcessState::PowerLost;
                 take!(self, crash, n = n, kept = self.log(new)?, loses_power = loses_power)?;
             }
-            Action::Restart { .. } => {
+            Known::Restart { .. } => {
                 let image = &edge.outcome.row.controller().image;
                 choose!(self, count = image.isr.len() as i32, minimum = min_isr(image));
                 choose!(self, is_intact = old.life != ProcessState::PowerLost, was_in_elr = true);
                 take!(self, restart, n = n, next_life = new.broker_epoch)?;
             }
-            _ => {}
+            Known::Verdict { .. }
+            | Known::LagCheck { .. }
+            | Known::DeliverAlterPartition { .. }
+            | Known::Fence { .. }
+            | Known::Unfence { .. }
+            | Known::Move { .. }
+            | Known::FenceRunning { .. }
+            | Known::ShutDown { .. }
+            | Known::Resend { .. }
+            | Known::ChangeMinIsr { .. }
+            | Known::TimeOut { .. }
+            | Known::Truncate { .. }
+            | Known::Tick { .. }
+            | Known::ClockJump
+            | Known::ClockSetback
+            | Known::ControllerFailover
+            | Known::AskOldController { .. }
+            | Known::StepDown
+            | Known::Flush { .. }
+            | Known::Reassign { .. }
+            | Known::Send { .. }
+            | Known::ElectByLogs
+            | Known::CompleteReassignment
+            | Known::AlterDisk { .. }
+            | Known::Object { .. }
+            | Known::ReportRecords { .. }
+            | Known::BeginEpoch { .. }
+            | Known::Snapshot { .. }
+            | Known::RollBack { .. } => {}
         }
         self.lead(edge, n)?;
         self.complete_produces(edge, n)

@@ -5,6 +5,7 @@ use klog_protocol::rules::recovery::last_known_elr;
 use klog_protocol::rules::{ControllerFacts, NEW_LEADER_ELECTED};
 use klog_search::system::state::StateExt as _;
 use klog_terms::bounds::Unclean;
+use klog_terms::known::ActionKind;
 use klog_terms::{Action, Envelope, Image, Message};
 
 use super::Edge;
@@ -48,7 +49,7 @@ impl Twin<'_> {
                 self.choose_record(old, new);
                 take!(self, elect_uncleanly)
             }
-            action => {
+            _ => {
                 self.choose_record(old, new);
                 // A new leader that was not in the old ISR was elected from the ELR. So the target
                 // is what remains of the old ISR, and the leader counts as eligible.
@@ -59,13 +60,51 @@ impl Twin<'_> {
                     choose!(self, target = self.set(&target), count = target.len() as i32);
                     choose!(self, eligible = eligible);
                 }
-                match action {
-                    Action::ChangeMinIsr { .. } => take!(self, change_min_isr),
-                    Action::CompleteReassignment => {
+                match ActionKind::of(edge.action) {
+                    ActionKind::ChangeMinIsr => take!(self, change_min_isr),
+                    ActionKind::CompleteReassignment => {
                         take!(self, complete_reassignment, n_kept = relied_on(&self.actor, old)[0])
                     }
                     _ if is_new_epoch => take!(self, elect),
-                    _ => take!(self, shrink),
+                    ActionKind::Produce
+                    | ActionKind::DeliverFetch
+                    | ActionKind::DeliverFetchAnswer
+                    | ActionKind::Verdict
+                    | ActionKind::ApplyMetadata
+                    | ActionKind::LagCheck
+                    | ActionKind::DeliverAlterPartition
+                    | ActionKind::DeliverAlterPartitionAnswer
+                    | ActionKind::Crash
+                    | ActionKind::PowerLoss
+                    | ActionKind::Restart
+                    | ActionKind::Fence
+                    | ActionKind::Unfence
+                    | ActionKind::Move
+                    | ActionKind::Checkpoint
+                    | ActionKind::FenceRunning
+                    | ActionKind::ShutDown
+                    | ActionKind::Stop
+                    | ActionKind::Reset
+                    | ActionKind::Resend
+                    | ActionKind::TimeOut
+                    | ActionKind::Truncate
+                    | ActionKind::Tick
+                    | ActionKind::ClockJump
+                    | ActionKind::ClockSetback
+                    | ActionKind::DeleteRecords
+                    | ActionKind::ControllerFailover
+                    | ActionKind::AskOldController
+                    | ActionKind::StepDown
+                    | ActionKind::Flush
+                    | ActionKind::Reassign
+                    | ActionKind::Send
+                    | ActionKind::ElectByLogs
+                    | ActionKind::AlterDisk
+                    | ActionKind::Object
+                    | ActionKind::ReportRecords
+                    | ActionKind::BeginEpoch
+                    | ActionKind::Snapshot
+                    | ActionKind::RollBack => take!(self, shrink),
                 }
             }
         }

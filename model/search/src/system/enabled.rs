@@ -14,6 +14,7 @@ use klog_protocol::{controller, producers};
 use klog_terms::action::{Connection, Node};
 use klog_terms::bounds::{Budget, Clock, Flush, Metadata};
 use klog_terms::checks::Report;
+use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::view::{ProcessState, Session};
 use klog_terms::{Action, BrokerView, ControllerView, Envelope, Image, Record};
@@ -308,20 +309,56 @@ impl Partition {
 
     /// What an action requires of brokers, given the controller's image.
     pub(crate) fn conditions(&self, image: &Image, action: Action) -> Vec<(Node, Condition)> {
-        match action {
-            Action::Unfence { broker } => {
+        match Known::of(action) {
+            Known::Unfence { broker } => {
                 vec![(broker, Condition::HasMetadata { epoch: image.registered(broker).epoch })]
             }
-            Action::Stop { broker } => vec![(broker, Condition::HasResigned)],
-            Action::DeleteRecords { broker, to } => {
+            Known::Stop { broker } => vec![(broker, Condition::HasResigned)],
+            Known::DeleteRecords { broker, to } => {
                 vec![(broker, Condition::MayDelete { to, leader_epoch: image.leader_epoch })]
             }
-            Action::CompleteReassignment => {
+            Known::CompleteReassignment => {
                 let flushes = Condition::Flushes { partition_epoch: image.partition_epoch };
                 let remaining = reassignment::relied_on(&self.actor, image);
                 remaining.into_iter().map(|n| (n, flushes)).collect()
             }
-            _ => Vec::new(),
+            Known::Produce { .. }
+            | Known::DeliverFetch { .. }
+            | Known::DeliverFetchAnswer { .. }
+            | Known::Verdict { .. }
+            | Known::ApplyMetadata { .. }
+            | Known::LagCheck { .. }
+            | Known::DeliverAlterPartition { .. }
+            | Known::DeliverAlterPartitionAnswer { .. }
+            | Known::Crash { .. }
+            | Known::PowerLoss { .. }
+            | Known::Restart { .. }
+            | Known::Fence { .. }
+            | Known::Move { .. }
+            | Known::Checkpoint { .. }
+            | Known::FenceRunning { .. }
+            | Known::ShutDown { .. }
+            | Known::Reset { .. }
+            | Known::Resend { .. }
+            | Known::ChangeMinIsr { .. }
+            | Known::TimeOut { .. }
+            | Known::Truncate { .. }
+            | Known::Tick { .. }
+            | Known::ClockJump
+            | Known::ClockSetback
+            | Known::ControllerFailover
+            | Known::AskOldController { .. }
+            | Known::StepDown
+            | Known::Flush { .. }
+            | Known::Reassign { .. }
+            | Known::Send { .. }
+            | Known::ElectByLogs
+            | Known::AlterDisk { .. }
+            | Known::Object { .. }
+            | Known::ReportRecords { .. }
+            | Known::BeginEpoch { .. }
+            | Known::Snapshot { .. }
+            | Known::RollBack { .. } => Vec::new(),
         }
     }
 

@@ -10,6 +10,7 @@ use klog_protocol::node::NodeState;
 use klog_protocol::rules::Knowledge;
 use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::bounds::Budget;
+use klog_terms::known::Known;
 use klog_terms::view::Role;
 use klog_terms::{Action, BrokerView, ClientResponse, ControllerView, ProcessState};
 use levelwise::fingerprint::{mix, of_value};
@@ -43,70 +44,75 @@ impl Partition {
         let publishing = touching(CONTROLLER);
         let mut consumes = None;
         let mut peers = 0;
-        let (actors, queues) = match action {
+        let (actors, queues) = match Known::of(action) {
             // If the response only makes the follower fetch again, it may be delivered within this
             // step, so the step also reads the follower's state.
-            Action::DeliverFetch { from, to, .. } => {
+            Known::DeliverFetch { from, to, .. } => {
                 peers = node(from);
                 (node(to), link(from, to) | link(to, from))
             }
-            Action::DeliverFetchAnswer { from, to } => {
+            Known::DeliverFetchAnswer { from, to } => {
                 let reads_again = !self.actor.rules.sends_what_was_read();
                 (node(to) | u64::from(reads_again) << from, link(from, to))
             }
-            Action::DeliverAlterPartitionAnswer { to } => {
+            Known::DeliverAlterPartitionAnswer { to } => {
                 let overtaken = if self.erases_unread { link(to, to) } else { 0 };
                 (node(to), link(CONTROLLER, to) | overtaken)
             }
-            Action::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
-            Action::BeginEpoch { broker }
-            | Action::Object { broker }
-            | Action::ReportRecords { broker }
-            | Action::DeleteRecords { broker, .. }
+            Known::Produce { broker, .. } => (node(broker) | node(self.bounds.brokers + 1), 0),
+            Known::BeginEpoch { broker }
+            | Known::Object { broker }
+            | Known::ReportRecords { broker }
+            | Known::DeleteRecords { broker, .. }
                 if self.actor.keeps_history =>
             {
                 (node(broker) | controller, publishing)
             }
-            Action::Verdict { broker }
-            | Action::Send { broker, .. }
-            | Action::TimeOut { broker }
-            | Action::Checkpoint { broker }
-            | Action::Flush { broker }
-            | Action::DeleteRecords { broker, .. }
-            | Action::LagCheck { broker }
-            | Action::Tick { broker }
-            | Action::Resend { broker }
-            | Action::Truncate { broker } => (node(broker), 0),
-            Action::ApplyMetadata { broker, records } => {
+            Known::Verdict { broker }
+            | Known::Send { broker, .. }
+            | Known::TimeOut { broker }
+            | Known::Checkpoint { broker }
+            | Known::Flush { broker }
+            | Known::DeleteRecords { broker, .. }
+            | Known::LagCheck { broker }
+            | Known::Tick { broker }
+            | Known::Resend { broker }
+            | Known::Truncate { broker } => (node(broker), 0),
+            Known::ApplyMetadata { broker, records } => {
                 consumes = Some((network::records_of(broker), records.into()));
                 (node(broker), link(broker, network::APPLIED))
             }
             // These actions break connections. They also read the controller's partition epoch,
             // which decides whether a proposal on a broken connection is stale.
-            Action::Crash { broker }
-            | Action::PowerLoss { broker, .. }
-            | Action::Stop { broker } => (node(broker) | controller, touching(broker)),
-            Action::Reset { one, other } => {
+            Known::Crash { broker } | Known::PowerLoss { broker, .. } | Known::Stop { broker } => {
+                (node(broker) | controller, touching(broker))
+            }
+            Known::Reset { one, other } => {
                 (node(one) | node(other), link(one, other) | link(other, one))
             }
-            Action::Restart { broker } => {
-                (node(broker) | controller, touching(broker) | publishing)
-            }
-            Action::DeliverAlterPartition { .. }
-            | Action::AskOldController { .. }
-            | Action::Fence { .. }
-            | Action::FenceRunning { .. }
-            | Action::Unfence { .. }
-            | Action::ShutDown { .. }
-            | Action::Move { .. }
-            | Action::ChangeMinIsr { .. }
-            | Action::Reassign { .. }
-            | Action::ControllerFailover
-            | Action::StepDown => (controller, publishing),
-            Action::ClockJump | Action::ClockSetback => {
+            Known::Restart { broker } => (node(broker) | controller, touching(broker) | publishing),
+            Known::DeliverAlterPartition { .. }
+            | Known::AskOldController { .. }
+            | Known::Fence { .. }
+            | Known::FenceRunning { .. }
+            | Known::Unfence { .. }
+            | Known::ShutDown { .. }
+            | Known::Move { .. }
+            | Known::ChangeMinIsr { .. }
+            | Known::Reassign { .. }
+            | Known::ControllerFailover
+            | Known::StepDown => (controller, publishing),
+            Known::ClockJump | Known::ClockSetback => {
                 ((1..=self.bounds.brokers).map(node).sum(), 0)
             }
-            _ => return None,
+            Known::ElectByLogs
+            | Known::CompleteReassignment
+            | Known::AlterDisk { .. }
+            | Known::Object { .. }
+            | Known::ReportRecords { .. }
+            | Known::BeginEpoch { .. }
+            | Known::Snapshot { .. }
+            | Known::RollBack { .. } => return None,
         };
         // A step of the controller also reads the brokers and the tails of their metadata queues.
         // These decide whether a new metadata record is queued for a broker.

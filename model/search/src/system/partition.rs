@@ -631,7 +631,7 @@ impl System for Partition {
     }
 
     fn kinds(&self) -> Vec<String> {
-        Action::KINDS.iter().map(ToString::to_string).collect()
+        Action::kinds().iter().map(ToString::to_string).collect()
     }
 
     #[inline]

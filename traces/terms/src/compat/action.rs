@@ -63,6 +63,54 @@ crate::closed! {
     }
 }
 
+impl crate::Action {
+    /// The name of each kind of action in release 0.4. Programs size arrays by this list, so it
+    /// never grows; [`Self::kinds`] does.
+    pub const KINDS: &'static [&'static str] = &[
+        "produce",
+        "deliver-fetch",
+        "deliver-fetch-answer",
+        "verdict",
+        "apply-metadata",
+        "lag-check",
+        "deliver-alter-partition",
+        "deliver-alter-partition-answer",
+        "crash",
+        "power-loss",
+        "restart",
+        "fence",
+        "unfence",
+        "move",
+        "checkpoint",
+        "fence-running",
+        "shut-down",
+        "stop",
+        "reset",
+        "resend",
+        "change-min-isr",
+        "time-out",
+        "truncate",
+        "tick",
+        "clock-jump",
+        "clock-setback",
+        "delete-records",
+        "controller-failover",
+        "ask-old-controller",
+        "step-down",
+        "flush",
+        "reassign",
+        "send",
+        "elect-by-logs",
+        "complete-reassignment",
+        "alter-disk",
+        "object",
+        "report-records",
+        "begin-epoch",
+        "snapshot",
+        "roll-back",
+    ];
+}
+
 impl Action {
     pub const RECOVER: Self = Self::Tick { broker: CONTROLLER };
 

@@ -3,8 +3,8 @@
 use klog_search::system::scope::Scope;
 use klog_show::gist::gist;
 use klog_studies::text::any_failures;
-use klog_terms::Action;
 use klog_terms::bounds::Budget;
+use klog_terms::known::ActionKind;
 use maud::{Markup, html};
 
 use crate::explorer::link::StepCode;
@@ -67,17 +67,17 @@ fn budgets(page: &PageState, here: &Position) -> Markup {
 
 /// Lists each kind of action that is not enabled, with what it requires.
 fn disabled_steps(scope: &Scope, here: &Position, next: &[Successor]) -> Markup {
-    let is_enabled = |kind: usize| next.iter().any(|next| next.step.action.kind_index() == kind);
-    let rows = PRECONDITIONS.iter().enumerate().filter(|(kind, _)| !is_enabled(*kind));
-    let rows = rows.map(|(_, (name, precondition, budget))| {
-        let Some(budget) = *budget else { return (*name, (*precondition).to_owned()) };
+    let is_enabled = |kind| next.iter().any(|next| ActionKind::of(next.step.action) == kind);
+    let disabled = ActionKind::ALL.iter().copied().filter(|kind| !is_enabled(*kind));
+    let rows = disabled.map(precondition).map(|(name, precondition, budget)| {
+        let Some(budget) = budget else { return (name, precondition.to_owned()) };
         let why = match (scope.bounds.budget(budget), here.left.has(budget)) {
             (0, _) => "a budget above zero".to_owned(),
-            (_, true) => (*precondition).to_owned(),
+            (_, true) => precondition.to_owned(),
             _ if scope.failures.is_some() => "more failures than remain in the budget".to_owned(),
             (all, false) => format!("more {} than the {all} in the budget", budget.label()),
         };
-        (*name, why)
+        (name, why)
     });
     html! {
         details {
@@ -87,66 +87,141 @@ fn disabled_steps(scope: &Scope, here: &Position, next: &[Successor]) -> Markup 
     }
 }
 
-/// The label, precondition and budget of each kind of action, in the order of [`Action::KINDS`].
-const PRECONDITIONS: [(&str, &str, Option<Budget>); Action::KINDS.len()] = [
-    ("produce", "a broker that believes it leads, and a value that no client has sent yet", None),
-    ("fetch", "a fetch in flight to a running broker", None),
-    ("fetch response", "a response in flight to a running broker", None),
-    ("produce response", "a delayed produce whose record is committed or never can be", None),
-    ("metadata update", "a metadata record that a running broker has not applied", None),
-    (
-        "lag check",
-        "a leader with a follower in its ISR that it could drop",
-        Some(Budget::LagChecks),
-    ),
-    ("ISR proposal", "a proposal in flight to the controller", None),
-    ("ISR proposal response", "a response from the controller in flight", None),
-    ("crash", "a running broker", Some(Budget::Crashes)),
-    ("power loss", "a broker that may still lose unflushed data", Some(Budget::PowerLosses)),
-    ("restart", "a broker that is down and may register again", None),
-    ("fencing a dead broker", "a broker that is down and whose session has not expired", None),
-    ("unfencing", "a running broker that is fenced and has caught up with the metadata", None),
-    ("leadership move", "another active member of the ISR", Some(Budget::Moves)),
-    (
-        "checkpoint",
-        "a broker whose high watermark differs from its checkpoint",
-        Some(Budget::Checkpoints),
-    ),
-    ("fencing a running broker", "a broker with a live session", Some(Budget::Fences)),
-    ("controlled shutdown", "a running broker that is active", Some(Budget::Shutdowns)),
-    ("stop", "a broker in controlled shutdown that no longer leads", None),
-    (
-        "connection reset",
-        "two running nodes with a message in flight between them",
-        Some(Budget::Resets),
-    ),
-    ("ISR proposal retry", "a leader whose proposal was lost", None),
-    ("min ISR change", "another valid value for min.insync.replicas", Some(Budget::MinIsrChanges)),
-    ("timeout", "a delayed produce that cannot complete yet", Some(Budget::Timeouts)),
-    ("truncation", "a follower that has learned where its log diverges", None),
-    ("ISR shrink task", "an exact clock, and a leader", None),
-    ("clock jump", "an exact clock", Some(Budget::ClockJumps)),
-    ("clock setback", "an exact clock", Some(Budget::ClockSetbacks)),
-    ("deletion", "a leader with committed records that it may delete", Some(Budget::Deletions)),
-    ("controller failover", "no stale controller still running", Some(Budget::ControllerFailovers)),
-    ("ISR proposal to a stale controller", "a stale controller, and a proposal in flight", None),
-    ("controller step-down", "a stale controller", None),
-    ("flush", "a running broker with records and no flush in progress", Some(Budget::Flushes)),
-    ("reassignment", "another set of brokers to move to", Some(Budget::Reassignments)),
-    ("idempotent send", "a running broker that believes it leads", Some(Budget::Sends)),
-    ("election by logs", "an empty ISR and ELR, and a report from every replica", None),
-    (
-        "end of a reassignment",
-        "a target in sync, whose replicas all know that they must flush",
-        None,
-    ),
-    ("wrong disk", "a crashed broker, and a budget of wrong disks", None),
-    ("objection", "a replica that objects, under klog", None),
-    ("report of records", "a leader's first committed record, under klog", None),
-    ("start of an epoch", "an elected broker, under klog", None),
-    ("snapshot", "a record that may be removed, and a budget of wrong disks", None),
-    ("rollback", "a broker that is down, and a budget of wrong disks", None),
-];
+/// The label, precondition and budget of a kind of action.
+#[expect(clippy::too_many_lines, reason = "a table")]
+fn precondition(kind: ActionKind) -> (&'static str, &'static str, Option<Budget>) {
+    match kind {
+        ActionKind::Produce => (
+            "produce",
+            "a broker that believes it leads, and a value that no client has sent yet",
+            None,
+        ),
+        ActionKind::DeliverFetch => ("fetch", "a fetch in flight to a running broker", None),
+        ActionKind::DeliverFetchAnswer => {
+            ("fetch response", "a response in flight to a running broker", None)
+        }
+        ActionKind::Verdict => (
+            "produce response",
+            "a delayed produce whose record is committed or never can be",
+            None,
+        ),
+        ActionKind::ApplyMetadata => {
+            ("metadata update", "a metadata record that a running broker has not applied", None)
+        }
+        ActionKind::LagCheck => (
+            "lag check",
+            "a leader with a follower in its ISR that it could drop",
+            Some(Budget::LagChecks),
+        ),
+        ActionKind::DeliverAlterPartition => {
+            ("ISR proposal", "a proposal in flight to the controller", None)
+        }
+        ActionKind::DeliverAlterPartitionAnswer => {
+            ("ISR proposal response", "a response from the controller in flight", None)
+        }
+        ActionKind::Crash => ("crash", "a running broker", Some(Budget::Crashes)),
+        ActionKind::PowerLoss => {
+            ("power loss", "a broker that may still lose unflushed data", Some(Budget::PowerLosses))
+        }
+        ActionKind::Restart => ("restart", "a broker that is down and may register again", None),
+        ActionKind::Fence => (
+            "fencing a dead broker",
+            "a broker that is down and whose session has not expired",
+            None,
+        ),
+        ActionKind::Unfence => (
+            "unfencing",
+            "a running broker that is fenced and has caught up with the metadata",
+            None,
+        ),
+        ActionKind::Move => {
+            ("leadership move", "another active member of the ISR", Some(Budget::Moves))
+        }
+        ActionKind::Checkpoint => (
+            "checkpoint",
+            "a broker whose high watermark differs from its checkpoint",
+            Some(Budget::Checkpoints),
+        ),
+        ActionKind::FenceRunning => {
+            ("fencing a running broker", "a broker with a live session", Some(Budget::Fences))
+        }
+        ActionKind::ShutDown => {
+            ("controlled shutdown", "a running broker that is active", Some(Budget::Shutdowns))
+        }
+        ActionKind::Stop => ("stop", "a broker in controlled shutdown that no longer leads", None),
+        ActionKind::Reset => (
+            "connection reset",
+            "two running nodes with a message in flight between them",
+            Some(Budget::Resets),
+        ),
+        ActionKind::Resend => ("ISR proposal retry", "a leader whose proposal was lost", None),
+        ActionKind::ChangeMinIsr => (
+            "min ISR change",
+            "another valid value for min.insync.replicas",
+            Some(Budget::MinIsrChanges),
+        ),
+        ActionKind::TimeOut => {
+            ("timeout", "a delayed produce that cannot complete yet", Some(Budget::Timeouts))
+        }
+        ActionKind::Truncate => {
+            ("truncation", "a follower that has learned where its log diverges", None)
+        }
+        ActionKind::Tick => ("ISR shrink task", "an exact clock, and a leader", None),
+        ActionKind::ClockJump => ("clock jump", "an exact clock", Some(Budget::ClockJumps)),
+        ActionKind::ClockSetback => {
+            ("clock setback", "an exact clock", Some(Budget::ClockSetbacks))
+        }
+        ActionKind::DeleteRecords => (
+            "deletion",
+            "a leader with committed records that it may delete",
+            Some(Budget::Deletions),
+        ),
+        ActionKind::ControllerFailover => (
+            "controller failover",
+            "no stale controller still running",
+            Some(Budget::ControllerFailovers),
+        ),
+        ActionKind::AskOldController => (
+            "ISR proposal to a stale controller",
+            "a stale controller, and a proposal in flight",
+            None,
+        ),
+        ActionKind::StepDown => ("controller step-down", "a stale controller", None),
+        ActionKind::Flush => (
+            "flush",
+            "a running broker with records and no flush in progress",
+            Some(Budget::Flushes),
+        ),
+        ActionKind::Reassign => {
+            ("reassignment", "another set of brokers to move to", Some(Budget::Reassignments))
+        }
+        ActionKind::Send => {
+            ("idempotent send", "a running broker that believes it leads", Some(Budget::Sends))
+        }
+        ActionKind::ElectByLogs => {
+            ("election by logs", "an empty ISR and ELR, and a report from every replica", None)
+        }
+        ActionKind::CompleteReassignment => (
+            "end of a reassignment",
+            "a target in sync, whose replicas all know that they must flush",
+            None,
+        ),
+        ActionKind::AlterDisk => {
+            ("wrong disk", "a crashed broker, and a budget of wrong disks", None)
+        }
+        ActionKind::Object => ("objection", "a replica that objects, under klog", None),
+        ActionKind::ReportRecords => {
+            ("report of records", "a leader's first committed record, under klog", None)
+        }
+        ActionKind::BeginEpoch => ("start of an epoch", "an elected broker, under klog", None),
+        ActionKind::Snapshot => {
+            ("snapshot", "a record that may be removed, and a budget of wrong disks", None)
+        }
+        ActionKind::RollBack => {
+            ("rollback", "a broker that is down, and a budget of wrong disks", None)
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -158,7 +233,7 @@ mod tests {
 
     #[test]
     fn each_precondition_names_the_budget_of_its_action() {
-        let mut seen = [false; PRECONDITIONS.len()];
+        let mut seen = [false; ActionKind::ALL.len()];
         for scenario in scenarios() {
             let side = ModelSide::new("klog", scenario.name, scenario.bounds).expect("rules");
             let navigator = CachingNavigator::new(side);
@@ -168,7 +243,7 @@ mod tests {
                 for action in next.iter().map(|next| next.step.action) {
                     seen[action.kind_index()] = true;
                     assert_eq!(
-                        PRECONDITIONS[action.kind_index()].2,
+                        precondition(ActionKind::of(action)).2,
                         Budget::spent_by(action),
                         "{action}"
                     );

@@ -19,7 +19,7 @@ use klog_protocol::fault::Fault;
 
 /// The faults that have a mutant, in the model's order.
 pub fn mutants() -> impl Iterator<Item = Fault> {
-    Fault::ALL.iter().copied().filter(|fault| NAMES.contains(&fault.info().name))
+    Fault::all().iter().copied().filter(|fault| NAMES.contains(&fault.info().name))
 }
 
 /// Returns the names of the switches that turn on these faults' mutants, plus the switch that turns
@@ -49,7 +49,7 @@ pub fn inconsistencies() -> Vec<String> {
         .filter(|name| **name != UNWATCHED && !FORMER_FAULTS.contains(name))
         .filter(|name| klog_check::names::described(name).is_none());
     let unknown = unknown.map(|name| format!("{name} is not a fault of the model"));
-    let faults = Fault::ALL.iter().map(|fault| fault.info().name);
+    let faults = Fault::all().iter().map(|fault| fault.info().name);
     let unaccounted = faults.filter(|name| has_reason(name) == NAMES.contains(name));
     let unaccounted = unaccounted.map(|name| {
         format!("{name} needs either a mutant in impl/mutated or a reason in NO_MUTANT, not both")

@@ -178,7 +178,7 @@ fn each_fault_that_has_a_drill_loses_a_record_in_it_on_real_brokers() {
     let mut drills = klog_drill::catalogue::stored();
     drills.sort_by_key(|drill| drill.steps.len());
     let mut planted = 0;
-    for fault in Fault::ALL.iter().map(|fault| fault.info().name) {
+    for fault in Fault::all().iter().map(|fault| fault.info().name) {
         let is_its_own = |drill: &&Drill| drill.causes.iter().any(|cause| *cause == [fault]);
         let Some(drill) = drills.iter().find(is_its_own) else { continue };
         let mut conform = Command::new(env!("CARGO_BIN_EXE_conform"));

@@ -91,7 +91,7 @@ pub fn plain_rule(name: &str) -> &str {
 /// Resolves `typed` to the name or the alias of a rule. The error suggests similar rules,
 /// and says what each decides.
 pub fn rule_or_alias(typed: &str) -> Result<&'static str, String> {
-    spelled(typed, Rules::names().chain(Rules::TABLE.iter().map(|rule| rule.alias))).ok_or_else(
+    spelled(typed, Rules::names().chain(Rules::table().iter().map(|rule| rule.alias))).ok_or_else(
         || {
             let names: Vec<String> = Rules::names().map(str::to_owned).collect();
             let mut near = suggestions(typed, &names);
@@ -124,7 +124,7 @@ pub fn fault(typed: &str) -> Result<Fault, String> {
     let name = |fault: &Fault| fault.info().name;
     let name = match only("fault", typed, reported(typed).iter().map(name).collect())? {
         Some(name) => name,
-        None => pick("fault", typed, Fault::ALL.iter().map(name), "faults")?,
+        None => pick("fault", typed, Fault::all().iter().map(name), "faults")?,
     };
     Ok(Fault::by_name(name).expect("a known name"))
 }
@@ -163,7 +163,7 @@ fn cites(source: &str, typed: &str) -> bool {
 /// Returns the faults that cite this bug report. If none does, returns the faults that
 /// `check list cases` gives for the report.
 fn reported(typed: &str) -> Vec<Fault> {
-    let mut faults = Fault::ALL.to_vec();
+    let mut faults = Fault::all().to_vec();
     faults.retain(|fault| cites(fault.info().report, typed));
     if faults.is_empty() {
         let citing = cases().filter(|case| cites(case.report, typed) || cites(case.code, typed));
@@ -334,7 +334,7 @@ mod tests {
     fn every_name_is_found_in_every_spelling() {
         for dash in ["-", "_", " ", ""] {
             let typed = |name: &str| name.to_uppercase().replace(['-', '_'], dash);
-            for &it in Fault::ALL {
+            for &it in Fault::all() {
                 assert_eq!(fault(&typed(it.info().name)), Ok(it));
             }
             for it in scenario::scenarios() {
@@ -343,7 +343,7 @@ mod tests {
             for &(name, ..) in LADDER {
                 assert_eq!(protocol(&typed(name)).expect(name).name, name);
             }
-            for (field, name) in Rules::TABLE.iter().map(|rule| (rule.alias, rule.name)) {
+            for (field, name) in Rules::table().iter().map(|rule| (rule.alias, rule.name)) {
                 assert_eq!((rule(&typed(name)), rule(&typed(field))), (Ok(name), Ok(name)));
             }
         }

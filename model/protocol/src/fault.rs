@@ -104,8 +104,15 @@ macro_rules! faults {
         }
 
         impl Fault {
+            const LIVE: &'static [Self] = &[$(Self::$fault),*];
+
+            /// The faults of release 0.4. This list never grows; [`Self::all`] does.
+            pub const ALL: &'static [Self] = Self::LIVE.split_at(105).0;
+
             /// Every fault.
-            pub const ALL: &'static [Self] = &[$(Self::$fault),*];
+            pub fn all() -> &'static [Self] {
+                Self::LIVE
+            }
 
             /// The fault's entry in the table.
             pub fn info(self) -> FaultInfo {
@@ -646,7 +653,7 @@ faults! {
 impl Fault {
     /// The fault with this name.
     pub fn by_name(name: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|fault| fault.info().name == name)
+        Self::all().iter().copied().find(|fault| fault.info().name == name)
     }
 
     /// Whether a trace can show the fault. Traces do not record what a broker serves to consumers.
@@ -729,7 +736,7 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_found() {
-        for fault in Fault::ALL {
+        for fault in Fault::all() {
             assert_eq!(Fault::by_name(fault.info().name), Some(*fault));
         }
         assert_eq!(Fault::by_name("none"), None);

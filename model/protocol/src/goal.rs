@@ -2,7 +2,7 @@
 
 use klog_terms::progress::{PROGRESS, Progress};
 use klog_terms::property::{Kind, Property};
-use klog_terms::witness::{WITNESSES, Witness};
+use klog_terms::witness::Witness;
 
 /// What a search looks for; each goal is one row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +35,13 @@ impl Goal {
     /// Every goal, in the order of a report: the invariants, the witnesses, the progress
     /// properties, and then the properties that not every search checks.
     pub fn all() -> impl Iterator<Item = Self> {
-        let others = Property::ALL.iter().filter(|property| !property.is_invariant());
+        let others = Property::all().iter().filter(|property| !property.is_invariant());
         Self::rows(Checks::Progress).chain(others.copied().map(Self::Violate))
     }
 
     /// Returns a goal for every invariant, then one for every witness.
     pub fn every_row() -> impl Iterator<Item = Self> {
-        let witnesses = WITNESSES.iter().map(|row| Self::Witness(row.0));
+        let witnesses = Witness::table().iter().map(|row| Self::Witness(row.0));
         Property::invariants().map(Self::Violate).chain(witnesses)
     }
 

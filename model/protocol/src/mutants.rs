@@ -35,7 +35,7 @@ impl Mutant {
     /// Every mutant of every rule, in the order of the list.
     #[inline]
     pub fn all() -> Vec<Self> {
-        let rules = Rules::TABLE.iter().zip(Rules::mutations());
+        let rules = Rules::table().iter().zip(Rules::mutations());
         rules.flat_map(|(rule, mutations)| mutations.mutants(rule.alias)).collect()
     }
 

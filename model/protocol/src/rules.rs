@@ -108,13 +108,20 @@ macro_rules! rules {
         });
 
         impl Rules {
-            /// Every rule, in the order of the table.
-            pub const TABLE: &'static [RuleInfo] = &[$(RuleInfo {
+            const LIVE: &'static [RuleInfo] = &[$(RuleInfo {
                 name: stringify!($name),
                 alias: [$(stringify!($alias),)? stringify!($name)][0],
                 doc: concat!($($doc),+).trim_ascii(),
                 function: stringify!($correct),
             }),*];
+
+            /// The rules of release 0.4. This list never grows; [`Self::table`] does.
+            pub const TABLE: &'static [RuleInfo] = Self::LIVE.split_at(98).0;
+
+            /// Every rule, in the order of the table.
+            pub fn table() -> &'static [RuleInfo] {
+                Self::LIVE
+            }
 
             $(
                 $(#[doc = $doc])+
@@ -150,12 +157,12 @@ impl Rules {
 
     /// The name of every rule, in the order of the table.
     pub fn names() -> impl Iterator<Item = &'static str> + Clone {
-        Self::TABLE.iter().map(|rule| rule.name)
+        Self::table().iter().map(|rule| rule.name)
     }
 
     /// Finds a rule by its name or its alias.
     pub fn info(name: &str) -> Option<&'static RuleInfo> {
-        Self::TABLE.iter().find(|rule| rule.name == name || rule.alias == name)
+        Self::table().iter().find(|rule| rule.name == name || rule.alias == name)
     }
 }
 

@@ -67,7 +67,7 @@ fn faults() -> Vec<(String, Protocol)> {
         let faults: Vec<_> = [*fault].into_iter().chain(fault.info().caught.partner()).collect();
         (fault.info().name.to_owned(), Protocol::klog_with(&faults))
     };
-    Fault::ALL.iter().map(with).collect()
+    Fault::all().iter().map(with).collect()
 }
 
 fn surviving_mutants() -> Vec<(String, Protocol)> {

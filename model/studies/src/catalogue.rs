@@ -78,7 +78,7 @@ fn searched() -> Vec<(&'static str, &'static str, Protocol, Goal)> {
     let version = |name| Protocol::by_name(name).expect("a version in the ladder");
     let exact = Protocol::klog_with(&[Fault::EpochLookupExact]);
     let former = Protocol::plain().with_former_rules();
-    let mut searched: Vec<_> = Fault::ALL.iter().filter_map(of_fault).collect();
+    let mut searched: Vec<_> = Fault::all().iter().filter_map(of_fault).collect();
     searched.extend([
         (
             "kip101-scenario-1",

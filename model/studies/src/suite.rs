@@ -81,7 +81,7 @@ pub fn suite() -> Vec<SuiteRun> {
     let mut rows = ladder();
     let klog = scenario::standard().into_iter();
     rows.extend(klog.map(|scenario| of_klog(&scenario, Checks::Progress)));
-    rows.extend(Fault::ALL.iter().flat_map(|fault| of_fault(*fault)));
+    rows.extend(Fault::all().iter().flat_map(|fault| of_fault(*fault)));
     rows
 }
 
@@ -191,7 +191,7 @@ pub fn faults_of_rule(rule: &str) -> Vec<Fault> {
         [(first, _), ("drops_uncomparable_log", _)] => *first == rule,
         _ => false,
     };
-    Fault::ALL.iter().copied().filter(replaces).collect()
+    Fault::all().iter().copied().filter(replaces).collect()
 }
 
 /// The runs that verify a fault's [`Detection`].

@@ -125,7 +125,7 @@ fn drawn(seed: u64, most: u64) -> (Protocol, Scope) {
         state = mix(state.wrapping_add(0x9e37_79b9_7f4a_7c15));
         (state % count) as u8
     };
-    let symmetric = Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault]));
+    let symmetric = Fault::all().iter().map(|fault| Protocol::klog_with(&[*fault]));
     let symmetric: Vec<_> =
         symmetric.filter(|protocol| protocol.asymmetric_rule().is_none()).collect();
     let protocol = match below(2) {

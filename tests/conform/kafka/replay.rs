@@ -175,7 +175,7 @@ fn causes(trace: &Trace, step: usize) -> Option<Vec<Fault>> {
         return None;
     }
     let (kafka, mut causes) = (Protocol::kafka().faults, Vec::new());
-    for &fault in Fault::ALL {
+    for &fault in Fault::all() {
         if faults.contains(&fault) == kafka.contains(&fault) {
             continue;
         }

@@ -88,7 +88,7 @@ pub fn find_known_bug<B: Broker>(
 
 /// The candidates, each with name and description: single faults, then older Kafka versions.
 pub fn known_bugs(klog: &Protocol) -> impl Iterator<Item = (&'static str, String, Protocol)> {
-    let faults = Fault::ALL.iter().filter(|fault| !fault.info().is_unbounded).map(|fault| {
+    let faults = Fault::all().iter().filter(|fault| !fault.info().is_unbounded).map(|fault| {
         let info = fault.info();
         let what = format!("{} ({})", info.sentence, info.report);
         (info.name, what, klog.clone().with_faults(&[*fault]))

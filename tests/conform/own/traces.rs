@@ -160,7 +160,7 @@ fn violation(
 /// The invariants that a protocol violates within this many steps of a trace.
 fn violated(protocol: &Protocol, trace: &Trace, steps: usize) -> Vec<Property> {
     let (system, path) = script(protocol, trace);
-    let mut invariants = Property::ALL.to_vec();
+    let mut invariants = Property::all().to_vec();
     invariants.retain(|property| property.kind() == Kind::Always && system.checks(*property));
     let mut state = system.initial();
     let mut violated = Vec::new();

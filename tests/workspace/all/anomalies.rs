@@ -172,7 +172,7 @@ fn a_broken_rule_shows_to_clients() {
 #[ignore = "slow"]
 fn no_other_rule_shows_it_sooner() {
     let all = Class::ALL.map(|(class, _)| class);
-    for fault in Fault::ALL {
+    for fault in Fault::all() {
         for (class, trace) in FaultSearch::of(*fault).shortest_traces(&all, 3_000) {
             let first = FIRST.iter().find(|row| row.0 == class);
             let (.., steps) = first.unwrap_or_else(|| panic!("{fault:?} shows {}", class.name()));

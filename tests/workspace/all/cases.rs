@@ -161,7 +161,7 @@ fn codes_are_unique_and_sorted() {
 
 #[test]
 fn every_fault_of_the_model_stands_in_the_table_or_says_where_it_comes_from() {
-    for fault in Fault::ALL {
+    for fault in Fault::all() {
         let info = fault.info();
         let is_it = |case: &Case| matches!(case.how, Coverage::Fault(broken) if broken == *fault);
         let mut codes = info.report.split(|c: char| !c.is_ascii_alphanumeric());

@@ -8,7 +8,7 @@ use klog_protocol::fault::Fault;
 use klog_search::scenario::{scenarios, with_wrong_disks};
 use klog_terms::progress::PROGRESS;
 use klog_terms::property::Property;
-use klog_terms::witness::WITNESSES;
+use klog_terms::witness::Witness;
 use serde_json::Value;
 
 use crate::support::{CommandResult, files, golden, read, run};
@@ -47,9 +47,9 @@ fn an_unknown_flag_ends_with_2_and_a_suggestion() {
 fn an_unknown_name_ends_with_2_and_names_the_nearest_ones() {
     let scenarios: Vec<&str> = scenarios().iter().map(|s| s.name).collect();
     let protocols: Vec<&str> = LADDER.iter().map(|r| r.0).collect();
-    let faults: Vec<&str> = Fault::ALL.iter().map(|f| f.info().name).collect();
+    let faults: Vec<&str> = Fault::all().iter().map(|f| f.info().name).collect();
     let properties = Property::invariants().map(Property::id);
-    let properties: Vec<&str> = properties.chain(WITNESSES.iter().map(|w| w.1)).collect();
+    let properties: Vec<&str> = properties.chain(Witness::table().iter().map(|w| w.1)).collect();
     for (flag, known) in [
         ("--scenario", scenarios),
         ("--protocol", protocols),
@@ -485,7 +485,11 @@ fn the_document_has_exactly_its_documented_keys() {
     assert_eq!(run["verdict"], "exhausted");
     assert_eq!(run["bounded_by"], Value::Null);
     let rows = run["properties"].as_array().expect("a list of rows");
-    assert_eq!(rows.len(), Property::invariants().count() + WITNESSES.len() + 1, "and data-loss");
+    assert_eq!(
+        rows.len(),
+        Property::invariants().count() + Witness::table().len() + 1,
+        "and data-loss"
+    );
     for row in rows {
         assert_eq!(keys(row), BTreeSet::from(ROW));
     }
@@ -517,8 +521,8 @@ fn one_property_alone_is_checked_as_among_all() {
 #[test]
 fn the_lists_name_what_there_is() {
     for (what, count) in [
-        ("faults", Fault::ALL.len()),
-        ("properties", PROGRESS.len() + WITNESSES.len() + Property::ALL.len()),
+        ("faults", Fault::all().len()),
+        ("properties", PROGRESS.len() + Witness::table().len() + Property::all().len()),
         ("cases", klog_studies::cases::cases().count()),
         ("scenarios", scenarios().len() + with_wrong_disks().len()),
         ("actions", klog_terms::Action::kinds().len()),

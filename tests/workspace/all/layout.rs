@@ -118,6 +118,35 @@ fn nothing_uses_a_facade_without_a_reason() {
     assert_eq!(unneeded, []);
 }
 
+/// Released lists that a function has replaced, because they cannot grow.
+const FROZEN: [&str; 5] =
+    ["Action::KINDS", "Fault::ALL", "Property::ALL", "Rules::TABLE", "WITNESSES"];
+
+/// The files that may read one, by a part of their path.
+const MAY_READ_A_FROZEN_LIST: [(&str, &str); 5] = [
+    ("/compat", "the facades have only released entries"),
+    ("/twin", "the TLA+ port has types of the same names"),
+    ("traces/terms/src/witness.rs", "it defines the list"),
+    ("model/search/src/lib.rs", "it keeps counts within the released kinds"),
+    ("all/layout.rs", "it names the lists"),
+];
+
+#[test]
+fn nothing_reads_a_frozen_list_without_a_reason() {
+    let mut readers = files(".rs");
+    readers.retain(|file| {
+        let code = without_comments(&read(file));
+        FROZEN.iter().any(|list| code.contains(list))
+    });
+    for (allowed, _) in MAY_READ_A_FROZEN_LIST {
+        assert!(readers.iter().any(|file| file.contains(allowed)), "{allowed} needs no exemption");
+    }
+
+    readers
+        .retain(|file| MAY_READ_A_FROZEN_LIST.iter().all(|(allowed, _)| !file.contains(allowed)));
+    assert_eq!(readers, [""; 0]);
+}
+
 #[test]
 fn a_planted_use_of_a_facade_is_found() {
     for (file, code) in [

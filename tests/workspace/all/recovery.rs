@@ -32,7 +32,7 @@ fn trace(name: &str) -> Trace {
 
 #[test]
 fn the_suite_has_every_fault_of_recovery() {
-    let faults = Fault::ALL.iter().filter(|fault| fault.is_of_recovery());
+    let faults = Fault::all().iter().filter(|fault| fault.is_of_recovery());
     assert_eq!(faults.clone().count(), 8);
     let jobs: Vec<_> = suite().iter().map(SuiteRun::job).collect();
     for fault in faults {
@@ -306,7 +306,7 @@ fn the_violations_that_take_four_failures_need_their_former_rules() {
             let end = taken.iter().fold(system.initial(), |at, step| system.step(&at, *step).row);
             let is_violated = |property: &&Property| property.check(&system.view(&end)).is_some();
             let invariants =
-                Property::ALL.iter().filter(|property| property.kind() == Kind::Always);
+                Property::all().iter().filter(|property| property.kind() == Kind::Always);
             invariants.filter(is_violated).map(|property| property.id()).collect::<Vec<_>>()
         };
         let former = violations(Protocol::klog_with(&[Fault::by_name(name).unwrap()]));

@@ -52,7 +52,7 @@ fn the_edges_after_a_broken_assumption_are_counted() {
 #[ignore = "slow"]
 fn a_fault_is_no_step_of_klogs_proof_and_breaks_the_invariant_of_its_own() {
     let mut followed = 0;
-    for fault in Fault::ALL {
+    for fault in Fault::all() {
         let protocol = Protocol::klog_with(&[*fault]);
         let changes = changes(&protocol);
         if let Detection::By(scenario, Goal::Violate(CandidatesComplete), _) = fault.info().caught

@@ -218,7 +218,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
             let never = faults.iter().filter(|fault| !diverges(Protocol::klog_with(&[**fault])));
             never.map(|fault| fault.info().name).collect::<Vec<_>>()
         };
-        let parts = Fault::ALL.chunks(Fault::ALL.len().div_ceil(cores));
+        let parts = Fault::all().chunks(Fault::all().len().div_ceil(cores));
         let parts: Vec<_> = parts.map(|part| scope.spawn(move || never(part))).collect();
         parts
             .into_iter()
@@ -227,7 +227,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
     });
     // The remaining faults need a rare coincidence, or a step that these bounds lack. The committed
     // traces and the mutants of the real code cover them.
-    assert!(Fault::ALL.len() - never.len() >= 66, "no walk shows {never:?}");
+    assert!(Fault::all().len() - never.len() >= 66, "no walk shows {never:?}");
 }
 
 #[test]

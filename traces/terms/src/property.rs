@@ -47,8 +47,16 @@ macro_rules! properties {
         }
 
         impl Property {
+            const LIVE: &[Self] = &[$(Self::$name),+];
+
+            /// The properties of release 0.4. This list never grows; [`Self::all`] does.
+            pub const ALL: &[Self] = Self::LIVE.split_at(26).0;
+
             /// Every property, in the order of the table.
-            pub const ALL: &[Self] = &[$(Self::$name),+];
+            #[inline]
+            pub fn all() -> &'static [Self] {
+                Self::LIVE
+            }
 
             /// The id used on the command line and in files.
             pub const fn id(self) -> &'static str {
@@ -677,7 +685,7 @@ fn lacks_an_appended_record<W: World>(world: &W, leader: Node) -> bool {
 impl Property {
     /// The inverse of [`Property::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|property| property.id() == id)
+        Self::all().iter().copied().find(|property| property.id() == id)
     }
 
     /// Whether the property is checked [everywhere](Checked::Everywhere).
@@ -704,7 +712,7 @@ impl Property {
     /// The properties that are checked [everywhere](Checked::Everywhere).
     #[inline]
     pub fn invariants() -> impl Iterator<Item = Self> + Clone {
-        Self::ALL.iter().copied().filter(|property| property.is_invariant())
+        Self::all().iter().copied().filter(|property| property.is_invariant())
     }
 }
 
@@ -716,7 +724,7 @@ pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Re
         let decided = wrong_disks.and_then(|is_wrong| property.applies_with(is_wrong.into()));
         decided.unwrap_or(property.is_invariant())
     };
-    Property::ALL
+    Property::all()
         .iter()
         .copied()
         .filter(applies)
@@ -751,7 +759,7 @@ mod tests {
     use crate::checks::History;
     use crate::fixture::{delete_first_record, healthy};
     use crate::view::{ClusterView, Outcome, ProcessState, Proposal, Session};
-    use crate::witness::{WITNESSES, Witness};
+    use crate::witness::Witness;
 
     /// The ids of the properties that a healthy cluster violates after this change.
     fn violated(change: impl FnOnce(&mut ClusterView)) -> Vec<&'static str> {
@@ -762,8 +770,10 @@ mod tests {
 
     #[test]
     fn rows_are_indexed_by_discriminant() {
-        assert!(Property::ALL.iter().all(|p| Property::by_id(p.id()) == Some(*p)));
-        assert!(WITNESSES.iter().enumerate().all(|(i, w)| w.0 as usize == i && w.0.id() == w.1));
+        assert!(Property::all().iter().all(|p| Property::by_id(p.id()) == Some(*p)));
+        assert!(
+            Witness::table().iter().enumerate().all(|(i, w)| w.0 as usize == i && w.0.id() == w.1)
+        );
         assert_eq!(Property::by_id("logs-match"), Some(Property::LogsMatch));
         assert_eq!(Witness::by_id("error-19"), Some(Witness::Error19));
         assert_eq!(Property::by_id("error-19"), None);

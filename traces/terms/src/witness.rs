@@ -32,7 +32,7 @@ impl<'a, W> Transition<'a, W> {
     }
 }
 
-/// Defines [`Witness`] and [`WITNESSES`] from one entry per witness.
+/// Defines [`Witness`] and its table from one entry per witness.
 ///
 /// An entry has one of two predicates. `reaches` takes the whole [`World`] after the step. `occurs`
 /// takes a [`Transition`], and may read only the nodes that take part in the step. Searches memoize
@@ -44,17 +44,24 @@ macro_rules! witnesses {
         $(occurs: |$step:ident| $occurs:expr,)?
         $(reaches: |$world:ident| $reaches:expr,)?
     })+) => {
-        /// A situation to look for in a step. The discriminant indexes [`WITNESSES`].
+        /// A situation to look for in a step. The discriminant indexes [`Self::table`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Witness {
             $(#[doc = $sentence] $name,)+
         }
 
-        /// Every witness with its id and description.
-        pub const WITNESSES: &[(Witness, &str, &str)] = &[$((Witness::$name, $id, $sentence)),+];
+        const LIVE: &[(Witness, &str, &str)] = &[$((Witness::$name, $id, $sentence)),+];
+
+        /// The witnesses of release 0.4. This list never grows; [`Witness::table`] does.
+        pub const WITNESSES: &[(Witness, &str, &str)] = LIVE.split_at(30).0;
 
         impl Witness {
+            /// Every witness with its id and description.
+            pub fn table() -> &'static [(Self, &'static str, &'static str)] {
+                LIVE
+            }
+
             /// Whether the situation occurs in this step.
             pub fn occurs_in<W: World>(self, step: &Transition<'_, W>) -> bool {
                 match self {
@@ -439,17 +446,17 @@ witnesses! {
 impl Witness {
     /// The id used on the command line and in files.
     pub const fn id(self) -> &'static str {
-        WITNESSES[self as usize].1
+        LIVE[self as usize].1
     }
 
     /// The inverse of [`Witness::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        WITNESSES.iter().map(|row| row.0).find(|witness| witness.id() == id)
+        LIVE.iter().map(|row| row.0).find(|witness| witness.id() == id)
     }
 
     /// The situation, in one sentence.
     pub const fn sentence(self) -> &'static str {
-        WITNESSES[self as usize].2
+        LIVE[self as usize].2
     }
 }
 

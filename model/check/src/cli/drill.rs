@@ -146,7 +146,7 @@ pub fn drill(args: &Args) -> CommandResult {
 /// Each release and shipped file, and then each fault alone. In this order a fault shares the drill
 /// that also works on a release with that fault.
 fn every_protocol() -> Result<Vec<Protocol>, String> {
-    let faults = Fault::ALL.iter().map(|fault| Ok(Protocol::klog_with(&[*fault])));
+    let faults = Fault::all().iter().map(|fault| Ok(Protocol::klog_with(&[*fault])));
     let named = LADDER.iter().map(|version| version.0).chain(SHIPPED.iter().map(|file| file.0));
     named.map(names::protocol).chain(faults).collect()
 }

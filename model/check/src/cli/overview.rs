@@ -34,7 +34,7 @@ pub fn alone(limits: &Limits) -> (u8, String) {
     let suite = format!(
         "The suite checks klog, each release of Kafka and {} known bugs, in about a minute:\n  \
          {} --suite ci\n\n",
-        Fault::ALL.len(),
+        Fault::all().len(),
         programs.check
     );
     (verdict.exit(), suite + &next(&programs))
@@ -187,11 +187,11 @@ fn bugs(runs: &[Report]) -> String {
     let mut releases: Vec<_> =
         violated().filter(|run| !is_of_klog(run)).map(|run| &run.protocol).collect();
     releases.dedup();
-    let caught = Fault::ALL.iter().filter(is_caught).count();
+    let caught = Fault::all().iter().filter(is_caught).count();
     format!(
         "The rest catch {caught} planted bugs ({} others do no harm here), and bugs in {} releases \
          of Kafka.",
-        Fault::ALL.len() - caught,
+        Fault::all().len() - caught,
         releases.len()
     )
 }

@@ -146,7 +146,7 @@ impl Models {
             LADDER.iter().map(|version| item(version.0, version.1)).collect();
         rules.sort_by_key(|version| version.name != KLOG);
         rules.insert(1, item(PLAIN, ABOUT_PLAIN));
-        rules.extend(Fault::ALL.iter().map(|fault| {
+        rules.extend(Fault::all().iter().map(|fault| {
             let info = fault.info();
             item(&format!("{PLAIN}+{}", info.name), info.sentence)
         }));

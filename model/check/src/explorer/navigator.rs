@@ -12,7 +12,7 @@ use klog_show::scene::Scene;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::{Property, Reason, violations};
 use klog_terms::trace::Start;
-use klog_terms::witness::{Transition, WITNESSES, Witness};
+use klog_terms::witness::{Transition, Witness};
 use klog_terms::{Action, ClusterView, Connection, Envelope, RuleSet, Step, Trace};
 
 use super::link::StepCode;
@@ -443,7 +443,7 @@ fn witnessed(
     step: &Step,
 ) -> impl Iterator<Item = Witness> {
     let sent: Vec<&Envelope> = step.sent.iter().collect();
-    WITNESSES.iter().map(|row| row.0).filter(move |witness| {
+    Witness::table().iter().map(|row| row.0).filter(move |witness| {
         witness.occurs_in(&Transition::new([before, after], &step.action, &sent, &step.answers))
     })
 }

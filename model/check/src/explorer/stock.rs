@@ -88,12 +88,10 @@ const CONDITIONS: [fn(&StockModel, &StockState) -> bool; 32] = conditions!(
     0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31
 );
 
-const _: () = assert!(Property::ALL.len() <= CONDITIONS.len());
-
 impl StockModel {
     /// The invariants that `check run` checks.
     fn invariants(&self) -> impl Iterator<Item = Property> {
-        let all = Property::ALL.iter().copied();
+        let all = Property::all().iter().copied();
         all.filter(|property| property.kind() == Kind::Always && self.0.checks(*property))
     }
 
@@ -131,6 +129,7 @@ impl Model for StockModel {
 
     fn properties(&self) -> Vec<stateright::Property<Self>> {
         let ids = self.invariants().map(Property::id);
+        assert!(Property::all().len() <= CONDITIONS.len(), "add numbers to `conditions!`");
         ids.zip(CONDITIONS).map(|(id, holds)| stateright::Property::always(id, holds)).collect()
     }
 

@@ -72,7 +72,7 @@ fn count<T: Sync>(all: &[T], judge: impl Fn(&T) -> (String, String) + Sync) {
 #[test]
 #[ignore = "long"]
 fn faults() {
-    let all: Vec<_> = Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault])).collect();
+    let all: Vec<_> = Fault::all().iter().map(|fault| Protocol::klog_with(&[*fault])).collect();
     count(&all, |protocol| {
         let Change { name, lines, is_read } = changes(protocol).remove(0);
         (name, verdict(protocol, is_read.then_some(&lines), sweep(protocol).scenarios(), 4_000_000))
@@ -87,7 +87,7 @@ fn no_fault_that_puts_a_committed_record_at_risk_is_proved() {
         matches!(it.info().caught, Detection::By(_, goal, _)
             if ["committed-survives", "candidates-complete"].contains(&goal.row().0))
     };
-    let all: Vec<_> = Fault::ALL.iter().filter(is_risk).collect();
+    let all: Vec<_> = Fault::all().iter().filter(is_risk).collect();
     assert!(all.len() > 25, "{}", all.len());
     count(&all, |fault| {
         let Change { name, lines, is_read } = changes(&Protocol::klog_with(&[**fault])).remove(0);

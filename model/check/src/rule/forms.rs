@@ -40,7 +40,7 @@ const OF_LEADERS: [&str; 3] = ["isr", "min_isr", "replicas"];
 
 /// How a rule is written as a one-line expression: its variables, result type and correct text.
 pub struct Form {
-    /// The rule's name in [`Rules::TABLE`].
+    /// The rule's name in [`Rules::table`].
     pub name: &'static str,
     /// The names of the variables that the expression can read, separated by spaces.
     pub(super) fact_names: &'static str,

@@ -1,14 +1,16 @@
 """Plants changes in a copy of two inner crates. The check must name each by its released path."""
 
+import os
 import shutil
+import subprocess
 import sys
 import tempfile
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from . import listing
-from .rustdoc import Workspace
+from . import lengths, listing
+from .rustdoc import Command, Workspace
 from .surface import Surface
 
 
@@ -73,6 +75,13 @@ BREAKS = (
         "klog::replica::Replica: removed or changed `impl Send`",
     ),
 )
+# The compiler must evaluate this one, so it gets a copy of its own.
+LONGER_LIST = Plant(
+    "traces/terms/src/compat/action.rs",
+    '"roll-back",',
+    '"roll-back", "planted",',
+    "klog_trace::open::Action: removed or changed `length of KINDS is 41`",
+)
 ADDITIONS = (
     Plant(
         "traces/terms/src/compat/view.rs",
@@ -89,27 +98,67 @@ ADDITIONS = (
 )
 
 
-def planted_api(workspace: Workspace, release: listing.Api) -> listing.Api:
+def copy_with(workspace: Workspace, scratch: Path, plants: tuple[Plant, ...]) -> Workspace:
     commands = dict(workspace.commands)
+    for crate, folder in FOLDERS.items():
+        shutil.copytree(commands[crate].folder / folder, scratch / folder)
+        commands[crate] = replace(commands[crate], folder=scratch)
+
+    for plant in plants:
+        file = scratch / plant.file
+        text = file.read_text()
+        if text.count(plant.before) != 1:
+            sys.exit(f"{plant.file} must have `{plant.before}` once; update {__file__}")
+        file.write_text(text.replace(plant.before, plant.after))
+    return Workspace(commands)
+
+
+def planted_api(workspace: Workspace, release: listing.Api) -> listing.Api:
     with tempfile.TemporaryDirectory() as scratch:
-        for crate, folder in FOLDERS.items():
-            shutil.copytree(commands[crate].folder / folder, Path(scratch, folder))
-            commands[crate] = replace(commands[crate], folder=Path(scratch))
-        for plant in (*BREAKS, *ADDITIONS):
-            file = Path(scratch, plant.file)
-            text = file.read_text()
-            if text.count(plant.before) != 1:
-                sys.exit(f"{plant.file} must have `{plant.before}` once; update {__file__}")
-            file.write_text(text.replace(plant.before, plant.after))
-        return Surface(Workspace(commands), release).collect()
+        planted = copy_with(workspace, Path(scratch), (*BREAKS, *ADDITIONS))
+        return Surface(planted, release).collect()
 
 
-def check(workspace: Workspace, release: listing.Api) -> None:
+def compile_metadata(command: Command, file: Path, terms: Path | None = None) -> Path:
+    """Runs rustc with the arguments of rustdoc, and with another `klog_terms` if one is given."""
+    arguments = []
+    words = iter(command.arguments)
+    for word in words:
+        if word in ("-o", "--crate-version"):
+            next(words)
+        elif word.startswith("klog_terms="):
+            arguments.append(f"klog_terms={terms}")
+        else:
+            arguments.append(word)
+
+    rustc = ["rustc", *arguments, "--cap-lints=allow", "--emit=metadata", "-o", str(file)]
+    subprocess.run(rustc, cwd=command.folder, env=os.environ | dict(command.variables), check=True)
+    return file
+
+
+def api_with_longer_list(workspace: Workspace, release: listing.Api, deps: Path) -> listing.Api:
+    api = Surface(workspace, release).collect()
+    with tempfile.TemporaryDirectory() as scratch:
+        commands = copy_with(workspace, Path(scratch), (LONGER_LIST,)).commands
+        terms = compile_metadata(commands["klog_terms"], Path(scratch, "libklog_terms.rmeta"))
+        trace = compile_metadata(commands["klog_trace"], Path(scratch, "libtrace.rmeta"), terms)
+        lengths.add(api, {"klog_trace": trace}, deps)
+    return api
+
+
+def check(workspace: Workspace, release: listing.Api, deps: Path) -> None:
     planted = planted_api(workspace, release)
     breaks = "\n".join(listing.breaks(release, planted))
     missed = [plant for plant in BREAKS if plant.report not in breaks]
     added = listing.write(listing.additions(release, planted))
     missed += [plant for plant in ADDITIONS if plant.report not in added]
+
+    longer = api_with_longer_list(workspace, release, deps)
+    has_grown = "length of KINDS is 42" in longer["klog_trace::open::Action"].facts
+    if not has_grown or LONGER_LIST.report not in listing.breaks(release, longer):
+        missed.append(LONGER_LIST)
+
     if missed:
         sys.exit("\n".join(f"a control failed: no report says {plant.report}" for plant in missed))
-    print(f"The controls passed: {len(BREAKS)} breaks and {len(ADDITIONS)} additions are named.")
+    counts = f"{len(BREAKS)} breaks, a longer list and {len(ADDITIONS)} additions"
+    print(f"The controls passed: {counts} are named.")

@@ -41,6 +41,9 @@ class Surface:
             else:
                 self.api[path] = Entry(found, {f"use {outside_name(target)}": marks()})
         for item, found in paths.items():
+            # An item that only signatures reached in the release may have got a path since.
+            if unnamed(item) in self.released_names:
+                found[unnamed(item)] = marks()
             self.add(item, found)
         blocks: dict[Crate, set[Item]] = {}
         # A signature can lead to a type that has no public path, and its methods to further ones.
@@ -80,7 +83,7 @@ class Surface:
 
     def name_of(self, item: Item) -> str:
         if item not in self.names:
-            self.add(item, {"::".join(["_", *item.defined_at[-2:]]): marks()})
+            self.add(item, {unnamed(item): marks()})
         return self.names[item]
 
     def owner(self, block: Item) -> str | None:
@@ -106,6 +109,11 @@ class Surface:
             if owner := self.owner(block):
                 waiting.remove(block)
                 self.api[owner].facts.update(facts.of_impl(self.writer(block), block, owner))
+
+
+def unnamed(item: Item) -> str:
+    """The name of an item that has no public path."""
+    return "::".join(["_", *item.defined_at[-2:]])
 
 
 def is_own_impl(item: Item) -> bool:

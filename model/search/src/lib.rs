@@ -12,6 +12,7 @@ mod diagram;
 pub mod distinct;
 #[cfg(test)]
 mod exact;
+pub mod failure;
 mod identity;
 pub mod job;
 pub mod record;
@@ -21,6 +22,7 @@ mod symbolic;
 pub mod system;
 pub mod twin;
 mod undecided;
+pub mod walks;
 
 #[doc(hidden)]
 pub mod compat;

@@ -12,6 +12,7 @@
 //! | `reduce.rs`, `symmetry.rs`, `unread.rs` | drop what cannot matter |
 
 pub mod budgets;
+pub(crate) mod cursor;
 pub(crate) mod enabled;
 mod footprint;
 pub mod network;
@@ -153,6 +154,42 @@ impl System {
     pub(crate) fn naming_stale_truncation(self) -> Self {
         let partition = self.space.system().clone().naming_stale_truncation();
         Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// Keeps the stale truncation out of `one-copy-suffices` under any rules without epoch starts.
+    /// A changed rule that truncates a last copy in another way is then excused too.
+    #[must_use]
+    pub(crate) fn excusing_stale_truncation(self) -> Self {
+        let mut partition = self.space.system().clone();
+        partition.names_stale_truncation = !partition.rule_set.has_safeguards();
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// Lets each step tell whether an actor would have reacted differently under the correct rules.
+    #[must_use]
+    pub(crate) fn noting_deviations(self) -> Self {
+        if self.protocol.is_correct() {
+            return self;
+        }
+        let correct = self.under(self.protocol.corrected());
+        let mut partition = self.space.system().clone();
+        partition.correct = Some(Box::new(correct.space.system().clone()));
+        Self::of(self.protocol, partition, self.space.seed())
+    }
+
+    /// Returns a system with the same rules and exemptions, and these bounds.
+    pub(crate) fn within(&self, scope: &Scope) -> Self {
+        let mut partition = Partition::within(&self.protocol, scope);
+        partition.names_stale_truncation = self.space.system().names_stale_truncation;
+        Self::of(self.protocol.clone(), partition, self.space.seed())
+    }
+
+    /// Like [`Self::with_goal`], if there is a goal.
+    #[must_use]
+    pub(crate) fn seeking(self, goal: Option<Goal>) -> Self {
+        let partition = self.space.system();
+        let Some(goal) = goal.filter(|goal| partition.number(*goal).is_none()) else { return self };
+        Self::of(self.protocol, partition.clone().with_single_goal(goal), self.space.seed())
     }
 
     /// See [`Partition::limits_after`].

@@ -6,6 +6,7 @@ use levelwise::system::Step;
 
 use super::Partition;
 use super::scope::Scope;
+use crate::failure::Failure;
 
 /// How many disruptions of each kind may still happen.
 ///
@@ -95,6 +96,16 @@ impl Budgets {
         self.0[budget as usize]
     }
 
+    /// Whether an action counts as a failure.
+    #[inline]
+    pub(crate) fn is_spent_by(self, action: Action) -> bool {
+        match action {
+            Action::Send { value, .. } => !self.is_first_send(value),
+            Action::AlterDisk { .. } | Action::RollBack { .. } => true,
+            _ => Budget::spent_by(action).is_some(),
+        }
+    }
+
     /// Charges a disruption to its budget; other actions are free.
     pub fn charge(&mut self, action: Action) {
         if matches!(action, Action::AlterDisk { .. } | Action::RollBack { .. }) {
@@ -121,6 +132,21 @@ impl Budgets {
             self.0[budget as usize] = self.0[budget as usize].min(most(budget));
         }
         self
+    }
+
+    /// Leaves only the budget of this kind of failure, or none.
+    #[inline]
+    pub(crate) fn only(self, kind: Option<Failure>) -> Self {
+        let mut left = Self::NONE;
+        // Without a total, the first sends draw on the same budget as the retries.
+        let sends = if self.0[UNSENT] == 0 { Budget::Sends as usize } else { UNSENT };
+        left.0[sends] = self.0[sends];
+        match kind {
+            Some(Failure::Budgeted(budget)) => left.0[budget as usize] = self.left(budget),
+            Some(Failure::WrongDisk) => left.0[WRONG_DISKS] = self.wrong_disks(),
+            None => {}
+        }
+        left
     }
 
     /// Packs the budgets into the words of a state.

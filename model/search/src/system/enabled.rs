@@ -27,7 +27,17 @@ use super::state::{State, StateExt as _};
 impl Partition {
     /// Every enabled action, in a fixed order.
     pub(super) fn enabled(&self, state: &State<'_>, each: &mut dyn FnMut(Action)) {
-        let budgets = state.budgets();
+        self.enabled_within(state, state.budgets(), each);
+    }
+
+    /// Like [`Self::enabled`], with these budgets in place of the state's.
+    #[inline]
+    pub(super) fn enabled_within(
+        &self,
+        state: &State<'_>,
+        budgets: Budgets,
+        each: &mut dyn FnMut(Action),
+    ) {
         deliveries(state).for_each(&mut *each);
         if state.controller().old.is_some() {
             // A proposal may reach the deposed controller. That controller can only respond, so

@@ -1,6 +1,7 @@
 //! One partition as the search engine sees it: actors, initial state, goals and guards.
 
 use std::borrow::Cow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use klog_protocol::Protocol;
@@ -43,6 +44,8 @@ pub struct Partition {
     pub(crate) actor: NodeActor,
     /// The actor of each broker, if a rule reads the id.
     actors_by_id: Vec<NodeActor>,
+    /// See [`super::System::noting_deviations`].
+    pub(super) correct: Option<Box<Self>>,
     /// See [`Protocol::policy`].
     pub(super) policy: Policy,
     /// See [`World::always_recovers`](klog_terms::World::always_recovers).
@@ -120,6 +123,8 @@ pub struct StepOutput {
     pub published_to: SmallVec<[Node; 4]>,
     /// The delivered request came over a broken connection.
     pub(super) response_lost: bool,
+    /// An actor would have reacted differently under the correct rules.
+    pub(super) deviates: bool,
     /// The order in which an election in this step prefers the brokers.
     pub(super) order: Order,
 }
@@ -191,6 +196,7 @@ impl Partition {
         let reads_logs = actor.rules.reads(Knowledge::Logs);
         let partition = Self {
             actors_by_id: ids.map(|n| actor.at_broker(n).into_owned()).collect(),
+            correct: None,
             bounds: bounds.clone(),
             failures,
             wrong_disks,
@@ -363,6 +369,50 @@ impl Partition {
         exempt | u64::from(ghost.outside_claim()) << Self::OUTSIDE_CLAIM
     }
 
+    /// Runs one actor on one input.
+    fn reaction(
+        &self,
+        actor: usize,
+        local: &NodeState,
+        stimulus: &Stimulus<'_, Self>,
+        effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
+    ) -> LocalUpdate<NodeState> {
+        let me = actor as Node;
+        let mut actor = Cow::Borrowed(&self.actor);
+        let (src, event) = match stimulus {
+            Stimulus::Message(QueueItem::Message(InFlight { envelope, .. })) => {
+                (envelope.from, Event::Peer(envelope.message.clone()))
+            }
+            Stimulus::Message(QueueItem::Record(_, image)) => (0, Event::Metadata(image.clone())),
+            Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
+            Stimulus::Event(LocalEvent::Protocol { peer, event, order, logs }) => {
+                if !logs.is_empty() {
+                    actor.to_mut().logs.clone_from(logs);
+                }
+                if *order != actor.preference {
+                    actor.to_mut().preference = *order;
+                }
+                (*peer, event.clone())
+            }
+            Stimulus::Event(LocalEvent::Rename(by)) => {
+                return LocalUpdate { local: Some(by.node(me, local)), flag: false };
+            }
+        };
+        let is_kept = self.keeps_produces && event == Event::Verdict;
+        let mut state = Cow::Borrowed(local);
+        let mut out = Out::new();
+        actor.on_msg(id(me), &mut state, id(src), event, &mut out);
+        self.push_effects(me, out, effects);
+        if let (true, Cow::Owned(NodeState::Broker(broker))) = (self.erases_unread, &mut state) {
+            unread::forget_fetches(broker);
+        }
+        let local = match state {
+            Cow::Owned(state) if !is_kept => Some(state),
+            _ => None,
+        };
+        LocalUpdate { local, flag: false }
+    }
+
     /// Converts an actor's output into effects: a message, one metadata record per broker, or an
     /// immediate event. Client traffic and broker registrations are immediate; see docs/limits.md.
     fn push_effects(
@@ -509,40 +559,17 @@ impl System for Partition {
         stimulus: Stimulus<'_, Self>,
         effects: &mut Vec<Effect<QueueItem, LocalEvent>>,
     ) -> LocalUpdate<NodeState> {
-        let me = actor as Node;
-        let mut actor = Cow::Borrowed(&self.actor);
-        let (src, event) = match stimulus {
-            Stimulus::Message(QueueItem::Message(InFlight { envelope, .. })) => {
-                (envelope.from, Event::Peer(envelope.message.clone()))
-            }
-            Stimulus::Message(QueueItem::Record(_, image)) => (0, Event::Metadata(image.clone())),
-            Stimulus::Message(QueueItem::Applied(..)) => unreachable!("it is never delivered"),
-            Stimulus::Event(LocalEvent::Protocol { peer, event, order, logs }) => {
-                if !logs.is_empty() {
-                    actor.to_mut().logs.clone_from(logs);
-                }
-                if *order != actor.preference {
-                    actor.to_mut().preference = *order;
-                }
-                (*peer, event.clone())
-            }
-            Stimulus::Event(LocalEvent::Rename(by)) => {
-                return LocalUpdate { local: Some(by.node(me, local)), flag: false };
-            }
-        };
-        let is_kept = self.keeps_produces && event == Event::Verdict;
-        let mut state = Cow::Borrowed(local);
-        let mut out = Out::new();
-        actor.on_msg(id(me), &mut state, id(src), event, &mut out);
-        self.push_effects(me, out, effects);
-        if let (true, Cow::Owned(NodeState::Broker(broker))) = (self.erases_unread, &mut state) {
-            unread::forget_fetches(broker);
-        }
-        let local = match state {
-            Cow::Owned(state) if !is_kept => Some(state),
-            _ => None,
-        };
-        LocalUpdate { local, flag: false }
+        let update = self.reaction(actor, local, &stimulus, effects);
+        let Some(correct) = &self.correct else { return update };
+
+        // The correct rules need not cope with a state that only the changed ones reach.
+        let mut due_effects = Vec::new();
+        let react = || correct.reaction(actor, local, &stimulus, &mut due_effects);
+        let is_due = catch_unwind(AssertUnwindSafe(react)).is_ok_and(|due| {
+            let [next, due] = [&update, &due].map(|one| one.local.as_ref().unwrap_or(local));
+            next == due
+        });
+        LocalUpdate { flag: !is_due || *effects != due_effects, ..update }
     }
 
     fn choices(&self, state: &State<'_>, each: &mut impl FnMut(Action)) {

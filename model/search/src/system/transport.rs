@@ -73,6 +73,7 @@ impl Partition {
 
     /// Carries out a reaction's effects: queues its messages, and delivers its events immediately.
     pub(crate) fn send_all(&self, step: &mut PartitionStep<'_, '_>, me: Node, reaction: Reaction) {
+        step.told.deviates |= reaction.flag;
         for n in reaction.effects() {
             match step.effect(n) {
                 Effect::Send(number) => self.send(step, number),

@@ -1,0 +1,126 @@
+//! Takes the steps of a search one at a time, without copying or locking.
+
+use klog_terms::Action;
+use levelwise::Space as _;
+use levelwise::system::{Actors, System as _, Worker};
+
+use super::state::{State, StateExt as _};
+use super::{Partition, System};
+use crate::failure::Failure;
+
+/// A position in the state space of a system.
+pub struct Cursor<'a> {
+    space: &'a Actors<Partition>,
+    worker: Worker<Partition>,
+    here: State<'a>,
+    before: State<'a>,
+}
+
+/// The result of [`Cursor::take`].
+#[derive(Clone, Copy, Debug)]
+pub struct Taken {
+    pub action: Action,
+    /// Whether the step has spent a budget, other than by the first send of a batch.
+    pub is_failure: bool,
+    /// False if the step stutters or leaves the bounds.
+    pub has_moved: bool,
+    /// See [`System::noting_deviations`].
+    pub deviates: bool,
+    /// The sought goals that the step or its state hits, with a bit for each
+    /// [number](Partition::number).
+    pub hits: u64,
+}
+
+impl<'a> Cursor<'a> {
+    /// Starts in the initial state.
+    pub fn new(system: &'a System) -> Self {
+        let space = system.space();
+        let here = space.start();
+        Self { space, worker: space.worker(), before: here.clone(), here }
+    }
+
+    /// The current state.
+    #[inline]
+    pub fn here(&self) -> &State<'a> {
+        &self.here
+    }
+
+    /// Jumps to a state of the same system.
+    #[inline]
+    pub fn go_to(&mut self, state: &State<'a>) {
+        self.here.clone_from(state);
+    }
+
+    /// Lists the enabled actions that are no failure, or are one of this kind.
+    #[inline]
+    pub fn enabled(&self, failure: Option<Failure>, each: &mut dyn FnMut(Action)) {
+        self.space.system().enabled_within(&self.here, self.here.budgets().only(failure), each);
+    }
+
+    /// Whether the correct rules would enable other actions; see [`System::noting_deviations`].
+    pub fn has_deviating_guard(&self) -> bool {
+        let enabled = |partition: &Partition| {
+            let mut actions = Vec::new();
+            partition.enabled(&self.here, &mut |action| actions.push(action));
+            actions
+        };
+        let partition = self.space.system();
+        partition.correct.as_ref().is_some_and(|correct| enabled(correct) != enabled(partition))
+    }
+
+    /// Whether the last step, if it has moved, has changed this node.
+    #[inline]
+    pub fn has_changed(&self, node: usize) -> bool {
+        self.here.local_number(node) != self.before.local_number(node)
+    }
+
+    /// The sought goals that the current state hits.
+    pub fn hits(&self, sought: u64) -> u64 {
+        let partition = self.space.system();
+        partition.judge(&mut (), &self.here, sought & !partition.step_goals())
+    }
+
+    /// Takes an action if it is enabled, and changes the state or hits a goal. A broker that has
+    /// fewer metadata records than the action names applies those that it has.
+    pub fn take_if_enabled(&mut self, wanted: Action, sought: u64) -> Option<Taken> {
+        let mut found = None;
+        self.enabled(Failure::of(wanted), &mut |action| match (action, wanted) {
+            (
+                Action::ApplyMetadata { broker, records },
+                Action::ApplyMetadata { broker: reader, records: most },
+            ) if broker == reader && records <= most => found = Some(action),
+            _ if action == wanted => found = Some(action),
+            _ => {}
+        });
+        Some(self.take(found?, sought)).filter(|taken| taken.has_moved || taken.hits != 0)
+    }
+
+    /// Takes an enabled action. The current state must hit none of the sought goals.
+    pub fn take(&mut self, action: Action, sought: u64) -> Taken {
+        let partition = self.space.system();
+        let is_failure = self.here.budgets().is_spent_by(action);
+        let mut taken = Taken { action, is_failure, has_moved: false, deviates: false, hits: 0 };
+
+        self.before.clone_from(&self.here);
+        let mut step = self.space.step(&mut self.worker, &self.before, &mut self.here);
+        partition.take_step(&mut step, action);
+        if !partition.admits(&mut (), step.state) {
+            step.state.clone_from(step.before);
+            return taken;
+        }
+
+        taken.deviates = step.told.deviates;
+        if let witnesses @ 1.. = sought & partition.step_goals() {
+            taken.hits = partition.judge_step(&mut (), action, &step, witnesses);
+        }
+        drop(step);
+
+        // No property reads the network.
+        let changes_a_node = (0..self.here.actors()).any(|node| self.has_changed(node));
+        if changes_a_node || self.here.world_number() != self.before.world_number() {
+            taken.hits |= self.hits(sought);
+        }
+        taken.has_moved = changes_a_node || self.here != self.before;
+        taken
+    }
+}

@@ -1,0 +1,306 @@
+//! Seeded random walks, which find violations at sizes that no search exhausts.
+//!
+//! Walks are taken in *batches*. A batch depends only on the seed and its own number, and the first
+//! batch with a finding decides, so threads do not affect the result.
+//!
+//! | file | job |
+//! |---|---|
+//! | `clusters.rs` | draws a cluster for each batch |
+//! | `schedule.rs` | sizes the batches, and runs them on all threads |
+//! | `batch.rs` | decides where each walk starts |
+//! | `chooser.rs` | chooses its steps |
+//! | `situations.rs`, `landmarks.rs` | remember the rare states that it passes |
+//! | `shorten.rs` | shortens a finding |
+
+mod batch;
+mod chooser;
+mod clusters;
+mod landmarks;
+mod random;
+mod schedule;
+mod shorten;
+mod situations;
+#[cfg(test)]
+mod tests;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use klog_protocol::Protocol;
+use klog_terms::Action;
+use klog_terms::known::ActionKind;
+use klog_terms::property::{Kind, Property};
+use levelwise::Bound;
+
+use crate::system::System;
+use crate::system::cursor::Cursor;
+use crate::system::scope::Scope;
+use crate::{Goal, Limits, ModelPanic, Observer, number};
+use batch::{Batch, Find, LONGEST};
+use chooser::Chooser;
+use clusters::intricacy;
+use random::Random;
+use schedule::limit_reached;
+use shorten::{replayed, shorten};
+
+pub use clusters::{SOME_WRONG_DISKS, Sizes};
+pub use shorten::needed_by;
+
+/// The default number of walks, which take about ten seconds of one core.
+pub const USUAL_COUNT: u64 = 100_000;
+
+const LOSS: Goal = Goal::Violate(Property::CommittedSurvives);
+const STALE_TRUNCATION: Goal = Goal::Violate(Property::NoStaleTruncation);
+
+/// How many walks check whether the unchanged rules have a finding too.
+const NEAR_UNCHANGED: u64 = 500;
+
+/// How many walks go on from a lesser violation, and how many then look for a loss elsewhere.
+const AFTER_A_VIOLATION: u64 = 1_500;
+const FOR_A_LOSS: u64 = 4_000;
+
+/// Which walks to take.
+#[derive(Clone, Debug)]
+pub struct Walks {
+    /// The rules.
+    pub protocol: Protocol,
+    /// The clusters, among which the batches take turns. There is at least one.
+    pub scopes: Vec<Scope>,
+    /// Look only for this goal, which is no progress property.
+    pub only: Option<Goal>,
+    /// Whether to look for losses outside the guarantee too. The walks go on after one.
+    pub seeks_any_loss: bool,
+    /// A property that these rules violate in the same way is no finding.
+    pub unchanged: Option<Protocol>,
+    /// The seed of every random choice.
+    pub seed: u64,
+    /// How many walks to take, unless one of them finds something.
+    pub count: u64,
+}
+
+/// What walks have covered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reach {
+    /// The number of walks.
+    pub walks: u64,
+    /// How many of them ended with a committed record.
+    pub committing: u64,
+    /// The number of steps of each kind, by [`Action::kind_index`].
+    pub actions: Vec<u64>,
+    /// The most steps of one walk.
+    pub longest: usize,
+    /// The most failures of one walk.
+    pub failures: u8,
+    /// The highest leader epoch.
+    pub leader_epoch: u8,
+}
+
+impl Default for Reach {
+    fn default() -> Self {
+        let actions = vec![0; ActionKind::ALL.len()];
+        Self { walks: 0, committing: 0, actions, longest: 0, failures: 0, leader_epoch: 0 }
+    }
+}
+
+impl Reach {
+    /// The number of steps in all walks.
+    pub fn steps(&self) -> u64 {
+        self.actions.iter().sum()
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.walks += other.walks;
+        self.committing += other.committing;
+        self.actions.iter_mut().zip(&other.actions).for_each(|(sum, count)| *sum += count);
+        self.longest = self.longest.max(other.longest);
+        self.failures = self.failures.max(other.failures);
+        self.leader_epoch = self.leader_epoch.max(other.leader_epoch);
+    }
+}
+
+/// Goals that were hit in one cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The cluster.
+    pub scope: Scope,
+    /// A short path to each goal.
+    pub paths: Vec<(Goal, Vec<Action>)>,
+}
+
+/// The result of [`Walks::take`].
+#[derive(Clone, Debug, Default)]
+pub struct Walked {
+    /// What the walks have covered, up to the finding.
+    pub reach: Reach,
+    /// How many batches were begun, each in the next of the scopes.
+    pub batches: usize,
+    /// The violation or the only goal, or else a loss outside the guarantee.
+    pub finding: Option<Finding>,
+    /// The properties that were no longer checked once the unchanged rules had violated them.
+    pub shared: Vec<Goal>,
+    /// What ended the walks before their number was reached.
+    pub bound: Option<Bound>,
+    /// A panic of the model, which ended the walks.
+    pub panic: Option<ModelPanic>,
+}
+
+impl Walks {
+    /// Takes the walks, until one of them violates an invariant or hits the only goal.
+    pub fn take(&self, limits: &Limits) -> Walked {
+        let mut walked = Walked::default();
+        let mut settled = Vec::new();
+
+        while let Some((scope, find)) = self.first_find(&settled, limits, &mut walked) {
+            let (goals, path) = match find {
+                Find::Hit { goals, path } => (goals, path),
+                Find::Panic(panic) => {
+                    return Walked { panic: Some(panic), bound: Some(Bound::Panic), ..walked };
+                }
+            };
+            let goal = self.worst_of(goals, scope);
+            let finding = self.simplest(scope, goal, path);
+
+            settled.push(goal);
+            if self.is_shared(&finding.scope, goal, &finding.paths[0].1) {
+                walked.shared.push(goal);
+            } else if self.ends_at(goal) {
+                let finding = Some(self.go_on_to_loss(finding, limits));
+                return Walked { finding, bound: Some(Bound::Goal), ..walked };
+            } else {
+                walked.finding.get_or_insert(finding);
+            }
+        }
+        let is_cut = walked.reach.walks < self.count;
+        Walked { bound: limit_reached(limits).filter(|_| is_cut), ..walked }
+    }
+
+    /// The goals that are sought in one of the scopes.
+    pub fn goals_in(&self, scope: &Scope) -> Vec<Goal> {
+        self.goals(&self.system(&self.protocol, scope))
+    }
+
+    fn goals(&self, system: &System) -> Vec<Goal> {
+        if let Some(only) = self.only {
+            return vec![only];
+        }
+        let is_sought = |goal: &Goal| match *goal {
+            STALE_TRUNCATION if self.unchanged.is_some() => false,
+            Goal::Violate(property) => {
+                system.checks(property) && (self.seeks_any_loss || self.ends_at(*goal))
+            }
+            _ => false,
+        };
+        Goal::all().filter(is_sought).collect()
+    }
+
+    fn ends_at(&self, goal: Goal) -> bool {
+        self.only.is_some() || goal.row().1 == Kind::Always
+    }
+
+    fn system(&self, protocol: &Protocol, scope: &Scope) -> System {
+        let system = System::new(protocol.clone(), scope.clone());
+        // Every protocol without epoch starts has the stale truncation, so no change is to blame.
+        let system = match self.only {
+            Some(STALE_TRUNCATION) => system,
+            _ if self.unchanged.is_some() => system.excusing_stale_truncation(),
+            Some(_) => system,
+            None => system.naming_stale_truncation(),
+        };
+        system.seeking(self.only).noting_deviations()
+    }
+
+    /// Returns the first of these goals that ends the walks, or else the first.
+    fn worst_of(&self, hits: u64, scope: &Scope) -> Goal {
+        let system = self.system(&self.protocol, scope);
+        let goals = self.goals(&system).into_iter();
+        let hit = goals.filter(|goal| hits >> number(&system, *goal) & 1 == 1);
+        hit.min_by_key(|goal| !self.ends_at(*goal)).expect("only sought goals are hit")
+    }
+
+    /// Shortens a path, and moves it to the plainest of the clusters in which it hits the goal too.
+    fn simplest(&self, scope: &Scope, goal: Goal, path: Vec<Action>) -> Finding {
+        let path = shortened(&self.system(&self.protocol, scope), goal, path);
+        let mut plainer: Vec<&Scope> = self.scopes.iter().collect();
+        plainer.retain(|other| intricacy(other) < intricacy(scope));
+        plainer.sort_by_key(|other| intricacy(other));
+
+        let moved = plainer.into_iter().find_map(|other| {
+            let system = self.system(&self.protocol, other);
+            let is_sought = self.goals(&system).contains(&goal);
+            let replay = || is_sought.then(|| replayed(&system, goal, &path)).flatten();
+            let path = catch_unwind(AssertUnwindSafe(replay)).ok()??;
+            Some((other, shortened(&system, goal, path)))
+        });
+        let (scope, path) = moved.unwrap_or((scope, path));
+        Finding { scope: scope.clone(), paths: vec![(goal, path)] }
+    }
+
+    /// Whether the unchanged rules hit the goal with these failures, on this path or near it.
+    fn is_shared(&self, scope: &Scope, goal: Goal, path: &[Action]) -> bool {
+        self.unchanged.as_ref().is_some_and(|unchanged| {
+            let system = self.system(unchanged, &needed_by(scope, path));
+            self.near(&system, goal, path, NEAR_UNCHANGED).is_some()
+        })
+    }
+
+    /// Looks for a lost record after a lesser violation, and then elsewhere.
+    fn go_on_to_loss(&self, mut finding: Finding, limits: &Limits) -> Finding {
+        let (violated, path) = &finding.paths[0];
+        let system = self.system(&self.protocol, &finding.scope);
+        if *violated == LOSS || !self.goals(&system).contains(&LOSS) {
+            return finding;
+        }
+
+        let loss = self.near(&system, LOSS, path, AFTER_A_VIOLATION);
+        let loss = loss.map(|path| shortened(&system, LOSS, path));
+        if let Some(loss) = loss.filter(|loss| !self.is_shared(&finding.scope, LOSS, loss)) {
+            finding.paths.insert(0, (LOSS, loss));
+            return finding;
+        }
+
+        let mut scopes = self.scopes.clone();
+        scopes.retain(|scope| scope.wrong_disks.unwrap_or(0) == 0);
+        let for_loss = Self { scopes, only: Some(LOSS), count: FOR_A_LOSS, ..self.clone() };
+        let limits = Limits { watch: Observer::default(), ..limits.clone() };
+        for_loss.take(&limits).finding.unwrap_or(finding)
+    }
+
+    fn near(
+        &self,
+        system: &System,
+        goal: Goal,
+        path: &[Action],
+        walks: u64,
+    ) -> Option<Vec<Action>> {
+        let sought = 1 << system.space().system().number(goal)?;
+        Batch::new(system, sought, LONGEST, Random::new(self.seed, 0)).near(path, walks)
+    }
+}
+
+/// Takes one walk from the initial state, which is as long as the budgets and `longest` allow.
+pub fn wander(system: &System, seed: u64, longest: usize) -> Vec<Action> {
+    Batch::new(system, 0, longest, Random::new(seed, 0)).wander()
+}
+
+/// Whether a few walks meet a step in which the protocol's faults and rules make a difference.
+pub fn meets_the_change(protocol: &Protocol, scope: &Scope) -> bool {
+    let system = System::new(protocol.clone(), scope.clone()).noting_deviations();
+    let mut cursor = Cursor::new(&system);
+    let mut chooser = Chooser::new(scope, Random::new(0, 0));
+
+    let mut deviates = || {
+        cursor.go_to(&system.initial());
+        chooser.held.clear();
+        chooser.change_mood();
+        (0..30).any(|_| {
+            let deviates = chooser.step(&mut cursor, 0).is_some_and(|taken| taken.deviates);
+            deviates || cursor.has_deviating_guard()
+        })
+    };
+    // A rule that panics has been called.
+    catch_unwind(AssertUnwindSafe(|| (0..60).any(|_| deviates()))).unwrap_or(true)
+}
+
+/// Keeps the path if a rule panics on a variation of it.
+fn shortened(system: &System, goal: Goal, path: Vec<Action>) -> Vec<Action> {
+    catch_unwind(AssertUnwindSafe(|| shorten(system, goal, path.clone()))).unwrap_or(path)
+}

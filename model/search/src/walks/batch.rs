@@ -1,0 +1,235 @@
+//! A batch of walks in one cluster. Each walk learns from the earlier ones of its batch.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use klog_terms::Action;
+use klog_terms::known::ActionKind;
+use levelwise::panic_message;
+
+use super::Reach;
+use super::chooser::{Chooser, Held};
+use super::landmarks::{Landmarks, Trail};
+use super::random::Random;
+use crate::ModelPanic;
+use crate::system::System;
+use crate::system::cursor::{Cursor, Taken};
+use crate::system::state::{State, StateExt as _};
+
+/// No walk is longer, so that no epoch overflows.
+pub const LONGEST: usize = 200;
+
+/// Why a batch has ended early.
+#[derive(Clone, Debug)]
+pub enum Find {
+    /// The path hits these goals.
+    Hit {
+        goals: u64,
+        path: Vec<Action>,
+    },
+    Panic(ModelPanic),
+}
+
+/// Ends a walk. It has the goals that were hit, which are none if the walk is merely over.
+type Walking = ControlFlow<u64>;
+
+pub struct Batch<'a> {
+    cursor: Cursor<'a>,
+    start: State<'a>,
+    random: Random,
+    chooser: Chooser,
+    sought: u64,
+    longest: usize,
+    /// The number of random steps for which one mood lasts.
+    stretch: usize,
+    trail: Trail,
+    /// The landmarks before, at and after a step in which the changed rules made a difference. A
+    /// loss comes after such a step, so each group gets a third of the walks, however small it is.
+    landmarks: [Landmarks<'a>; 3],
+    pub reach: Reach,
+}
+
+impl<'a> Batch<'a> {
+    pub fn new(system: &'a System, sought: u64, longest: usize, mut random: Random) -> Self {
+        let mut batch = Self {
+            cursor: Cursor::new(system),
+            start: system.initial(),
+            chooser: Chooser::new(&system.scope(), Random::new(random.number(), 0)),
+            random,
+            sought,
+            longest,
+            stretch: 7 * usize::from(system.bounds.brokers.max(2)),
+            trail: Trail::default(),
+            landmarks: Default::default(),
+            reach: Reach::default(),
+        };
+        batch.landmarks[0].visit(&batch.start, &batch.trail, &Held::new());
+        batch
+    }
+
+    /// Looks for a hit along a script, after its end and near it.
+    pub fn near(&mut self, script: &[Action], walks: u64) -> Option<Vec<Action>> {
+        let along = self.attempt(|batch| {
+            batch.follow(script)?;
+            batch.landmarks[1].visit(batch.cursor.here(), &batch.trail, &Held::new());
+            Continue(())
+        });
+        match along.or_else(|| self.run(walks, &|| true))? {
+            Find::Hit { path, .. } => Some(path),
+            Find::Panic(_) => None,
+        }
+    }
+
+    /// Takes up to this many walks, while `goes_on`.
+    pub fn run(&mut self, walks: u64, goes_on: &dyn Fn() -> bool) -> Option<Find> {
+        if let goals @ 1.. = self.cursor.hits(self.sought) {
+            return Some(Find::Hit { goals, path: self.trail.path.clone() });
+        }
+        (0..walks).take_while(|_| goes_on()).find_map(|_| self.attempt(Self::walk))
+    }
+
+    /// Whether the changed rules have made a difference in some step.
+    pub fn has_met_the_change(&self) -> bool {
+        !self.landmarks[1].is_empty()
+    }
+
+    /// Takes one long walk from the initial state, and returns its steps.
+    pub fn wander(mut self) -> Vec<Action> {
+        for _ in 0..self.longest {
+            _ = self.roam(self.stretch);
+        }
+        self.trail.path
+    }
+
+    fn attempt(&mut self, walk: impl FnOnce(&mut Self) -> Walking) -> Option<Find> {
+        let ended = catch_unwind(AssertUnwindSafe(|| walk(self)));
+        self.reach.walks += 1;
+        let Trail { path, failures, .. } = &self.trail;
+        self.reach.longest = self.reach.longest.max(path.len());
+        self.reach.failures = self.reach.failures.max(*failures);
+
+        match ended {
+            Ok(Break(goals @ 1..)) => Some(Find::Hit { goals, path: path.clone() }),
+            Ok(_) => {
+                let end = self.cursor.here();
+                self.reach.committing += u64::from(!end.ghost().committed.is_empty());
+                self.reach.leader_epoch =
+                    self.reach.leader_epoch.max(end.controller().image.leader_epoch);
+                None
+            }
+            Err(panic) => Some(Find::Panic(ModelPanic {
+                message: panic_message(panic.as_ref()),
+                path: path.iter().map(ToString::to_string).collect(),
+            })),
+        }
+    }
+
+    /// Takes a walk from the initial state, from a landmark, or along a variation of its way.
+    fn walk(&mut self) -> Walking {
+        if self.random.one_in(16) {
+            self.restart();
+            let stretches = self.random.pick(&[2, 2, 2, 8]);
+            return (0..stretches).try_for_each(|_| self.roam(self.stretch));
+        }
+
+        let mut group = self.random.below(3);
+        while self.landmarks[group].is_empty() {
+            group = self.random.below(3);
+        }
+        let landmark = self.landmarks[group].pick(&mut self.random);
+        let held = if self.random.one_in(4) { Held::new() } else { landmark.held.clone() };
+
+        if landmark.trail.path.len() > 3 && self.random.one_in(2) {
+            let path = landmark.trail.path.clone();
+            let change = self.random.pick(&[Self::vary, Self::splice]);
+            change(self, &path)?;
+        } else {
+            self.cursor.go_to(&landmark.state);
+            self.trail.clone_from(&landmark.trail);
+        }
+        self.chooser.held = held;
+
+        let calm = self.stretch - 4;
+        let eventful = 2 + self.random.below(calm);
+        self.roam(eventful)?;
+        self.chooser.calm_down();
+        self.take(calm)
+    }
+
+    fn restart(&mut self) {
+        self.cursor.go_to(&self.start);
+        self.trail.clear();
+        self.chooser.held.clear();
+    }
+
+    /// Takes a path again, with a few random steps in its middle.
+    fn vary(&mut self, path: &[Action]) -> Walking {
+        let (before, after) = path.split_at(self.random.below(path.len()));
+        self.restart();
+        // These steps are known to be enabled, and to hit nothing.
+        for action in before {
+            let taken = self.cursor.take(*action, 0);
+            self.count(taken);
+        }
+
+        let inserted = 1 + self.random.below(5);
+        self.roam(inserted)?;
+        self.follow(after)
+    }
+
+    /// Takes a path again, or its end, after another beginning.
+    fn splice(&mut self, path: &[Action]) -> Walking {
+        let beginning = self.landmarks[0].pick_among(2, &mut self.random);
+        self.cursor.go_to(&beginning.state);
+        self.trail.clone_from(&beginning.trail);
+
+        let skipped = if self.random.one_in(2) { 0 } else { self.random.below(path.len()) };
+        self.follow(&path[skipped..])
+    }
+
+    /// Takes the steps of a script that are enabled.
+    fn follow(&mut self, script: &[Action]) -> Walking {
+        for wanted in script {
+            self.has_room()?;
+            if let Some(taken) = self.cursor.take_if_enabled(*wanted, self.sought) {
+                self.note(taken)?;
+            }
+        }
+        Continue(())
+    }
+
+    /// Takes random steps in a new mood.
+    fn roam(&mut self, steps: usize) -> Walking {
+        self.chooser.change_mood();
+        self.take(steps)
+    }
+
+    fn take(&mut self, steps: usize) -> Walking {
+        for _ in 0..steps {
+            self.has_room()?;
+            let Some(taken) = self.chooser.step(&mut self.cursor, self.sought) else { break };
+            self.note(taken)?;
+        }
+        Continue(())
+    }
+
+    fn has_room(&self) -> Walking {
+        if self.trail.path.len() < self.longest { Continue(()) } else { Break(0) }
+    }
+
+    fn count(&mut self, taken: Taken) {
+        self.reach.actions[ActionKind::of(taken.action) as usize] += 1;
+        self.trail.push(taken);
+    }
+
+    fn note(&mut self, taken: Taken) -> Walking {
+        self.count(taken);
+        if taken.hits != 0 {
+            return Break(taken.hits);
+        }
+
+        let group = if taken.deviates { 1 } else { 2 * usize::from(self.trail.has_deviated) };
+        self.landmarks[group].visit(self.cursor.here(), &self.trail, &self.chooser.held);
+        Continue(())
+    }
+}

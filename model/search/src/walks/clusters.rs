@@ -1,0 +1,150 @@
+//! Draws the clusters in which walks are taken if the user names no scenario and no failure.
+
+use klog_terms::Acks;
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+
+use super::random::Random;
+use crate::system::scope::Scope;
+
+/// After this many clusters, the list repeats.
+const DRAWS: usize = 512;
+
+/// Gives a wrong disk to a seventh of the clusters.
+pub const SOME_WRONG_DISKS: &[Option<u8>] = &[None, None, None, None, None, None, Some(1)];
+
+/// The sizes to draw from. One that is listed twice is twice as likely.
+#[derive(Clone, Copy, Debug)]
+pub struct Sizes {
+    /// Pairs of brokers and min ISR.
+    clusters: &'static [(Node, u8)],
+    records: &'static [u8],
+    failures: &'static [u8],
+}
+
+impl Sizes {
+    /// Every size, and mostly the small ones, in which a walk meets a rare order soonest.
+    pub const ANY: Self = Self {
+        clusters: &[
+            (2, 1),
+            (2, 1),
+            (2, 1),
+            (2, 1),
+            (2, 2),
+            (2, 2),
+            (2, 2),
+            (2, 2),
+            (2, 2),
+            (3, 1),
+            (3, 1),
+            (3, 1),
+            (3, 2),
+            (3, 2),
+            (3, 2),
+            (3, 3),
+            (4, 2),
+            (4, 3),
+            (5, 2),
+            (5, 3),
+        ],
+        records: &[1, 2, 2, 2, 2, 3],
+        failures: &[6, 6, 6, 10],
+    };
+
+    /// The sizes that no search exhausts.
+    pub const LARGE: Self = Self {
+        clusters: &[(3, 3), (4, 1), (4, 2), (4, 3), (4, 3), (5, 2), (5, 3), (5, 3), (5, 4)],
+        records: &[1, 2, 2, 3],
+        failures: &[6, 6, 8],
+    };
+
+    /// Five brokers and many failures, for single long walks.
+    pub const LONG: Self = Self {
+        clusters: &[(5, 1), (5, 2), (5, 2), (5, 3), (5, 3), (5, 4)],
+        records: &[3, 4, 5],
+        failures: &[10, 12, 16],
+    };
+
+    /// Draws clusters. `resize` applies the sizes and settings that the user has given, and the
+    /// clusters take turns among the `choices` for their budget of wrong disks.
+    pub fn draw(
+        self,
+        seed: u64,
+        resize: &dyn Fn(Bounds) -> Bounds,
+        choices: &[Option<u8>],
+    ) -> Vec<Scope> {
+        let mut random = Random::new(seed, u64::MAX);
+        let first = random.below(1 << 24);
+        let mut scopes = Vec::new();
+
+        // Sizes and settings take turns, so that a few batches are enough to have each of them.
+        for turn in first..first + DRAWS {
+            let drawn = self.cluster(turn, random.pick(self.records));
+            let failures = random.pick(self.failures);
+            let mut wrong_disks = choices[turn % choices.len()];
+
+            let mut most = Scope::each_kind(&resize(drawn.clone()), failures);
+            // Without the ELR, klog promises nothing about power losses, and has no safeguards.
+            if drawn.elr == Elr::Off && choices[0].is_some() {
+                most.elr = Elr::On;
+            } else if drawn.elr == Elr::Off {
+                most.power_losses = 0;
+                wrong_disks = None;
+            }
+            let most = resize(most);
+            if most.spares >= most.brokers {
+                continue;
+            }
+
+            // The searches of `Scope::any` have plain producers, then deletions, then retries.
+            let producers = Scope::any(failures, &most, &[most.clock]);
+            let wanted = random.pick(&[0, 0, 0, 1, 1, 1, 1, 1, 1, 1, 2, 3]);
+            scopes.push(producers[wanted % producers.len()].clone().with_wrong_disks(wrong_disks));
+        }
+        scopes
+    }
+
+    /// The periods are primes that divide the length of no list, so every combination comes up.
+    fn cluster(self, turn: usize, records: u8) -> Bounds {
+        let (brokers, min_isr) = self.clusters[turn * 7 % self.clusters.len()];
+        let mut cluster =
+            Bounds { brokers, min_isr, records, acks: vec![Acks::All], ..Bounds::NOTHING };
+        let comes = |times: usize, period: usize| turn * times % period < times;
+
+        if comes(2, 11) {
+            cluster.unclean = Unclean::Allowed;
+        }
+        if comes(1, 13) {
+            cluster.elr = Elr::Off;
+        }
+        if comes(2, 17) {
+            cluster.clock = Clock::Exact;
+        }
+        if comes(1, 19) {
+            cluster.acks = vec![Acks::None, Acks::Leader, Acks::All];
+        }
+        if comes(1, 23) {
+            cluster.interleaving = Interleaving::Full;
+        }
+        if comes(3, 29) && brokers > 2 {
+            cluster.spares = 1;
+        }
+        cluster
+    }
+}
+
+/// Orders clusters by how much a reader of a trace must know: brokers first, then settings.
+pub fn intricacy(scope: &Scope) -> (Node, usize) {
+    let bounds = &scope.bounds;
+    let unusual = [
+        bounds.acks.len() > 1,
+        bounds.clock == Clock::Exact,
+        bounds.unclean == Unclean::Allowed,
+        bounds.elr == Elr::Off,
+        bounds.interleaving == Interleaving::Full,
+        bounds.spares > 0,
+        bounds.sends > 0,
+        scope.wrong_disks.is_some(),
+    ];
+    (bounds.brokers, unusual.into_iter().filter(|is_so| *is_so).count())
+}

@@ -1,0 +1,127 @@
+//! Remembers the cheapest way to each [situation](super::situations), so that later walks can
+//! start from the rare ones.
+
+use klog_terms::Action;
+use klog_terms::action::Node;
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+
+use super::chooser::Held;
+use super::random::Random;
+use super::situations::situations;
+use crate::system::cursor::Taken;
+use crate::system::state::State;
+
+/// The cost of a failure. Landmarks are sorted into *levels* of this width.
+const FAILURE: usize = 32;
+
+/// Most walks start from this many of the cheapest levels. The higher ones have far more
+/// situations, and most losses need few failures.
+const CHEAP_LEVELS: usize = 6;
+
+/// A start is the rarest of this many landmarks.
+const CONTENDERS: usize = 8;
+
+/// The steps of a walk so far.
+#[derive(Clone, Default)]
+pub struct Trail {
+    pub path: Vec<Action>,
+    pub failures: u8,
+    /// Whether the changed rules have made a difference in some step.
+    pub has_deviated: bool,
+}
+
+impl Trail {
+    pub fn clear(&mut self) {
+        self.path.clear();
+        self.failures = 0;
+        self.has_deviated = false;
+    }
+
+    pub fn push(&mut self, taken: Taken) {
+        self.path.push(taken.action);
+        self.failures += u8::from(taken.is_failure);
+        self.has_deviated |= taken.deviates;
+    }
+}
+
+/// A state from which a walk can go on.
+pub struct Landmark<'a> {
+    pub state: State<'a>,
+    pub trail: Trail,
+    pub held: Held,
+}
+
+struct Situation {
+    /// How often walks have passed through it, or started from it. A start counts more.
+    wear: u32,
+    cost: usize,
+    landmark: usize,
+}
+
+#[derive(Default)]
+pub struct Landmarks<'a> {
+    /// The position of each situation in `situations`, by its hash.
+    numbers: FxHashMap<u64, usize>,
+    situations: Vec<Situation>,
+    levels: Vec<Vec<usize>>,
+    kept: Vec<Landmark<'a>>,
+}
+
+impl<'a> Landmarks<'a> {
+    pub fn is_empty(&self) -> bool {
+        self.kept.is_empty()
+    }
+
+    /// Counts a visit, and keeps the state if it is the cheapest so far in one of its situations.
+    pub fn visit(&mut self, state: &State<'a>, trail: &Trail, held: &Held) {
+        let brokers = (state.actors() - 2) as Node;
+        // Everything takes more steps in a large cluster.
+        let of_step = if brokers > 3 { 2 } else { 4 };
+        let cost = of_step * trail.path.len() + FAILURE * usize::from(trail.failures);
+        let (level, landmark) = (cost / FAILURE, self.kept.len());
+
+        let mut is_kept = false;
+        for hash in situations(state, brokers) {
+            let number = *self.numbers.entry(hash).or_insert(self.situations.len());
+            if number == self.situations.len() {
+                self.situations.push(Situation { wear: 0, cost: usize::MAX, landmark });
+            }
+            let situation = &mut self.situations[number];
+            situation.wear += 1;
+            if cost >= situation.cost {
+                continue;
+            }
+
+            if level < situation.cost / FAILURE {
+                self.levels.resize(self.levels.len().max(level + 1), Vec::new());
+                self.levels[level].push(number);
+            }
+            (situation.cost, situation.landmark) = (cost, landmark);
+            is_kept = true;
+        }
+
+        if is_kept {
+            let (state, trail, held) = (state.clone(), trail.clone(), held.clone());
+            self.kept.push(Landmark { state, trail, held });
+        }
+    }
+
+    /// Picks a landmark, which is mostly a cheap one. There must be one.
+    pub fn pick(&mut self, random: &mut Random) -> &Landmark<'a> {
+        let levels = if random.one_in(12) { usize::MAX } else { CHEAP_LEVELS };
+        self.pick_among(levels, random)
+    }
+
+    /// Picks one of this many of the cheapest levels, and a landmark there that is little worn.
+    pub fn pick_among(&mut self, most: usize, random: &mut Random) -> &Landmark<'a> {
+        let levels = self.levels.iter().filter(|level| !level.is_empty()).take(most);
+        let level = random.pick(&levels.collect::<SmallVec<[_; 16]>>());
+
+        let contenders = (0..CONTENDERS).map(|_| random.pick(level));
+        let rarest = contenders.min_by_key(|number| self.situations[*number].wear);
+        let situation = &mut self.situations[rarest.expect("there are contenders")];
+        situation.wear += 8;
+        &self.kept[situation.landmark]
+    }
+}

@@ -1,0 +1,145 @@
+//! Shortens the path of a walk to a goal.
+
+use std::sync::Arc;
+
+use klog_terms::Action;
+use klog_terms::action::Node;
+use klog_terms::bounds::Bounds;
+
+use super::batch::Batch;
+use super::random::Random;
+use crate::failure::Failure;
+use crate::system::System;
+use crate::system::cursor::Cursor;
+use crate::system::scope::Scope;
+use crate::system::state::State;
+use crate::{Goal, Limits, number, search};
+
+/// The limit of the breadth-first search for a shorter path.
+const STATES: u64 = 30_000;
+
+/// How many walks look for a shorter path near the shortest so far.
+const WALKS: u64 = 400;
+
+/// Leaves out steps, walks near what remains, and searches the paths with the same failures.
+pub fn shorten(system: &System, goal: Goal, path: Vec<Action>) -> Vec<Action> {
+    let mut scissors = Scissors::new(system, goal);
+    let mut path = scissors.cut(path);
+    while let Some(shorter) = walk_near(system, scissors.goal, &path) {
+        path = scissors.cut(shorter);
+    }
+
+    let needed = Arc::new(system.within(&needed_by(&system.scope(), &path)));
+    let depth = Some(path.len() as u32);
+    let limits = Limits { states: Some(STATES), depth, ..Limits::default() };
+    let found = search(&needed, Some(goal), &limits);
+    // The budgets of a producer's sends differ a little if there is no total.
+    let shorter = found.path(goal).and_then(|path| scissors.follow(path, Metadata::AsWritten));
+    shorter.filter(|shorter| shorter.len() < path.len()).unwrap_or(path)
+}
+
+/// Returns the steps of a script that are enabled, if they hit the goal.
+pub fn replayed(system: &System, goal: Goal, script: &[Action]) -> Option<Vec<Action>> {
+    Scissors::new(system, goal).without(script, |_| false)
+}
+
+fn walk_near(system: &System, goal: u64, path: &[Action]) -> Option<Vec<Action>> {
+    let longest = path.len().checked_sub(1)?;
+    let mut walks = Batch::new(system, goal, longest, Random::new(0, 0));
+    walks.near(&path[..longest], WALKS)
+}
+
+/// Returns the scope with only the failures that a path has.
+pub fn needed_by(scope: &Scope, path: &[Action]) -> Scope {
+    let with_total = Scope::new(scope.bounds.clone(), Some(u8::MAX));
+    let bounds: Bounds = with_total.bounds_for(path);
+    Scope::from(bounds).with_wrong_disks(scope.wrong_disks)
+}
+
+/// How many records a broker applies where a script says that it applies some.
+#[derive(Clone, Copy)]
+enum Metadata {
+    AsWritten,
+    All,
+}
+
+struct Scissors<'a> {
+    cursor: Cursor<'a>,
+    start: State<'a>,
+    goal: u64,
+}
+
+impl<'a> Scissors<'a> {
+    fn new(system: &'a System, goal: Goal) -> Self {
+        let goal = 1 << number(system, goal);
+        Self { cursor: Cursor::new(system), start: system.initial(), goal }
+    }
+
+    fn cut(&mut self, mut path: Vec<Action>) -> Vec<Action> {
+        for width in [16, 8, 4, 2] {
+            let mut at = 0;
+            while at + width <= path.len() {
+                match self.without(&path, |step| (at..at + width).contains(&step)) {
+                    Some(shorter) => path = shorter,
+                    None => at += width / 2,
+                }
+            }
+        }
+        let ways = [Self::without_one, Self::with_plainer_failure, Self::without_two];
+        while let Some(shorter) = ways.iter().find_map(|way| way(self, &path)) {
+            path = shorter;
+        }
+        path
+    }
+
+    fn without_one(&mut self, path: &[Action]) -> Option<Vec<Action>> {
+        (0..path.len()).rev().find_map(|one| self.without(path, |step| step == one))
+    }
+
+    /// Replaces a failure by one that takes effect at once, and needs no recovery.
+    fn with_plainer_failure(&mut self, path: &[Action]) -> Option<Vec<Action>> {
+        let brokers = 1..=self.start.actors() as Node - 2;
+        let plain = |n| [Action::FenceRunning { broker: n }, Action::Move { to: n }];
+        let failures = (0..path.len()).filter(|at| Failure::of(path[*at]).is_some());
+        let mut swaps =
+            failures.flat_map(|at| brokers.clone().flat_map(plain).map(move |by| (at, by)));
+
+        swaps.find_map(|(at, by)| {
+            let script = [&path[..at], &[by], &path[at + 1..]].concat();
+            self.without(&script, |_| false).filter(|shorter| shorter.len() < path.len())
+        })
+    }
+
+    /// Leaves out a pair of steps, such as a failure and what makes up for it.
+    fn without_two(&mut self, path: &[Action]) -> Option<Vec<Action>> {
+        let mut pairs = (0..path.len()).flat_map(|one| (0..one).map(move |other| [one, other]));
+        pairs.find_map(|pair| self.without(path, |step| pair.contains(&step)))
+    }
+
+    fn without(&mut self, path: &[Action], is_cut: impl Fn(usize) -> bool) -> Option<Vec<Action>> {
+        let kept = (0..path.len()).filter(|step| !is_cut(*step));
+        let script: Vec<Action> = kept.map(|step| path[step]).collect();
+        self.follow(&script, Metadata::AsWritten).or_else(|| self.follow(&script, Metadata::All))
+    }
+
+    /// Takes the steps of a script that are enabled. Returns them, if they hit the goal.
+    fn follow(&mut self, script: &[Action], metadata: Metadata) -> Option<Vec<Action>> {
+        self.cursor.go_to(&self.start);
+        let mut path = Vec::new();
+        for action in script {
+            let wanted = match (*action, metadata) {
+                (Action::ApplyMetadata { broker, .. }, Metadata::All) => {
+                    Action::ApplyMetadata { broker, records: u8::MAX }
+                }
+                _ => *action,
+            };
+            let Some(taken) = self.cursor.take_if_enabled(wanted, self.goal) else { continue };
+
+            path.push(taken.action);
+            if taken.hits != 0 {
+                return Some(path);
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,166 @@
+//! Describes a state coarsely, so that a walk can tell when it has met something new.
+//!
+//! A *situation* says how a broker relates to the controller and to the committed records, and
+//! which of its beliefs and messages are out of date. It has no ids and no epochs. It only guides
+//! the walks, so leaving something out costs time, and never makes a verdict wrong.
+
+use klog_protocol::broker::leo;
+use klog_terms::action::{Connection, Node};
+use klog_terms::view::Role;
+use klog_terms::{Envelope, Message, ProcessState, Record};
+use levelwise::fingerprint::mix;
+use smallvec::SmallVec;
+
+use crate::system::network;
+use crate::system::state::{State, StateExt as _};
+
+/// Hashes the situation of each broker, and that of the whole cluster.
+pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<[u64; 6]> {
+    let in_flight = in_flight(state);
+    let mut each = SmallVec::new();
+    let mut cluster = u64::from(state.ghost().committed.is_empty());
+
+    for n in 1..=brokers {
+        let mut traits = Traits(1);
+        traits.of_copy(state, n);
+        cluster = cluster.wrapping_add(mix(traits.0));
+
+        traits.of_process(state, n);
+        traits.of_leader(state, n);
+        each.push(mix(traits.0).wrapping_add(in_flight[usize::from(n)].into()));
+    }
+    each.push(cluster);
+    each
+}
+
+/// A sequence of small numbers, as one hash.
+struct Traits(u64);
+
+impl Traits {
+    fn add(&mut self, value: impl Into<u64>) {
+        self.0 = self.0.wrapping_mul(5).wrapping_add(value.into());
+    }
+
+    fn compare(&mut self, one: usize, other: usize) {
+        self.add(u8::from(one >= other) + u8::from(one > other));
+    }
+
+    /// Whether the broker could lead, and what it would have.
+    fn of_copy(&mut self, state: &State<'_>, n: Node) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        let committed = &state.ghost().committed;
+
+        self.add(u8::from(image.leader == Some(n)) + u8::from(image.isr.contains(&n)));
+        self.add(image.elr.contains(&n));
+        self.add(broker.life == ProcessState::Up);
+        self.compare(broker.log.len(), committed.len());
+
+        let contradicts = |(at, record): (usize, &Record)| {
+            committed.get(at).copied().flatten().is_some_and(|value| value != record.value)
+        };
+        let diverges = |leader: Node| {
+            let end = broker.log.len() as u8;
+            broker.first_difference(state.broker(leader), end).is_some()
+        };
+        self.add(broker.records().any(contradicts) || image.leader.is_some_and(diverges));
+    }
+
+    fn of_process(&mut self, state: &State<'_>, n: Node) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        let committed = state.ghost().committed.len();
+
+        self.add(broker.life as u8);
+        self.add(image.registered(n).state as u8);
+        self.add(image.registered(n).epoch == broker.broker_epoch);
+        self.add(image.is_replica(n));
+        self.add(broker.role.epoch().map_or(2, |epoch| u8::from(epoch == image.leader_epoch)));
+
+        self.add(committed > 0);
+        self.compare(broker.hw.into(), committed);
+        self.add(broker.log.len().min(2) as u8);
+        self.add(broker.log.last().is_some_and(|last| last.epoch == image.leader_epoch));
+        self.add(broker.log_start > 0);
+        self.add(broker.flushing.map_or(0, |flush| 1 + u8::from(flush.uncut < flush.upto)));
+    }
+
+    /// What the broker believes as a leader, and whether that is still so.
+    fn of_leader(&mut self, state: &State<'_>, n: Node) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        let Role::Leader { pending, isr, followers, epoch_start, .. } = &broker.role else {
+            return;
+        };
+        let has_restarted =
+            |n: Node, epoch: Option<u8>| epoch.is_some_and(|old| old != image.registered(n).epoch);
+
+        self.add(broker.partition_epoch == image.partition_epoch);
+        self.add(state.controller().old.is_some());
+        self.compare(isr.len(), image.isr.len());
+        self.add(isr.len() < image.min_isr.into());
+        self.add(broker.hw < *epoch_start);
+
+        self.add(followers.iter().any(|known| known.leo > Some(leo(state.broker(known.broker)))));
+        self.add(followers.iter().any(|known| has_restarted(known.broker, known.broker_epoch)));
+
+        if let Some(proposal) = pending {
+            self.compare(proposal.isr.len(), isr.len());
+            self.add(proposal.outcome as u8);
+            self.add(proposal.isr.iter().any(|&(member, epoch)| has_restarted(member, epoch)));
+        }
+    }
+}
+
+/// What can be unusual about a broker's request, or about the response to it.
+#[derive(Clone, Copy)]
+enum Oddity {
+    Orphaned,
+    OldFetch,
+    FetchBeyondLog,
+    OldResponse,
+    OldRecords,
+    Diverging,
+    RecordGone,
+    RecordReplaced,
+    OrphanedProposal,
+    Accepted,
+    Rejected,
+}
+
+/// Returns for each node a bit for each [`Oddity`] of its messages.
+fn in_flight(state: &State<'_>) -> SmallVec<[u16; 8]> {
+    let leader_epoch = state.controller().image.leader_epoch;
+    let mut oddities = SmallVec::from_elem(0, state.actors());
+
+    for flight in network::messages(state) {
+        let Envelope { from, to, ref message } = flight.envelope;
+        let requester = if flight.kind().is_request() { from } else { to };
+        let mut note = |oddity: Oddity, applies: bool| {
+            oddities[usize::from(requester)] |= u16::from(applies) << oddity as u8;
+        };
+
+        let is_orphaned = flight.connection == Connection::Broken;
+        note(Oddity::Orphaned, is_orphaned);
+        match **message {
+            Message::Fetch { epoch, offset, .. } => {
+                note(Oddity::OldFetch, epoch < leader_epoch);
+                note(Oddity::FetchBeyondLog, offset > leo(state.broker(from)));
+            }
+            Message::FetchAnswer { of_epoch, of_offset, diverging, ref records, .. } => {
+                note(Oddity::OldResponse, of_epoch < leader_epoch);
+                note(Oddity::Diverging, diverging.is_some());
+
+                let Some(sent) = records.first() else { continue };
+                let now = state.broker(from).log.get(usize::from(of_offset));
+                note(Oddity::OldRecords, of_epoch < leader_epoch);
+                note(Oddity::RecordGone, now.is_none());
+                note(Oddity::RecordReplaced, now.is_some_and(|now| now != sent));
+            }
+            Message::AlterPartition { .. } => note(Oddity::OrphanedProposal, is_orphaned),
+            Message::AlterPartitionAnswer { error, .. } => {
+                note(Oddity::Accepted, error == 0);
+                note(Oddity::Rejected, error != 0);
+            }
+            Message::EpochEnd { .. } | Message::EpochEndAnswer { .. } => {}
+        }
+    }
+    oddities
+}

@@ -1,0 +1,109 @@
+use klog_protocol::fault::Fault;
+use klog_terms::Acks;
+use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Unclean};
+
+use super::*;
+use crate::record::split_enabled;
+use crate::scenario::by_name;
+
+fn walks(protocol: Protocol, count: u64) -> Walks {
+    Walks {
+        protocol,
+        scopes: Sizes::ANY.draw(0, &|bounds| bounds, &[None]),
+        only: None,
+        seeks_any_loss: false,
+        unchanged: None,
+        seed: 0,
+        count,
+    }
+}
+
+fn on_threads(walks: &Walks, threads: usize) -> Walked {
+    walks.take(&Limits { threads, ..Limits::default() })
+}
+
+#[test]
+fn threads_do_not_affect_the_result_and_the_seed_does() {
+    for faults in [&[][..], &[Fault::UnfencedFetch]] {
+        let walks = walks(Protocol::klog_with(faults), 3_000);
+        let [one, five] = [1, 5].map(|threads| on_threads(&walks, threads));
+        assert_eq!((&one.reach, &one.finding), (&five.reach, &five.finding));
+        assert_eq!(one.finding.is_none(), faults.is_empty());
+        assert_eq!(one.reach.walks == 3_000, faults.is_empty());
+
+        assert_ne!(on_threads(&Walks { seed: 1, ..walks }, 2).reach, one.reach);
+    }
+}
+
+#[test]
+fn a_violation_goes_on_to_the_loss_and_both_paths_need_no_other_failure() {
+    let protocol = Protocol::klog_with(&[Fault::TruncateToHw]);
+    let cluster = Bounds { brokers: 5, min_isr: 3, records: 2, crashes: 4, ..Bounds::NOTHING };
+    let scopes = vec![Bounds { acks: vec![Acks::All], ..cluster }.into()];
+    let found = on_threads(&Walks { scopes, ..walks(protocol.clone(), 3_000) }, 1);
+
+    let Finding { scope, paths } = found.finding.unwrap();
+    assert!(paths.len() == 2 && paths[0].0 == LOSS, "{paths:?}");
+    for (goal, path) in paths {
+        let system = System::new(protocol.clone(), needed_by(&scope, &path));
+        assert_eq!(split_enabled(&system, &path).1, []);
+        assert_eq!(replayed(&system, goal, &path).as_ref(), Some(&path));
+        assert!(path.len() <= 22, "{path:?}");
+    }
+}
+
+#[test]
+fn what_the_unchanged_rules_violate_too_is_no_finding() {
+    let broken = Protocol::klog_with(&[Fault::TruncateToHw]);
+    let of_change = Walks { only: Some(LOSS), ..walks(broken.clone(), 1_000) };
+    let under = |unchanged| on_threads(&Walks { unchanged, ..of_change.clone() }, 1);
+
+    let (old, new) = (under(Some(broken)), under(Some(Protocol::plain())));
+    assert_eq!((old.finding, old.shared), (None, vec![LOSS]));
+    assert!(new.finding.is_some() && new.shared.is_empty());
+}
+
+#[test]
+fn a_rule_that_panics_ends_the_walks_with_its_path() {
+    let protocol = Protocol::plain().with_own("broken", |rules| {
+        rules.truncation_on_following = std::sync::Arc::new(|_, _, _| panic!("on purpose"));
+    });
+    let panic = on_threads(&walks(protocol, 1_000), 2).panic.unwrap();
+    assert!(panic.message == "on purpose" && !panic.path.is_empty(), "{panic:?}");
+}
+
+#[test]
+fn a_change_is_met_only_where_it_can_make_a_difference() {
+    let meets = |fault, scenario| {
+        meets_the_change(&Protocol::klog_with(&[fault]), &by_name(scenario).unwrap().scope())
+    };
+    assert!(meets(Fault::TruncateToHw, "one-crash"));
+    assert!(meets(Fault::DeletePastHw, "deletion"));
+    assert!(!meets(Fault::DeletePastHw, "one-crash"));
+}
+
+#[test]
+fn the_first_clusters_have_every_setting_with_any_seed() {
+    for seed in 0..20 {
+        let scopes = Sizes::ANY.draw(seed, &|bounds| bounds, SOME_WRONG_DISKS);
+        let has = |setting: fn(&Scope) -> bool| scopes[..60].iter().any(setting);
+
+        assert!(has(|scope| scope.bounds.brokers == 5 && scope.bounds.min_isr == 3));
+        assert!(has(|scope| scope.bounds.elr == Elr::Off));
+        assert!(has(|scope| scope.bounds.unclean == Unclean::Allowed));
+        assert!(has(|scope| scope.bounds.clock == Clock::Exact));
+        assert!(has(|scope| scope.bounds.interleaving == Interleaving::Full));
+        assert!(has(|scope| scope.bounds.sends > 0));
+        assert!(has(|scope| scope.wrong_disks == Some(1)));
+    }
+}
+
+#[test]
+fn no_cluster_has_wrong_disks_without_the_elr() {
+    for choices in [SOME_WRONG_DISKS, &[Some(1)]] {
+        let scopes = Sizes::ANY.draw(0, &|bounds| bounds, choices);
+        assert!(
+            scopes.iter().all(|scope| scope.bounds.elr == Elr::On || scope.wrong_disks.is_none())
+        );
+    }
+}

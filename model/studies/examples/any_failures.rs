@@ -5,16 +5,18 @@
 //! cargo run --example any_failures -- [faults | mutants | NAME]...    # over two CPU hours for all
 //! ```
 
+mod changes;
+
 use std::process::ExitCode;
 
 use klog_protocol::Protocol;
-use klog_protocol::fault::Fault;
 use klog_search::job::Method;
 use klog_search::{Checks, Files, Limits};
-use klog_studies::mutants::{Mutant, survivors};
 use klog_studies::report::{Job, Report, run};
 use klog_studies::suite::{ANY_FAILURES, any_failures, standard_topic};
 use rayon::prelude::*;
+
+use changes::{faults, surviving_mutants};
 
 /// The limits of an explicit search and of any search, since a broken rule can make the states
 /// infinite. The correct rules reach neither.
@@ -59,24 +61,6 @@ fn search(job: Job) -> Report {
 fn finding(report: &Report) -> Option<&'static str> {
     let violated = report.violated().next().map(|row| row.id);
     violated.or(report.panic.as_ref().map(|_| "a panic"))
-}
-
-/// A fault that shows only together with another one is tried with that one.
-fn faults() -> Vec<(String, Protocol)> {
-    let with = |fault: &Fault| {
-        let faults: Vec<_> = [*fault].into_iter().chain(fault.info().caught.partner()).collect();
-        (fault.info().name.to_owned(), Protocol::klog_with(&faults))
-    };
-    Fault::all().iter().map(with).collect()
-}
-
-fn surviving_mutants() -> Vec<(String, Protocol)> {
-    let with = |mutant: Mutant| {
-        let rules = mutant.rules();
-        (mutant.name, Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules)))
-    };
-    let survives = |mutant: &Mutant| survivors::reason(&mutant.name).is_some();
-    Mutant::all().into_iter().filter(survives).map(with).collect()
 }
 
 /// Prints a line for each change, and returns the sentence with the totals. The lines come in small

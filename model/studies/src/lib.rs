@@ -15,6 +15,7 @@ pub mod scripts;
 pub mod suite;
 pub mod text;
 pub mod twin;
+pub mod walks;
 
 #[doc(hidden)]
 pub mod compat;

@@ -116,6 +116,10 @@ pub struct Report {
     /// Whether the search kept sets of states. If so, `generated`, `depth` and `actions` are lower
     /// bounds, and a witness may have no `steps`.
     pub symbolic: bool,
+    /// Present if the run took random walks. Then `generated` counts their steps, `unique` is 0,
+    /// and a path need not be the shortest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub walks: Option<WalkFigures>,
     /// `exhausted` or `bounded`.
     pub verdict: &'static str,
     /// What ended a bounded search.
@@ -199,6 +203,7 @@ impl Report {
             wrong_disks,
             symmetry: false,
             symbolic: false,
+            walks: None,
             verdict: if figures.bound.is_some() { "bounded" } else { "exhausted" },
             bounded_by: figures.bound.map(Bound::name),
             generated: figures.generated,
@@ -290,6 +295,31 @@ impl Report {
             ..self
         }
     }
+}
+
+/// What random walks have reached.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct WalkFigures {
+    /// The value of `--seed`.
+    pub seed: u64,
+    /// The number of walks.
+    pub walks: u64,
+    /// How many of them ended with a committed record.
+    pub committing: u64,
+    /// The most brokers of a cluster.
+    pub brokers: u8,
+    /// The highest min ISR with which a cluster began.
+    pub min_isr: u8,
+    /// The most records that clients could produce.
+    pub records: u8,
+    /// The most failures that happened in one walk.
+    pub failures: u8,
+    /// The highest leader epoch.
+    pub leader_epoch: u8,
+    /// The properties that were no longer checked once the unchanged rules had violated them too.
+    pub shared: Vec<&'static str>,
 }
 
 /// The comparison of two searches with different fingerprint seeds.

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use klog_terms::Acks;
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
-use crate::report::{Audit, Outcome, Report, Row, RunBounds};
+use crate::report::{Audit, Outcome, Report, Row, RunBounds, WalkFigures};
+use crate::walks::ALL_TAKEN;
 use klog_search::system::scope::{Scope, never_together};
 use klog_search::{DISAGREEMENT, ModelPanic};
 
@@ -46,6 +47,7 @@ pub fn ending(report: &Report) -> String {
         None => "exhausted".into(),
         Some("goal") => "ended at the goal".into(),
         Some("violation") => "ended after a violation".into(),
+        Some(ALL_TAKEN) => "bounded".into(),
         Some(by) => format!("bounded by {by}"),
     }
 }
@@ -86,6 +88,10 @@ pub fn status(report: &Report) -> &'static str {
 
 /// Summarizes in one line what a run explored and what it found.
 pub fn brief(report: &Report) -> String {
+    if let Some(walks) = &report.walks {
+        let (ending, findings) = (ending(report), findings(report));
+        return format!("{}: {ending}, {}; {findings}", report.scenario, walked(walks));
+    }
     let (states, outside) = (thousands(report.unique), thousands(report.outside_claim));
     let level = if report.symbolic { String::new() } else { format!(" to level {}", report.depth) };
     format!(
@@ -173,6 +179,11 @@ fn statistics(report: &Report) -> String {
     let never: Vec<&str> = never.map(|a| *a.0).collect();
     let rejected = report.refused.iter().map(|(guard, n)| format!("{guard} {}", thousands(*n)));
     let rejected: Vec<String> = rejected.collect();
+    let never = if never.is_empty() { "none".into() } else { never.join(", ") };
+    if report.walks.is_some() {
+        let (extent, taken) = (extent(report), taken.join(", "));
+        return format!("{extent}\nactions taken: {taken}\nnever taken: {never}\n");
+    }
     format!(
         "{}\n\
          within: {}\n\
@@ -187,7 +198,7 @@ fn statistics(report: &Report) -> String {
         thousands(report.outside_claim),
         report.collision_probability,
         taken.join(", "),
-        if never.is_empty() { "none".into() } else { never.join(", ") },
+        never,
         if rejected.is_empty() { "not counted".into() } else { rejected.join(", ") },
     )
 }
@@ -196,6 +207,14 @@ fn statistics(report: &Report) -> String {
 pub fn extent(report: &Report) -> String {
     let memory = Some(report.peak_rss_bytes >> 20).filter(|_| report.peak_rss_bytes > 0);
     let memory = memory.map(|mebibytes| format!(", {mebibytes} MiB")).unwrap_or_default();
+    if let Some(WalkFigures { walks, seed, .. }) = report.walks {
+        let (walks, steps) = (counted(walks, "random walks"), counted(report.generated, "steps"));
+        let seconds = report.seconds;
+        return format!(
+            "{}: {walks} with seed {seed}, {steps}, {seconds:.1} s{memory}",
+            ending(report)
+        );
+    }
     let how = if report.symbolic {
         "by the symbolic engine".into()
     } else {
@@ -207,6 +226,19 @@ pub fn extent(report: &Report) -> String {
         thousands(report.unique),
         if report.symmetry { " up to symmetry" } else { "" },
         report.seconds,
+    )
+}
+
+/// Names the number of walks, and the largest sizes that they had.
+#[doc(hidden)]
+pub fn walked(figures: &WalkFigures) -> String {
+    format!(
+        "{} with up to {}, min ISR {}, {} and {}",
+        counted(figures.walks, "random walks"),
+        counted(figures.brokers.into(), "brokers"),
+        figures.min_isr,
+        counted(figures.records.into(), "records"),
+        counted(figures.failures.into(), "failures"),
     )
 }
 

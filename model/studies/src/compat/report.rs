@@ -77,6 +77,7 @@ klog_terms::closed! {
     } else {
         exempt: Counts::new(),
         symbolic: false,
+        walks: None,
         tried: Vec::new(),
         unreached: Vec::new(),
         added: Vec::new(),

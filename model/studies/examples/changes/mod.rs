@@ -1,0 +1,23 @@
+//! The changed protocols that the examples try to catch, each with its name.
+
+use klog_protocol::Protocol;
+use klog_protocol::fault::Fault;
+use klog_studies::mutants::{Mutant, survivors};
+
+/// A fault that shows only together with another one is tried with that one.
+pub fn faults() -> Vec<(String, Protocol)> {
+    let with = |fault: &Fault| {
+        let faults: Vec<_> = [*fault].into_iter().chain(fault.info().caught.partner()).collect();
+        (fault.info().name.to_owned(), Protocol::klog_with(&faults))
+    };
+    Fault::all().iter().map(with).collect()
+}
+
+pub fn surviving_mutants() -> Vec<(String, Protocol)> {
+    let with = |mutant: Mutant| {
+        let rules = mutant.rules();
+        (mutant.name, Protocol::klog().with_own("mutant", move |own| own.clone_from(&rules)))
+    };
+    let survives = |mutant: &Mutant| survivors::reason(&mutant.name).is_some();
+    Mutant::all().into_iter().filter(survives).map(with).collect()
+}

@@ -1,0 +1,114 @@
+//! The report of random walks.
+
+use std::time::Instant;
+
+use klog_search::job::{self, Job};
+use klog_search::system::scope::Scope;
+use klog_search::walks::{Finding, Walked, Walks, needed_by};
+use klog_search::{Goal, Limits, Statistics};
+use klog_terms::Action;
+use klog_terms::bounds::Bounds;
+use levelwise::Bound;
+
+use crate::report::{Outcome, Report, Row, WalkFigures};
+
+/// The scenario in the report of walks through several clusters.
+pub const SCENARIO: &str = "walks";
+
+/// What bounds the walks that find nothing.
+pub const ALL_TAKEN: &str = "walks";
+
+/// Takes the walks. If they have several clusters, the report has the bounds that its finding
+/// needs, or else those of the largest cluster.
+pub fn run(scenario: &str, walks: &Walks, limits: &Limits) -> Report {
+    let started = Instant::now();
+    let walked = walks.take(limits);
+    let used = &walks.scopes[..walked.batches.clamp(1, walks.scopes.len())];
+
+    let scope = match (&walks.scopes[..], &walked.finding) {
+        ([only], _) => only.clone(),
+        (_, Some(finding)) => needed_by_all(finding),
+        (_, None) => used.iter().max_by_key(|scope| size(scope)).expect("a cluster").clone(),
+    };
+    let rows = walks.goals_in(&scope).into_iter().map(|goal| row(goal, &walked)).collect();
+    let subject = job::subject(&Job::new(scenario, walks.protocol.clone(), scope));
+
+    let names = (Action::kinds(), &[][..]);
+    let mut report = Report::new(subject, statistics(&walked), names, rows, started);
+    report.walks = Some(figures(walks, &walked, used));
+    report.bounded_by = Some(match walked.bound {
+        None => ALL_TAKEN,
+        Some(Bound::Goal) if walks.only.is_none() => "violation",
+        Some(bound) => bound.name(),
+    });
+    report
+}
+
+/// A cluster with wrong disks comes last, because fewer properties apply to it.
+fn size(scope: &Scope) -> impl Ord {
+    let Bounds { brokers, min_isr, records, .. } = scope.bounds;
+    (scope.wrong_disks.unwrap_or(0) == 0, brokers, min_isr, scope.failures, records)
+}
+
+fn needed_by_all(Finding { scope, paths }: &Finding) -> Scope {
+    let each: Vec<Scope> = paths.iter().map(|(_, path)| needed_by(scope, path)).collect();
+    let most = |kind| each.iter().map(|needed| needed.bounds.budget(kind)).max().unwrap_or(0);
+    Scope::from(scope.bounds.with_budgets(most)).with_wrong_disks(scope.wrong_disks)
+}
+
+fn row(goal: Goal, walked: &Walked) -> Row {
+    let (id, kind) = goal.row();
+    let mut paths = walked.finding.iter().flat_map(|finding| &finding.paths);
+    let path = paths.find(|(hit, _)| *hit == goal).map(|(_, path)| path);
+    Row {
+        id,
+        kind: kind.name(),
+        result: Outcome::of(kind, path.is_some(), false),
+        expected: None,
+        expected_steps: None,
+        steps: path.map(Vec::len),
+        round_from: None,
+        trace: None,
+        told: path.map(|path| path.iter().map(ToString::to_string).collect()),
+        path: path.cloned(),
+    }
+}
+
+fn statistics(Walked { reach, panic, .. }: &Walked) -> Statistics {
+    Statistics {
+        unique: 0,
+        generated: reach.steps(),
+        depth: reach.longest as u64 + 1,
+        bound: Some(Bound::States),
+        left: None,
+        panic: panic.clone(),
+        actions: reach.actions.clone(),
+        refused: Vec::new(),
+        memo: None,
+        bytes: None,
+        spilled: 0,
+        resumed: 0,
+        disk: None,
+        trouble: None,
+    }
+}
+
+fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
+    let most = |size: fn(&Bounds) -> u8| used.iter().map(|scope| size(&scope.bounds)).max();
+    WalkFigures {
+        seed: walks.seed,
+        walks: walked.reach.walks,
+        committing: walked.reach.committing,
+        brokers: most(|bounds| bounds.brokers).unwrap_or(0),
+        min_isr: most(Bounds::effective_min_isr).unwrap_or(0),
+        records: most(|bounds| bounds.records).unwrap_or(0),
+        failures: walked.reach.failures,
+        leader_epoch: walked.reach.leader_epoch,
+        shared: walked.shared.iter().map(|goal| goal.row().0).collect(),
+    }
+}
+
+/// Whether these are walks that were all taken, and found nothing.
+pub fn is_fruitless(report: &Report) -> bool {
+    report.bounded_by == Some(ALL_TAKEN) && report.properties.iter().all(|row| row.path.is_none())
+}

@@ -8,8 +8,10 @@
 use klog_protocol::fault::Fault;
 use klog_protocol::{KAFKA, Protocol};
 use klog_search::system::System;
+use klog_search::system::scope::Scope;
 use klog_search::{Goal, Limits};
 use klog_studies::report::{Job, Outcome, Report, Row};
+use klog_studies::walks::is_fruitless;
 use klog_terms::property::Property::CommittedSurvives;
 use klog_terms::property::{Kind, Property};
 use levelwise::ResumeError;
@@ -88,13 +90,17 @@ pub fn compare(
 ) -> Result<(Change, Vec<Report>), ResumeError> {
     let limits = Limits { states: limits.states.or(Some(MAX_STATES)), ..limits.clone() };
     let mut comparison = Comparison { sweep, limits, change: Change::default(), runs: Vec::new() };
+    let mut fruitless = None;
     for stage in stages.iter().filter(|stage| is_compared(stage)) {
-        if comparison.is_over() {
-            comparison.change.untried.push(stage.name.clone());
-        } else {
-            comparison.search(stage, search)?;
+        match (&stage.walks, comparison.is_over()) {
+            (None, false) => comparison.search(stage, search)?,
+            (None, true) => comparison.change.untried.push(stage.name.clone()),
+            (Some(scopes), false) => fruitless = comparison.walk(scopes),
+            (Some(_), true) => {}
         }
     }
+    // No finding refers to this run, so a caller may remove it.
+    comparison.runs.extend(fruitless);
     Ok((comparison.change, comparison.runs))
 }
 
@@ -148,6 +154,30 @@ impl Comparison<'_> {
         self.change.bounded.extend(is_bounded.then(|| stage.name.clone()));
         self.change.masked.extend(is_masked.then(|| stage.name.clone()));
         Ok(())
+    }
+
+    /// Takes walks with every gap closed, because at these sizes they would meet one at once.
+    /// Returns their report if they find nothing.
+    fn walk(&mut self, scopes: &[Scope]) -> Option<Report> {
+        let gaps: Vec<Fault> = harmful_faults().collect();
+        let sides = [&self.sweep.protocol, &Protocol::kafka()].map(|side| with_closed(side, &gaps));
+        let run = self.sweep.walk(scopes, sides, &self.limits);
+        if is_fruitless(&run) {
+            return Some(run);
+        }
+
+        let scope = run.scope().expect("walks are no TLA+ module");
+        let kafka = System::new(Protocol::kafka(), scope);
+        // The change can have one of the gaps in a rule of its own, where it cannot be closed.
+        let added = run.violated().filter(|row| !replays(row, &kafka));
+        let at = self.runs.len();
+        self.change.adds.extend(added.map(|row| Finding {
+            property: row.id,
+            run: at,
+            gaps: Vec::new(),
+        }));
+        self.runs.push(run);
+        None
     }
 
     /// Sorts the violations of both sides, and returns those that the change keeps.

@@ -38,6 +38,7 @@ mod progress;
 mod report;
 mod saving;
 pub mod verdict;
+mod walks;
 
 use std::process::ExitCode;
 use std::sync::Arc;

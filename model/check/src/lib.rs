@@ -14,6 +14,7 @@ pub mod cli;
 pub mod config;
 pub mod explorer;
 pub mod help;
+mod large;
 pub mod names;
 pub mod parallel;
 pub mod protocol_file;

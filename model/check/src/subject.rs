@@ -3,6 +3,7 @@
 //! Properties hold trivially in a search that did not, so such a search is *vacuous*.
 
 use klog_protocol::Protocol;
+use klog_search::failure::Failure;
 use klog_search::system::scope::Scope;
 use klog_search::{Engine, Files, Limits, Observer, scenario};
 use klog_studies::report::{self, Job, Outcome, Report};
@@ -16,78 +17,17 @@ use klog_terms::witness::Witness::{
 
 use crate::screen::listed;
 
-/// A kind of failure that a search can allow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
-    Budgeted(Budget),
-    WrongDisk,
+fn count_of(kind: Failure, count: u8) -> String {
+    match (kind, count) {
+        (Failure::RETRY, 1) => "1 retry".into(),
+        _ => counted(count.into(), kind.plural()),
+    }
 }
 
-impl Failure {
-    /// Of an idempotent producer's sends, only the retries are failures.
-    pub const RETRY: Self = Self::Budgeted(Budget::Sends);
-
-    pub fn all() -> impl Iterator<Item = Self> {
-        Budget::ALL.into_iter().map(Self::Budgeted).chain([Self::WrongDisk])
-    }
-
-    /// The kinds for which a search has a budget.
-    pub fn allowed_in(scope: &Scope) -> Vec<Self> {
-        Self::all().filter(|kind| kind.most(scope) > 0).collect()
-    }
-
-    /// The name of the action in a report.
-    fn action(self) -> &'static str {
-        let Self::Budgeted(budget) = self else { return "roll-back" };
-        match budget {
-            Budget::Moves => "move",
-            Budget::Crashes => "crash",
-            Budget::PowerLosses => "power-loss",
-            Budget::LagChecks => "lag-check",
-            Budget::Checkpoints => "checkpoint",
-            Budget::Fences => "fence-running",
-            Budget::Shutdowns => "shut-down",
-            Budget::Resets => "reset",
-            Budget::MinIsrChanges => "change-min-isr",
-            Budget::Timeouts => "time-out",
-            Budget::ClockJumps => "clock-jump",
-            Budget::ClockSetbacks => "clock-setback",
-            Budget::Deletions => "delete-records",
-            Budget::ControllerFailovers => "controller-failover",
-            Budget::Flushes => "flush",
-            Budget::Reassignments => "reassign",
-            Budget::Sends => "send",
-        }
-    }
-
-    fn plural(self) -> &'static str {
-        match self {
-            Self::RETRY => "retries",
-            Self::Budgeted(budget) => budget.label(),
-            Self::WrongDisk => "wrong disks",
-        }
-    }
-
-    fn counted(self, count: u8) -> String {
-        match (self, count) {
-            (Self::RETRY, 1) => "1 retry".into(),
-            _ => counted(count.into(), self.plural()),
-        }
-    }
-
-    fn most(self, scope: &Scope) -> u8 {
-        match self {
-            Self::RETRY if scope.failures.is_none() => scope.bounds.sends.saturating_sub(1),
-            Self::Budgeted(budget) => scope.most(budget),
-            Self::WrongDisk => scope.wrong_disks.unwrap_or(0),
-        }
-    }
-
-    fn happened_in(self, run: &Report, bounds: &Bounds) -> bool {
-        // The engine also counts a step that leaves the bounds, as every move does with one epoch.
-        let leaves_bounds = self == Self::Budgeted(Budget::Moves) && bounds.leader_epochs == 1;
-        !leaves_bounds && run.actions.get(self.action()).is_some_and(|count| *count > 0)
-    }
+fn has_happened(kind: Failure, run: &Report, bounds: &Bounds) -> bool {
+    // The engine also counts a step that leaves the bounds, as every move does with one epoch.
+    let leaves_bounds = kind == Failure::Budgeted(Budget::Moves) && bounds.leader_epochs == 1;
+    !leaves_bounds && run.actions.get(kind.action()).is_some_and(|count| *count > 0)
 }
 
 /// Rejects a scope that asks for something that the model cannot do there.
@@ -125,7 +65,7 @@ pub fn review(job: &Job, mut run: Report, limits: &Limits) -> Report {
     let probed = (may_pass && job.only.is_some()).then(|| probe(job, limits));
     let searches = || [&run].into_iter().chain(&probed);
     let mut tried = Failure::allowed_in(&job.scope());
-    tried.retain(|kind| searches().any(|search| kind.happened_in(search, &job.bounds)));
+    tried.retain(|kind| searches().any(|search| has_happened(*kind, search, &job.bounds)));
     let is_idle = !searches().any(|search| has_written(search, &job.bounds));
     run.tried = tried.into_iter().map(Failure::action).collect();
     if let Some(cut) = probed.filter(|probed| !is_conclusive(job, probed)) {
@@ -266,7 +206,7 @@ fn failures_of(runs: &[Report]) -> String {
         trying.filter_map(Report::scope).map(|scope| kind.most(&scope)).max().unwrap_or(0)
     };
     let budgets = |kinds: &[Failure]| {
-        listed(&kinds.iter().map(|kind| kind.counted(most(*kind))).collect::<Vec<_>>())
+        listed(&kinds.iter().map(|kind| count_of(*kind, most(*kind))).collect::<Vec<_>>())
     };
     let (mut tried, mut untried): (Vec<_>, Vec<_>) =
         Failure::all().partition(|kind| most(*kind) > 0);
@@ -350,6 +290,7 @@ fn is_conclusive(job: &Job, probed: &Report) -> bool {
     // A search for a loss skips the failures that cannot lead to one, so the probe must see them.
     let skips_failures = [DataLoss, ReadDataLoss].iter().any(|loss| job.only == Some(loss.id()));
     let mut allowed = Failure::allowed_in(&job.scope()).into_iter();
-    let has_failures = !skips_failures || allowed.all(|kind| kind.happened_in(probed, &job.bounds));
+    let has_failures =
+        !skips_failures || allowed.all(|kind| has_happened(kind, probed, &job.bounds));
     probed.exhausted() || has_written(probed, &job.bounds) && has_failures
 }

@@ -2,7 +2,8 @@
 //! record is lost.
 //!
 //! `check run` also searches every combination of failures: any one failure before the scenarios,
-//! and any two after them. If the user gives sizes or settings, every search has those.
+//! and any two after them. Among the scenarios it takes random walks in clusters that no search
+//! exhausts. If the user gives sizes or settings, every search and walk has those.
 //!
 //! Other violations do not stop the sweep, because a loss is more informative. They are reported if
 //! no scenario loses a record.
@@ -14,11 +15,14 @@
 use klog_protocol::fault::Fault;
 use klog_protocol::rules::{RuleInfo, Rules};
 use klog_protocol::{KLOG, PLAIN, Protocol};
+use klog_search::failure::Failure;
 use klog_search::scenario::{self, Scenario};
 use klog_search::system::scope::Scope;
+use klog_search::walks::{Sizes, Walks, meets_the_change};
 use klog_search::{Checks, Files, Goal, Limits, Observer};
 use klog_studies::report::{self, Job, Outcome, Report, Row};
 use klog_studies::suite::{self, SuiteRun};
+use klog_studies::walks;
 use klog_terms::Acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::Kind;
@@ -26,7 +30,7 @@ use klog_terms::property::Property;
 use klog_terms::property::Property::CommittedSurvives;
 use levelwise::ResumeError;
 
-use crate::subject::{self, Failure};
+use crate::subject;
 use crate::{question, refusal};
 
 /// The first scenario of every sweep, and the one that `check run` searches if no rule is changed.
@@ -40,6 +44,12 @@ const UNKNOWN_STATES: u64 = 150_000;
 
 /// The default limit of a search that the user's sizes have made larger than any standard one.
 const GROWN_STATES: u64 = 10_000_000;
+
+/// The walks come after this many states, so that a small scenario can give the shortest trace.
+const STATES_BEFORE_WALKS: u64 = 1_000_000;
+
+/// The number of walks, which take a few hundredths of the time of a sweep that passes.
+const WALKS: u64 = 12_000;
 
 /// Runs one search. The caller adds what it needs, such as files or a status line.
 pub type Search<'a> = dyn FnMut(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
@@ -65,12 +75,15 @@ pub struct Stage {
     pub size: u64,
     /// The limit on states, unless the user gives one.
     limit: Option<u64>,
+    /// The clusters of random walks, which then take the place of the search.
+    pub walks: Option<Vec<Scope>>,
 }
 
 impl From<Scenario> for Stage {
     fn from(scenario: Scenario) -> Self {
         let name = scenario.name;
-        Self { name: name.into(), scope: scenario.scope(), size: size(name, "klog"), limit: None }
+        let size = size(name, "klog");
+        Self { name: name.into(), scope: scenario.scope(), size, limit: None, walks: None }
     }
 }
 
@@ -79,14 +92,14 @@ impl From<Scope> for Stage {
         let free = scope.failures.unwrap_or(0).saturating_sub(scope.reserved().len() as u8);
         // Each further failure multiplies the states by about a hundred.
         let size = 200 * 100_u64.saturating_pow(free.into());
-        Self { name: scope.name(), scope, size, limit: None }
+        Self { name: scope.name(), scope, size, limit: None, walks: None }
     }
 }
 
 impl Stage {
     /// Whether the search is too large to check progress, or to look for a second violation.
     fn is_large(&self) -> bool {
-        self.scope.failures > Some(1)
+        self.scope.failures > Some(1) && self.walks.is_none()
     }
 }
 
@@ -104,7 +117,7 @@ fn resized(bounds: &Bounds, resize: &Resize<'_>) -> Bounds {
 fn any_failures(resize: &Resize<'_>) -> Vec<Stage> {
     let mut stages = Vec::new();
     for (brokers, records, failures) in suite::ANY_FAILURES {
-        for min_isr in [1, 2] {
+        for min_isr in 1..=if failures == 1 { brokers } else { 2 } {
             let acks = vec![Acks::All];
             let usual = Bounds { brokers, min_isr, records, acks, ..Bounds::NOTHING };
             let cluster = resized(&usual, resize);
@@ -124,8 +137,9 @@ fn any_failures(resize: &Resize<'_>) -> Vec<Stage> {
 }
 
 impl Sweep {
-    /// Returns the searches for any one failure, the [`Self::scenarios`], and those for any two.
-    pub fn stages(&self, resize: &Resize<'_>) -> Vec<Stage> {
+    /// Returns the searches for any one failure, the [`Self::scenarios`] with the walks among them,
+    /// and the searches for any two.
+    pub fn stages(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Vec<Stage> {
         let (large, small): (Vec<_>, Vec<_>) =
             any_failures(resize).into_iter().partition(Stage::is_large);
         let mut stages: Vec<Stage> = Vec::new();
@@ -134,7 +148,72 @@ impl Sweep {
                 stages.push(stage);
             }
         }
+        for stage in &mut stages {
+            stage.scope.wrong_disks = stage.scope.wrong_disks.or(wrong_disks);
+        }
+        self.put_relevant_first(&mut stages);
+
+        let mut total = 0;
+        let early = stages.iter().take_while(|stage| {
+            total += stage.size;
+            total < STATES_BEFORE_WALKS && !stage.is_large()
+        });
+        let at = early.count().max(1);
+        if let Some(walks) = self.walks_stage(resize, wrong_disks).filter(|_| !stages.is_empty()) {
+            stages.insert(at, walks);
+        }
         stages
+    }
+
+    /// Moves the scenarios in which the change makes a difference before the others.
+    fn put_relevant_first(&self, stages: &mut [Stage]) {
+        let catching = self.catching();
+        stages.sort_by_cached_key(|stage| match stage.scope.failures {
+            Some(_) if stage.is_large() => 3,
+            Some(_) => 0,
+            None if stage.name == DEFAULT_SCENARIO => 0,
+            None if catching.iter().any(|run| run.scenario == stage.name) => 1,
+            None if meets_the_change(&self.protocol, &stage.scope) => 1,
+            None => 2,
+        });
+    }
+
+    /// Walks look for violations of invariants only.
+    fn walks_stage(&self, resize: &Resize<'_>, wrong_disks: Option<u8>) -> Option<Stage> {
+        let goal = self.only.and_then(Goal::of);
+        if goal.is_some_and(|goal| goal.row().1 != Kind::Always) {
+            return None;
+        }
+        let mut scopes = Sizes::LARGE.draw(0, resize, &[wrong_disks]);
+        scopes.retain(|scope| subject::missing_flag(self.only, &self.protocol, scope).is_none());
+
+        let scope = scopes.first()?.clone();
+        Some(Stage {
+            name: walks::SCENARIO.into(),
+            scope,
+            size: 0,
+            limit: None,
+            walks: Some(scopes),
+        })
+    }
+
+    /// Takes the walks of a stage, in which what `unchanged` violates too does not count.
+    pub(crate) fn walk(
+        &self,
+        scopes: &[Scope],
+        [protocol, unchanged]: [Protocol; 2],
+        limits: &Limits,
+    ) -> Report {
+        let walks = Walks {
+            protocol,
+            scopes: scopes.to_vec(),
+            only: self.only.and_then(Goal::of),
+            seeks_any_loss: false,
+            unchanged: Some(unchanged),
+            seed: 0,
+            count: WALKS,
+        };
+        walks::run(walks::SCENARIO, &walks, limits)
     }
 
     /// Returns the scenarios that [`Self::stages`] has only without the user's sizes and settings.
@@ -260,6 +339,13 @@ impl Sweep {
         limits: &Limits,
         search: &mut Search<'_>,
     ) -> Result<Report, ResumeError> {
+        if let Some(scopes) = &stage.walks {
+            return Ok(self.walk(
+                scopes,
+                [self.protocol.clone(), unchanged(&self.protocol)],
+                limits,
+            ));
+        }
         let job = self.job(stage, earlier);
         let mut report = subject::review(&job, search(&job, limits)?, limits);
         expect_no_new_loss(&job, &mut report, limits);
@@ -347,8 +433,13 @@ pub fn expect_no_new_loss(job: &Job, run: &mut Report, limits: &Limits) {
     }
 }
 
+/// Returns a protocol without the added faults and rules.
+pub(crate) fn unchanged(protocol: &Protocol) -> Protocol {
+    crate::names::protocol(&protocol.name).unwrap_or_else(|_| Protocol::plain())
+}
+
 fn search_unchanged(job: &Job, loss: &'static str, limits: &Limits) -> Report {
-    let protocol = crate::names::protocol(&job.protocol.name).unwrap_or_else(|_| Protocol::plain());
+    let protocol = unchanged(&job.protocol);
     let symmetry = protocol.asymmetric_rule().is_none();
     let job = Job::new(&job.scenario, protocol, job.scope()).only(Some(loss)).symmetry(symmetry);
     let limits = Limits { watch: Observer::default(), ..limits.clone() };
@@ -361,7 +452,7 @@ pub fn new_loss(run: &Report) -> Option<&Row> {
 }
 
 /// Returns the run that decides a sweep's verdict: the first one with the most severe kind of
-/// result.
+/// result. Walks come last, because their trace need not be the shortest.
 pub fn decisive(runs: &[Report]) -> Option<&Report> {
     let kinds: [fn(&Report) -> bool; 5] = [
         |run| hits(run, CommittedSurvives.id()),
@@ -370,7 +461,9 @@ pub fn decisive(runs: &[Report]) -> Option<&Report> {
         |run| run.violated().next().is_some(),
         |run| !run.unreached.is_empty(),
     ];
-    kinds.iter().find_map(|is_of_kind| runs.iter().find(|run| is_of_kind(run)))
+    kinds.iter().find_map(|is_of_kind| {
+        runs.iter().filter(|run| is_of_kind(run)).min_by_key(|run| run.walks.is_some())
+    })
 }
 
 /// Returns the index of the search of one question whose trace is shown: the [`decisive`] one, or

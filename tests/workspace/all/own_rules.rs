@@ -160,6 +160,7 @@ fn a_panic_of_a_rule_in_rust_is_an_internal_error() {
     let report = klog_studies::report::run(&job, &Limits::default(), &Files::default());
     let (runs, criterion) = ([report.expect("it starts")], Criterion::Properties);
     let results = Results {
+        walked: None,
         runs: &runs,
         left_out: &[],
         change: None,

@@ -138,8 +138,10 @@ fn a_harmless_rule_exhausts_every_scenario() {
     assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{}", ran.out);
     let all = scenario::standard().len() + 1;
     let verdict = format!(
-        "Exhausted: {all} scenarios, and 2 brokers and 2 records with any 2 failures. Within their \
-         bounds hw-in-log holds."
+        "Exhausted: {all} scenarios; up to 3 brokers and min ISR 3 with any 1 failure; 2 brokers \
+         and 2 records with any 2 failures. Within their bounds hw-in-log holds. Only walked: \
+         12,000 random walks with up to 5 brokers, min ISR 4, 3 records and 8 failures found no \
+         violation."
     );
     assert!(unwrapped(&ran.out).ends_with(&verdict), "{}", ran.out);
 }

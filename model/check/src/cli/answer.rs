@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use klog_protocol::PLAIN;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_studies::report::{Outcome, Report, Row, RunBounds};
+use klog_studies::report::{Outcome, Report, Row, RunBounds, WalkFigures};
 use klog_studies::text::{self, counted};
 use klog_terms::acks::{Loss, weak_acks};
 use klog_terms::ghost::Exemption;
@@ -24,6 +24,7 @@ use crate::account::blame::Blame;
 use crate::account::cause::{Cause, ending, violation_after};
 use crate::names;
 use crate::rule::simplification;
+use crate::screen::listed;
 use crate::subject::{is_about_metadata, vacuity, with_failures};
 use crate::sweep::new_loss;
 
@@ -34,6 +35,8 @@ pub const GUARANTEE: &str = "The guarantee covers acks=all through lag, crashes 
 
 const NO_TRACE: &str = "The search for a trace ran out of time or memory; allow more, or try \
     --engine levelwise.";
+
+pub const NOT_SHORTEST: &str = "A random walk found this trace, so it need not be the shortest.";
 
 const WITHOUT_EPOCH_STARTS: &str =
     "plain-isr leaves out the epoch starts, with which klog prevents this.";
@@ -46,8 +49,35 @@ pub fn answer(criterion: Criterion, run: &Report) -> Vec<String> {
 /// Like [`answer`], for a question that takes several searches. `run` is the one that is shown.
 pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
     let mut lines = outcome(criterion, run, runs);
+    if let Some(figures) = &run.walks {
+        let has_trace = run.properties.iter().any(|row| row.path.is_some());
+        lines.extend(has_trace.then(|| NOT_SHORTEST.into()));
+        lines.extend(shared(figures));
+    }
     lines.extend(simplified(run));
     lines
+}
+
+/// Names the properties that walks have stopped checking.
+pub fn shared(figures: &WalkFigures) -> Option<String> {
+    let names = listed(&figures.shared);
+    (!figures.shared.is_empty()).then(|| {
+        format!("The unchanged rules violate {names} too, so the later walks did NOT check that.")
+    })
+}
+
+/// Says what walks have reached without a violation.
+fn walked_in_vain(run: &Report, figures: &WalkFigures) -> String {
+    let taken = run.actions.values().filter(|count| **count > 0).count();
+    format!(
+        "No violation found in {}. Of those, {} committed a record. They reached leader epoch {}, \
+         and took {taken} of the {} kinds of step. Walks prove nothing, so the result is bounded; \
+         --walks takes more, and --seed others.",
+        text::walked(figures),
+        text::thousands(figures.committing),
+        figures.leader_epoch,
+        run.actions.len(),
+    )
 }
 
 /// Says how the model simplifies what the run's rules read, if it does.
@@ -177,7 +207,7 @@ fn violation(run: &Report, row: &Row) -> Vec<String> {
     if run.symbolic && run.violated().any(|row| row.steps.is_none()) {
         lines.push(NO_TRACE.into());
     }
-    if run.bounded_by == Some("violation") {
+    if run.bounded_by == Some("violation") && run.walks.is_none() {
         lines
             .push("The search ended soon after the violation; --verbose searches the rest.".into());
     }
@@ -278,6 +308,10 @@ fn result(runs: &[Report]) -> Option<String> {
 pub fn shortfall(run: &Report) -> String {
     if let Some(reason) = vacuity(run) {
         return format!("No violation was found, but that is VACUOUS: {reason}.");
+    }
+    let is_in_vain = !run.complete() && run.violated().next().is_none() && run.panic.is_none();
+    if let Some(figures) = run.walks.as_ref().filter(|_| is_in_vain) {
+        return walked_in_vain(run, figures);
     }
     match Verdict::of_search(run) {
         Verdict::Vacuous => {

@@ -58,6 +58,13 @@ pub struct Run {
     /// Count and visit equivalent states separately.
     #[arg(long, conflicts_with = "symmetry", help_heading = ENGINE)]
     pub no_symmetry: bool,
+    /// With --engine walks: how many to take [default: 100000, or as many as --max-seconds allows].
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = count)]
+    #[arg(help_heading = ENGINE)]
+    pub walks: Option<u64>,
+    /// With --engine walks: the seed of every random choice [default: 0].
+    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = ENGINE)]
+    pub seed: Option<u64>,
     #[command(flatten)]
     pub files: FileOptions,
     #[command(flatten)]
@@ -381,7 +388,7 @@ pub enum ShowProgress {
 /// See [`klog_search::Engine`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Engine {
-    /// `symbolic` for a large search, where it can serve. Otherwise `levelwise`.
+    /// `levelwise`. A large search tries `walks` first, and is `symbolic` where that can serve.
     Auto,
     /// Keeps sets of states as decision diagrams (only for `check run`).
     Symbolic,
@@ -392,6 +399,8 @@ pub enum Engine {
     Stateright,
     /// The same search as a timely dataflow. --hosts uses this engine.
     Timely,
+    /// Seeded random walks, which find violations at any size, and never pass (only for `check run`).
+    Walks,
 }
 
 impl Engine {

@@ -27,6 +27,8 @@ use crate::change::Change;
 pub struct Results<'a> {
     /// The reports; there is at least one.
     pub runs: &'a [Report],
+    /// The random walks of a sweep, if they have found nothing.
+    pub walked: Option<&'a Report>,
     /// The scenarios of a sweep that do not fit the user's sizes and settings.
     pub left_out: &'a [String],
     /// The comparison with the unchanged protocol, if there was one.
@@ -99,12 +101,17 @@ fn human(results: &Results<'_>) -> String {
         return change::text(change, results);
     }
     match results.criterion {
-        Criterion::Properties if results.runs[0].failures.is_some() => {
+        Criterion::Properties if is_of_failures(results.runs) => {
             failures::text(results.runs, results.verbose)
         }
         Criterion::Properties | Criterion::Sweep => run::text(results),
         Criterion::Expectations => suite::text(results.runs, results.verdict),
     }
+}
+
+/// Whether these are the searches of `--failures`, and not only walks.
+fn is_of_failures(runs: &[Report]) -> bool {
+    runs[0].failures.is_some() && runs.iter().any(|run| run.walks.is_none())
 }
 
 /// The words that are printed in colour. The output must be just as clear without colour.
@@ -145,6 +152,10 @@ pub struct Document<'a> {
     pub result: Verdict,
     /// The exit code of the command; see docs/checking.md.
     pub exit: u8,
+    /// The random walks that a changed rule was given, if they have found nothing. They do not
+    /// affect `result`. Walks that find something are among `runs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub walked: Option<&'a Report>,
     /// For a change to `kafka-4.x`, how it affects the violations.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<&'a Change>,
@@ -182,7 +193,7 @@ pub enum Line<'a> {
         /// `exhausted` if every state within the budgets was explored, otherwise `bounded`.
         verdict: &'static str,
         /// What ended a bounded search: `depth`, `states`, `time`, `memory`, `interruption`,
-        /// `goal`, `panic`, `rules`, `disk` or `worker`. Null if it was exhausted.
+        /// `goal`, `violation`, `walks`, `panic`, `rules`, `disk` or `worker`. Null if it was exhausted.
         bounded_by: Option<&'static str>,
         /// The verdict of this run.
         result: Verdict,
@@ -213,6 +224,7 @@ fn json(results: &Results<'_>) -> String {
         answers,
         result,
         exit: result.exit(),
+        walked: results.walked,
         change: results.change,
     };
     serde_json::to_string_pretty(&document).expect("a report is plain data") + "\n"
@@ -347,6 +359,7 @@ mod tests {
         run.scenario = "100 %, a:b\r\n::error::".to_owned();
         let runs = [run];
         let results = Results {
+            walked: None,
             left_out: &[],
             change: None,
             runs: &runs,

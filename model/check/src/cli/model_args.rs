@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::builder::RangedI64ValueParser;
 use clap::{Args as ClapArgs, ValueEnum};
 use klog_protocol::{PLAIN, Protocol};
+use klog_search::failure::Failure;
 use klog_search::scenario::Scenario;
 use klog_search::system::scope::Scope;
 use klog_terms::bounds::{self, Bounds};
@@ -16,7 +17,7 @@ use super::exit::UsageError;
 use crate::names;
 use crate::protocol_file::ProtocolFile;
 use crate::rule::{Line, caveat};
-use crate::subject::{self, Failure};
+use crate::subject;
 
 pub use crate::sweep::DEFAULT_SCENARIO;
 
@@ -349,8 +350,12 @@ impl ModelArgs {
     pub fn leaves_failures_open(&self, protocol: &Protocol) -> bool {
         let is_changed = !protocol.added().is_empty() || !protocol.own.is_empty();
         let has_subject = is_changed || !self.faults.is_empty() || self.has_protocol_file();
-        let names_failures = self.failures.is_some() || !self.named_failures().is_empty();
-        has_subject && self.scenario.is_none() && !names_failures
+        has_subject && !self.names_failures()
+    }
+
+    /// Whether a scenario or a flag says what may fail.
+    pub fn names_failures(&self) -> bool {
+        self.scenario.is_some() || self.failures.is_some() || !self.named_failures().is_empty()
     }
 
     /// Returns the kinds of failure that must happen in a search within this resolved scope.

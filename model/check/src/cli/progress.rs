@@ -80,16 +80,30 @@ impl Counter {
         Self { parts, reporter: ProgressReporter::new(ShowProgress::Auto) }
     }
 
+    /// Returns the progress callback of random walks.
+    pub fn of_walks(mode: ShowProgress) -> Observer {
+        let counter = Self { parts: "walks", reporter: ProgressReporter::new(mode) };
+        Observer::by(move |now| match mode {
+            ShowProgress::None => {}
+            ShowProgress::Json => counter.tell(&format!("{{\"walks\":{}}}", now.generated)),
+            _ => counter.tell(&format!("{} {}", abbreviate(now.generated), counter.parts)),
+        })
+    }
+
     pub fn show(&self, done: usize, all: usize) {
+        self.tell(&format!("{done} of {all} {}", self.parts));
+    }
+
+    fn tell(&self, text: &str) {
         let ProgressReporter { mode, started, state, .. } = &*self.reporter;
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        let text = format!("{done} of {all} {}", self.parts);
         if *mode == ShowProgress::Line {
             state.drawn = true;
             draw(&format!("\x1b[K{text}\r"));
         } else if started.elapsed() >= state.next {
             state.next = next_due(started.elapsed());
-            print_error(&format!("check: so far: {text}"));
+            let label = if *mode == ShowProgress::Json { "" } else { "check: so far: " };
+            print_error(&format!("{label}{text}"));
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `check run`, and the setup of a search that it shares with `check twin` and the suites.
 
 use std::fs;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use klog_protocol::Protocol;
@@ -10,6 +10,7 @@ use klog_search::across::Peers;
 use klog_search::job::Method;
 use klog_search::{CheckpointConfig, Checks, Engine, Files, Goal, Identity, Limits, Observer};
 use klog_studies::report::{Job, Report, run, run_twice};
+use klog_studies::walks::is_fruitless;
 use klog_studies::{suite, text};
 use klog_terms::property::{Kind, Property};
 use klog_terms::usage::print_error;
@@ -20,13 +21,13 @@ use super::args::{self, HostOptions, SearchOptions};
 use super::exit::{self, CommandResult, UsageError};
 use super::formats::{Format, Results, colourize};
 use super::progress::ProgressReporter;
-use super::saving;
 use super::together::run_each;
 use super::verdict::{Criterion, Verdict, is_named_scenario};
+use super::{saving, walks};
 use crate::change::{self, Change};
 use crate::parallel::threads;
 use crate::sweep::{Stage, Sweep, answering, decisive, expect_no_new_loss, size};
-use crate::{names, refusal, subject};
+use crate::{large, names, refusal, subject};
 
 /// In a distributed search, a peer that sends nothing for this long is considered dead.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,6 +46,7 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let protocol = protocol.facing(command.wrong_disks);
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
+    walks::validate(command, only)?;
     validate_progress(command, only, asked)?;
     let expected = suite::expectation(scenario.name, &protocol, &bounds);
     let mut jobs = Vec::new();
@@ -75,45 +77,34 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     if let (Method::Symbolic, Some(obstacle)) = (method, job.obstacle_to_sets(&limits, &files)) {
         return Err(format!("the symbolic engine cannot {obstacle}; remove --engine"));
     }
+    if command.options.engine == args::Engine::Walks {
+        let runs = vec![walks::walk(command, &jobs, &limits)?];
+        return Ok(conclude(command, &protocol, Criterion::Properties, runs, &[], None));
+    }
+
     let run = if command.options.audit { run_twice } else { run };
+    let to_the_end = |job: &Job, limits: &Limits| run(job, limits, &files);
+    let warned = Once::new();
     let search = |job: &Job, limits: &Limits| {
         let mut job = job.clone().method(method);
         job.limits_after = limits_after_a_violation(command);
-        refusal::cut_short(&job, limits, &|limits| run(&job, limits, &files))
+        let finite = |job: &Job, limits: &Limits| {
+            refusal::cut_short(job, limits, &|limits| to_the_end(job, limits))
+        };
+        large::search(&job, limits, &files, &finite, &|| {
+            if let Some(warning) = large::warning(&job.scope()) {
+                warned.call_once(|| print_error(&format!("check: note: {warning}")));
+            }
+        })
     };
     let mode = command.options.show_progress;
     if let Some(sweep) = sweep_of(command, job) {
-        let resize = |bounds| command.model.apply(bounds);
-        let mut stages = sweep.stages(&resize);
-        for stage in &mut stages {
-            stage.scope.wrong_disks = stage.scope.wrong_disks.or(command.wrong_disks);
-        }
-        if stages.is_empty() {
-            let flag =
-                subject::missing_flag(only, &job.protocol, &job.scope()).unwrap_or("a failure");
-            return Err(format!(
-                "these flags leave no scenario with anything to check; add {flag}"
-            ));
-        }
-        let left_out = sweep.left_out(&resize);
-        if Change::is_subject_of(&sweep, &stages) {
-            let to_the_end = |job: &Job, limits: &Limits| run(job, limits, &files);
-            let (change, runs) = run_comparison(&sweep, &stages, mode, &limits, &to_the_end)?;
-            return Ok(conclude(
-                command,
-                &protocol,
-                Criterion::Sweep,
-                runs,
-                &left_out,
-                Some(&change),
-            ));
-        }
-        let runs = run_sweep(&sweep, stages, mode, &limits, &search)?;
-        return Ok(conclude(command, &protocol, Criterion::Sweep, runs, &left_out, None));
+        return run_changed(command, &sweep, job, &limits, [&search, &to_the_end]);
     }
+
     let search = |job: &Job, limits: &Limits| {
         let mut report = subject::review(job, search(job, limits)?, limits);
-        if is_named_scenario(&report) && !report.added.is_empty() {
+        if is_named_scenario(&report) && !report.added.is_empty() && report.walks.is_none() {
             expect_no_new_loss(job, &mut report, limits);
         }
         Ok(report)
@@ -133,6 +124,33 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let result = search(job, &limits);
     drop(limits);
     finish(result, |report| answer(vec![report]))
+}
+
+/// Checks changed rules in a sweep. A comparison needs the search that runs to its end.
+fn run_changed(
+    command: &args::Run,
+    sweep: &Sweep,
+    job: &Job,
+    limits: &Limits,
+    [search, to_the_end]: [&large::Search<'_>; 2],
+) -> CommandResult {
+    let resize = |bounds| command.model.apply(bounds);
+    let stages = sweep.stages(&resize, command.wrong_disks);
+    if stages.is_empty() {
+        let flag = subject::missing_flag(job.only, &job.protocol, &job.scope());
+        let flag = flag.unwrap_or("a failure");
+        return Err(format!("these flags leave no scenario with anything to check; add {flag}"));
+    }
+
+    let mode = command.options.show_progress;
+    let (change, runs) = if Change::is_subject_of(sweep, &stages) {
+        let (change, runs) = run_comparison(sweep, &stages, mode, limits, to_the_end)?;
+        (Some(change), runs)
+    } else {
+        (None, run_sweep(sweep, stages, mode, limits, search)?)
+    };
+    let left_out = sweep.left_out(&resize);
+    Ok(conclude(command, &job.protocol, Criterion::Sweep, runs, &left_out, change.as_ref()))
 }
 
 /// Ends a search soon after a violation, unless the user asks for every result: in another format,
@@ -162,7 +180,7 @@ fn method(options: &SearchOptions) -> Result<Method, UsageError> {
             Err("the symbolic engine has no fingerprints to audit; remove --audit".into())
         }
         (args::Engine::Symbolic, false) => Ok(Method::Symbolic),
-        (args::Engine::Auto, false) => Ok(Method::Automatic),
+        (args::Engine::Auto, false) | (args::Engine::Walks, _) => Ok(Method::Automatic),
         _ => validate_engine(options).map(|()| Method::Explicit),
     }
 }
@@ -191,7 +209,8 @@ pub fn run_sweep(
     limits: &Limits,
     search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
 ) -> Result<Vec<Report>, UsageError> {
-    let sizes: Vec<u64> = stages.iter().map(|stage| stage.size).collect();
+    let searches = stages.iter().filter(|stage| stage.walks.is_none());
+    let sizes: Vec<u64> = searches.map(|stage| stage.size).collect();
     let reporter = ProgressReporter::of_searches(mode, &sizes);
     let runs = sweep.run_in(stages, limits, &mut |job, limits| {
         let of_failures = job.failures.map(|_| Stage::from(job.scope()).size);
@@ -224,7 +243,8 @@ fn run_comparison(
     limits: &Limits,
     search: &dyn Fn(&Job, &Limits) -> Result<Report, ResumeError>,
 ) -> Result<(Change, Vec<Report>), UsageError> {
-    let reporter = ProgressReporter::of_searches(mode, &vec![1; stages.len()]);
+    let searches = stages.iter().filter(|stage| stage.walks.is_none()).count();
+    let reporter = ProgressReporter::of_searches(mode, &vec![1; searches]);
     let mut current = None;
     let compared = change::compare(sweep, stages, limits, &mut |job, limits| {
         current.take_if(|(scope, _)| *scope != job.scope());
@@ -253,6 +273,10 @@ fn conclude(
     left_out: &[String],
     change: Option<&Change>,
 ) -> (u8, String) {
+    // The walks of a sweep can refute a change, but are no part of its pass.
+    let fruitless = runs.iter().position(is_fruitless).filter(|_| criterion == Criterion::Sweep);
+    let walked = fruitless.map(|at| runs.remove(at));
+
     let at = if let Some(added) = change.and_then(Change::worst) {
         Some(added.run)
     } else if criterion == Criterion::Sweep {
@@ -275,7 +299,15 @@ fn conclude(
     let verdict = if error.is_some() { Verdict::Error } else { criterion.verdict(&runs) };
     let options = &command.options;
     render(
-        &Results { runs: &runs, left_out, change, criterion, verdict, verbose: options.verbose },
+        &Results {
+            runs: &runs,
+            walked: walked.as_ref(),
+            left_out,
+            change,
+            criterion,
+            verdict,
+            verbose: options.verbose,
+        },
         options.format,
     )
 }
@@ -292,6 +324,9 @@ pub fn goal(id: &str) -> Result<(&'static str, Kind), UsageError> {
 pub fn validate_engine(options: &SearchOptions) -> Result<(), UsageError> {
     if options.engine == args::Engine::Symbolic {
         return Err("only `check run` can force the symbolic engine; remove --engine".into());
+    }
+    if options.engine == args::Engine::Walks {
+        return Err("only `check run` takes random walks; remove --engine".into());
     }
     let given = [
         ("--audit", options.audit),
@@ -386,9 +421,10 @@ pub fn limits(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> Limits 
         memory: options.memory_limit,
         threads: threads(options.threads),
         engine: match options.engine {
-            args::Engine::Auto | args::Engine::Symbolic | args::Engine::Levelwise => {
-                Engine::Levelwise
-            }
+            args::Engine::Auto
+            | args::Engine::Symbolic
+            | args::Engine::Levelwise
+            | args::Engine::Walks => Engine::Levelwise,
             args::Engine::Stateright => Engine::Stateright,
             args::Engine::Timely => Engine::Timely,
         },
@@ -476,6 +512,7 @@ pub fn evaluate(runs: &[Report], criterion: Criterion, options: &SearchOptions) 
     render(
         &Results {
             runs,
+            walked: None,
             left_out: &[],
             change: None,
             criterion,

@@ -9,7 +9,7 @@ use klog_protocol::Protocol;
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_studies::report::Report;
-use klog_studies::text;
+use klog_studies::{text, walks};
 use klog_terms::property::Kind;
 use klog_terms::trace::{check_header, fnv1a};
 use klog_terms::usage::print_error;
@@ -61,7 +61,11 @@ pub fn record_paths(
 /// The scenario in which a path of this run is repeated. A path of any N failures needs only its
 /// own failures.
 pub fn scenario_of(run: &Report) -> &str {
-    if run.failures.is_some() { names::CUSTOM } else { &run.scenario }
+    if run.failures.is_some() || run.scenario == walks::SCENARIO {
+        names::CUSTOM
+    } else {
+        &run.scenario
+    }
 }
 
 /// Returns the file name for a recorded trace. A custom rule appears as its name and a hash of its

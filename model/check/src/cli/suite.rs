@@ -34,8 +34,9 @@ use crate::names::CUSTOM;
 use crate::names::arguments::respell;
 use crate::parallel::{parallel_map, threads};
 use crate::protocol_file::read_json;
-use crate::subject::{self, Failure};
+use crate::subject;
 use crate::{refusal, sweep};
+use klog_search::failure::Failure;
 
 /// Runs the standard suite. The human format answers the main question first.
 pub fn standard(options: &SearchOptions, interrupted: &Arc<AtomicBool>) -> (u8, String) {

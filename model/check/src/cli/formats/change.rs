@@ -7,11 +7,11 @@ use klog_studies::report::Report;
 use klog_studies::text::{self, counted};
 
 use super::Results;
-use super::run::{headed, paragraphs};
+use super::run::{headed, only_walked, paragraphs};
 use super::suite::table;
 use crate::account::cause::gap_title;
 use crate::change::{Change, Finding};
-use crate::cli::answer::{shortfall, simplified};
+use crate::cli::answer::{NOT_SHORTEST, shortfall, simplified};
 use crate::cli::counterexample::follow_up_commands;
 use crate::cli::invocation::Invocation;
 use crate::screen::wrap;
@@ -29,6 +29,7 @@ pub fn text(change: &Change, results: &Results<'_>) -> String {
             title += "The rules after yours close the gaps that would hide these steps.\n";
         }
         parts.extend([title, headed(run, row, false)]);
+        parts.extend(run.walks.as_ref().map(|_| wrap("", NOT_SHORTEST)));
         parts.push(follow_up_commands(run, row, &Invocation::current()));
     }
     let files = results.runs.iter().flat_map(|run| &run.properties).flat_map(|row| &row.trace);
@@ -66,6 +67,7 @@ pub fn summary(change: &Change, results: &Results<'_>) -> Vec<String> {
         sentences.push("Those still fail the run; docs/findings.md describes the gaps.".into());
     }
     sentences.extend(coverage(change, results));
+    sentences.extend(only_walked(results));
     sentences.extend(runs.first().and_then(simplified));
     sentences
 }

@@ -91,7 +91,11 @@ fn table(runs: &[Report], scopes: &[Scope]) -> String {
             (false, _) => text::ending(run),
         };
         let seconds = format!("{:.1}", run.seconds);
-        let engine = if run.symbolic { "symbolic" } else { "explicit" };
+        let engine = match (&run.walks, run.symbolic) {
+            (Some(_), _) => "walks",
+            (None, true) => "symbolic",
+            (None, false) => "explicit",
+        };
         rows.push([clock.into(), with, ending, thousands(run.unique), seconds, engine.into()]);
     }
     let states = thousands(runs.iter().map(|run| run.unique).sum());

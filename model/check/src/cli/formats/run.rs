@@ -6,15 +6,16 @@ use std::fmt::Write as _;
 
 use klog_protocol::fault::{Detection, Fault};
 use klog_studies::report::{Outcome, Report, Row, RunBounds};
-use klog_studies::suite;
 use klog_studies::text::{self, counted};
+use klog_studies::{suite, walks};
 use klog_terms::property::Kind;
 use klog_terms::property::Property::CommittedSurvives;
 
 use super::Results;
 use super::suite::table;
 use crate::cli::answer::{
-    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, simplified, worst_violation,
+    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, shared, simplified,
+    worst_violation,
 };
 use crate::cli::counterexample::{counterexample, follow_up_commands};
 use crate::cli::invocation::Invocation;
@@ -40,8 +41,11 @@ pub fn text(results: &Results<'_>) -> String {
 fn of_run(run: &Report, results: &Results<'_>) -> String {
     let &Results { runs, criterion, verbose, .. } = results;
     let title = format!("{} under {}", run.scenario, text::protocol(run));
-    let mut parts = vec![format!("{title}\n{}", wrap("within ", &text::bounds_text(run)))];
     let shown = shown_row(run);
+    // Walks through many clusters have no one set of bounds, until they find something.
+    let has_bounds = shown.is_some() || run.scenario != walks::SCENARIO;
+    let within = has_bounds.then(|| wrap("within ", &text::bounds_text(run)));
+    let mut parts = vec![format!("{title}\n{}", within.unwrap_or_default())];
     parts.extend(shown.map(|row| headed(run, row, guarantee_holds(runs))));
     let programs = Invocation::current();
     let mut next = String::new();
@@ -111,6 +115,7 @@ fn untried(run: &Report, programs: &Invocation) -> Option<(String, String)> {
             .is_some_and(|blame| !blame.needed().is_empty());
     if !is_model
         || run.faults.is_empty()
+        || run.scenario == walks::SCENARIO
         || is_caught
         || !run.unreached.is_empty()
         || cut_short(run).is_some()
@@ -134,7 +139,8 @@ fn tried(shown: &Report, runs: &[Report]) -> String {
     let sought_loss = runs[0].properties.iter().any(|row| row.id == CommittedSurvives.id());
     if !sought_loss || hits(shown, CommittedSurvives.id()) {
         let count = counted_searches(runs);
-        return format!("Tried {count}, cheapest first, and stopped at this one.");
+        let last = if shown.walks.is_some() { "then random walks" } else { "stopped at this one" };
+        return format!("Tried {count}, cheapest first, and {last}.");
     }
     format!(
         "{} None of them violated committed-survives, but this one fails another check.",
@@ -144,8 +150,9 @@ fn tried(shown: &Report, runs: &[Report]) -> String {
 
 /// Counts the scenarios of a sweep, and says up to how many failures it tried every combination.
 fn counted_searches(runs: &[Report]) -> String {
-    let named = runs.iter().filter(|run| run.failures.is_none()).count() as u64;
-    match runs.iter().filter_map(|run| run.failures).max() {
+    let searches = || runs.iter().filter(|run| run.scenario != walks::SCENARIO);
+    let named = searches().filter(|run| run.failures.is_none()).count() as u64;
+    match searches().filter_map(|run| run.failures).max() {
         None => counted(named, "scenarios"),
         Some(most) if named == 0 => text::any_failures(most),
         Some(most) => format!("{} and {}", text::any_failures(most), counted(named, "scenarios")),
@@ -155,8 +162,9 @@ fn counted_searches(runs: &[Report]) -> String {
 /// Reports how many scenarios a sweep finished, and why it skipped any others.
 fn coverage(runs: &[Report]) -> String {
     let count = counted_searches(runs);
-    let ends = match runs.iter().filter(|run| !run.complete()).count() {
-        0 if runs.iter().all(Report::exhausted) => ", all exhausted".to_owned(),
+    let searches = || runs.iter().filter(|run| run.scenario != walks::SCENARIO);
+    let ends = match searches().filter(|run| !run.complete()).count() {
+        0 if searches().all(Report::exhausted) => ", all exhausted".to_owned(),
         0 => String::new(),
         bounded => format!(", {bounded} of them only in part"),
     };
@@ -211,6 +219,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
     }
     sentences.extend(exempt(runs));
     sentences.push(if bounded.is_empty() { all_hold(runs) } else { unfinished(&bounded) });
+    sentences.extend(only_walked(results));
     sentences.extend(simplified(&runs[0]));
     if !left_out.is_empty() {
         let count = counted(left_out.len() as u64, "scenarios");
@@ -219,6 +228,13 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
         sentences.push(format!("NOT tried with your sizes and settings: {count} ({names})."));
     }
     text + &sentences.iter().map(|sentence| wrap("", sentence)).collect::<String>()
+}
+
+/// Names the sizes that a sweep has not exhausted, but has taken walks in.
+pub fn only_walked(results: &Results<'_>) -> Option<String> {
+    let figures = results.walked?.walks.as_ref()?;
+    let sentence = format!("Only walked: {} found no violation.", text::walked(figures));
+    Some([sentence].into_iter().chain(shared(figures)).collect::<Vec<_>>().join(" "))
 }
 
 /// Explains why no search detected a known fault, if the fault catalogue gives a reason.
@@ -253,19 +269,28 @@ fn all_hold(runs: &[Report]) -> String {
     let widest: Vec<Report> =
         runs.iter().filter(|run| run.failures == Some(most)).cloned().collect();
     let mut searched = vec![counted(named as u64, "scenarios")];
+    searched.extend(largest_cluster(runs).filter(|_| most > 1));
     searched.extend(widest.first().and_then(Report::scope).map(|scope| {
         let brokers = counted(scope.bounds.brokers.into(), "brokers");
         let records = counted(scope.bounds.records.into(), "records");
         format!("{brokers} and {records} {}", with_failures(&widest))
     }));
-    let mut verdict =
-        format!("Exhausted: {}. Within their bounds {what}.", searched.join(", and "));
+    let mut verdict = format!("Exhausted: {}. Within their bounds {what}.", searched.join("; "));
     let has_progress =
         |run: &Report| run.properties.iter().any(|row| row.kind == Kind::Progress.name());
     if has_progress(&runs[0]) && !widest.iter().all(has_progress) {
         let _ = write!(verdict, " With {}, progress was not checked.", text::any_failures(most));
     }
     verdict
+}
+
+/// Names the largest cluster in which any one failure was searched.
+fn largest_cluster(runs: &[Report]) -> Option<String> {
+    let scopes = runs.iter().filter(|run| run.failures == Some(1)).filter_map(Report::scope);
+    let sizes = scopes.map(|scope| (scope.bounds.brokers, scope.bounds.effective_min_isr()));
+    let (brokers, min_isr) = sizes.max()?;
+    let brokers = counted(brokers.into(), "brokers");
+    Some(format!("up to {brokers} and min ISR {min_isr} with {}", text::any_failures(1)))
 }
 
 fn unfinished(bounded: &[&Report]) -> String {

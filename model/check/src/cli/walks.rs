@@ -1,0 +1,102 @@
+//! `check run --engine walks`.
+
+use klog_protocol::{FULL_KLOG, KLOG, Protocol};
+use klog_search::system::scope::Scope;
+use klog_search::walks::{SOME_WRONG_DISKS, Sizes, USUAL_COUNT, Walks};
+use klog_search::{Checks, Goal, Limits};
+use klog_studies::report::{Job, Report};
+use klog_studies::walks;
+use klog_terms::property::Property;
+use klog_terms::usage::spelled;
+
+use super::args::{Engine, Run};
+use super::exit::UsageError;
+use super::progress::Counter;
+use crate::{names, refusal, subject, sweep};
+
+/// Rejects the flags that walks have no use for, and theirs for any other engine.
+pub fn validate(command: &Run, only: Option<&str>) -> Result<(), UsageError> {
+    let first_given = |flags: &[(&'static str, bool)]| {
+        flags.iter().find(|(_, is_given)| *is_given).map(|(flag, _)| *flag)
+    };
+    let options = &command.options;
+
+    if options.engine != Engine::Walks {
+        let own = [("--walks", command.walks.is_some()), ("--seed", command.seed.is_some())];
+        return first_given(&own)
+            .map_or(Ok(()), |flag| Err(format!("{flag} is for random walks; add --engine walks")));
+    }
+    if command.progress || Goal::needs_graph(only.and_then(Goal::of), Checks::Safety) {
+        return Err("walks cannot check progress, which needs every state; remove --engine".into());
+    }
+    if options.max_states.is_some() {
+        return Err("walks count no states; use --walks N in place of --max-states".into());
+    }
+
+    let of_searches = [
+        ("--memory-limit", options.memory_limit.is_some()),
+        ("--audit", options.audit),
+        ("--symmetry", command.symmetry),
+        ("--spill", command.files.spill.is_some()),
+        ("--checkpoint", command.files.checkpoint.is_some()),
+        ("--resume", command.files.resume.is_some()),
+        ("--hosts", command.hosts.hosts.is_some()),
+    ];
+    first_given(&of_searches)
+        .map_or(Ok(()), |flag| Err(format!("walks store no states; remove {flag} or --engine")))
+}
+
+/// Walks within the bounds of these jobs or, if the user names no failure, in clusters of any size.
+pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, UsageError> {
+    let job = &jobs[0];
+    let is_open = !command.model.names_failures();
+    let seed = command.seed.unwrap_or(0);
+    let usual_count = if limits.deadline.is_some() { u64::MAX } else { USUAL_COUNT };
+
+    let mut scopes = if is_open {
+        Sizes::ANY.draw(
+            seed,
+            &|bounds| command.model.apply(bounds),
+            &wrong_disks(command, job.only),
+        )
+    } else {
+        jobs.iter().map(Job::scope).collect()
+    };
+    let missing = |scope: &Scope| subject::missing_flag(job.only, &job.protocol, scope);
+    scopes.retain(|scope| missing(scope).is_none());
+    if scopes.is_empty() {
+        let flag = missing(&job.scope()).unwrap_or("a failure");
+        return Err(format!("these flags leave the walks nothing to check; add {flag}"));
+    }
+
+    let scenario = if scopes.len() > 1 { walks::SCENARIO } else { &job.scenario };
+    let walks = Walks {
+        protocol: job.protocol.clone(),
+        scopes,
+        only: job.only.and_then(Goal::of),
+        seeks_any_loss: !is_open,
+        unchanged: unchanged(&job.protocol).filter(|_| is_open),
+        seed,
+        count: command.walks.unwrap_or(usual_count),
+    };
+
+    let watch = Counter::of_walks(command.options.show_progress);
+    refusal::review(walks::run(scenario, &walks, &Limits { watch, ..limits.clone() }))
+}
+
+/// Only klog has rules for wrong disks, and only some properties allow for them.
+fn wrong_disks(command: &Run, only: Option<&str>) -> Vec<Option<u8>> {
+    let applies = only.and_then(Property::by_id).and_then(|property| property.applies_with(1));
+    let base = names::parts(&command.model.protocol)[0];
+    let is_klog = spelled(base, [KLOG, FULL_KLOG]).is_some();
+    match command.wrong_disks {
+        None if is_klog && applies != Some(false) => SOME_WRONG_DISKS.into(),
+        given => vec![given],
+    }
+}
+
+/// Returns klog's rules, if the protocol is a change to them.
+fn unchanged(protocol: &Protocol) -> Option<Protocol> {
+    let base = sweep::unchanged(protocol);
+    (base.is_correct() && !protocol.is_correct()).then_some(base)
+}

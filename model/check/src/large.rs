@@ -1,0 +1,182 @@
+//! Chooses how to search bounds that are known to be large.
+//!
+//! A few random walks come first. If they find nothing, the search is likely to run to its end, so
+//! it starts symbolically. If they find a violation, a limited search looks for the shortest one.
+
+use klog_search::job::Method;
+use klog_search::system::scope::Scope;
+use klog_search::walks::Walks;
+use klog_search::{Files, Goal, Limits, Observer};
+use klog_studies::report::{Job, Report};
+use klog_studies::walks;
+use klog_terms::bounds::Budget;
+use klog_terms::property::Property::CommittedSurvives;
+use levelwise::ResumeError;
+
+use crate::sweep::hits;
+
+/// The thresholds for a [`magnitude`]. A search takes seconds from the first on, and minutes from
+/// the second. From the third on it may never finish.
+const LARGE: u32 = 70;
+const SLOW: u32 = 80;
+const TOO_LARGE: u32 = 90;
+
+/// Runs one search.
+pub type Search<'a> = dyn Fn(&Job, &Limits) -> Result<Report, ResumeError> + 'a;
+
+/// Estimates the number of states, in tenths of a power of ten. It is fitted to the scenarios and
+/// to docs/results.md, and can be wrong by a factor of ten. No verdict depends on it.
+fn magnitude(scope: &Scope) -> u32 {
+    let followers = u32::from(scope.bounds.replicas() - 1);
+    let records = u32::from(scope.bounds.records);
+    let without_failures = followers * (12 + 9 * records / 2);
+
+    let of_failures = if let Some(total) = scope.failures {
+        (20 * u32::from(total)).saturating_sub(12 * scope.reserved().len() as u32)
+    } else {
+        let kinds = Budget::ALL.into_iter().filter(|kind| *kind != Budget::Sends);
+        kinds.map(|kind| u32::from(scope.most(kind))).sum::<u32>() * (7 + 5 * followers / 2)
+    };
+    without_failures + of_failures + 10 * u32::from(scope.wrong_disks.unwrap_or(0))
+}
+
+/// Says which bounds would finish, if these are unlikely to.
+pub fn warning(scope: &Scope) -> Option<String> {
+    if magnitude(scope) < TOO_LARGE {
+        return None;
+    }
+    let mut smaller = scope.clone();
+    let mut smaller_ones = std::iter::from_fn(|| {
+        smaller = one_size_smaller(&smaller)?;
+        Some(smaller.clone())
+    });
+    let fitting = smaller_ones.find(|smaller| magnitude(smaller) < SLOW)?;
+
+    let [given, fitting] = [scope, &fitting].map(sizes);
+    let flags = given.iter().zip(fitting).filter(|(given, fitting)| *given != fitting);
+    let flags: Vec<String> = flags.map(|(_, (flag, size))| format!("--{flag} {size}")).collect();
+    Some(format!(
+        "these bounds may be too large to exhaust; try {}, or --engine walks",
+        flags.join(" ")
+    ))
+}
+
+/// The flags that set the size of a search, with their values.
+fn sizes(scope: &Scope) -> Vec<(String, u8)> {
+    let bounds = &scope.bounds;
+    let mut sizes = vec![("brokers".into(), bounds.brokers), ("records".into(), bounds.records)];
+    match scope.failures {
+        Some(total) => sizes.push(("failures".into(), total)),
+        None => sizes.extend(
+            Budget::ALL
+                .map(|kind| (kind.label().to_lowercase().replace(' ', "-"), bounds.budget(kind))),
+        ),
+    }
+    sizes
+}
+
+fn one_size_smaller(scope: &Scope) -> Option<Scope> {
+    let mut smaller = scope.clone();
+    let bounds = &mut smaller.bounds;
+    let kinds = Budget::ALL.into_iter().filter(|kind| *kind != Budget::Sends);
+    let largest = kinds.max_by_key(|kind| bounds.budget(*kind))?;
+
+    if bounds.brokers > (bounds.spares + 1).max(3) {
+        bounds.brokers -= 1;
+    } else if bounds.records > 1 {
+        bounds.records -= 1;
+    } else if let Some(total) = &mut smaller.failures {
+        *total = total.checked_sub(1)?;
+    } else {
+        let fewer = bounds.budget(largest).checked_sub(1)?;
+        *bounds =
+            bounds.with_budgets(|kind| if kind == largest { fewer } else { bounds.budget(kind) });
+    }
+    Some(smaller)
+}
+
+/// Runs a job, and returns the report of walks if no search can improve on it soon. `go_on` is
+/// called before a search that has to run to its end.
+pub fn search(
+    job: &Job,
+    limits: &Limits,
+    files: &Files,
+    search: &Search<'_>,
+    go_on: &dyn Fn(),
+) -> Result<Report, ResumeError> {
+    let magnitude = magnitude(&job.scope());
+    let only = job.only.and_then(Goal::of);
+    let is_plain = limits.states.is_none()
+        && limits.depth.is_none()
+        && files.kept.is_none()
+        && files.spill.is_none()
+        && limits.engine == klog_search::Engine::Levelwise
+        && !matches!(only, Some(Goal::Lose(_)));
+    if job.method != Method::Automatic || magnitude < LARGE || !is_plain {
+        return search(job, limits);
+    }
+
+    let walks = Walks {
+        protocol: job.protocol.clone(),
+        scopes: vec![job.scope()],
+        only,
+        seeks_any_loss: false,
+        unchanged: None,
+        seed: 0,
+        count: if magnitude < SLOW { 2_000 } else { 12_000 },
+    };
+    let unwatched = Limits { watch: Observer::default(), ..limits.clone() };
+    let walked = walks::run(&job.scenario, &walks, &unwatched);
+    if walked.properties.iter().all(|row| row.path.is_none()) {
+        go_on();
+        let is_symbolic = job.may_use_sets(limits, files);
+        return search(
+            &job.clone().method(if is_symbolic { Method::Symbolic } else { job.method }),
+            limits,
+        );
+    }
+
+    // Unless the search ends at a violation, the user has asked for every result.
+    let ends_early = only.is_some() || !job.limits_after.is_empty();
+    if magnitude < if ends_early { SLOW } else { TOO_LARGE } {
+        return search(job, limits);
+    }
+    let states = Some(if job.bounds.brokers > 3 { 200_000 } else { 2_000_000 });
+    let searched = search(job, &Limits { states, ..limits.clone() })?;
+    Ok(if is_as_good(&searched, &walked) { searched } else { walked })
+}
+
+/// Whether a limited search has finished, or has found what the walks have.
+fn is_as_good(searched: &Report, walked: &Report) -> bool {
+    let loss = CommittedSurvives.id();
+    let has_violation = searched.violated().next().is_some();
+    searched.complete() || has_violation && (hits(searched, loss) || !hits(walked, loss))
+}
+
+#[cfg(test)]
+mod tests {
+    use klog_search::scenario::scenarios;
+    use klog_terms::bounds::Bounds;
+
+    use super::*;
+    use crate::sweep::size;
+
+    #[test]
+    fn no_small_scenario_counts_as_large() {
+        for scenario in scenarios() {
+            let is_small = (1..1_000_000).contains(&size(scenario.name, "klog"));
+            if is_small && scenario.suite == klog_search::scenario::Suite::Ci {
+                assert!(magnitude(&scenario.scope()) < LARGE, "{}", scenario.name);
+            }
+        }
+    }
+
+    #[test]
+    fn the_warning_names_only_the_flags_to_change() {
+        let five =
+            Bounds { brokers: 5, min_isr: 3, records: 1, power_losses: 4, ..Bounds::NOTHING };
+        let warning = warning(&five.into()).unwrap();
+        assert!(warning.contains("try --brokers 3 --power-losses 3, or"), "{warning}");
+        assert_eq!(super::warning(&Bounds { crashes: 2, ..Bounds::NOTHING }.into()), None);
+    }
+}

@@ -19,6 +19,15 @@ pub type World = Vec<i32>;
 
 const SORTS: usize = Sort::Fetch as usize;
 
+/// How many elements of each sort a machine can tell apart.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    pub nodes: i32,
+    pub logs: i32,
+    pub epochs: i32,
+    pub versions: i32,
+}
+
 pub struct Machine<'a> {
     pub tables: Tables<'a>,
     /// The specification's steps, followed by the step that creates the initial state.
@@ -54,7 +63,8 @@ fn least(sort: Sort) -> i32 {
 }
 
 impl<'a> Machine<'a> {
-    pub fn new(spec: &'a Spec, nodes: u8, logs: u8) -> Self {
+    pub fn new(spec: &'a Spec, room: Room) -> Self {
+        let Room { nodes, logs, epochs, versions } = room;
         let cached = |step: &'a Step| {
             let symbols: BTreeSet<_> = step.updates.iter().map(|it| it.symbol).collect();
             let of = |symbol| {
@@ -72,7 +82,7 @@ impl<'a> Machine<'a> {
             (it.0, term, cache)
         });
         Self {
-            tables: Tables::new(spec, [0, 0, nodes.into(), logs.into(), 16, 32]),
+            tables: Tables::new(spec, [0, 0, nodes, logs, epochs, versions]),
             steps: spec.steps.iter().chain([&spec.start]).map(cached).collect(),
             claims: claims.collect(),
             changes: Vec::new(),

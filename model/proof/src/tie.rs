@@ -19,11 +19,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
 use klog_search::bfs::Bfs;
-use klog_search::system::state::State;
+use klog_search::system::state::{State, StateExt as _};
 use klog_search::system::{Outcome, System};
 use klog_terms::Action;
+use klog_terms::bounds::Bounds;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::evaluate::Room;
 use crate::spec::Spec;
 use twin::{Names, Stop, Twin};
 
@@ -69,7 +71,7 @@ struct Edge<'b, 'a> {
 
 pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
     let names = Names::of(spec);
-    let (mut twin, first) = (Twin::new(spec, &names, system), system.initial());
+    let (mut twin, first) = (Twin::new(spec, &names, system, room_in(system)), system.initial());
     if let Err(Stop::Differs(why)) = twin.begin(&first) {
         return Err(Mismatch { path: Vec::new(), why });
     }
@@ -105,8 +107,7 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
     });
     mismatch.map_or(Ok(()), Err)?;
     tie.states = rows.len() as u64;
-    tie.taken =
-        spec.steps.iter().zip(twin.taken).filter(|it| it.1 > 0).map(|it| it.0.name).collect();
+    tie.taken = twin.steps_taken();
     while let Some((row, name)) = beyond.pop_front() {
         if system.admits(&row) && rows.insert(fingerprint(&row, [])) {
             let state = system.state(&row);
@@ -119,7 +120,68 @@ pub fn tie(spec: &Spec, system: &System) -> Result<Tie, Mismatch> {
     Ok(tie)
 }
 
+/// Like [`tie`], for the steps of these paths only. A state counts each time that it is reached.
+pub fn tie_paths(spec: &Spec, system: &System, paths: &[Vec<Action>]) -> Result<Tie, Mismatch> {
+    let names = Names::of(spec);
+    let mut twin = Twin::new(spec, &names, system, room_for(system, paths));
+    if let Err(Stop::Differs(why)) = twin.begin(&system.initial()) {
+        return Err(Mismatch { path: Vec::new(), why });
+    }
+    let start = twin.here.clone();
+
+    let mut tie = Tie::default();
+    for path in paths {
+        twin.here.clone_from(&start);
+        let mut before = system.initial();
+        for (at, &action) in path.iter().enumerate() {
+            let (here, outcome) = (twin.here.clone(), system.step(&before, action));
+            let followed = twin.follow(&Edge { before: &before, action, outcome: &outcome });
+
+            match followed.and_then(|()| twin.check_invariant(Some(&here))) {
+                Ok(()) => tie.edges += 1,
+                Err(Stop::Assumed(name)) => {
+                    *tie.left_out.entry(name).or_default() += (path.len() - at) as u64;
+                    break;
+                }
+                Err(Stop::Differs(why)) => {
+                    return Err(Mismatch { path: path[..=at].to_vec(), why });
+                }
+            }
+            before = outcome.row;
+        }
+    }
+    Ok(Tie { states: tie.edges, taken: twin.steps_taken(), ..tie })
+}
+
+/// Enough for every scenario that can be exhausted.
+fn room_in(system: &System) -> Room {
+    let Bounds { brokers, records, sends, .. } = system.bounds;
+    Room { nodes: brokers.into(), logs: i32::from(records + sends) + 1, epochs: 16, versions: 32 }
+}
+
+/// The least room in which these paths fit, since a step takes longer in a larger one.
+fn room_for(system: &System, paths: &[Vec<Action>]) -> Room {
+    let mut room = Room { logs: 0, epochs: 0, versions: 0, ..room_in(system) };
+    for path in paths {
+        let end = path.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
+        let image = &end.controller().image;
+        let is_write =
+            |step: &&Action| matches!(step, Action::Produce { .. } | Action::Send { .. });
+
+        room.logs = room.logs.max(path.iter().filter(is_write).count() as i32 + 1);
+        // Epochs begin at -1, and one more value stands for all that are yet to come.
+        room.epochs = room.epochs.max(i32::from(image.leader_epoch) + 3);
+        room.versions = room.versions.max(i32::from(image.partition_epoch) + 2);
+    }
+    room
+}
+
 impl Twin<'_> {
+    fn steps_taken(&self) -> BTreeSet<&'static str> {
+        let counts = self.spec.steps.iter().zip(&self.taken);
+        counts.filter(|(_, count)| **count > 0).map(|(step, _)| step.name).collect()
+    }
+
     fn follow(&mut self, edge: &Edge<'_, '_>) -> Result<(), Stop> {
         self.follow_controller(edge)?;
         self.nodes().try_for_each(|n| self.follow_broker(edge, n))?;

@@ -8,11 +8,10 @@ use klog_search::system::System;
 use klog_search::system::network::messages;
 use klog_search::system::state::{State, StateExt as _};
 use klog_terms::action::Node;
-use klog_terms::bounds::Bounds;
 use klog_terms::view::BrokerState;
 use klog_terms::{BrokerView, Image, Record};
 
-use crate::evaluate::{Machine, World};
+use crate::evaluate::{Machine, Room, World};
 use crate::spec::{Kind, Spec};
 use crate::term::{Sort, SymbolId};
 
@@ -119,10 +118,9 @@ pub struct Twin<'a> {
 }
 
 impl<'a> Twin<'a> {
-    pub fn new(spec: &'a Spec, names: &'a Names, system: &'a System) -> Self {
+    pub fn new(spec: &'a Spec, names: &'a Names, system: &'a System, room: Room) -> Self {
         let bounds = &system.bounds;
-        let Bounds { brokers, records, sends, .. } = *bounds;
-        let machine = Machine::new(spec, brokers, records + sends + 1);
+        let machine = Machine::new(spec, room);
         Self {
             here: Position { world: machine.blank(), records: Vec::new(), deleted: 0 },
             taken: vec![0; spec.steps.len()],

@@ -5,16 +5,20 @@ extern crate klog_mutated as klog;
 
 #[path = "all/regressions.rs"]
 mod regressions;
+#[path = "all/walker.rs"]
+mod walker;
 
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use klog::mutant::{self, FORMER_FAULTS};
+use klog_check::prove::KLOG;
 use klog_drill::drill::Drill;
 use klog_harness::mutants::bugs::bugs;
 use klog_harness::mutants::kill::Corpus;
 use klog_harness::mutants::{inconsistencies, mutants, reasons};
+use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_sim::simulator::Plan;
 use klog_terms::property::Property;
@@ -69,6 +73,19 @@ fn every_mutant_is_killed_or_has_a_reason() {
             assert!(result["noticed"]["committed traces"].is_string(), "{result}");
         }
     }
+}
+
+#[test]
+fn a_bug_in_the_code_fails_the_long_walks() {
+    let _switches = reserve_switches();
+    let walk = || {
+        let mut tally = walker::Tally::default();
+        (0..4).try_for_each(|seed| walker::check(&Protocol::klog(), &KLOG, seed, 20, &mut tally))
+    };
+    assert_eq!(walk(), Ok(()));
+
+    assert!(mutant::enable(&["hw-under-min-isr"]).is_empty());
+    assert!(walk().is_err_and(|failure| failure.starts_with("code: ")));
 }
 
 #[test]

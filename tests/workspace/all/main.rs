@@ -61,6 +61,8 @@ mod symbolic;
 mod tidy;
 mod tie;
 mod trace_format;
+mod walk_cli;
+mod walker;
 mod walks;
 mod wrong_disks;
 

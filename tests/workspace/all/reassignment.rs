@@ -9,12 +9,10 @@ use klog_replay::replay::{StaleCheck, replay};
 use klog_search::record::{Purpose, record, split_enabled};
 use klog_search::scenario;
 use klog_search::system::System;
-use klog_search::system::state::StateExt as _;
-use klog_sim::rng::XorShift;
+use klog_search::walks::wander;
 use klog_studies::text;
-use klog_terms::bounds::{Bounds, Budget, Elr, Interleaving};
-use klog_terms::property::violations;
-use klog_terms::{Acks, Action, Connection, MetadataVersion, Trace};
+use klog_terms::bounds::{Bounds, Elr, Interleaving};
+use klog_terms::{Acks, Action, Connection, ControllerView, MetadataVersion, Trace};
 use serde_json::Value;
 
 use crate::support::{read, run};
@@ -107,35 +105,27 @@ fn a_trace_of_the_former_rules_drops_at_once_and_still_replays() {
     assert_eq!(Protocol::of_trace(&trace).unwrap().metadata_version(), MetadataVersion::V2);
 }
 
-/// Returns a random walk with few failures, and the number of reassignments in it that completed in
-/// a later step.
-pub fn walk(system: &System, rng: &mut XorShift) -> (Vec<Action>, usize) {
-    let (mut state, mut path, mut completed) = (system.initial(), Vec::new(), 0);
-    while path.len() < 150 {
-        let mut enabled = Vec::new();
-        system.enabled(&state, &mut enabled);
-        let weight = |action| {
-            if Budget::spent_by(action).is_some_and(|it| it != Budget::Sends) { 1 } else { 25 }
-        };
-        let lots: Vec<Action> = enabled.into_iter().flat_map(|it| vec![it; weight(it)]).collect();
-        let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
-        let may_complete = state.controller().image.is_reassigning()
-            && matches!(
-                action,
-                Action::DeliverAlterPartition { .. } | Action::CompleteReassignment
-            );
-        state = system.step(&state, action).row;
-        path.push(action);
-        completed += usize::from(may_complete && !state.controller().image.is_reassigning());
-        assert_eq!(violations(&system.view(&state)).next(), None, "{:?} {path:?}", system.bounds);
-    }
-    (path, completed)
+/// Takes a random walk, and checks that the real code agrees with it and keeps every property.
+pub fn walked(system: &System, seed: u64, steps: usize) -> Trace {
+    replayed(system, &wander(system, seed, steps))
+}
+
+/// Counts the reassignments that have completed in a later step than their request.
+fn completions(trace: &Trace) -> usize {
+    let changes =
+        trace.steps.iter().filter_map(|step| Some((step.action, step.controller.as_ref()?)));
+    let mut was_reassigning = false;
+    let completes = |(action, controller): &(Action, &ControllerView)| {
+        let was = std::mem::replace(&mut was_reassigning, controller.image.is_reassigning());
+        was && !was_reassigning && !matches!(action, Action::Reassign { .. })
+    };
+    changes.filter(completes).count()
 }
 
 #[test]
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
-    let (mut rng, mut completed) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let (mut seeds, mut completed) = (0.., 0);
     for usual in bounds::all() {
         for interleaving in [Interleaving::Merged, Interleaving::Full] {
             // Allow a power loss only with the ELR, because records can be lost otherwise.
@@ -150,10 +140,8 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
                 ..usual.clone()
             };
             let system = System::new(Protocol::plain(), bounds);
-            for _ in 0..15 {
-                let (path, more) = walk(&system, &mut rng);
-                replayed(&system, &path);
-                completed += more;
+            for seed in seeds.by_ref().take(15) {
+                completed += completions(&walked(&system, seed, 150));
             }
         }
     }

@@ -14,16 +14,14 @@ use klog_protocol::fault::Fault;
 use klog_protocol::rules::recovery::{Holding, Standing, elects};
 use klog_search::record::split_enabled;
 use klog_search::system::System;
-use klog_search::system::state::StateExt as _;
-use klog_sim::rng::XorShift;
 use klog_studies::suite::{SuiteRun, suite};
-use klog_terms::bounds::{Bounds, Budget};
+use klog_terms::bounds::Bounds;
 use klog_terms::property::Kind;
 use klog_terms::property::Property::{self, OneCopySuffices};
-use klog_terms::{Acks, Action, ClusterView, MetadataVersion, Trace};
+use klog_terms::{Acks, Action, ClusterView, MetadataVersion, Step, Trace};
 use serde_json::{Value, json};
 
-use crate::reassignment::replayed;
+use crate::reassignment::walked;
 use crate::support::{files, read, run, unwrapped};
 
 fn trace(name: &str) -> Trace {
@@ -329,34 +327,19 @@ fn a_checkpoint_from_before_a_loss_covers_no_later_record() {
 #[test]
 #[ignore = "slow"]
 fn through_many_outages_one_copy_suffices_and_the_code_agrees() {
-    let (mut rng, mut elections) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let (mut seeds, mut elections) = (0.., 0);
     for (brokers, min_isr, more) in [(3, 1, 0), (3, 2, 0), (3, 2, 1), (3, 3, 0), (4, 2, 1)] {
         let failures =
             Bounds { crashes: 3, power_losses: 15, fences: 2, lag_checks: 2, ..Bounds::NOTHING };
         let operations = Bounds { moves: 2, deletions: more, min_isr_changes: more, ..failures };
         let bounds = Bounds { brokers, min_isr, records: 8, acks: vec![Acks::All], ..operations };
         let system = System::new(Protocol::plain(), bounds);
-        for _ in 0..100 {
-            let (mut state, mut path) = (system.initial(), Vec::new());
-            for step in 0..250 {
-                let mut enabled = Vec::new();
-                system.enabled(&state, &mut enabled);
-                let weight = |action| match action {
-                    Action::PowerLoss { .. } => usize::from(step % 60 > 55) * 100,
-                    Action::Produce { .. } => 4,
-                    _ if Budget::spent_by(action).is_some() => 1,
-                    _ => 30,
-                };
-                let lots: Vec<_> =
-                    enabled.into_iter().flat_map(|it| vec![it; weight(it)]).collect();
-                let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
-                state = system.step(&state, action).row;
-                elections += u32::from(
-                    action == Action::ElectByLogs && state.controller().image.leader.is_some(),
-                );
-                path.push(action);
-            }
-            replayed(&system, &path);
+        for seed in seeds.by_ref().take(100) {
+            let elects = |step: &&Step| {
+                let leader = step.controller.as_ref().and_then(|view| view.image.leader);
+                step.action == Action::ElectByLogs && leader.is_some()
+            };
+            elections += walked(&system, seed, 250).steps.iter().filter(elects).count();
         }
     }
     assert!(elections > 500, "{elections}");

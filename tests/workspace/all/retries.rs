@@ -4,25 +4,24 @@ use klog_harness::log_validation::bounds;
 use klog_protocol::Protocol;
 use klog_search::record::split_enabled;
 use klog_search::system::System;
-use klog_sim::rng::XorShift;
 use klog_terms::bounds::{Bounds, Elr};
 use klog_terms::{Acks, Action, Connection};
 
-use crate::reassignment::{every_edge_agrees, replayed, walk};
+use crate::reassignment::{every_edge_agrees, replayed, walked};
 use crate::support::run;
 
 /// The walks write more batches than a leader remembers for one producer.
 #[test]
 #[ignore = "slow"]
 fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
-    let (mut rng, mut longest) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let (mut seeds, mut longest) = (0.., 0);
     for usual in bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
         let (acks, usual) = (vec![Acks::All], usual.clone());
         let bounds = Bounds { sends: 200, records: 7, deletions: 0, acks, power_losses, ..usual };
         let system = System::new(Protocol::klog(), bounds);
-        for _ in 0..15 {
-            let trace = replayed(&system, &walk(&system, &mut rng).0);
+        for seed in seeds.by_ref().take(15) {
+            let trace = walked(&system, seed, 150);
             let logs = trace.steps.iter().flat_map(|step| step.brokers.values());
             longest = logs.map(|it| it.log.len()).fold(longest, usize::max);
         }
@@ -33,14 +32,14 @@ fn beside_every_other_failure_the_properties_hold_and_the_code_agrees() {
 #[test]
 #[ignore = "slow"]
 fn beside_deletions_too_the_properties_hold_and_the_code_agrees() {
-    let (mut rng, mut retried) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let (mut seeds, mut retried) = (0.., 0);
     for usual in bounds::all() {
         let power_losses = u8::from(usual.elr == Elr::On);
         let (acks, usual) = (vec![Acks::All], usual.clone());
         let bounds = Bounds { sends: 30, records: 5, deletions: 6, acks, power_losses, ..usual };
         let system = System::new(Protocol::klog(), bounds);
-        for _ in 0..15 {
-            let trace = replayed(&system, &walk(&system, &mut rng).0);
+        for seed in seeds.by_ref().take(15) {
+            let trace = walked(&system, seed, 150);
             let views = trace.steps.iter().flat_map(|step| step.brokers.values());
             retried +=
                 views.filter(|it| it.waiting.iter().any(|w| w.offset < it.log_start)).count();

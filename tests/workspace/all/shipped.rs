@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 use klog_protocol::Protocol;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
-use klog_search::system::state::StateExt as _;
-use klog_sim::rng::XorShift;
-use klog_terms::bounds::{Bounds, Budget, Interleaving};
-use klog_terms::{Acks, Action, Trace};
+use klog_terms::bounds::{Bounds, Interleaving};
+use klog_terms::{Acks, Action, ClusterView, Trace, World as _};
 use serde_json::Value;
 
-use crate::reassignment::replayed;
+use crate::reassignment::walked;
 use crate::support::{read, run};
 
 #[test]
@@ -85,41 +83,23 @@ fn the_standard_suite_has_any_two_failures_of_the_standard_topic() {
     assert_eq!(jobs.len(), 8);
 }
 
-/// Takes random steps, and favours the death of a broker whose report has not arrived. Notes the
-/// kinds of report that arrive after it.
-fn walk(system: &System, rng: &mut XorShift, late: &mut BTreeSet<&'static str>) -> Vec<Action> {
-    let (mut state, mut path) = (system.initial(), Vec::new());
-    for _ in 0..150 {
-        let mut enabled = Vec::new();
-        system.enabled(&state, &mut enabled);
-        let senders = |action| match action {
+/// Returns the kinds of report that arrive in a trace after their sender has died.
+fn late_reports(trace: &Trace) -> Vec<&'static str> {
+    let (mut view, mut late) = (ClusterView::first(trace), Vec::new());
+    for step in &trace.steps {
+        let senders = match step.action {
             Action::BeginEpoch { broker }
             | Action::Object { broker }
             | Action::ReportRecords { broker } => vec![broker],
-            Action::ElectByLogs => state.controller().image.assigned().replicas,
+            Action::ElectByLogs => view.controller.image.assigned().replicas,
             _ => Vec::new(),
         };
-        let reporting: Vec<_> = enabled.iter().flat_map(|action| senders(*action)).collect();
-        let weight = |action| match action {
-            Action::Crash { broker } | Action::PowerLoss { broker, .. }
-                if reporting.contains(&broker) =>
-            {
-                6
-            }
-            Action::RollBack { .. } | Action::Snapshot { .. } => 0,
-            _ if Budget::spent_by(action).is_some() => 1,
-            _ => 30,
-        };
-        let lots: Vec<_> =
-            enabled.iter().flat_map(|action| vec![*action; weight(*action)]).collect();
-        let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
-        if senders(action).into_iter().any(|sender| !state.is_reachable(sender)) {
-            late.insert(action.kind());
+        if senders.into_iter().any(|sender| !view.is_up(sender)) {
+            late.push(step.action.kind());
         }
-        state = system.step(&state, action).row;
-        path.push(action);
+        view = view.after(step);
     }
-    path
+    late
 }
 
 #[test]
@@ -129,9 +109,7 @@ fn the_code_agrees_on_reports_that_outlive_their_senders() {
     let interleaving = Interleaving::Full;
     let bounds = Bounds { records: 3, acks: vec![Acks::All], interleaving, ..operations };
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-    let (mut rng, mut late) = (XorShift(0x9e37_79b9_7f4a_7c15), BTreeSet::new());
-    for _ in 0..100 {
-        replayed(&system, &walk(&system, &mut rng, &mut late));
-    }
+    let late: BTreeSet<&str> =
+        (0..100).flat_map(|seed| late_reports(&walked(&system, seed, 150))).collect();
     assert_eq!(late, ["begin-epoch", "elect-by-logs", "object", "report-records"].into());
 }

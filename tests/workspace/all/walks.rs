@@ -1,24 +1,80 @@
-//! Random walks through the model, recorded as traces and replayed on the real code.
+//! Random walks through the model, tied to the proof and replayed on the real code.
 //!
-//! The committed traces cover chosen cases, and the walks cover others. The code sees the model's
-//! behaviour only as the text of a trace file. The same seed gives the same walks.
+//! The committed traces cover chosen cases, and the walks cover others. The same seed gives the
+//! same walks.
 
 use std::num::NonZero;
 use std::thread::{available_parallelism, scope};
 
 use klog::storage::disk::MemDisk;
+use klog_check::parallel::{parallel_map, threads};
+use klog_check::prove::{KLOG, PLAIN, spec};
+use klog_proof::tie::tie;
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
 use klog_replay::replay::{Failure, StaleCheck, replay};
 use klog_search::record::{Purpose, record, start_of};
 use klog_search::system::state::StateExt as _;
 use klog_search::system::{Outcome, System};
-use klog_sim::rng::XorShift;
+use klog_search::walks::wander;
 use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
 use klog_terms::{Acks, Action, Expect, Trace};
 
-/// The maximum number of steps in a walk.
+use crate::walker::{Tally, check};
+
+/// The maximum number of steps in a walk through a small cluster.
 const LENGTH: usize = 60;
+
+#[test]
+fn model_proof_and_code_agree_on_a_few_long_walks() {
+    let mut tally = Tally::default();
+    for seed in 0..4 {
+        check(&Protocol::klog(), &KLOG, seed, 3, &mut tally).unwrap();
+    }
+    assert!(tally.tie.edges > 800 && tally.replayed.len() > 20, "{tally:?}");
+}
+
+/// `CLUSTERS` sets the number of clusters, each of which has about ten thousand steps.
+#[test]
+#[ignore = "slow"]
+fn model_proof_and_code_agree_on_many_long_walks() {
+    let clusters = std::env::var("CLUSTERS").map_or(40, |count| count.parse().unwrap());
+    let seeds: Vec<usize> = (0..clusters).collect();
+    let tallies = parallel_map(threads(None), "walker", &seeds, |seed| {
+        let mut tally = Tally::default();
+        Some(check(&Protocol::klog(), &KLOG, seed as u64, 100, &mut tally).map(|()| tally))
+    });
+
+    let mut all = Tally::default();
+    for tally in tallies {
+        let Tally { tie, replayed } = tally.unwrap_or_else(|failure| panic!("{failure}"));
+        all.tie = all.tie.and(tie);
+        for (kind, steps) in replayed {
+            *all.replayed.entry(kind).or_default() += steps;
+        }
+    }
+    let replayed: u64 = all.replayed.values().sum();
+    println!("{replayed} steps are replayed: {:?}", all.replayed);
+    println!("{} are tied; after a broken assumption: {:?}", all.tie.edges, all.tie.left_out);
+
+    // No disk is wrong, and klog truncates within the step in which it learns of the divergence.
+    let mut absent = Action::kinds().to_vec();
+    absent.retain(|kind| !all.replayed.contains_key(kind) && *kind != "object");
+    assert_eq!(absent, ["truncate", "alter-disk", "snapshot", "roll-back"]);
+    assert!(all.tie.edges * 10 > replayed * 9);
+}
+
+/// The planted bug needs four brokers, so the exhaustive tie passes.
+#[test]
+fn a_bug_in_a_step_of_the_proof_fails_the_long_walks() {
+    let planted = spec(&["hw_may_move: isr >= min_isr and isr < 4".into()]).unwrap();
+    let small = Bounds { brokers: 3, records: 1, acks: vec![Acks::All], ..Bounds::NOTHING };
+    assert!(tie(&planted, &System::new(Protocol::plain(), small)).is_ok());
+
+    let under = |spec| check(&Protocol::plain(), spec, 0, 5, &mut Tally::default());
+    assert_eq!(under(&PLAIN), Ok(()));
+    assert!(under(&planted).is_err_and(|failure| failure.starts_with("proof: ")));
+}
 
 fn bounds(brokers: u8, min_isr: u8, interleaving: Interleaving) -> Bounds {
     Bounds {
@@ -78,30 +134,21 @@ fn with_retries_or_reassignments() -> Vec<Bounds> {
     ]
 }
 
-/// Returns a random walk that both `system` and `correct` can take. The walk ends at the first step
-/// whose results differ. The flag is true if the faults of `system` did not affect the walk.
-fn walk(system: &System, correct: &System, stream: &mut XorShift) -> (Vec<Action>, bool) {
+/// Returns the part of a random walk that both `system` and `correct` can take. It ends at the first
+/// step whose results differ. The flag is true if the faults of `system` did not affect the walk.
+fn walk(system: &System, correct: &System, seed: u64) -> (Vec<Action>, bool) {
     let (mut row, mut twin) = (system.initial(), correct.initial());
     let mut agreed = start_of(system, &row) == start_of(correct, &twin);
-    let (mut path, mut enabled) = (Vec::new(), Vec::new());
-    while path.len() < LENGTH {
-        enabled.clear();
+    let mut path = Vec::new();
+    for action in wander(system, seed, LENGTH) {
+        let (mut enabled, mut also) = (Vec::new(), Vec::new());
         system.enabled(&row, &mut enabled);
-        let mut also = Vec::new();
         correct.enabled(&twin, &mut also);
-        if enabled != also {
-            enabled.retain(|action| also.contains(action));
-            agreed &= enabled == also;
-        }
-        if enabled.is_empty() {
+        agreed &= enabled == also;
+        if !also.contains(&action) {
             break;
         }
-        let mut action = enabled[stream.below(enabled.len())];
-        // Make crashes rarer. With one in every third step, little else would happen.
-        if matches!(action, Action::Crash { .. } | Action::PowerLoss { .. }) && stream.below(4) > 0
-        {
-            action = enabled[stream.below(enabled.len())];
-        }
+
         let (outcome, right) = (system.step(&row, action), correct.step(&twin, action));
         let same = is_same(system, &outcome, &right);
         agreed &= same
@@ -155,8 +202,7 @@ fn replayed(
         let correct = System::new(protocol.keeping(|_| false), bounds.clone());
         let system = System::new(protocol.clone(), bounds);
         for seed in 1..=seeds {
-            let mut stream = XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            let (path, agreed) = walk(&system, &correct, &mut stream);
+            let (path, agreed) = walk(&system, &correct, seed);
             if agreed && !protocol.faults.is_empty() {
                 continue;
             }
@@ -234,7 +280,7 @@ fn the_code_diverges_from_every_fault_exactly_as_predicted() {
 fn a_walk_is_the_same_every_time() {
     for bounds in all_bounds() {
         let system = System::new(Protocol::klog(), bounds);
-        let path = || walk(&system, &system, &mut XorShift(7)).0;
+        let path = || walk(&system, &system, 7).0;
         let texts = [(); 2].map(|()| recorded(&system, &path()).to_text());
         assert_eq!(texts[0], texts[1]);
         let trace = Trace::parse(&texts[0]).expect("a trace");

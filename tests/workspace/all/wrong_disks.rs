@@ -9,8 +9,8 @@ use klog_search::record::split_enabled;
 use klog_search::system::System;
 use klog_search::system::scope::Scope;
 use klog_search::system::state::StateExt as _;
-use klog_sim::rng::XorShift;
-use klog_terms::bounds::{Bounds, Budget, Unclean};
+use klog_search::walks::wander;
+use klog_terms::bounds::{Bounds, Unclean};
 use klog_terms::ghost::Exemption;
 use klog_terms::progress::Progress;
 use klog_terms::property::Property;
@@ -136,39 +136,12 @@ fn every_edge_with_a_wrong_disk_and_one_record_agrees() {
     assert_eq!(walked.edges, 136_952);
 }
 
-/// Takes random steps. The weights make failures rare, and favour a leader with a wrong disk.
-fn walk(system: &System, alters: bool, rng: &mut XorShift) -> Vec<Action> {
-    let (mut state, mut path) = (system.initial(), Vec::new());
-    for step in 0..200 {
-        let mut enabled = Vec::new();
-        system.enabled(&state, &mut enabled);
-        let is_altered = state.ghost().disks.is_altered;
-        let weight = |action| match action {
-            Action::AlterDisk { .. } => usize::from(step > 40 && alters) * 100,
-            Action::Snapshot { .. } => usize::from(!alters) * 10,
-            Action::RollBack { .. } => usize::from(step > 40 && !alters) * 10,
-            Action::Move { .. } if is_altered => 15,
-            Action::Reassign { to } if to.nodes().count() == 1 => 0,
-            Action::Produce { .. } => 6,
-            Action::Object { .. } | Action::ReportRecords { .. } => 4,
-            _ if Budget::spent_by(action).is_some() => 1,
-            _ => 30,
-        };
-        let lots: Vec<_> =
-            enabled.into_iter().flat_map(|action| vec![action; weight(action)]).collect();
-        let Some(&action) = lots.get(rng.below(lots.len().max(1))) else { break };
-        state = system.step(&state, action).row;
-        path.push(action);
-    }
-    path
-}
-
 /// Random walks cover bounds that are too large to search. The replay checks every property that
 /// applies, in every step.
 #[test]
 #[ignore = "slow"]
 fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
-    let (mut rng, mut objections) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let (mut seeds, mut objections) = (0.., 0);
     let failures =
         Bounds { crashes: 6, power_losses: 2, fences: 6, lag_checks: 2, ..Bounds::NOTHING };
     let operations = Bounds { moves: 6, deletions: 2, checkpoints: 4, ..failures };
@@ -182,8 +155,8 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
         let cluster = Bounds { brokers, min_isr, unclean, ..operations.clone() };
         let bounds = Bounds { records: 12, acks: vec![Acks::Leader, Acks::All], ..cluster };
         let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
-        for alters in [true, false].repeat(100) {
-            let path = walk(&system, alters, &mut rng);
+        for seed in seeds.by_ref().take(200) {
+            let path = wander(&system, seed, 200);
             objections += path.iter().filter(|step| matches!(step, Action::Object { .. })).count();
             replayed(&system, &path);
         }
@@ -197,15 +170,20 @@ fn through_many_failures_and_a_wrong_disk_the_code_agrees() {
 #[test]
 #[ignore = "slow"]
 fn one_rollback_lets_no_reassignment_take_a_last_copy() {
-    let (mut rng, mut with_both) = (XorShift(0x9e37_79b9_7f4a_7c15), 0);
+    let mut with_both = 0;
     let failures = Bounds { crashes: 4, power_losses: 3, fences: 2, ..Bounds::NOTHING };
     let cluster = Bounds { brokers: 3, min_isr: 2, reassignments: 4, ..failures };
     let bounds = Bounds { records: 12, acks: vec![Acks::All], ..cluster };
-    for _ in 0..5000 {
+    let is_allowed = |action: &Action| match action {
+        Action::Reassign { to } => to.nodes().count() != 1,
+        _ => !matches!(action, Action::AlterDisk { .. }),
+    };
+    for seed in 0..5000 {
         let scope = Scope::from(bounds.clone()).with_wrong_disks(Some(1));
         let system = System::new(Protocol::klog(), scope);
         let (mut state, mut has_both) = (system.initial(), false);
-        let path = walk(&system, false, &mut rng);
+        let script: Vec<_> = wander(&system, seed, 200).into_iter().filter(is_allowed).collect();
+        let path = split_enabled(&system, &script).0;
         for step in &path {
             state = system.step(&state, *step).row;
             assert!(Property::OneCopySuffices.check(&system.view(&state)).is_none(), "{path:?}");

@@ -1,0 +1,60 @@
+//! Checks the model, the proof and the real code against each other, on the same long walks.
+
+use std::collections::BTreeMap;
+
+use klog::storage::disk::MemDisk;
+use klog_proof::spec::Spec;
+use klog_proof::tie::{Tie, tie_paths};
+use klog_protocol::Protocol;
+use klog_replay::replay::{StaleCheck, replay};
+use klog_search::record::{Purpose, record};
+use klog_search::system::System;
+use klog_search::walks::{Sizes, wander};
+use klog_terms::Action;
+
+/// The most steps of a walk.
+const LENGTH: usize = 250;
+
+/// What has been checked.
+#[derive(Debug, Default)]
+pub struct Tally {
+    pub tie: Tie,
+    /// The replayed steps of each kind.
+    pub replayed: BTreeMap<&'static str, u64>,
+}
+
+/// Takes `walks` walks in the cluster with this seed, which has five brokers and ten failures or
+/// more. Each step must be one of the proof, keep its invariant, and be the same on the code.
+pub fn check(
+    protocol: &Protocol,
+    spec: &Spec,
+    seed: u64,
+    walks: u64,
+    tally: &mut Tally,
+) -> Result<(), String> {
+    let scope = Sizes::LONG.draw(seed, &|bounds| bounds, &[None]).remove(0);
+    let system = System::new(protocol.clone(), scope.clone());
+    let walk = |number| wander(&system, seed << 20 | number, LENGTH);
+    let paths: Vec<Vec<Action>> = (0..walks).map(walk).collect();
+
+    let tie = tie_paths(spec, &system, &paths).map_err(|mismatch| {
+        format!("proof: {}\nseed {seed}, {scope:?}\n{:?}", mismatch.why, mismatch.path)
+    })?;
+    tally.tie = std::mem::take(&mut tally.tie).and(tie);
+
+    for path in paths {
+        let purpose = Purpose { scenario: "walk", property: "none", verdict: "holds" };
+        replay::<MemDisk>(&record(&system, &path, &purpose), StaleCheck::Once).map_err(
+            |failure| {
+                format!(
+                    "code: {}\nseed {seed}, {scope:?}\n{path:?}",
+                    failure.report("walk", "memory")
+                )
+            },
+        )?;
+        for action in path {
+            *tally.replayed.entry(action.kind()).or_default() += 1;
+        }
+    }
+    Ok(())
+}

@@ -281,7 +281,8 @@ impl Ghost {
         // Nobody can copy a deleted record, so a min ISR that rose after its commit does not apply.
         let floor = self.floors.get(usize::from(offset)).filter(|_| offset < acker[0].log_start);
         let needed = floor.map_or(min_isr, |floor| min_isr.min(*floor));
-        let replicated = held.count_ones() >= u32::from(needed);
+        // A follower whose log start was altered vouches for offsets that it never had.
+        let replicated = held.count_ones() >= u32::from(needed) || self.disks.is_altered;
         // A deleted record is not in the log, so compare the response with the committed value.
         let is_deleted = offset < acker[0].log_start && self.covers((offset, value));
         let is_other =
@@ -706,6 +707,22 @@ mod tests {
         assert!(respond(&waiting(0b11), &response(19, None)).refused_written);
         let held = healthy().ghost_after(&waiting(0), STEP, &[]).held;
         assert_eq!(held, [0, 0b11], "both hold the delayed record");
+    }
+
+    #[test]
+    fn only_an_alteration_excuses_a_missing_copy_and_none_excuses_another_record() {
+        let is_honest = |disks: Disks, offset: u8| {
+            let mut world = healthy();
+            world.brokers[0].waiting = vec![DelayedProduce { offset: 1, value: 2, epoch: 1 }];
+            (world.ghost.held, world.ghost.disks) = (vec![0, 0b01], disks);
+            let response = ClientResponse { value: 2, error: 0, offset: Some(offset) };
+            !world.ghost_after(&healthy(), STEP, &[response]).dishonest
+        };
+        let altered = || Disks { is_altered: true, ..Disks::default() };
+
+        assert!(is_honest(altered(), 1));
+        assert!(!is_honest(altered(), 0));
+        assert!(!is_honest(Disks { has_gone_back: true, ..Disks::default() }, 1));
     }
 
     #[test]

@@ -259,7 +259,8 @@ properties! {
     AcknowledgedHonestly {
         id: "acknowledged-honestly",
         sentence: "when acks=all succeeds, at least min ISR brokers have held the record (as of \
-            its commit, if it is deleted), and the record at that offset is the producer's own",
+            its commit, if it is deleted) unless a log was altered, and the record at that offset \
+            is the producer's own",
         within_claim_only: false,
         check: |world| {
             world.ghost().dishonest.then_some(Reason::Dishonest)

@@ -19,13 +19,15 @@ pub type World = Vec<i32>;
 
 const SORTS: usize = Sort::Fetch as usize;
 
-/// How many elements of each sort a machine can tell apart.
+/// How many elements of each sort a machine can tell apart, and how much it remembers.
 #[derive(Clone, Copy, Debug)]
 pub struct Room {
     pub nodes: i32,
     pub logs: i32,
     pub epochs: i32,
     pub versions: i32,
+    /// Each formula remembers two to this power of its results.
+    pub cache_bits: u32,
 }
 
 pub struct Machine<'a> {
@@ -64,21 +66,27 @@ fn least(sort: Sort) -> i32 {
 
 impl<'a> Machine<'a> {
     pub fn new(spec: &'a Spec, room: Room) -> Self {
-        let Room { nodes, logs, epochs, versions } = room;
+        let Room { nodes, logs, epochs, versions, cache_bits } = room;
         let cached = |step: &'a Step| {
             let symbols: BTreeSet<_> = step.updates.iter().map(|it| it.symbol).collect();
             let of = |symbol| {
                 let all: Vec<_> = step.updates.iter().filter(|it| it.symbol == symbol).collect();
-                let cache = Cache::new(spec, Some(symbol), all.iter().flat_map(|it| it.terms()));
+                let cache = Cache::new(
+                    spec,
+                    cache_bits,
+                    Some(symbol),
+                    all.iter().flat_map(|it| it.terms()),
+                );
                 (all, cache)
             };
-            let guards = step.guards.iter().map(|it| (it, Cache::new(spec, None, [&it.term])));
+            let guards =
+                step.guards.iter().map(|it| (it, Cache::new(spec, cache_bits, None, [&it.term])));
             CachedStep { guards: guards.collect(), updates: symbols.into_iter().map(of).collect() }
         };
         let claims = spec.clauses.iter().chain(&spec.theorems).map(|it| (it.name, &it.term));
         let claims = spec.axioms.iter().map(|it| ("an axiom", it)).chain(claims).map(|it| {
             let term = it.1.clone().for_all(&FREE);
-            let cache = Cache::new(spec, None, [&term]);
+            let cache = Cache::new(spec, cache_bits, None, [&term]);
             (it.0, term, cache)
         });
         Self {
@@ -288,13 +296,13 @@ impl<'a> Tables<'a> {
 struct Cache {
     reads: Vec<usize>,
     rows: Vec<i32>,
+    bits: u32,
 }
 
 impl Cache {
-    const BITS: u32 = 15;
-
     fn new<'t>(
         spec: &Spec,
+        bits: u32,
         own: Option<SymbolId>,
         terms: impl IntoIterator<Item = &'t Term>,
     ) -> Self {
@@ -308,15 +316,15 @@ impl Cache {
             }
         }
         symbols.retain(|it| spec.symbols.get(*it).is_none_or(|it| it.kind != Kind::Field));
-        let rows = vec![0; (symbols.len() + 2) << Self::BITS];
-        Self { reads: symbols.into_iter().collect(), rows }
+        let rows = vec![0; (symbols.len() + 2) << bits];
+        Self { reads: symbols.into_iter().collect(), rows, bits }
     }
 
     fn get(&mut self, world: &World, compute: impl FnOnce() -> i32) -> i32 {
         let key = self.reads.iter().map(|it| world[*it]);
         let mix =
             |hash: u64, it| (hash ^ hash >> 29 ^ it as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let (at, width) = (key.clone().fold(1, mix) >> (64 - Self::BITS), self.reads.len() + 2);
+        let (at, width) = (key.clone().fold(1, mix) >> (64 - self.bits), self.reads.len() + 2);
         let row = &mut self.rows[at as usize * width..][..width];
         if row[0] == 0 || !key.clone().eq(row[2..].iter().copied()) {
             let values = [1, compute()].into_iter().chain(key);

@@ -156,12 +156,13 @@ pub fn tie_paths(spec: &Spec, system: &System, paths: &[Vec<Action>]) -> Result<
 /// Enough for every scenario that can be exhausted.
 fn room_in(system: &System) -> Room {
     let Bounds { brokers, records, sends, .. } = system.bounds;
-    Room { nodes: brokers.into(), logs: i32::from(records + sends) + 1, epochs: 16, versions: 32 }
+    let logs = i32::from(records + sends) + 1;
+    Room { nodes: brokers.into(), logs, epochs: 16, versions: 32, cache_bits: 15 }
 }
 
 /// The least room in which these paths fit, since a step takes longer in a larger one.
 fn room_for(system: &System, paths: &[Vec<Action>]) -> Room {
-    let mut room = Room { logs: 0, epochs: 0, versions: 0, ..room_in(system) };
+    let mut room = Room { logs: 0, epochs: 0, versions: 0, cache_bits: 8, ..room_in(system) };
     for path in paths {
         let end = path.iter().fold(system.initial(), |state, step| system.step(&state, *step).row);
         let image = &end.controller().image;

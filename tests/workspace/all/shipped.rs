@@ -9,7 +9,7 @@ use klog_terms::bounds::{Bounds, Interleaving};
 use klog_terms::{Acks, Action, ClusterView, Trace, World as _};
 use serde_json::Value;
 
-use crate::reassignment::walked;
+use crate::reassignment::{replayed, walked};
 use crate::support::{read, run};
 
 #[test]
@@ -111,5 +111,18 @@ fn the_code_agrees_on_reports_that_outlive_their_senders() {
     let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
     let late: BTreeSet<&str> =
         (0..100).flat_map(|seed| late_reports(&walked(&system, seed, 150))).collect();
-    assert_eq!(late, ["begin-epoch", "elect-by-logs", "object", "report-records"].into());
+    assert!(late.is_superset(&["begin-epoch", "elect-by-logs", "report-records"].into()));
+}
+
+/// Objections are too rare for the walks above.
+#[test]
+fn the_code_agrees_on_an_objection_that_outlives_its_sender() {
+    let stored = Trace::parse(&read("traces/conform/wrong-disk-only-copy.jsonl")).unwrap();
+    let mut path: Vec<Action> = stored.steps.iter().map(|step| step.action).collect();
+    path.truncate(path.iter().position(|action| action.kind() == "object").unwrap());
+    path.extend([Action::Crash { broker: 1 }, Action::Object { broker: 1 }]);
+
+    let bounds = Bounds { crashes: 2, ..stored.header.bounds };
+    let system = System::new(Protocol::klog(), Scope::from(bounds).with_wrong_disks(Some(1)));
+    assert!(late_reports(&replayed(&system, &path)).contains(&"object"));
 }

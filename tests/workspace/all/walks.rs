@@ -18,6 +18,7 @@ use klog_search::system::state::StateExt as _;
 use klog_search::system::{Outcome, System};
 use klog_search::walks::wander;
 use klog_terms::bounds::{Bounds, Clock, Elr, Interleaving, Metadata, Unclean};
+use klog_terms::property::violations;
 use klog_terms::{Acks, Action, Expect, Trace};
 
 use crate::walker::{Tally, check};
@@ -134,12 +135,12 @@ fn with_retries_or_reassignments() -> Vec<Bounds> {
     ]
 }
 
-/// Returns the part of a random walk that both `system` and `correct` can take. It ends at the first
-/// step whose results differ. The flag is true if the faults of `system` did not affect the walk.
+/// Returns the part of a random walk that both `system` and `correct` can take. It ends at the
+/// first step whose results differ. The flag is true if the faults of `system` did not affect it.
 fn walk(system: &System, correct: &System, seed: u64) -> (Vec<Action>, bool) {
     let (mut row, mut twin) = (system.initial(), correct.initial());
     let mut agreed = start_of(system, &row) == start_of(correct, &twin);
-    let mut path = Vec::new();
+    let (mut path, mut has_lost_power) = (Vec::new(), false);
     for action in wander(system, seed, LENGTH) {
         let (mut enabled, mut also) = (Vec::new(), Vec::new());
         system.enabled(&row, &mut enabled);
@@ -150,6 +151,13 @@ fn walk(system: &System, correct: &System, seed: u64) -> (Vec<Action>, bool) {
         }
 
         let (outcome, right) = (system.step(&row, action), correct.step(&twin, action));
+        // Without the ELR, one power loss can lose a record under any rules.
+        has_lost_power |= matches!(action, Action::PowerLoss { .. });
+        let is_unprotected = has_lost_power && system.bounds.elr == Elr::Off;
+        if is_unprotected && violations(&correct.view(&right.row)).next().is_some() {
+            break;
+        }
+
         let same = is_same(system, &outcome, &right);
         agreed &= same
             && (outcome.idle, &outcome.published_to) == (right.idle, &right.published_to)

@@ -7,6 +7,7 @@ use crate::support::{CommandResult, run, run_in, unwrapped};
 
 const MAJORITY: &str = "--rule=hw_may_move: isr >= min_isr or isr + isr > replicas";
 const NOT_SHORTEST: &str = "need not be the shortest";
+const NOT_SOUGHT: &str = "were not looked for";
 
 fn check(flags: &str) -> CommandResult {
     run("check", &format!("run {flags}").split(' ').collect::<Vec<_>>())
@@ -23,7 +24,7 @@ fn walks_that_find_nothing_are_bounded_and_say_what_they_reached() {
     let out = unwrapped(&ran.out);
     assert_eq!(ran.code, Some(3), "{out}{}", ran.err);
     assert!(out.contains("1,500 random walks with up to 5 brokers, min ISR 3"), "{out}");
-    assert!(!out.contains("hold"), "{out}");
+    assert!(!out.contains("hold") && out.contains(NOT_SOUGHT), "{out}");
 
     let document = json("--engine walks --walks 300 --scenario fast-failover");
     let rows = document["runs"][0]["properties"].as_array().unwrap();
@@ -53,7 +54,24 @@ fn a_finding_is_the_same_on_any_threads_and_is_recorded_explained_and_replayed()
 
 #[test]
 fn a_loss_in_the_users_own_bounds_fails_as_in_a_search() {
-    assert_eq!(check("--engine walks --walks 300 --acks 1 --crashes 1").code, Some(14));
+    let ran = check("--engine walks --walks 300 --acks 1 --crashes 1");
+    let out = unwrapped(&ran.out);
+    assert_eq!(ran.code, Some(14));
+    assert!(!out.contains(NOT_SOUGHT) && !out.contains("No violation"), "{out}");
+}
+
+#[test]
+fn the_printed_command_records_the_trace_that_was_shown() {
+    let folder = tempdir().unwrap();
+    let shown = check("--engine walks --protocol kafka-4.x").out;
+    let words = |label: &str| -> Vec<&str> {
+        let line = shown.lines().find(|line| line.trim_start().starts_with(label));
+        line.unwrap().split_whitespace().skip(2).collect()
+    };
+
+    let again = run_in(folder.path(), "check", &words("record ")).out;
+    assert_eq!(again.split("  open ").next(), shown.split("  open ").next());
+    assert_eq!(run_in(folder.path(), "conform", &words("replay ")).code, Some(0));
 }
 
 #[test]

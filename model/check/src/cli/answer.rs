@@ -38,6 +38,9 @@ const NO_TRACE: &str = "The search for a trace ran out of time or memory; allow 
 
 pub const NOT_SHORTEST: &str = "A random walk found this trace, so it need not be the shortest.";
 
+const ONLY_WITHIN: &str = "Losses outside the guarantee, as with acks=1 or an unclean election, \
+    were not looked for; to find those, name failures, as in --failures 2.";
+
 const WITHOUT_EPOCH_STARTS: &str =
     "plain-isr leaves out the epoch starts, with which klog prevents this.";
 
@@ -52,10 +55,17 @@ pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<
     if let Some(figures) = &run.walks {
         let has_trace = run.properties.iter().any(|row| row.path.is_some());
         lines.extend(has_trace.then(|| NOT_SHORTEST.into()));
+        lines.extend(ignores_other_losses(run).then(|| ONLY_WITHIN.into()));
         lines.extend(shared(figures));
     }
     lines.extend(simplified(run));
     lines
+}
+
+/// Whether walks have looked for every violation in vain, but for no other loss.
+fn ignores_other_losses(run: &Report) -> bool {
+    let is_unbroken = |row: &Row| row.kind == Kind::Always.name() && row.path.is_none();
+    run.properties.len() > 1 && run.properties.iter().all(is_unbroken)
 }
 
 /// Names the properties that walks have stopped checking.
@@ -96,7 +106,8 @@ fn outcome(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<String> {
     let Some(row) = new_loss(run).or(run.loss()) else { return Vec::from_iter(result(runs)) };
     let mut lines = loss(run, row);
     let at = if guarantee_holds(runs) { 0 } else { lines.len() };
-    lines.splice(at..at, result(runs));
+    // Walks can add no result to a loss, since they show that nothing holds.
+    lines.splice(at..at, result(runs).filter(|_| run.walks.is_none()));
     if criterion != Criterion::Properties || new_loss(run).is_some() {
         return lines;
     }

@@ -63,7 +63,8 @@ pub struct Run {
     #[arg(help_heading = ENGINE)]
     pub walks: Option<u64>,
     /// With --engine walks: the seed of every random choice [default: 0].
-    #[arg(long, value_name = "N", allow_negative_numbers = true, help_heading = ENGINE)]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = seed)]
+    #[arg(help_heading = ENGINE)]
     pub seed: Option<u64>,
     #[command(flatten)]
     pub files: FileOptions,
@@ -399,7 +400,7 @@ pub enum Engine {
     Stateright,
     /// The same search as a timely dataflow. --hosts uses this engine.
     Timely,
-    /// Seeded random walks, which find violations at any size, and never pass (only for `check run`).
+    /// Random walks, which find violations at any size, and never pass (only for `check run`).
     Walks,
 }
 
@@ -457,6 +458,10 @@ fn format() -> impl TypedValueParser<Value = Format> {
 pub fn count(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| *number > 0);
     number.ok_or_else(|| format!("it is not in 1..={}", u64::MAX))
+}
+
+fn seed(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("it is not in 0..={}", u64::MAX))
 }
 
 /// Parses a number of bytes. G, GB and GiB all mean a power of 1024.

@@ -13,7 +13,7 @@ use klog_terms::property::{Reason, violations};
 use klog_terms::{Action, ClusterView, Step};
 use levelwise::fingerprint::of_value;
 
-use super::invocation::{Invocation, quoted};
+use super::invocation::{Invocation, arguments, quoted};
 use super::model_args::model_flags;
 use super::saving::{file_name, scenario_of};
 use crate::explorer::link::StepCode;
@@ -75,10 +75,15 @@ pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> Str
     let is_named = scenario::by_name(of).is_some_and(|named| named.bounds == *bounds);
     let out =
         if is_named { "out".into() } else { format!("out/{:08x}", of_value(&flags, 0) >> 32) };
+    // A search within the path's bounds could find another path than the walks did.
+    let again = match run.walks {
+        Some(_) => arguments(),
+        None => format!("run{flags} --property {}", row.id),
+    };
     let (record, file) = match &row.trace {
         Some(file) => (String::new(), quoted(Path::new(file))),
         None => (
-            format!("  record   {check} run{flags} --property {} --record {out}\n", row.id),
+            format!("  record   {check} {again} --record {out}\n"),
             format!("{out}/{}", file_name(of, &rules, row.id)),
         ),
     };

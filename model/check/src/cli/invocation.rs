@@ -52,6 +52,12 @@ impl Invocation {
     }
 }
 
+/// The arguments of this process, as a shell must be given them.
+pub fn arguments() -> String {
+    let each: Vec<String> = env::args_os().skip(1).map(|word| quoted(Path::new(&word))).collect();
+    each.join(" ")
+}
+
 /// Returns the workspace root if `package` lies in a checkout.
 fn checkout(package: &Path) -> Option<PathBuf> {
     let root = package.ancestors().nth(2)?;

@@ -25,7 +25,7 @@ pub struct Chooser {
     /// The kinds that the bounds allow. One that is listed twice is twice as likely.
     allowed: Vec<Failure>,
     mood: Mood,
-    /// The kind of the last step, if it was a failure that may repeat.
+    /// The kind of failure that is likely to follow the last step.
     burst: Option<Failure>,
     pub held: Held,
     /// The actions that have stuttered since their nodes last changed.
@@ -106,9 +106,18 @@ impl Chooser {
 
             let is_same = |nodes: [u8; 2]| !nodes.iter().any(|n| cursor.has_changed((*n).into()));
             self.idle.retain(|action| action.nodes().is_some_and(is_same));
-            self.burst = Failure::of(action).filter(|_| self.mood.has_bursts && taken.is_failure);
+            self.burst = self.sequel(taken);
             return Some(taken);
         }
+    }
+
+    fn sequel(&mut self, taken: Taken) -> Option<Failure> {
+        // A disk goes wrong only while its broker is down, which is not for long.
+        let has_died = matches!(taken.action, Action::Crash { .. } | Action::PowerLoss { .. });
+        if has_died && self.allowed.contains(&Failure::WrongDisk) && self.random.one_in(2) {
+            return Some(Failure::WrongDisk);
+        }
+        Failure::of(taken.action).filter(|_| self.mood.has_bursts && taken.is_failure)
     }
 
     fn choose(&mut self, cursor: &Cursor<'_>) -> Option<Action> {

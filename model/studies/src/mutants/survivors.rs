@@ -171,12 +171,12 @@ pub const SURVIVORS: &[Row] = &[
          (rule L2)",
     ),
     (
-        &[
-            "refused/error/zero",
-            "refused/error/other",
-            "refused/result/unknown",
-            "refused/result/again",
-        ],
+        &["refused/error/other"],
+        Weak,
+        "it can take another error for a final one, and random walks then violate isr-sound",
+    ),
+    (
+        &["refused/error/zero", "refused/result/unknown", "refused/result/again"],
         Safe,
         "concluding less is safe: a rejection implies a newer partition epoch, whose metadata \
          clears the proposal (rule L2)",

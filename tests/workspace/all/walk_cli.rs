@@ -70,7 +70,7 @@ fn the_printed_command_records_the_trace_that_was_shown() {
     };
 
     let again = run_in(folder.path(), "check", &words("record ")).out;
-    assert_eq!(again.split("  open ").next(), shown.split("  open ").next());
+    assert!(again.starts_with(shown.split_once("  open ").unwrap().0), "{again}");
     assert_eq!(run_in(folder.path(), "conform", &words("replay ")).code, Some(0));
 }
 

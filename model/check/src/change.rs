@@ -161,12 +161,15 @@ impl Comparison<'_> {
     fn walk(&mut self, scopes: &[Scope]) -> Option<Report> {
         let gaps: Vec<Fault> = harmful_faults().collect();
         let sides = [&self.sweep.protocol, &Protocol::kafka()].map(|side| with_closed(side, &gaps));
-        let run = self.sweep.walk(scopes, sides, &self.limits);
+        let mut run = self.sweep.walk(scopes, sides, &self.limits);
         if is_fruitless(&run) {
             return Some(run);
         }
 
         let scope = run.scope().expect("walks are no TLA+ module");
+        let shown = self.with_fewest_closed(&gaps, &run, &scope);
+        (run.faults, run.added) = (shown.fault_names(), shown.added());
+
         let kafka = System::new(Protocol::kafka(), scope);
         // The change can have one of the gaps in a rule of its own, where it cannot be closed.
         let added = run.violated().filter(|row| !replays(row, &kafka));
@@ -178,6 +181,19 @@ impl Comparison<'_> {
         }));
         self.runs.push(run);
         None
+    }
+
+    /// Returns the changed rules, with only those gaps closed that would hide a run's traces.
+    fn with_fewest_closed(&self, gaps: &[Fault], run: &Report, scope: &Scope) -> Protocol {
+        let mut closed = gaps.to_vec();
+        for gap in gaps {
+            let fewer: Vec<Fault> = closed.iter().copied().filter(|other| other != gap).collect();
+            let system = System::new(with_closed(&self.sweep.protocol, &fewer), scope.clone());
+            if run.violated().all(|row| replays(row, &system)) {
+                closed = fewer;
+            }
+        }
+        with_closed(&self.sweep.protocol, &closed)
     }
 
     /// Sorts the violations of both sides, and returns those that the change keeps.

@@ -89,3 +89,16 @@ fn a_changed_file_is_compared_and_its_addition_recorded() {
     let adds = document["change"]["adds"].as_array().expect("a list");
     assert!(adds.iter().any(|added| added["property"] == LOSS), "{adds:?}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn walks_find_what_a_change_adds_in_a_large_cluster_and_close_no_needless_gap() {
+    let folder = tempdir().unwrap();
+    let rule = "--rule=hw_may_move: isr >= min_isr or isr + isr > replicas";
+    let flags = ["run", "--protocol=kafka-4.x", rule, "--max-states=1500", "--record=out"];
+    let ran = run_in(folder.path(), "check", &flags);
+
+    assert_eq!(ran.code, Some(12), "{}", ran.err);
+    assert!(unwrapped(&ran.out).contains("A random walk found this trace"), "{}", ran.out);
+    assert!(!ran.out.contains("replicas_object"), "{}", ran.out);
+}

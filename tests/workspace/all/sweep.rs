@@ -82,9 +82,9 @@ fn a_bounded_sweep_says_so_and_keeps_a_violation_that_loses_nothing() {
     let ran = run("check", &["run", "--rule", "cut_on_following: leo", "--max-states", "100"]);
     assert_eq!(ran.code, Some(3), "{}", ran.out);
     assert!(ran.out.contains("No violation found so far") && !ran.out.contains("holds"));
-    let ran = run("check", &["run", "--fault", "KIP-101", "--max-states", "2000"]);
+    let ran = run("check", &["run", "--fault", "sequence-gap-accepted", "--max-states", "2000"]);
     assert_eq!(ran.code, Some(12), "{}", ran.out);
-    assert!(ran.out.contains("\nVIOLATED candidates-complete in 7 steps"), "{}", ran.out);
+    assert!(ran.out.contains("\nVIOLATED no-gaps in 1 step"), "{}", ran.out);
     assert!(unwrapped(&ran.out).contains("of them only in part. None of them violated"));
 }
 

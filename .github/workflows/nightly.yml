@@ -22,10 +22,11 @@ jobs:
         stages:
           - workflow rustdoc api released packages
           - brokers clients upgrade browser drivers tutorial
-          - engine slow-config slow-model slow-code guides audit simulator results kafka
+          - engine slow-config slow-model slow-code guides audit walks simulator results kafka
           - mutants planted former-faults
           - counts million
           - census
+          - billion
     steps:
       - uses: actions/checkout@v5
         with:

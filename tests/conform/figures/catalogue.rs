@@ -302,6 +302,31 @@ pub const FIGURES: &[Figure] = &[
         ..COUNT
     },
     Figure {
+        name: "walks",
+        commands: &["cargo run --example walks -- faults"],
+        kind: Kind::Time,
+        reader: Reader::Words(
+            "# of # faults are caught, # of them within ten seconds, and # with a lost record. The \
+             median takes # ms. # traces violate the fault's known property. They have # % of the \
+             steps of the shortest known at the median, and # % at most.",
+        ),
+        sentence: "**Walks catch {/2} of {/1} faults within ten seconds**, and lose a record with \
+                   {/3}. The median takes {/4} ms. A trace has {/6} % of the steps of the \
+                   shortest known at the median, and {/7} % at most.",
+        ..COUNT
+    },
+    Figure {
+        name: "billion steps",
+        commands: &["check run --engine walks --walks 46000000"],
+        kind: Kind::Long,
+        // Walks that find nothing are bounded.
+        exits: &[3],
+        sentence: "Under `klog`, **{/0/runs/0/generated} random steps find no violation**. They \
+                   have up to {/0/runs/0/walks/brokers} brokers and {/0/runs/0/walks/failures} \
+                   failures, and reach leader epoch {/0/runs/0/walks/leader_epoch}.",
+        ..COUNT
+    },
+    Figure {
         name: "proof",
         commands: &["check prove"],
         kind: Kind::Long,

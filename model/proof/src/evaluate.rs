@@ -71,16 +71,13 @@ impl<'a> Machine<'a> {
             let symbols: BTreeSet<_> = step.updates.iter().map(|it| it.symbol).collect();
             let of = |symbol| {
                 let all: Vec<_> = step.updates.iter().filter(|it| it.symbol == symbol).collect();
-                let cache = Cache::new(
-                    spec,
-                    cache_bits,
-                    Some(symbol),
-                    all.iter().flat_map(|it| it.terms()),
-                );
+                let terms = all.iter().flat_map(|update| update.terms());
+                let cache = Cache::new(spec, cache_bits, Some(symbol), terms);
                 (all, cache)
             };
-            let guards =
-                step.guards.iter().map(|it| (it, Cache::new(spec, cache_bits, None, [&it.term])));
+            let with_cache =
+                |guard: &'a Guard| (guard, Cache::new(spec, cache_bits, None, [&guard.term]));
+            let guards = step.guards.iter().map(with_cache);
             CachedStep { guards: guards.collect(), updates: symbols.into_iter().map(of).collect() }
         };
         let claims = spec.clauses.iter().chain(&spec.theorems).map(|it| (it.name, &it.term));
@@ -324,7 +321,8 @@ impl Cache {
         let key = self.reads.iter().map(|it| world[*it]);
         let mix =
             |hash: u64, it| (hash ^ hash >> 29 ^ it as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let (at, width) = (key.clone().fold(1, mix) >> (64 - self.bits), self.reads.len() + 2);
+        let at = key.clone().fold(1, mix) >> (64 - self.bits);
+        let width = self.reads.len() + 2;
         let row = &mut self.rows[at as usize * width..][..width];
         if row[0] == 0 || !key.clone().eq(row[2..].iter().copied()) {
             let values = [1, compute()].into_iter().chain(key);

@@ -134,7 +134,8 @@ pub fn tie_paths(spec: &Spec, system: &System, paths: &[Vec<Action>]) -> Result<
         twin.here.clone_from(&start);
         let mut before = system.initial();
         for (at, &action) in path.iter().enumerate() {
-            let (here, outcome) = (twin.here.clone(), system.step(&before, action));
+            let here = twin.here.clone();
+            let outcome = system.step(&before, action);
             let followed = twin.follow(&Edge { before: &before, action, outcome: &outcome });
 
             match followed.and_then(|()| twin.check_invariant(Some(&here))) {

@@ -30,6 +30,10 @@ pub struct Producers {
     /// id has never written here, so it must start at sequence 0. Without that check, its second
     /// batch could be appended after its first batch was rejected.
     highest_forgotten: i64,
+    /// The log lacks its first records, so any unknown producer may have written them. This follows
+    /// from the log, and ends when the log starts again at offset 0.
+    #[serde(skip)]
+    lacks_front: bool,
     /// Old entries of `batches` were dropped on the assumption that everything below this offset is
     /// committed. After a truncation below it, the state must be rebuilt from the log.
     settled: Offset,
@@ -71,7 +75,7 @@ impl Batch {
 
 impl Producers {
     pub fn new(highest_forgotten: i64) -> Self {
-        Self { batches: BTreeMap::new(), highest_forgotten, settled: Offset(0) }
+        Self { batches: BTreeMap::new(), highest_forgotten, lacks_front: false, settled: Offset(0) }
     }
 
     /// Rebuilds the state from the log's producer snapshot and the batches after it.
@@ -98,7 +102,7 @@ impl Producers {
     /// Notes that this replica may never have seen the records below `start`. Unless `start` is 0,
     /// any unknown producer may then have written to this partition before.
     pub fn know_only_from(&mut self, start: Offset) {
-        self.may_have_forgotten(if start.0 > 0 { i64::MAX } else { -1 });
+        self.lacks_front = start.0 > 0;
     }
 
     /// Notes that producers up to `id` may have written records that are missing from this log.
@@ -128,8 +132,9 @@ impl Producers {
             return Ok(None);
         }
         let (new, known) = (Batch::of(header), self.batches.get(&header.producer_id));
+        let may_be_forgotten = self.lacks_front || header.producer_id <= self.highest_forgotten;
         let expected = match known.and_then(VecDeque::back) {
-            None if header.producer_id <= self.highest_forgotten => return Ok(None),
+            None if may_be_forgotten => return Ok(None),
             Some(last) if new.epoch < last.epoch => {
                 return Err((ErrorCode::InvalidProducerEpoch, "the producer has a newer epoch"));
             }
@@ -183,6 +188,7 @@ impl Producers {
             batches.retain(|it| it.offsets.end <= leo);
             !batches.is_empty()
         });
+        self.lacks_front &= leo.0 > 0;
         leo >= self.settled
     }
 }
@@ -237,5 +243,21 @@ mod tests {
         let found = [4999, 5000, 10_001].map(|id| check(&it, id, 0, 50));
         assert_eq!((found, it.batches.len()), ([Ok(None), GAP, GAP], 5001));
         assert_eq!(check(&Producers::new(7), 7, 0, 50), Ok(None));
+    }
+
+    #[test]
+    fn a_log_that_starts_again_at_0_has_forgotten_nobody() {
+        let mut resumed = Producers::new(3);
+        resumed.know_only_from(Offset(2));
+        assert_eq!(check(&resumed, 7, 0, 1), Ok(None));
+
+        let mut truncated = resumed.clone();
+        truncated.truncate(Offset(1));
+        assert_eq!(check(&truncated, 7, 0, 1), Ok(None));
+        truncated.truncate(Offset(0));
+        assert_eq!(check(&truncated, 7, 0, 1), GAP);
+
+        resumed.know_only_from(Offset(0));
+        assert_eq!([3, 7].map(|id| check(&resumed, id, 0, 1)), [Ok(None), GAP]);
     }
 }

@@ -35,6 +35,14 @@ fn model_proof_and_code_agree_on_a_few_long_walks() {
     assert!(tally.tie.edges > 800 && tally.replayed.len() > 20, "{tally:?}");
 }
 
+/// In this cluster a log resumes above offset 0, starts again at 0, and leads. Its replica once
+/// accepted any sequence number from then on.
+#[test]
+#[ignore = "slow"]
+fn a_log_that_starts_again_checks_sequences_again() {
+    check(&Protocol::klog(), &KLOG, 363, 100, &mut Tally::default()).unwrap();
+}
+
 /// `CLUSTERS` sets the number of clusters, each of which has about ten thousand steps.
 #[test]
 #[ignore = "slow"]
@@ -47,8 +55,12 @@ fn model_proof_and_code_agree_on_many_long_walks() {
     });
 
     let mut all = Tally::default();
+    let mut failures = Vec::new();
     for tally in tallies {
-        let Tally { tie, replayed } = tally.unwrap_or_else(|failure| panic!("{failure}"));
+        let Tally { tie, replayed } = tally.unwrap_or_else(|failure| {
+            failures.push(failure);
+            Tally::default()
+        });
         all.tie = all.tie.and(tie);
         for (kind, steps) in replayed {
             *all.replayed.entry(kind).or_default() += steps;
@@ -57,6 +69,7 @@ fn model_proof_and_code_agree_on_many_long_walks() {
     let replayed: u64 = all.replayed.values().sum();
     println!("{replayed} steps are replayed: {:?}", all.replayed);
     println!("{} are tied; after a broken assumption: {:?}", all.tie.edges, all.tie.left_out);
+    assert!(failures.is_empty(), "{} clusters fail:\n{}", failures.len(), failures.join("\n\n"));
 
     // No disk is wrong, and klog truncates within the step in which it learns of the divergence.
     let mut absent = Action::kinds().to_vec();

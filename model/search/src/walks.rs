@@ -84,6 +84,8 @@ pub struct Reach {
     pub walks: u64,
     /// How many of them ended with a committed record.
     pub committing: u64,
+    /// How many of them were excused the late truncation of a last copy.
+    pub excused: u64,
     /// The number of steps of each kind, by [`Action::kind_index`].
     pub actions: Vec<u64>,
     /// The most steps of one walk.
@@ -97,7 +99,7 @@ pub struct Reach {
 impl Default for Reach {
     fn default() -> Self {
         let actions = vec![0; ActionKind::ALL.len()];
-        Self { walks: 0, committing: 0, actions, longest: 0, failures: 0, leader_epoch: 0 }
+        Self { walks: 0, committing: 0, excused: 0, actions, longest: 0, failures: 0, leader_epoch: 0 }
     }
 }
 
@@ -110,6 +112,7 @@ impl Reach {
     fn add(&mut self, other: &Self) {
         self.walks += other.walks;
         self.committing += other.committing;
+        self.excused += other.excused;
         self.actions.iter_mut().zip(&other.actions).for_each(|(sum, count)| *sum += count);
         self.longest = self.longest.max(other.longest);
         self.failures = self.failures.max(other.failures);

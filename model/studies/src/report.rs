@@ -308,6 +308,9 @@ pub struct WalkFigures {
     pub walks: u64,
     /// How many of them ended with a committed record.
     pub committing: u64,
+    /// How many of them were excused the late truncation of a last copy, which all rules without
+    /// epoch starts have.
+    pub excused: u64,
     /// The most brokers of a cluster.
     pub brokers: u8,
     /// The highest min ISR with which a cluster began.

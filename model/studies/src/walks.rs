@@ -99,6 +99,7 @@ fn figures(walks: &Walks, walked: &Walked, used: &[Scope]) -> WalkFigures {
         seed: walks.seed,
         walks: walked.reach.walks,
         committing: walked.reach.committing,
+        excused: walked.reach.excused,
         brokers: most(|bounds| bounds.brokers).unwrap_or(0),
         min_isr: most(Bounds::effective_min_isr).unwrap_or(0),
         records: most(|bounds| bounds.records).unwrap_or(0),

@@ -56,7 +56,7 @@ pub fn answer_among(criterion: Criterion, run: &Report, runs: &[Report]) -> Vec<
         let has_trace = run.properties.iter().any(|row| row.path.is_some());
         lines.extend(has_trace.then(|| NOT_SHORTEST.into()));
         lines.extend(ignores_other_losses(run).then(|| ONLY_WITHIN.into()));
-        lines.extend(shared(figures));
+        lines.extend(left_out(figures));
     }
     lines.extend(simplified(run));
     lines
@@ -68,12 +68,23 @@ fn ignores_other_losses(run: &Report) -> bool {
     run.properties.len() > 1 && run.properties.iter().all(is_unbroken)
 }
 
-/// Names the properties that walks have stopped checking.
-pub fn shared(figures: &WalkFigures) -> Option<String> {
-    let names = listed(&figures.shared);
-    (!figures.shared.is_empty()).then(|| {
-        format!("The unchanged rules violate {names} too, so the later walks did NOT check that.")
-    })
+/// Says what walks have stopped checking, and what they have excused.
+pub fn left_out(figures: &WalkFigures) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if !figures.shared.is_empty() {
+        let names = listed(&figures.shared);
+        sentences.push(format!(
+            "The unchanged rules violate {names} too, so the later walks did NOT check that."
+        ));
+    }
+    if figures.excused > 0 {
+        sentences.push(format!(
+            "In {} of the walks a follower truncated a last copy. That was excused, because it can \
+             happen under any rules without epoch starts.",
+            text::thousands(figures.excused)
+        ));
+    }
+    sentences
 }
 
 /// Says what walks have reached without a violation.

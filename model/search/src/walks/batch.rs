@@ -4,6 +4,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klog_terms::Action;
+use klog_terms::ghost::Exemption;
 use klog_terms::known::ActionKind;
 use levelwise::panic_message;
 
@@ -113,6 +114,8 @@ impl<'a> Batch<'a> {
             Ok(_) => {
                 let end = self.cursor.here();
                 self.reach.committing += u64::from(!end.ghost().committed.is_empty());
+                self.reach.excused +=
+                    u64::from(end.ghost().has_exempted(Exemption::StaleTruncation));
                 self.reach.leader_epoch =
                     self.reach.leader_epoch.max(end.controller().image.leader_epoch);
                 None

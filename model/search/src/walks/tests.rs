@@ -64,6 +64,25 @@ fn what_the_unchanged_rules_violate_too_is_no_finding() {
 }
 
 #[test]
+fn only_a_response_is_excused_the_truncation_of_a_last_copy_and_that_is_counted() {
+    const ONE_COPY: Goal = Goal::Violate(Property::OneCopySuffices);
+    let of_change = |protocol| {
+        let walks = walks(protocol, 4_000);
+        on_threads(&Walks { only: Some(ONE_COPY), unchanged: Some(Protocol::plain()), ..walks }, 2)
+    };
+
+    let by_a_response = of_change(Protocol::plain().with_own("deep", |rules| {
+        rules.truncation_on_diverging = std::sync::Arc::new(|_, _, _, _| 0);
+    }));
+    assert!(by_a_response.reach.excused > 0, "{by_a_response:?}");
+
+    let by_metadata = of_change(Protocol::plain().with_own("eager", |rules| {
+        rules.truncation_without_leader = std::sync::Arc::new(|_, hw, _| hw);
+    }));
+    assert!(by_metadata.finding.is_some() && by_metadata.shared.is_empty());
+}
+
+#[test]
 fn a_rule_that_panics_ends_the_walks_with_its_path() {
     let protocol = Protocol::plain().with_own("broken", |rules| {
         rules.truncation_on_following = std::sync::Arc::new(|_, _, _| panic!("on purpose"));

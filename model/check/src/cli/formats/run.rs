@@ -14,7 +14,7 @@ use klog_terms::property::Property::CommittedSurvives;
 use super::Results;
 use super::suite::table;
 use crate::cli::answer::{
-    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, shared, simplified,
+    GUARANTEE, answer, blame, causes, changes, exempt, guarantee_holds, left_out, simplified,
     worst_violation,
 };
 use crate::cli::counterexample::{counterexample, follow_up_commands};
@@ -234,7 +234,7 @@ fn of_clean_sweep(results: &Results<'_>) -> String {
 pub fn only_walked(results: &Results<'_>) -> Option<String> {
     let figures = results.walked?.walks.as_ref()?;
     let sentence = format!("Only walked: {} found no violation.", text::walked(figures));
-    Some([sentence].into_iter().chain(shared(figures)).collect::<Vec<_>>().join(" "))
+    Some([sentence].into_iter().chain(left_out(figures)).collect::<Vec<_>>().join(" "))
 }
 
 /// Explains why no search detected a known fault, if the fault catalogue gives a reason.

@@ -4,6 +4,7 @@
 //! an operating system ([`os`]) and in the simulator of `conform chaos --simulated`.
 
 mod files;
+pub mod limit;
 mod net;
 pub mod os;
 
@@ -18,6 +19,7 @@ use futures_util::FutureExt as _;
 use pin_project_lite::pin_project;
 
 pub use files::{Boot, Entry, File, Files, Held, Open, Room, Stamp};
+pub use limit::Limit;
 pub use net::{Listener, Socket};
 
 /// A boxed future that runs on a [`Host`].

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog_host::race;
+use klog_host::{Limit, race};
 use openraft::async_runtime::WatchReceiver;
 
 use crate::answer::answer;
@@ -81,7 +81,10 @@ async fn ask(voter: &Arc<Voter>, leader: u64, request: &Request, bytes: &[u8]) -
         return answer(voter, voter.id, request, bytes).await;
     };
     let _turn = match request {
-        Request::Propose => Some(peer.forwarding.acquire().await),
+        Request::Propose => {
+            Limit::ForwardedProposals.count_if(peer.forwarding.available_permits() == 0);
+            Some(peer.forwarding.acquire().await)
+        }
         _ => None,
     };
     peer.call(request, bytes).await

@@ -7,6 +7,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use klog_host::Limit;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, RaftLogReader};
 use tokio::sync::{Notify, oneshot};
@@ -29,9 +30,6 @@ const VOTE: u64 = 1;
 const ENTRY: u64 = 2;
 const TRUNCATE: u64 = 3;
 const PURGE: u64 = 4;
-
-/// An AppendEntries request gets no more entries once it reaches this size.
-const APPEND_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
 pub struct Log {
@@ -246,7 +244,7 @@ impl RaftLogReader<Types> for LogStore {
         let mut entries = self.try_get_log_entries(start..end).await?;
         let mut bytes = 0;
         entries.retain(|entry| {
-            let has_room = bytes < APPEND_BYTES;
+            let has_room = !Limit::AppendBytes.is_exceeded_by(bytes);
             bytes += types::size(entry);
             has_room
         });

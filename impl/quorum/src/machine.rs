@@ -6,6 +6,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, TryStreamExt};
+use klog_host::Limit;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, LogIdOptionExt as _, RaftSnapshotBuilder};
 
@@ -170,6 +171,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = Arc<[u8]>;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        Limit::SnapshotEntries.count_if(true);
         let last = lock(&self.state).applied.ok_or_else(|| invalid("nothing is applied"))?;
         let state = self.call(|| "take a snapshot".into(), |machine| Ok(machine.snapshot()))?;
         let image = Image { last, state: state.into(), members: lock(&self.state).members.clone() };

@@ -9,15 +9,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
 
+use klog_host::Limit;
 use serde::{Deserialize, Serialize};
 
 use crate::lock::lock;
 use crate::messages::{Doubt, Mark};
 use crate::position::Position;
 use crate::scope;
-
-/// The maximum number of folder ids that are remembered for each member.
-const FOLDERS: usize = 8;
 
 pub struct Memory(Mutex<State>);
 
@@ -114,7 +112,7 @@ impl Memory {
         if !mark.is_outdated(known) {
             known.retain(|earlier| earlier.folder != mark.folder);
             known.push(mark);
-            known.drain(..known.len().saturating_sub(FOLDERS));
+            known.drain(..Limit::FolderIds.surplus(known.len()));
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use klog_host::Limit;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::admission::Admission;
@@ -20,8 +21,6 @@ use crate::wire;
 
 /// The pause between attempts to reach a voter.
 pub const RETRY: Duration = Duration::from_millis(20);
-/// How many proposals are forwarded at once, each on its own connection.
-const FORWARDED: usize = 32;
 
 /// The local state that outgoing connections need.
 pub struct Caller {
@@ -74,7 +73,7 @@ impl Peer {
             is_refused: AtomicBool::new(false),
             has_called: AtomicBool::new(false),
             problem: Mutex::default(),
-            forwarding: Semaphore::new(FORWARDED),
+            forwarding: Semaphore::new(Limit::ForwardedProposals.value()),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use klog_host::Limit;
 use tokio::sync::Notify;
 
 use crate::lock::lock;
@@ -11,9 +12,6 @@ use crate::peer::{Caller, Peer};
 use crate::runtime::spawn;
 use crate::scope::Handle;
 use crate::types::Members;
-
-/// The number of former addresses that are recorded for each member.
-const FORMER: usize = 8;
 
 /// A peer and the task that watches it.
 type Watched = (Arc<Peer>, Handle<()>);
@@ -74,7 +72,7 @@ impl Peers {
             former.retain(|earlier| earlier != left);
             former.push(left.clone());
         }
-        former.drain(..former.len().saturating_sub(FORMER));
+        former.drain(..Limit::FormerAddresses.surplus(former.len()));
         Node { address, former: Some(former), ..*node }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use klog_host::{Listener, Socket, race};
+use klog_host::{Limit, Listener, Socket, race};
 
 use crate::answer::answer;
 use crate::messages::{Hello, Node, Response, VERSION};
@@ -17,12 +17,7 @@ use crate::stream::{self, Stream, Tls};
 use crate::voter::Voter;
 use crate::wire;
 
-/// The limit on connections that have not sent a `Hello`. At the limit the oldest is closed, so
-/// idle connections cannot lock a voter out.
-const STRANGERS: usize = 64;
 const HELLO_TIME: Duration = Duration::from_secs(5);
-/// The number of established connections that are allowed per member.
-const CONNECTIONS: usize = 128;
 
 pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<Tls>) {
     // Each connection holds a clone of this `Arc`, so its reference count tracks how many are open.
@@ -35,7 +30,7 @@ pub async fn listen(listener: Arc<dyn Listener>, voter: Arc<Voter>, tls: Option<
             continue;
         };
         strangers.retain_mut(Handle::runs);
-        if strangers.len() == STRANGERS
+        if Limit::Strangers.is_exceeded_by(strangers.len() + 1)
             && let Some(oldest) = strangers.pop_front()
         {
             oldest.abort();
@@ -54,7 +49,8 @@ async fn greet(
 ) -> io::Result<()> {
     let mut stream = stream::accept(socket, tls.as_ref(), &voter.network.peers.addresses()).await?;
     let (hello, cluster): (Hello, _) = wire::receive(&mut stream, wire::HELLO_BYTES).await?;
-    let room = STRANGERS + CONNECTIONS * voter.network.peers.all().len().max(1);
+    let per_member = 4 * Limit::ForwardedProposals.value();
+    let room = Limit::Strangers.value() + per_member * voter.network.peers.all().len().max(1);
     let welcome = if Arc::strong_count(&place) > room {
         Err("too many connections".into())
     } else {

@@ -6,11 +6,9 @@
 use std::iter::successors;
 
 use crc_fast::crc32_iscsi as crc32c;
+use klog_host::Limit;
 
 pub const HEADER: usize = 16;
-/// The longest body in which a flipped bit is repaired. Other damage is mistaken for one flipped
-/// bit with a probability of the body's bits in 2^32, which is 1 in 131,072 at this length.
-const REPAIRED_BYTES: usize = 4 << 10;
 /// The polynomial of CRC-32C, with its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
@@ -80,7 +78,7 @@ pub fn flaw(file: &[u8], position: usize) -> Flaw {
     let body = &file[position + HEADER..];
     match bits_after_flip(crc32c(body) ^ crc, body.len()) {
         None => Flaw::Torn,
-        Some(_) if body.len() > REPAIRED_BYTES => Flaw::Damaged,
+        Some(_) if Limit::RepairedBytes.is_exceeded_by(body.len()) => Flaw::Damaged,
         Some(bits) => {
             let position = end - 1 - bits / 8;
             Flaw::Flipped { position, byte: file[position] ^ (0x80 >> (bits % 8)) }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use klog_host::Task;
+use klog_host::{Limit, Task};
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -28,13 +28,6 @@ use crate::types::Types;
 use crate::voter::Voter;
 use crate::writer::{self, Failure, Writer};
 use crate::{election, joining, members, port};
-
-/// A snapshot is taken after this many entries.
-const SNAPSHOT_ENTRIES: u64 = 2000;
-/// This many entries stay after a snapshot, for a follower that is only a little behind.
-const KEPT_ENTRIES: u64 = 200;
-/// A log above this size is replaced by a snapshot, even if it has few entries.
-const LOG_BYTES: usize = 32 << 20;
 
 /// Recovers the folder and starts the voter's tasks. They run until the voter is stopped or fails.
 ///
@@ -154,8 +147,8 @@ fn settings(election_timeout: Duration) -> openraft::Config {
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because it has forgotten its commit index.
         enable_leader_restore: Some(false),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(Limit::SnapshotEntries.value() as u64),
+        max_in_snapshot_log_to_keep: Limit::SnapshotEntries.value() as u64 / 10,
         ..openraft::Config::default()
     }
 }
@@ -164,7 +157,7 @@ fn settings(election_timeout: Duration) -> openraft::Config {
 async fn bound_log(voter: Arc<Voter>, log: LogStore) -> Result<(), Fatal<Types>> {
     loop {
         sleep(Duration::from_millis(250)).await;
-        if log.size() > LOG_BYTES {
+        if Limit::QuorumLogBytes.is_exceeded_by(log.size()) {
             let metrics = voter.metrics.borrow_watched().clone();
             if let Some(snapshot) = metrics.snapshot.filter(|&last| Some(last) > metrics.purged) {
                 voter.raft.trigger().purge_log(snapshot.index).await?;

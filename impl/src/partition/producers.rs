@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use klog_host::Limit;
 use serde::{Deserialize, Serialize};
 
 use super::records::Rejection;
@@ -17,9 +18,6 @@ use crate::types::{ErrorCode, Offset};
 
 /// The maximum number of requests that an idempotent producer has in flight.
 const WINDOW: usize = 5;
-
-/// Above this number of producers, the least recently active half is forgotten.
-const MAX_PRODUCERS: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Producers {
@@ -171,10 +169,10 @@ impl Producers {
             self.settled = self.settled.max(end);
             batches.pop_front();
         }
-        if self.batches.len() > MAX_PRODUCERS {
+        if Limit::Producers.is_exceeded_by(self.batches.len()) {
             let last = |batches: &VecDeque<Batch>| batches.back().map(|it| it.offsets.start);
             let mut lasts: Vec<_> = self.batches.values().map(last).collect();
-            let median = *lasts.select_nth_unstable(MAX_PRODUCERS / 2).1;
+            let median = *lasts.select_nth_unstable(Limit::Producers.value() / 2).1;
             let silent = self.batches.iter().filter(|it| last(it.1) < median).map(|it| *it.0);
             self.highest_forgotten = silent.fold(self.highest_forgotten, i64::max);
             self.batches.retain(|_, batches| last(batches) >= median);

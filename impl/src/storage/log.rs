@@ -962,18 +962,30 @@ impl<D: Disk> Log<D> {
         Ok(self.leo)
     }
 
-    /// Like [`truncate_to`](Self::truncate_to), but the log ends exactly at `offset`. Removing a
-    /// batch that straddles `offset` leaves a gap.
-    pub(crate) fn end_at(&mut self, offset: Offset) -> Result<(), LogError> {
+    /// Like [`truncate_to`](Self::truncate_to), but the log ends exactly at `offset`. A batch that
+    /// straddles `offset` is removed whole, and an empty one takes its place (rule G1).
+    #[doc(hidden)]
+    pub fn end_at(&mut self, offset: Offset) -> Result<(), LogError> {
         if offset == self.start && self.boundary(self.segment_of(offset), offset)?.1 < offset {
             return self.truncate_fully(offset).map(drop);
         }
         let epochs = self.epochs[..self.epochs.partition_point(|it| it.start < offset)].to_vec();
         if self.truncate_to(offset)? < offset {
-            let rolled = self.roll(offset);
-            self.fence_on_error(rolled)?;
+            self.store_epochs(&epochs)?;
+            self.fill_up_to(offset)?;
         }
         self.store_epochs(&epochs)
+    }
+
+    /// Appends an empty batch that ends at `end`. A follower advances only to the end of a batch,
+    /// so it could never catch up with a log that ends in a gap.
+    fn fill_up_to(&mut self, end: Offset) -> Result<(), LogError> {
+        let last = self.epochs.last().copied();
+        let widest = Offset(end.0.saturating_sub(i32::MAX as u64));
+        let base = last.map_or(self.leo, |epoch| epoch.start).max(self.leo).max(widest);
+        let epoch = last.map_or(Epoch(0), |last| last.epoch);
+        self.append_fetched(&batch::without_records(base..end, epoch))?;
+        self.flush().map(drop)
     }
 
     /// Removes all records and epochs and restarts the log at `start_at`, which it returns

@@ -170,7 +170,13 @@ fn a_log_ends_where_it_is_truncated_even_within_a_batch() {
         let (log, _) = Log::open(log.process_crash(), LogConfig::default()).unwrap();
         let batches = log.batches(log.start(), log.leo()).unwrap();
         let bases: Vec<u64> = batches.iter().map(|it| it.base.0).collect();
-        assert_eq!(bases, if start == 0 { vec![0, 4] } else { vec![4] }, "{start}");
+        let expected: &[u64] = match start {
+            0 => &[0, 2, 4],
+            3 => &[2, 4],
+            _ => &[4],
+        };
+        assert_eq!(bases, expected, "{start}");
+        assert!(batches.is_sorted_by(|earlier, later| earlier.next == later.base), "no gap");
     }
 }
 

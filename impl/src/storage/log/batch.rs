@@ -28,6 +28,7 @@ mod tests;
 pub use compression::{CODECS, MAX_UNPACKED_BYTES};
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use crate::types::{Epoch, Offset};
 
@@ -607,6 +608,22 @@ pub fn build(records: &[NewRecord<'_>]) -> Result<Vec<u8>, BatchError> {
     out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
     seal(&mut out);
     Ok(out)
+}
+
+/// Encodes a batch that covers these offsets and has no record, like one that the cleaner has
+/// emptied.
+pub(super) fn without_records(offsets: Range<Offset>, epoch: Epoch) -> Vec<u8> {
+    let last_delta = i32::try_from(offsets.end.0 - offsets.start.0 - 1).expect("a batch's width");
+    // The timestamps and the producer's fields are all -1.
+    let mut out = vec![0xff; HEADER_BYTES];
+    stamp(&mut out, offsets.start, epoch);
+    out[8..LENGTH_END].copy_from_slice(&((HEADER_BYTES - LENGTH_END) as i32).to_be_bytes());
+    out[MAGIC_AT] = MAGIC as u8;
+    out[21..23].fill(0);
+    out[23..27].copy_from_slice(&last_delta.to_be_bytes());
+    out[57..61].fill(0);
+    seal(&mut out);
+    out
 }
 
 /// Rebuilds a batch with magic 2 from the records that the cleaner has `kept`, and compresses it

@@ -16,6 +16,8 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use klog_host::Limit;
+
 use super::batch::{self, BatchError, BatchHeader, Record};
 use super::check::checked;
 use super::files::CLEANED;
@@ -26,9 +28,6 @@ use crate::types::Offset;
 
 /// The memory that a map entry needs in addition to the key's bytes.
 const KEY_OVERHEAD: usize = 64;
-
-/// The size of the write buffer.
-const WRITE_BYTES: usize = 1 << 20;
 
 /// The latest offset of each key.
 type Latest = BTreeMap<Vec<u8>, Offset>;
@@ -135,7 +134,7 @@ impl Cleaning {
                 continue;
             }
             self.each_batch(disk, segment, policy, |header, batch| {
-                if bytes > policy.map_bytes {
+                if Limit::CleanerMapBytes.count_if(bytes > policy.map_bytes) {
                     clean = header.base_offset;
                     return Ok(false);
                 }
@@ -307,7 +306,7 @@ impl Successor {
         segment.index.extend(entry);
         segment.bytes += header.bytes;
         self.unwritten.extend_from_slice(bytes);
-        if self.unwritten.len() >= WRITE_BYTES {
+        if Limit::BufferBytes.is_exceeded_by(self.unwritten.len()) {
             disk.append(&self.name, &std::mem::take(&mut self.unwritten))?;
         }
         Ok(())

@@ -1,14 +1,13 @@
 //! Gives one log the bytes of another: a copy of its tail, or a link to a whole segment.
 
+use klog_host::Limit;
+
 use super::batch::BatchHeader;
 use super::salvage::{Salvage, Salvaged};
 use super::segment::Segment;
 use super::{Log, LogError, checkpoint};
 use crate::storage::disk::{Disk, FsDisk};
 use crate::types::Offset;
-
-/// The number of bytes copied at a time.
-const PIECE: u64 = 1 << 20;
 
 impl<D: Disk> Log<D> {
     /// Copies the log to an empty directory, starting at the batch that contains `from`. Copies the
@@ -23,8 +22,9 @@ impl<D: Disk> Log<D> {
             }
             let name = Segment::at(base).log_name;
             to.create(&name)?;
-            for at in (start..segment.bytes).step_by(PIECE as usize) {
-                let length = PIECE.min(segment.bytes - at);
+            let piece = Limit::BufferBytes.value();
+            for at in (start..segment.bytes).step_by(piece) {
+                let length = (piece as u64).min(segment.bytes - at);
                 to.append(&name, &self.disk.read_at(&segment.log_name, at, length)?)?;
             }
             to.sync_file(&name)?;

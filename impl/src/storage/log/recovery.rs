@@ -5,6 +5,8 @@
 
 use std::ops::ControlFlow;
 
+use klog_host::Limit;
+
 use super::checkpoint::{self, Checkpoints, EpochStart, Intent};
 use super::files::SWAP;
 use super::roll::Rolled;
@@ -236,11 +238,12 @@ fn repair<D: Disk>(
 
 /// Copies what follows the segment's valid bytes into a file of its own.
 fn keep_tail<D: Disk>(disk: &mut D, segment: &Segment, end: u64) -> Result<(), LogError> {
-    const PIECE: u64 = 1 << 20;
+    let most = Limit::BufferBytes.value();
     let name = unused_name(disk, &segment.log_name)?;
     disk.create(&name)?;
-    for pos in (segment.bytes..end).step_by(PIECE as usize) {
-        let piece = disk.read_at(&segment.log_name, pos, PIECE.min(end - pos))?.into_owned();
+    for pos in (segment.bytes..end).step_by(most) {
+        let piece =
+            disk.read_at(&segment.log_name, pos, (most as u64).min(end - pos))?.into_owned();
         disk.append(&name, &piece)?;
     }
     disk.sync_file(&name)?;

@@ -3,6 +3,8 @@
 //! A batch's checksum covers neither its base offset nor its leader epoch. So a batch is good only
 //! if the epoch checkpoint confirms its epoch, and its neighbours confirm its offset.
 
+use klog_host::Limit;
+
 use super::batch::{self, BatchHeader};
 use super::checkpoint::{self, Checkpoints, EpochStart};
 use super::files::Files;
@@ -10,9 +12,6 @@ use super::segment::{Segment, SegmentReader};
 use super::{LogError, first_byte};
 use crate::storage::disk::{Disk, DiskError};
 use crate::types::{Epoch, Offset};
-
-/// A read stops once it has this many bytes.
-const RUN_BYTES: usize = 1 << 20;
 
 /// What a log has from some offset on.
 #[derive(Debug, PartialEq, Eq)]
@@ -150,7 +149,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
             let (base, next) = (header.base_offset, header.next_offset());
             run.is_broken |= base > run.next && !self.is_compacted_below(base);
             if next > run.from {
-                if run.is_broken && !run.bytes.is_empty() || run.bytes.len() >= RUN_BYTES {
+                let is_full = Limit::BufferBytes.is_exceeded_by(run.bytes.len());
+                if run.is_broken && !run.bytes.is_empty() || is_full {
                     return Ok(Some(Salvaged::Batches(std::mem::take(&mut run.bytes))));
                 }
                 if run.is_broken && base > run.from {

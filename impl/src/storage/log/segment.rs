@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use klog_host::Limit;
+
 use super::LogError;
 use super::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 use crate::storage::disk::{Disk, DiskError};
@@ -255,14 +257,13 @@ impl<'a, D: Disk> Batches<'a, D> {
     }
 }
 
-/// Bytes read from the disk at a time.
-const WINDOW: u64 = 64 * 1024;
-/// The read size for a pass over a whole segment.
-const SEQUENTIAL_WINDOW: u64 = 512 * 1024;
+/// How many bytes are read from the disk at a time.
+fn window() -> u64 {
+    Limit::WindowBytes.value() as u64
+}
+
 /// The read size after an index lookup: slightly more than the default `index.interval.bytes`.
 const SEEKING_WINDOW: u64 = 4608;
-/// A batch longer than this is loaded only after its checksum has confirmed its length.
-const TRUSTED_LENGTH: u64 = 8 << 20;
 
 /// A buffered reader over the first `end` bytes of a segment file.
 pub(super) struct SegmentReader<'a, D> {
@@ -276,8 +277,9 @@ pub(super) struct SegmentReader<'a, D> {
 
 impl<'a, D: Disk> SegmentReader<'a, D> {
     pub(super) fn new(disk: &'a D, name: &Arc<str>, end: u64) -> Self {
+        Limit::WindowBytes.count_if(end > window());
         let (name, window) = (Arc::clone(name), Cow::Borrowed(&[][..]));
-        Self { disk, name, end, window, window_at: 0, window_bytes: WINDOW }
+        Self { disk, name, end, window, window_at: 0, window_bytes: self::window() }
     }
 
     /// Creates a reader with a small buffer, for the few headers after an index entry.
@@ -287,20 +289,17 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
 
     /// Creates a reader whose buffer fits in the processor's cache.
     pub(super) fn checking(disk: &'a D, name: &Arc<str>, end: u64) -> Self {
-        Self { window_bytes: SEQUENTIAL_WINDOW / 2, ..Self::new(disk, name, end) }
+        Self { window_bytes: 4 * window(), ..Self::new(disk, name, end) }
     }
 
     pub(super) fn sequential(disk: &'a D, segment: &Segment) -> Self {
-        Self {
-            window_bytes: SEQUENTIAL_WINDOW,
-            ..Self::new(disk, &segment.log_name, segment.bytes)
-        }
+        Self { window_bytes: 8 * window(), ..Self::new(disk, &segment.log_name, segment.bytes) }
     }
 
     /// Returns the number of bytes from this header to the next. Also shrinks the next read if the
     /// batch is large, because a large read would then return mostly records, not headers.
     pub(super) fn skip(&mut self, header: &BatchHeader) -> u64 {
-        self.window_bytes = if header.bytes < SEEKING_WINDOW { WINDOW } else { 256 };
+        self.window_bytes = if header.bytes < SEEKING_WINDOW { window() } else { 256 };
         header.bytes
     }
 
@@ -442,7 +441,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             Ok(head) => head,
             Err(error) => return Ok(Err(error)),
         };
-        if header.bytes > TRUSTED_LENGTH {
+        if Limit::TrustedBatchBytes.is_exceeded_by(header.bytes as usize) {
             let mut digest = batch::Digest::new(is_legacy);
             self.all(pos + digest.from, pos + header.bytes, |bytes| {
                 digest.update(bytes);

@@ -298,6 +298,11 @@ impl Watch<'_> {
         self.record(Event::RecordsStarts((self.partition, index)));
     }
 
+    /// Records that the command at `index` enabled the rules of metadata version 5.
+    pub(crate) fn keeps_starts(self, index: u64, kept: std::num::NonZero<u8>) {
+        self.record(Event::KeepsStarts(event::KeepsStarts { of: self.partition, index, kept }));
+    }
+
     /// Records that the controller accepted the report in the command at `index`.
     pub fn flush_confirmed(
         self,

@@ -166,6 +166,11 @@ impl Class {
         }
     }
 
+    /// Returns the class without the conditions that decided the step.
+    pub(crate) fn by_effects(self) -> Self {
+        Self { isr: None, epoch: None, position: None, last: None, ..self }
+    }
+
     /// The kind of action.
     pub fn kind(&self) -> &'static str {
         Action::kinds()[usize::from(self.kind)]

@@ -80,9 +80,8 @@ impl fmt::Display for CrashPointError {
 
 /// Crashes every broker at every crash point of a trace of the correct protocol.
 pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
-    let scope = Scope::from(with_one_more_crash(&trace.header.bounds));
-    let system =
-        System::new(Protocol::klog_for(trace), scope.with_wrong_disks(trace.header.wrong_disks));
+    let scope = Scope::from(trace).rebounded(with_one_more_crash(&trace.header.bounds));
+    let system = System::new(Protocol::klog_for(trace), scope);
     let at = |step| move |error| CrashPointError::Fault(step, error);
     let cluster = Cluster::for_trace(trace).map_err(at(0))?;
     let mut run =

@@ -393,5 +393,6 @@ fn difference_at(system: &System, path: &[Action]) -> Difference {
 /// Creates the cluster whose code has the rules of the version that this model is based on.
 pub(crate) fn cluster_for(system: &System) -> Result<Cluster<MemDisk>, AdapterError> {
     let wrong_disks = system.scope().wrong_disks.unwrap_or(0);
-    Cluster::under(system.protocol.corrected().rule_set(), &system.bounds, wrong_disks)
+    let rule_set = system.protocol.corrected().rule_set();
+    Cluster::with_elections(rule_set, &system.bounds, wrong_disks, system.scope().elections)
 }

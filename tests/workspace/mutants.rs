@@ -11,6 +11,7 @@ mod walker;
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use klog::mutant::{self, FORMER_FAULTS};
 use klog_check::prove::KLOG;
@@ -20,7 +21,7 @@ use klog_harness::mutants::kill::Corpus;
 use klog_harness::mutants::{inconsistencies, mutants, reasons};
 use klog_protocol::Protocol;
 use klog_protocol::fault::Fault;
-use klog_sim::simulator::Plan;
+use klog_sim::simulator::{self, Plan};
 use klog_terms::property::Property;
 use serde_json::Value;
 
@@ -122,6 +123,27 @@ fn random_plans_find_every_former_fault() {
         let Some(seed) = found else { panic!("no seed finds {fault}") };
         println!("{fault}: seed {seed}");
     }
+}
+
+/// A forgotten start cuts a log within a batch, and the ISR never fills. That takes both faults.
+#[test]
+#[ignore = "slow"]
+fn random_plans_find_the_stall_of_an_old_cluster() {
+    const LIKELY_SEED: u64 = 0;
+    let _switches = reserve_switches();
+    let stalls = |seed, faults: &[&str]| {
+        assert!(mutant::enable(faults).is_empty());
+        let plan = Plan::of_seed(seed, &["everything".to_owned()]).expect("a plan");
+        let outcome = simulator::run(&plan, Duration::from_secs(60)).expect("a run");
+        outcome.report.findings.iter().any(|finding| finding.text.starts_with("not-healed"))
+    };
+
+    let takes_both = |&seed: &u64| {
+        stalls(seed, &["forgotten-epoch-start", "log-ends-in-a-gap"])
+            && !stalls(seed, &["forgotten-epoch-start"])
+    };
+    let seed = [LIKELY_SEED].into_iter().chain(0..2000).find(takes_both).expect("a seed");
+    println!("seed {seed}");
 }
 
 #[test]

@@ -8,10 +8,10 @@ pub mod open {
     #[doc(inline)]
     pub use klog_terms::{
         Acks, Action, BrokerView, ClientResponse, ClusterView, Connection, ControllerView,
-        Divergence, Envelope, EpochStart, Expect, Ghost, Header, Image, Message, MetadataVersion,
-        ProcessState, Record, Role, RuleSet, Safeguards, Step, Trace, TraceError, World, acks,
-        action, assignment, bounds, check_header, checks, diff, ghost, message, progress, property,
-        trace, usage, view, witness,
+        Divergence, Elections, Envelope, EpochStart, Expect, Ghost, Header, Image, Message,
+        MetadataVersion, ProcessState, Record, Role, RuleSet, Safeguards, Step, Trace, TraceError,
+        World, acks, action, assignment, bounds, check_header, checks, diff, ghost, message,
+        progress, property, trace, usage, view, witness,
     };
 }
 

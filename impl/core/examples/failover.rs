@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use klog_core::controller::{
-    CheckInput, Controller, ControllerInput, Elr, FlushReport, LogReport, RecoveryInput,
+    CheckInput, Controller, ControllerInput, Elr, FlushReport, KEPT_STARTS, LogReport,
+    RecoveryInput,
 };
 use klog_core::replica::io::{
     BatchShape, FetchRequest, FetchResponse, LogShape, ReplicaEffect, ReplicaInput, RequestId,
@@ -136,7 +137,7 @@ fn main() {
     let controller = Controller::new(ids.into(), MIN_ISR, Elr::On)
         .with_recovery_by_logs()
         .with_safeguards()
-        .with_epoch_starts()
+        .with_kept_starts(KEPT_STARTS)
         .with_nothing_deleted();
     let running = ids.map(|id| (id, Broker::start(id, &controller))).into();
     let mut cluster = Cluster { controller, running };

@@ -25,8 +25,8 @@ pub use reassignment::{FlushReport, Reassignment, ReassignmentError};
 pub use recovery::Awaited;
 pub use recovery::{LogReport, RecoveryInput};
 #[doc(hidden)]
-pub use starts::EpochStarts;
-pub use starts::LogEnd;
+pub use starts::{EpochStarts, Horizon};
+pub use starts::{KEPT_STARTS, LogEnd};
 #[doc(hidden)]
 pub use whole::WholeController;
 

@@ -94,6 +94,18 @@ rows! {
             history.starts = None;
         }";
 
+    "forgotten-epoch-start" "controller/starts.rs"
+        "horizon.forgettable = committed.map(|(epoch, _)| *epoch);" =>
+        "$was
+        if $on {
+            *horizon = Horizon::new(horizon.kept);
+            self.entries.drain(..surplus);
+        }";
+    "forgotten-epoch-start" "controller/starts.rs"
+        "starts.begun < self.unclean_epoch()" => "$was && !$on";
+    "forgotten-epoch-start" "controller/election.rs"
+        "starts.horizon.is_some() && is_older" => "$was && !$on";
+
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>
         "log.epochs.end_offset_for_peer(last, log.leo).map(|_| {
@@ -817,4 +829,9 @@ rows! {
 
     "leader-copies-without-room" "server/steps/hosted/room.rs"
         "self.has_room_to_apply(&image.partition, notice)" => "true";
+
+    "log-ends-in-a-gap" "storage/log.rs"
+        "self.fill_up_to(offset)?;" =>
+        "let rolled = self.roll(offset);
+        self.fence_on_error(rolled)?;";
 }

@@ -26,6 +26,7 @@ pub const FORMER_FAULTS: &[&str] = &[
     "full-brokers-take-turns",
     "epoch-without-its-last-batch",
     "leader-copies-without-room",
+    "log-ends-in-a-gap",
 ];
 
 const WORDS: usize = NAMES.len().div_ceil(64);

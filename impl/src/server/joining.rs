@@ -1,15 +1,17 @@
 //! How a starting broker finds or founds its cluster, and raises the metadata version.
 
+use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klog_host::race;
+use klog_host::{Limit, race};
 use serde_json::json;
 
 use super::error::ServerError;
-use super::metadata::{Command, CommandV2, CommandV3, CommandV4, LATEST_VERSION};
+use super::metadata::{Command, CommandV2, CommandV3, CommandV4, CommandV5, LATEST_VERSION};
 use super::session::{TICK, check_quorum, foreign, insist, random, start_leaders_duties};
 use super::shared::Shared;
+use crate::controller::KEPT_STARTS;
 use crate::storage::data::layout::Identity;
 use crate::wire::TopicId;
 
@@ -50,6 +52,9 @@ pub async fn join_cluster(
     }
     if (shared.metadata().version() + 1..=supported).contains(&4) {
         insist(shared, &CommandV4::Begin).await?.ok();
+    }
+    if (shared.metadata().version() + 1..=supported).contains(&5) {
+        insist(shared, &begin_version_5()).await?.ok();
     }
     if shared.metadata().version() < LATEST_VERSION {
         shared.spawn("upgrade", upgrade(shared.clone()))?;
@@ -106,10 +111,16 @@ async fn upgrade(shared: Arc<Shared>) -> Result<(), ServerError> {
             1 if supported >= 2 => _ = shared.propose(&CommandV2::Begin).await,
             2 if supported >= 3 => _ = shared.propose(&CommandV3::Begin).await,
             3 if supported >= 4 => _ = shared.propose(&CommandV4::Begin).await,
+            4 if supported >= 5 => _ = shared.propose(&begin_version_5()).await,
             _ => {}
         }
     }
     Ok(())
+}
+
+fn begin_version_5() -> CommandV5 {
+    let limit = u8::try_from(Limit::KeptStarts.value()).ok().and_then(NonZero::new);
+    CommandV5::Begin { kept_starts: limit.map_or(KEPT_STARTS, |limit| limit.min(KEPT_STARTS)) }
 }
 
 /// Waits until this broker's voter has caught up with the quorum. The broker serves no client

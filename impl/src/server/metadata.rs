@@ -9,6 +9,7 @@ mod tombstones;
 mod v2;
 mod v3;
 mod v4;
+mod v5;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,6 +23,7 @@ pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::{CheckInputs, CommandV3};
 pub(crate) use self::v4::CommandV4;
+pub(crate) use self::v5::CommandV5;
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
@@ -167,6 +169,9 @@ pub struct Metadata {
     /// Whether retention and compaction wait, because the topics' settings may be outdated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keeps_everything: bool,
+    /// How many epoch starts each partition keeps, from metadata version 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kept_starts: Option<std::num::NonZero<u8>>,
     /// The serial number of the latest topic deletion that `deleted_names` does not have.
     last_deletion: u64,
     /// The checksum of each recently deleted topic's name, and the serial number of its deletion.
@@ -245,6 +250,7 @@ impl Default for Metadata {
             names: BTreeMap::new(),
             skipped: 0,
             keeps_everything: false,
+            kept_starts: None,
             last_deletion: 0,
             deleted_names: Arc::default(),
             legacy: Arc::default(),
@@ -605,6 +611,7 @@ impl Metadata {
         self.recover_by_logs(ids.clone(), witness);
         self.safeguard(ids.clone(), witness);
         self.record_starts(ids.clone(), witness);
+        self.keep_starts(ids.clone(), witness);
         ids
     }
 

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use klog_host::Limit;
+
 use crate::security::scram::Mechanism;
 use crate::security::{ClientAuth, Credentials};
 use crate::storage::data::layout::QUORUM_DIRECTORY;
@@ -234,7 +236,7 @@ impl Default for Draft {
             groups: GROUPS,
             offsets_segment_bytes: 16 << 20,
             cleaner_backoff: ms(15_000),
-            cleaner_map_bytes: 128 << 20,
+            cleaner_map_bytes: Limit::CleanerMapBytes.value(),
             rebalances: true,
             rebalance_interval: ms(300_000),
             credentials: Credentials::default(),

@@ -1,9 +1,10 @@
-//! The events of a process log: format `klog-process`, version 3.
+//! The events of a process log: format `klog-process`, versions 3 to 5.
 //!
-//! Version 3 has all the lines of version 2 ([`super::line`]) unchanged, plus the events defined
+//! They have all the lines of version 2 ([`super::line`]) unchanged, plus the events defined
 //! here.
 
 use std::fmt;
+use std::num::NonZero;
 
 use serde::de::value::{EnumAccessDeserializer, StrDeserializer};
 use serde::de::{DeserializeSeed, EnumAccess, VariantAccess as _, Visitor};
@@ -16,7 +17,7 @@ use crate::replica::io::{Checks, ReplicaEffect, ReplicaInput};
 use crate::types::{BrokerId, Offset};
 
 /// The `version` that a broker writes.
-pub const VERSION: u32 = 4;
+pub const VERSION: u32 = 5;
 
 /// Creates the header line of a process log.
 pub fn header(broker: BrokerId, incarnation: u32) -> Header {
@@ -67,6 +68,9 @@ pub enum Event {
     /// The rules of metadata version 4 are enabled for the partition as of this metadata log index.
     #[serde(untagged, serialize_with = "tag_records_starts")]
     RecordsStarts((PartitionId, u64)),
+    /// The rules of metadata version 5 are enabled for the partition.
+    #[serde(untagged, serialize_with = "tag_keeps_starts")]
+    KeepsStarts(KeepsStarts),
 }
 
 /// Serde derives no tag after an untagged variant, and released variants keep their positions.
@@ -75,6 +79,26 @@ fn tag_records_starts<S: serde::Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     serializer.serialize_newtype_variant("Event", 16, "records-starts", content)
+}
+
+fn tag_keeps_starts<S: serde::Serializer>(
+    content: &KeepsStarts,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_newtype_variant("Event", 17, "keeps-starts", content)
+}
+
+/// See [`Event::KeepsStarts`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct KeepsStarts {
+    /// The partition.
+    pub of: PartitionId,
+    /// The metadata log index from which the rules apply.
+    pub index: u64,
+    /// The number of epoch starts that the controller never forgets.
+    pub kept: NonZero<u8>,
 }
 
 /// See [`Event::Reassigned`].
@@ -177,6 +201,7 @@ impl Event {
             | Self::Recovering(Recovering { of, .. })
             | Self::Safeguarded((of, _))
             | Self::RecordsStarts((of, _))
+            | Self::KeepsStarts(KeepsStarts { of, .. })
             | Self::FlushConfirmed(FlushConfirmed { of, .. })
             | Self::Compactable(Compactable { of, .. })
             | Self::Compacted(Compacted { of, .. })
@@ -199,6 +224,7 @@ impl Event {
             | Self::Recovering(Recovering { index, .. })
             | Self::Safeguarded((_, index))
             | Self::RecordsStarts((_, index))
+            | Self::KeepsStarts(KeepsStarts { index, .. })
             | Self::FlushConfirmed(FlushConfirmed { index, .. })
             | Self::Compactable(Compactable { index, .. })
             | Self::Checked(Checked { index, .. })
@@ -238,6 +264,7 @@ impl<'de> Visitor<'de> for ByKind {
             "recovering" => content.newtype_variant().map(Event::Recovering),
             "safeguarded" => content.newtype_variant().map(Event::Safeguarded),
             "records-starts" => content.newtype_variant().map(Event::RecordsStarts),
+            "keeps-starts" => content.newtype_variant().map(Event::KeepsStarts),
             "flush-confirmed" => content.newtype_variant().map(Event::FlushConfirmed),
             "compactable" => content.newtype_variant().map(Event::Compactable),
             "compacted" => content.newtype_variant().map(Event::Compacted),

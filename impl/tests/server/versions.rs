@@ -12,10 +12,10 @@ use crate::fleet::{CURRENT, Fleet, Load};
 use crate::support::{PATIENCE, broker, eventually, klog, reserved_address};
 
 #[test]
-fn a_new_cluster_is_at_version_4_when_it_serves() {
+fn a_new_cluster_is_at_version_5_when_it_serves() {
     let dir = tempfile::tempdir().unwrap();
     let (broker, _) = broker(dir.path(), "", sync_file);
-    assert_eq!(broker.metadata().version(), 4);
+    assert_eq!(broker.metadata().version(), 5);
     broker.shut_down().unwrap();
 }
 
@@ -38,6 +38,12 @@ fn a_cluster_at_version_2_is_upgraded_one_broker_at_a_time() {
 #[ignore = "it builds a release from git's history"]
 fn a_cluster_at_version_3_is_upgraded_one_broker_at_a_time() {
     upgrade_one_broker_at_a_time("a0cc7f3", "metadata version 4");
+}
+
+#[test]
+#[ignore = "it builds a release from git's history"]
+fn a_cluster_at_version_4_is_upgraded_one_broker_at_a_time() {
+    upgrade_one_broker_at_a_time("8ba2680", "metadata version 5");
 }
 
 fn upgrade_one_broker_at_a_time(commit: &str, refusal: &str) {
@@ -128,7 +134,7 @@ impl StateMachine for Later {
     }
 
     fn version(&self) -> u32 {
-        4
+        5
     }
 
     fn fork(&self, _: &[(u64, &[u8])], _: u64) -> io::Result<Vec<u8>> {
@@ -144,7 +150,7 @@ impl StateMachine for Later {
     }
 }
 
-const OF_VERSION_5: &str = r#"{"metadata-version-5":"begin"}"#;
+const OF_VERSION_6: &str = r#"{"metadata-version-6":"begin"}"#;
 
 fn later_release(fleet: &Fleet, id: u64) -> Quorum {
     let address = |id: u64| fleet.addresses[&id][1].clone();
@@ -152,7 +158,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
         id,
         voters: fleet.voters.iter().map(|&id| (id, address(id))).collect(),
         cluster: None,
-        version: 5,
+        version: 6,
         listen: address(id),
         address: address(id),
         folder: fleet.dir.path().join("later"),
@@ -166,7 +172,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
 fn a_command_that_cannot_be_applied_is_not_appended() {
     let fleet = Fleet::started(CURRENT);
     let observer = later_release(&fleet, 4);
-    for command in [OF_VERSION_5, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
+    for command in [OF_VERSION_6, r#"{"metadata-version-2":"other"}"#, "\"other\"", "{"] {
         let why = block_on(observer.propose(command.into(), PATIENCE)).unwrap_err().0;
         assert!(why.contains("has refused the command"), "{why}");
     }
@@ -178,8 +184,8 @@ fn a_broker_that_meets_a_later_version_stops_alone() {
     let mut fleet = Fleet::new(CURRENT);
     fleet.voters = vec![1];
     let voter = later_release(&fleet, 1);
-    block_on(voter.propose(OF_VERSION_5.into(), PATIENCE)).unwrap();
+    block_on(voter.propose(OF_VERSION_6.into(), PATIENCE)).unwrap();
     let (code, _, error) = klog(fleet.dir.path(), &["serve", "--config", &fleet.configure(2)]);
-    assert!(code == 2 && error.contains("applies up to 4; upgrade this broker"), "{error}");
-    block_on(voter.propose(OF_VERSION_5.into(), PATIENCE)).unwrap();
+    assert!(code == 2 && error.contains("applies up to 5; upgrade this broker"), "{error}");
+    block_on(voter.propose(OF_VERSION_6.into(), PATIENCE)).unwrap();
 }

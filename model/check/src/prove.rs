@@ -19,6 +19,7 @@ use klog_protocol::rules::Rules;
 use klog_search::scenario::by_name;
 use klog_search::system::System;
 use klog_studies::report::{Report, Row};
+use klog_terms::Elections;
 use klog_terms::property::Property::CommittedSurvives;
 use klog_terms::property::Property::OneCopySuffices;
 
@@ -56,8 +57,16 @@ pub fn models_of_every_step() -> Vec<(&'static str, System)> {
     let mut outage = scope("both-lose-power");
     outage.bounds.records = 1;
     let shipped = ("both-lose-power", System::new(Protocol::klog(), outage));
-    EVERY_STEP.into_iter().map(plain).chain([shipped]).collect()
+
+    let mut old = scope("fast-failover").with_elections(Elections::USUAL.keeping(1));
+    (old.bounds.records, old.bounds.moves) = (2, 2);
+    let forgetful = ("fast-failover", System::new(Protocol::klog(), old));
+    EVERY_STEP.into_iter().map(plain).chain([shipped, forgetful]).collect()
 }
+
+/// The one step that no tied model takes. The proof may forget any committed start, while the model
+/// forgets so few that only a wrong disk can make an elected log outdated.
+pub const UNTIED_STEP: &str = "depose_outdated";
 
 /// Whether these are the rules that `klog serve` runs, so that [`KLOG`] specifies them.
 pub fn is_shipped(protocol: &Protocol) -> bool {

@@ -93,6 +93,7 @@ pub fn missing_flag(
             protocol.rule_set().facing(scope.wrong_disks).within(&scope.bounds).has_safeguards()
         }
         Need::WrongDisk => scope.wrong_disks > Some(0),
+        Need::ForcedElection => scope.elections.forced > 0,
     };
     (!is_met).then(|| need.flag())
 }
@@ -106,6 +107,7 @@ enum Need {
     /// The property can be checked with the safeguards alone, but a wrong disk tests it best.
     SafeguardsAtWork,
     WrongDisk,
+    ForcedElection,
 }
 
 impl Need {
@@ -116,6 +118,7 @@ impl Need {
             Property::NoFalseAlarm => Some(Self::Safeguards),
             Property::KnownCommittedKept => Some(Self::SafeguardsAtWork),
             Property::DisputeLosesNothing => Some(Self::WrongDisk),
+            Property::ForcedChoiceStands => Some(Self::ForcedElection),
             _ => None,
         }
     }
@@ -127,6 +130,7 @@ impl Need {
             // Unlike `--protocol full-klog`, this works for every protocol, and without the ELR.
             Self::Safeguards => "--wrong-disks 0",
             Self::SafeguardsAtWork | Self::WrongDisk => "--wrong-disks 1",
+            Self::ForcedElection => "--forced-elections 1",
         }
     }
 }
@@ -217,9 +221,9 @@ fn failures_of(runs: &[Report]) -> String {
     let Some(total) = runs[0].failures.filter(|total| u32::from(*total) < sum) else {
         return format!("with up to {}", budgets(&tried));
     };
-    // Wrong disks do not count towards the total.
-    tried.retain(|kind| *kind != Failure::WrongDisk);
-    untried.retain(|kind| *kind != Failure::WrongDisk);
+    let is_in_total = |kind: &Failure| matches!(kind, Failure::Budgeted(_));
+    let besides: Vec<_> = tried.extract_if(.., |kind| !is_in_total(kind)).collect();
+    untried.retain(is_in_total);
     let names =
         |kinds: &[Failure]| listed(&kinds.iter().map(|kind| kind.plural()).collect::<Vec<_>>());
     let any = text::any_failures(total);
@@ -236,8 +240,8 @@ fn failures_of(runs: &[Report]) -> String {
         let required = run.scope().as_ref().and_then(text::required);
         clauses.extend(required.map(|required| format!("including {required}")));
     }
-    if most(Failure::WrongDisk) > 0 {
-        clauses.push(format!("and up to {}", budgets(&[Failure::WrongDisk])));
+    if !besides.is_empty() {
+        clauses.push(format!("and up to {}", budgets(&besides)));
     }
     clauses.join(", ")
 }

@@ -400,6 +400,7 @@ impl<'a> Cluster<'a> {
             Known::FenceRunning { broker } => timers.sessions && !self.is_heard(broker),
             Known::Checkpoint { broker } => timers.checkpoints.has(broker) && self.runs(broker),
             Known::Produce { .. }
+            | Known::ForceElection { .. }
             | Known::LagCheck { .. }
             | Known::Crash { .. }
             | Known::PowerLoss { .. }

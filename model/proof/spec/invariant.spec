@@ -218,6 +218,7 @@ clause joiner-is-complete
 clause unharmed-stays "A replica that no failure has hit is in every ISR and in every proposal."
   all n: unharmed(n) => up(n) and session(n) = 'active' and (all x: not lost(n, x))
     and (all v: v <= newest => isr(v, n)) and all p: p_member(p, n)
+  uses outdated-is-harmed
 
 # Reassignment
 
@@ -390,10 +391,17 @@ clause outage-deposes "No broker leads in a closed epoch."
 
 clause starts-rise "Starts are recorded in the order of their epochs, and the kept ones rise."
   records_starts => has_start(last_started) and last_started <= now
-    and first_epoch <= fork and fork <= judged_from and judged_from <= last_started
+    and first_epoch <= fork and fork <= oldest and oldest <= last_started
+    and (unclean_epoch = no_epoch => fork = first_epoch)
     and (all e: has_start(e) => first_epoch <= e and e <= last_started)
     and all d, e: d <= e and e < last_started => 0 <= limit(d) and limit(d) <= limit(e)
-  uses own-metadata
+  uses own-metadata, anew-is-unclean
+
+clause anchor-is-committed
+  "While some replica has had no failure, the starts cover every log with all committed records."
+  records_starts => all n: unharmed(n) => unclean_epoch = no_epoch and was_committed(anchor, now)
+    and (oldest = first_epoch or oldest <= last(anchor))
+  uses epochs-rise, unharmed-stays, report-is-committed, anew-is-unclean
 
 clause start-was-reported "An epoch gets a start only after its leader has learned of its election."
   records_starts => all e, n: has_start(e) and elected(e, n) => e <= epoch(n)
@@ -448,19 +456,19 @@ clause line-is-valid "Only the start of a later epoch can exclude a record in an
 
 clause deposed-is-past-limit "What a deposed leader appends lies beyond the start of a later epoch."
   records_starts =>
-    all n: judged_from <= epoch(n) and epoch(n) < last_started and has_start(epoch(n)) =>
+    all n: not is_outdated(epoch(n)) and epoch(n) < last_started and has_start(epoch(n)) =>
     (leads(n) or is_waiting(n) => limit(epoch(n)) <= leo(n))
     and (is_waiting(n) => limit(epoch(n)) <= start(epoch(n)))
   uses epochs-rise, own-metadata, roles, leader-log, response-is-real, who-took-part,
     removed-stay-out, starts-rise, start-was-reported, report-is-real, waiting-has-line,
-    line-is-led, start-is-in-line
+    line-is-led, start-is-in-line, log-matching, report-is-committed
 
 clause valid-is-in-line "The valid part of a log that is not outdated is in the latest line."
   records_starts =>
-    all e, x: judged_from <= e and e < last_started and line(e, x) and length(x) <= limit(e)
+    all e, x: not is_outdated(e) and e < last_started and line(e, x) and length(x) <= limit(e)
     => line(last_started, x)
   uses roles, starts-rise, report-is-real, line-is-led, line-is-a-log, deposed-is-past-limit,
-    start-is-in-line
+    start-is-in-line, log-matching, report-is-committed
 
 clause nothing-returns "An older record that an epoch started without is in no later line."
   records_starts =>
@@ -491,7 +499,7 @@ clause deletion-stays "Deleted records are never given up, as a replica's log st
     response-is-committed, late-is-real, waiting-has-line, committed-survives, committed-is-valid,
     winner-has-committed
 
-define is_undisturbed = records_starts and unclean_epoch = no_epoch and not outdated_won
+define is_undisturbed = records_starts and unclean_epoch = no_epoch
 
 clause first-record-stays "Once records are reported, the first of them is not given up."
   is_undisturbed and (had_records or records_reported)
@@ -666,16 +674,14 @@ theorem committed-is-valid
 theorem one-copy-suffices
   "With epoch starts, a committed record that still has a copy is never given up. No election passes
   over it, and no replica truncates it, before or after the commit. The exception is a truncation in
-  an epoch before a leader brought records back, which takes an unclean election or a log that is
-  older than the kept starts."
-  records_starts =>
-    (all n: not passed_over(E, X, n)) and (committed(E, X) => all e: truncated(e, X) => e < fork)
-  uses log-matching, committed-was-led, line-is-led, nothing-returns, truncated-is-off-line,
+  an epoch before a leader brought records back, which takes an unclean or forced election."
+  records_starts => (all n: not passed_over(E, X, n))
+    and (committed(E, X) => all e: truncated(e, X) => e < fork and unclean_epoch != no_epoch)
+  uses starts-rise, log-matching, committed-was-led, line-is-led, nothing-returns, truncated-is-off-line,
     none-passed-over, committed-survives
 
 theorem no-false-alarm
-  "With epoch starts, no objection deposes a leader, unless there was an unclean election or
-  the election of a log that is older than the kept starts."
+  "With epoch starts, no objection deposes a leader, unless there was an unclean or forced election."
   is_undisturbed => (all r: r_start(r) <= deletable)
     and (all n: had_records and elected(now, n) and up(n) => leo(n) > 0)
     and all r, x: awaited(r) and is_below_hw(r_to(r), x) => led(r_epoch(r), x)

@@ -23,7 +23,7 @@ fixed first_life(Node): Int
 fixed first_size: Int
 fixed first_min: Int
 
-# Rules EP1 to EP3 and W1 to W7 are in force. The proof holds for either value: true is what
+# Rules EP1 to EP6 and W1 to W7 are in force. The proof holds for either value: true is what
 # `klog serve` runs, and false is the plain ISR protocol.
 fixed records_starts: Bool
 
@@ -65,6 +65,12 @@ state start(e) = 0
 state last_started = first_epoch
 # The smallest start that the controller keeps of an epoch after e, if e is before `last_started`.
 state limit(e) = 0
+# The starts cover a log whose last epoch is `chosen`, or at least `oldest`. Any other is *outdated*.
+state oldest = first_epoch
+state chosen = no_epoch
+# The newest record that an elected broker has reported below its HW. The controller reads only its
+# epoch.
+state anchor = empty
 # The offset below which records may be deleted.
 state deletable = 0
 state had_records = false
@@ -188,13 +194,8 @@ ghost dropped = no_epoch
 ghost keeper = first_leader
 # The *line* of epoch e: the records below its recorded start, and those that its leader appended.
 ghost line(e, x) = e = first_epoch and x = empty
-# The latest epoch that started with a record outside the previous line, from a log that was
-# outdated, or whose HW contradicted the starts after an unclean election.
+# The latest epoch that started with a record outside the previous line, after an unclean election.
 ghost fork = first_epoch
-# The later of `fork` and the latest epoch whose start is forgotten. An older log is *outdated*.
-ghost judged_from = first_epoch
-# An election by logs has chosen an outdated log.
-ghost outdated_won = false
 # A replica has truncated record x in epoch e. This is tracked only with epoch starts.
 ghost truncated(e, x) = false
 # An election has given up the commit of x in epoch e, although replica n had the record.
@@ -224,11 +225,8 @@ define may_commit = E != no_epoch and unclean_epoch <= E and (closed(E) => commi
     (candidate(E, n) => held(n, E, X)) and (witness(E, n) => agrees(n, E, X))
 
 assumption unclean-keeps-all
-  "If a partition has an unclean election, none of its records is deleted, not even by retention,
-  and the winner has learned that it is a replica."
-assumption starts-suffice
-  "If an election by logs chooses a log that is older than the epoch starts that the controller
-  keeps, it continues every log that deletions have emptied or that predates an unclean election."
+  "If a partition has an unclean or forced election, none of its records is deleted, not even by
+  retention, and the winner has learned that it is a replica."
 assumption elr-is-on
   "The ELR is on, so a broker that has lost power does not stay in the ISR as its last member."
 assumption honest-disks

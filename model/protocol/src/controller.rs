@@ -2,7 +2,8 @@
 
 pub mod checks;
 pub mod reassignment;
-mod starts;
+#[doc(hidden)]
+pub mod starts;
 
 use std::sync::Arc;
 
@@ -45,9 +46,10 @@ pub fn on_event(
     out: &mut Outbox,
 ) {
     let before = controller.image.clone();
+    let is_forced = matches!(event, Event::ForceElection(_));
     dispatch(actor, controller, src, event, out);
-    if controller.dispute.is_some() {
-        // Rule W5: having been in the ISR proves nothing.
+    if controller.dispute.is_some() || is_forced {
+        // Rules W5, Y2: having been in the ISR proves nothing.
         controller.last_known_elr.clear();
     } else if actor.elects_by_logs() {
         update_last_known_elr(controller, &before);
@@ -90,20 +92,25 @@ fn dispatch(
             }
             publish(controller, out);
         }
-        Event::Move { to } => elect(actor, controller, to, out),
+        Event::Move { to } => elect(actor, controller, Election::This(to), out),
         Event::Report(report) => {
             if let Some(event) = checks::effect_of(&controller.image, src, &report) {
                 dispatch(actor, controller, src, event, out);
             }
         }
-        Event::ElectByLogs(mut reports) => {
-            for report in &mut reports {
-                starts::cut(&controller.image, report);
+        Event::ElectByLogs(reports) => {
+            if let Some(leader) = winner_by_logs(actor, controller, &reports) {
+                checks::settle(controller, &reports, leader);
+                elect(actor, controller, Election::This(leader), out);
             }
-            elect_by_logs(actor, controller, &reports, out);
+        }
+        Event::ForceElection(report) => {
+            let leader = report.replica;
+            checks::settle(controller, &[report], leader);
+            elect(actor, controller, Election::Forced(leader), out);
         }
         Event::BeginEpoch { epoch, last_epoch, leo, hw } => {
-            if starts::record(&mut controller.image, epoch, Tail { last_epoch, leo, hw }) {
+            if starts::record(actor, controller, epoch, Tail { last_epoch, leo, hw }) {
                 publish(controller, out);
             }
         }
@@ -139,33 +146,41 @@ fn dispatch(
     }
 }
 
-/// Makes this broker the leader. The caller knows it to be eligible.
-fn elect(actor: &NodeActor, controller: &mut ControllerView, leader: Node, out: &mut Outbox) {
+fn elect(actor: &NodeActor, controller: &mut ControllerView, election: Election, out: &mut Outbox) {
     let isr = controller.image.isr.clone();
-    change(actor, controller, isr, &[], Election::This(leader));
+    change(actor, controller, isr, &[], election);
     publish(controller, out);
 }
 
-/// Elects a leader from the reported logs, if they determine one (rules EP3, W3, W6, W7).
-fn elect_by_logs(
+/// Returns the leader that the reported logs determine, if any (rules EP3, W3, W6, W7).
+fn winner_by_logs(
     actor: &NodeActor,
-    controller: &mut ControllerView,
+    controller: &ControllerView,
     reports: &[LogReport],
-    out: &mut Outbox,
-) {
-    let Some(logs) = awaited_logs(actor, controller, reports) else { return };
+) -> Option<Node> {
     let image = &controller.image;
-    let leader = if starts::are_recorded(actor) || controller.dispute.is_some() {
-        checks::winner(actor, controller, &logs, reports)
-    } else {
-        leader_by_logs(actor, image, &logs)
-    };
-    let Some(leader) = leader else { return };
-    if checks::has_lost_all(actor, image, reports, leader) {
-        return;
+    let mut valid_parts = reports.to_vec();
+    for report in &mut valid_parts {
+        report.epochs.truncate(starts::count(actor, image, report).end.into());
     }
-    checks::settle(controller, reports, leader);
-    elect(actor, controller, leader, out);
+    let logs = awaited_logs(actor, controller, &valid_parts)?;
+
+    let leader = if starts::are_recorded(actor) || controller.dispute.is_some() {
+        checks::winner(actor, controller, &logs, reports)?
+    } else {
+        leader_by_logs(actor, image, &logs)?
+    };
+    let log = logs.iter().find(|log| log.replica() == leader)?;
+    (!checks::has_lost_all(actor, image, log)).then_some(leader)
+}
+
+/// Whether an operator can force an election if only this report has arrived (rule Y8).
+#[doc(hidden)]
+pub fn may_force(actor: &NodeActor, controller: &ControllerView, report: &LogReport) -> bool {
+    let image = &controller.image;
+    let is_current = image.leader.is_none() && report.leader_epoch == image.leader_epoch;
+    let counts = is_current && image.is_replica(report.replica) && image.is_active(report.replica);
+    counts && winner_by_logs(actor, controller, std::slice::from_ref(report)).is_none()
 }
 
 /// The election without epoch starts (rules Y5 to Y7, Y9).
@@ -231,6 +246,8 @@ enum Election {
     IfNeeded,
     /// Elect this broker, which the caller knows to be eligible.
     This(Node),
+    /// Elect this broker, although it may lack committed records (rule Y8).
+    Forced(Node),
 }
 
 /// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, BR7, Z1
@@ -279,7 +296,7 @@ fn change_to(
         None => controller.image.isr = target,
     }
     let leader = match elect {
-        Election::This(broker) => Some(broker),
+        Election::This(broker) | Election::Forced(broker) => Some(broker),
         Election::IfNeeded if controller.dispute.is_some() => None,
         Election::IfNeeded => choose_leader(actor, &controller.image),
     };
@@ -287,11 +304,11 @@ fn change_to(
         // Rules O4, O5: a leader elected from outside the ISR becomes its only member. After an
         // unclean election no replica is known to be complete, so the ELR is cleared.
         let clean = controller.image.elr.contains(&leader);
-        let is_unclean = !clean && elect == Election::IfNeeded;
+        let is_unclean = !clean && elect != Election::This(leader);
         controller.image.had_unclean_election |=
             is_unclean && actor.rules.announces_unclean_election();
         if is_unclean {
-            checks::note_unclean_election(&mut controller.image);
+            checks::note_unclean_election(actor, &mut controller.image);
         }
         controller.image.isr = vec![leader];
         controller.image.elr.retain(|member| clean && *member != leader && min_isr > 1);
@@ -311,6 +328,7 @@ fn change_to(
     if controller.image.leader_epoch != before.leader_epoch {
         starts::await_start(actor, &mut controller.image);
     }
+    starts::forget_needless(actor, &mut controller.image);
     if controller.image != before {
         bump(&mut controller.image.partition_epoch);
     }

@@ -648,6 +648,12 @@ faults! {
             "a loss takes millions of states to find, in the scenario old-tail; see \
              traces/diverge/unrecorded-epoch-start.jsonl");
         records_epoch_starts "false" = || false;
+    ForgottenEpochStart "forgotten-epoch-start" "derived, klog 0.4" "EP4 to EP6"
+        "the controller forgets an epoch start that a replica needs, and elects the older log"
+        Never(&["rollback"],
+            "a loss takes more epochs than are kept, or two forced elections; see \
+             traces/diverge/forgotten-epoch-start.jsonl");
+        knows_horizon "false" = || false;
 }
 
 impl Fault {

@@ -1,6 +1,6 @@
 //! klog's former metadata versions, as faults, and the protocol that a trace was recorded under.
 
-use klog_terms::MetadataVersion::{self, V1, V2, V3, V4};
+use klog_terms::MetadataVersion::{self, V1, V2, V3, V4, V5};
 use klog_terms::{RuleSet, Trace};
 
 use crate::Protocol;
@@ -23,6 +23,9 @@ pub const FORMER_RULES: &[Fault] = &[
 /// The same for klog at metadata version 3.
 const VERSION_3_RULES: &[Fault] = &[Fault::UnrecordedEpochStart];
 
+/// The same for klog at metadata version 4.
+const VERSION_4_RULES: &[Fault] = &[Fault::ForgottenEpochStart];
+
 impl Protocol {
     /// The rules that the protocol is based on, apart from its other faults.
     pub fn rule_set(&self) -> RuleSet {
@@ -34,7 +37,8 @@ impl Protocol {
             V2 if has_all(FORMER_RULES) && has_all(KAFKA_RECOVERY) => V1,
             V2 if has_all(FORMER_RULES) => V2,
             V3 if has_all(VERSION_3_RULES) => V3,
-            _ => V4,
+            V4 if has_all(VERSION_4_RULES) => V4,
+            _ => V5,
         };
         rule_set
     }
@@ -45,6 +49,7 @@ impl Protocol {
             V1 => Self::klog_with(KAFKA_RECOVERY).with_former_rules(),
             V2 => Self::plain().with_former_rules(),
             V3 => Self::plain().based_on(V3, VERSION_3_RULES),
+            V4 => Self::plain().based_on(V4, VERSION_4_RULES),
             _ => Self::plain(),
         };
         protocol.with_safeguards(rule_set.safeguards)
@@ -77,6 +82,7 @@ impl Protocol {
         let former = match self.rule_set().metadata {
             V1 | V2 => FORMER_RULES,
             V3 => VERSION_3_RULES,
+            V4 => VERSION_4_RULES,
             _ => &[],
         };
         self.keeping(|fault| !former.contains(fault))
@@ -120,6 +126,7 @@ impl Protocol {
         let protocol = match recorded.metadata {
             _ if is_former => protocol.with_former_rules(),
             V3 => protocol.based_on(V3, VERSION_3_RULES),
+            V4 => protocol.based_on(V4, VERSION_4_RULES),
             _ => protocol,
         };
         Some(protocol.with_safeguards(recorded.safeguards))

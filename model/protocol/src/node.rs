@@ -4,6 +4,7 @@
 //! enabled, and what is in flight, is up to `model/search/src/system.rs`.
 
 use std::borrow::Cow;
+use std::num::NonZero;
 use std::sync::Arc;
 
 use klog_terms::action::{Acks, Node};
@@ -11,7 +12,7 @@ use klog_terms::assignment::BrokerSet;
 use klog_terms::bounds::{Bounds, Clock, Elr, Unclean};
 use klog_terms::checks::{Grounds, Report};
 use klog_terms::view::Policy;
-use klog_terms::{BrokerView, ClientResponse, ControllerView, Image, Message};
+use klog_terms::{BrokerView, ClientResponse, ControllerView, Elections, Image, Message};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Id, Out};
 
@@ -112,6 +113,8 @@ pub enum Event {
     RollBack { end: u8 },
     /// Controller: the sender's report arrives, perhaps too late.
     Report(Report),
+    /// Controller: an operator forces an election, and this is the only log that was reported.
+    ForceElection(LogReport),
 }
 
 /// What a broker that knows of no leader tells the controller about its log (rule Y4).
@@ -170,6 +173,8 @@ pub struct NodeActor {
     pub batches: Option<u8>,
     /// Whether the metadata has the history by which replicas check each other.
     pub keeps_history: bool,
+    /// How many epoch starts the controller keeps even if no replica needs them.
+    pub kept_starts: NonZero<u8>,
     /// Whether a report can arrive after its sender has died.
     #[doc(hidden)]
     pub delays_reports: bool,
@@ -196,6 +201,7 @@ impl NodeActor {
             replicas: bounds.replicas(),
             batches: bounds.has_two_producers().then_some(bounds.records),
             keeps_history: false,
+            kept_starts: Elections::USUAL.kept_starts,
             delays_reports: false,
             preference: Order::default(),
             logs: Vec::new(),

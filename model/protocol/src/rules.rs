@@ -488,6 +488,9 @@ rules! {
     records_epoch_starts: fn() -> bool = starts::records_epoch_starts,
     /// Rule Y1: whether a broker notices after a crash that its disk has gone back.
     notices_rollback: fn() -> bool = recovery::notices_rollback,
+    /// Rules EP4 to EP6: whether the controller keeps every epoch start that a replica needs, and
+    /// leaves the election of a log that is older than its starts to an operator.
+    knows_horizon: fn() -> bool = starts::knows_horizon,
 }
 
 #[cfg(test)]

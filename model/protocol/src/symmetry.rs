@@ -59,6 +59,7 @@ const REPLACEABLE: &[&str] = &[
     "replicas_object",
     "records_epoch_starts",
     "notices_rollback",
+    "knows_horizon",
     "keeps_elr_without_leader",
 ];
 

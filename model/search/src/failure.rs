@@ -12,6 +12,8 @@ pub enum Failure {
     Budgeted(Budget),
     /// See [`Scope::wrong_disks`].
     WrongDisk,
+    /// See [`Scope::elections`].
+    ForcedElection,
 }
 
 impl Failure {
@@ -20,7 +22,7 @@ impl Failure {
 
     /// Every kind.
     pub fn all() -> impl Iterator<Item = Self> {
-        Budget::ALL.into_iter().map(Self::Budgeted).chain([Self::WrongDisk])
+        Budget::ALL.into_iter().map(Self::Budgeted).chain([Self::WrongDisk, Self::ForcedElection])
     }
 
     /// The kinds for which a search has a budget.
@@ -35,6 +37,7 @@ impl Failure {
             Action::Snapshot { .. } | Action::RollBack { .. } | Action::AlterDisk { .. } => {
                 Some(Self::WrongDisk)
             }
+            Action::ForceElection { .. } => Some(Self::ForcedElection),
             _ => Budget::spent_by(action).map(Self::Budgeted),
         }
     }
@@ -45,12 +48,17 @@ impl Failure {
             Self::RETRY if scope.failures.is_none() => scope.bounds.sends.saturating_sub(1),
             Self::Budgeted(budget) => scope.most(budget),
             Self::WrongDisk => scope.wrong_disks.unwrap_or(0),
+            Self::ForcedElection => scope.elections.forced,
         }
     }
 
     /// The name of the action in a report.
     pub fn action(self) -> &'static str {
-        let Self::Budgeted(budget) = self else { return "roll-back" };
+        let budget = match self {
+            Self::Budgeted(budget) => budget,
+            Self::WrongDisk => return "roll-back",
+            Self::ForcedElection => return "force-election",
+        };
         match budget {
             Budget::Moves => "move",
             Budget::Crashes => "crash",
@@ -78,6 +86,7 @@ impl Failure {
             Self::RETRY => "retries",
             Self::Budgeted(budget) => budget.label(),
             Self::WrongDisk => "wrong disks",
+            Self::ForcedElection => "forced elections",
         }
     }
 }

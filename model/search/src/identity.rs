@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use klog_terms::Elections;
 use levelwise::ResumeError;
 
 use crate::job::Subject;
@@ -32,7 +33,12 @@ impl Identity {
         let bounds = bounds.map(|(name, value)| (name.clone(), value.to_string().replace('"', "")));
         let failures = subject.failures.map(|total| ("failures".to_owned(), total.to_string()));
         let disks = subject.wrong_disks.map(|most| ("wrong_disks".to_owned(), most.to_string()));
-        Self(parts.into_iter().chain(failures).chain(disks).chain(bounds).collect())
+        let Elections { kept_starts, forced, .. } = subject.elections;
+        let elections = (!subject.elections.are_usual()).then(|| {
+            ("elections".to_owned(), format!("{kept_starts} kept starts, {forced} forced"))
+        });
+        let budgets = failures.into_iter().chain(disks).chain(elections);
+        Self(parts.into_iter().chain(budgets).chain(bounds).collect())
     }
 
     /// Narrows an identity mismatch to the first parameter that differs. Other errors pass through.
@@ -84,6 +90,7 @@ mod tests {
             bounds: RunBounds::Scenario(bounds),
             failures: None,
             wrong_disks: None,
+            elections: Elections::USUAL,
         };
         Identity::of(&subject, None, false)
     }

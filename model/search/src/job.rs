@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klog_protocol::Protocol;
 use klog_protocol::rules::Knowledge;
+use klog_terms::Elections;
 use klog_terms::acks::weak_acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::{Kind, Property};
@@ -33,6 +34,8 @@ pub struct Job {
     pub failures: Option<u8>,
     /// See [`Scope::wrong_disks`].
     pub wrong_disks: Option<u8>,
+    /// See [`Scope::elections`].
+    pub elections: Elections,
     /// Search only for the goal with this id, and stop at it; `None` checks all goals everywhere.
     pub only: Option<&'static str>,
     /// Whether to check progress too; ignored if `only` is set.
@@ -65,13 +68,14 @@ const LARGE: u64 = 2_000_000;
 impl Job {
     /// A search for every safety property and witness, without reductions or expectations.
     pub fn new(scenario: impl Into<String>, protocol: Protocol, scope: impl Into<Scope>) -> Self {
-        let Scope { bounds, failures, wrong_disks } = scope.into();
+        let Scope { bounds, failures, wrong_disks, elections } = scope.into();
         Self {
             scenario: scenario.into(),
             protocol: protocol.facing(wrong_disks),
             bounds,
             failures,
             wrong_disks,
+            elections,
             only: None,
             asked: Checks::Safety,
             symmetry: false,
@@ -161,7 +165,9 @@ impl Job {
 
     /// What the search covers.
     pub fn scope(&self) -> Scope {
-        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks)
+        Scope::new(self.bounds.clone(), self.failures)
+            .with_wrong_disks(self.wrong_disks)
+            .with_elections(self.elections)
     }
 
     fn target(&self) -> Target {
@@ -225,6 +231,7 @@ pub struct Subject {
     pub bounds: RunBounds,
     pub failures: Option<u8>,
     pub wrong_disks: Option<u8>,
+    pub elections: Elections,
 }
 
 /// What a job checks.
@@ -237,6 +244,7 @@ pub fn subject(job: &Job) -> Subject {
         bounds: RunBounds::Scenario(job.bounds.clone()),
         failures: job.failures,
         wrong_disks: job.wrong_disks,
+        elections: job.elections,
     }
 }
 
@@ -254,6 +262,7 @@ pub fn twin_subject(
         bounds: RunBounds::Twin(constants),
         failures: None,
         wrong_disks: None,
+        elections: Elections::USUAL,
     }
 }
 

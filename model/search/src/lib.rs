@@ -90,7 +90,7 @@ impl Target {
         };
         let is_wanted = |goal: &Goal| match *goal {
             Goal::Violate(property) => system.checks(property),
-            Goal::Witness(_) => true,
+            Goal::Witness(_) => system.space().system().number(*goal).is_some(),
             Goal::Lose(_) => checks == Checks::Progress,
             _ => unreachable!("a new variant needs an arm here"),
         };

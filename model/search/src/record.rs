@@ -78,6 +78,7 @@ fn assemble(
     let path: Vec<Action> = steps.iter().map(|step| step.action).collect();
     let mut header = Header::new(purpose.scenario, system.scope().bounds_for(&path));
     header.wrong_disks = system.scope().wrong_disks;
+    header.elections = system.scope().elections;
     if ![PLAIN, FULL_KLOG].contains(&system.protocol.name.as_str()) {
         header.protocol.clone_from(&system.protocol.name);
     }

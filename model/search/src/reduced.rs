@@ -188,6 +188,7 @@ fn has_choice(leader: Option<Node>, action: Action) -> bool {
         | Known::Reassign { .. }
         | Known::Send { .. }
         | Known::CompleteReassignment
+        | Known::ForceElection { .. }
         | Known::AlterDisk { .. }
         | Known::Object { .. }
         | Known::ReportRecords { .. }

@@ -388,7 +388,7 @@ impl<'a> Walk<'a> {
     pub fn new(system: &'a System) -> Self {
         let space = system.space();
         let here = space.start();
-        let budgets = Budgets::of(&system.bounds).with_wrong_disks(system.scope().wrong_disks);
+        let budgets = Budgets::without_total(&system.scope());
         Self { space, worker: space.worker(), next: here.clone(), here, budgets }
     }
 

@@ -99,7 +99,15 @@ pub struct Reach {
 impl Default for Reach {
     fn default() -> Self {
         let actions = vec![0; ActionKind::ALL.len()];
-        Self { walks: 0, committing: 0, excused: 0, actions, longest: 0, failures: 0, leader_epoch: 0 }
+        Self {
+            walks: 0,
+            committing: 0,
+            excused: 0,
+            actions,
+            longest: 0,
+            failures: 0,
+            leader_epoch: 0,
+        }
     }
 }
 
@@ -281,7 +289,12 @@ impl Walks {
 
 /// Takes one walk from the initial state, which is as long as the budgets and `longest` allow.
 pub fn wander(system: &System, seed: u64, longest: usize) -> Vec<Action> {
-    Batch::new(system, 0, longest, Random::new(seed, 0)).wander()
+    wander_on(system, &[], seed, longest)
+}
+
+/// Like [`wander`], but first takes the steps of a script that are enabled.
+pub fn wander_on(system: &System, script: &[Action], seed: u64, longest: usize) -> Vec<Action> {
+    Batch::new(system, 0, longest, Random::new(seed, 0)).wander(script)
 }
 
 /// Whether a few walks meet a step in which the protocol's faults and rules make a difference.

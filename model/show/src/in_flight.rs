@@ -225,6 +225,7 @@ fn route(action: Action) -> (Node, Option<(Node, Connection, Kind)>) {
         | Known::StepDown
         | Known::Reassign { .. }
         | Known::ElectByLogs
+        | Known::ForceElection { .. }
         | Known::CompleteReassignment
         | Known::AlterDisk { .. }
         | Known::Object { .. }

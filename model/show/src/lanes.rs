@@ -356,11 +356,15 @@ mod tests {
                 }
             }
             assert_eq!(scene.text().matches(", committed here").count(), missing, "{file}");
-            let mut offsets: Vec<u8> = scene.history.losses().map(|it| it.0.offset).collect();
-            offsets.sort_unstable();
-            offsets.dedup();
-            assert_eq!(svg.matches("class=\"lost\"").count(), offsets.len(), "{file}: {svg}");
-            (count, lost) = (count + missing, lost + offsets.len());
+            // Without a leader, each loss is marked at the broker that led when it happened.
+            let leader = cluster.nodes().find(|node| cluster.leads_now(*node));
+            let losses = scene.history.losses();
+            let mut cells: Vec<_> =
+                losses.map(|(loss, _)| (leader.unwrap_or(loss.leader), loss.offset)).collect();
+            cells.sort_unstable();
+            cells.dedup();
+            assert_eq!(svg.matches("class=\"lost\"").count(), cells.len(), "{file}: {svg}");
+            (count, lost) = (count + missing, lost + cells.len());
         });
         assert!(count > 100 && lost > 10, "{count} missing records, {lost} lost");
     }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use klog_protocol::Protocol;
 use klog_protocol::fault::{Detection, Fault};
+use klog_search::system::network;
+use klog_terms::Elections;
 use klog_terms::bounds::Bounds;
 use klog_terms::progress::Progress;
 use klog_terms::property::{Kind, Property};
@@ -36,6 +38,8 @@ pub struct Entry {
     pub row: &'static str,
     /// A script's budget of wrong disks. A search has that of its scenario.
     pub(crate) wrong_disks: Option<u8>,
+    /// A script's kept starts and forced elections.
+    pub(crate) elections: Elections,
 }
 
 /// A recorded trace with its file name.
@@ -119,10 +123,11 @@ const TRACES_PER_WITNESS: usize = 3;
 /// Lists every path that is recorded in the repository.
 pub fn catalogue() -> Vec<Entry> {
     let mut entries = Vec::new();
+    let elections = Elections::USUAL;
     for (name, scenario, protocol, goal) in searched() {
         let (name, row) = (name.to_owned(), goal.row().0);
         let path = PathSource::Search;
-        entries.push(Entry { name, scenario, path, protocol, row, wrong_disks: None });
+        entries.push(Entry { name, scenario, path, protocol, row, wrong_disks: None, elections });
     }
     for (scenario, wrong_disks, scripts) in [
         ("script", None, scripts::scripts()),
@@ -132,8 +137,29 @@ pub fn catalogue() -> Vec<Entry> {
     ] {
         for (name, protocol, row, bounds, script) in scripts {
             let path = PathSource::Script(bounds, script);
-            entries.push(Entry { name: name.into(), scenario, path, protocol, row, wrong_disks });
+            entries.push(Entry {
+                name: name.into(),
+                scenario,
+                path,
+                protocol,
+                row,
+                wrong_disks,
+                elections,
+            });
         }
+    }
+    for (elections, (name, protocol, row, bounds, script)) in scripts::old_clusters() {
+        let (name, path) = (name.into(), PathSource::Script(bounds, script));
+        let wrong_disks = Some(0);
+        entries.push(Entry {
+            name,
+            scenario: "script",
+            path,
+            protocol,
+            row,
+            wrong_disks,
+            elections,
+        });
     }
     let mut recorded: BTreeMap<Witness, usize> = BTreeMap::new();
     let is_small = |scenario: &Scenario| scenario.suite == Suite::Ci;
@@ -154,6 +180,7 @@ pub fn catalogue() -> Vec<Entry> {
                 protocol: Protocol::plain(),
                 row: witness.id(),
                 wrong_disks: None,
+                elections,
             };
             let is_first = *times == 1 && scenario.suite == Suite::Ci;
             if is_first && RuleSet::KLOG.within(&scenario.bounds).has_safeguards() {
@@ -194,6 +221,19 @@ fn extend_to_divergence(system: &System, progress: Progress, path: &mut Vec<Acti
     }
 }
 
+/// Counts the records wherever a script has a broker apply all its metadata.
+fn spelled_out(system: &System, script: &[Action]) -> Vec<Action> {
+    let mut path = script.to_vec();
+    let mut state = system.initial();
+    for action in &mut path {
+        if let Action::ApplyMetadata { broker, records: records @ scripts::ALL_RECORDS } = action {
+            *records = network::unread(&state, *broker).count() as u8;
+        }
+        state = system.step(&state, *action).row;
+    }
+    path
+}
+
 fn shortest_path(system: &Arc<System>, row: &str) -> Option<Vec<Action>> {
     let goal = Goal::of(row)?;
     let mut path = search(system, Some(goal), &Limits::default()).path(goal)?.clone();
@@ -208,7 +248,10 @@ impl Entry {
     pub fn record(&self) -> Option<Vec<TraceFile>> {
         let (scope, path) = match &self.path {
             PathSource::Script(bounds, script) => {
-                (Scope::from(bounds.clone()).with_wrong_disks(self.wrong_disks), script.clone())
+                let scope = Scope::from(bounds.clone()).with_wrong_disks(self.wrong_disks);
+                let scope = scope.with_elections(self.elections);
+                let path = spelled_out(&System::new(self.protocol.clone(), scope.clone()), script);
+                (scope, path)
             }
             PathSource::Search => {
                 let scope = scenario::by_name(self.scenario)?.scope();

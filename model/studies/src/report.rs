@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use klog_terms::Action;
+use klog_terms::Elections;
 use klog_terms::acks::weak_acks;
 use klog_terms::bounds::Bounds;
 use klog_terms::property::{Kind, Property};
@@ -111,6 +112,9 @@ pub struct Report {
     /// The budget of disks that go wrong unnoticed (`--wrong-disks`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wrong_disks: Option<u8>,
+    /// The values of `--kept-starts` and `--forced-elections`, unless both are the default.
+    #[serde(skip_serializing_if = "Elections::are_usual")]
+    pub elections: Elections,
     /// Whether symmetry reduction was applied (`--symmetry`).
     pub symmetry: bool,
     /// Whether the search kept sets of states. If so, `generated`, `depth` and `actions` are lower
@@ -188,8 +192,17 @@ impl Report {
         properties: Vec<Row>,
         started: Instant,
     ) -> Self {
-        let Subject { scenario, protocol, faults, added, bounds, failures, wrong_disks, .. } =
-            subject;
+        let Subject {
+            scenario,
+            protocol,
+            faults,
+            added,
+            bounds,
+            failures,
+            wrong_disks,
+            elections,
+            ..
+        } = subject;
         let counts = |names: &[&'static str], counts: &[u64]| -> Counts {
             names.iter().copied().zip(counts.iter().copied()).collect()
         };
@@ -201,6 +214,7 @@ impl Report {
             bounds,
             failures,
             wrong_disks,
+            elections,
             symmetry: false,
             symbolic: false,
             walks: None,
@@ -234,7 +248,8 @@ impl Report {
     /// What the search covered; `None` for a TLA+ module.
     pub fn scope(&self) -> Option<Scope> {
         let RunBounds::Scenario(bounds) = &self.bounds else { return None };
-        Some(Scope::new(bounds.clone(), self.failures).with_wrong_disks(self.wrong_disks))
+        let scope = Scope::new(bounds.clone(), self.failures);
+        Some(scope.with_wrong_disks(self.wrong_disks).with_elections(self.elections))
     }
 
     /// Whether every row that has an expected result shows that result.

@@ -8,7 +8,7 @@ use klog_protocol::fault::Fault;
 use klog_terms::bounds::{Bounds, Interleaving};
 use klog_terms::property::Property;
 use klog_terms::witness::Witness;
-use klog_terms::{Acks, Action, Connection};
+use klog_terms::{Acks, Action, Connection, Elections};
 
 /// A script's name, its protocol, the property that it violates, its bounds and its steps.
 pub type Script = (&'static str, Protocol, &'static str, Bounds, Vec<Action>);
@@ -128,6 +128,83 @@ pub(crate) fn wrong_disks() -> Vec<Script> {
             old_tail(&[]),
         ),
     ]
+}
+
+/// The two losses of metadata version 4, each with the bounds on elections that it needs.
+pub(crate) fn old_clusters() -> Vec<(Elections, Script)> {
+    let script = |name, bounds, steps| {
+        let protocol = Protocol::klog_with(&[Fault::ForgottenEpochStart]);
+        (name, protocol, Property::OneCopySuffices.id(), bounds, steps)
+    };
+    let outage = Bounds { acks: vec![Acks::Leader, Acks::All], power_losses: 1, ..Bounds::NOTHING };
+    let moving = Bounds { brokers: 3, records: 2, moves: 4, lag_checks: 1, ..outage.clone() };
+    let fencing = Bounds { records: 3, fences: 3, deletions: 1, ..outage };
+    vec![
+        (Elections::USUAL.keeping(1), script("forgotten-epoch-start", moving, forgotten_start())),
+        (Elections::USUAL.forcing(2), script("forced-election-undone", fencing, forced_twice())),
+    ]
+}
+
+/// Rule EP4: broker 3 leads without a record, and tells broker 2 to truncate it. After two more
+/// elections that start is forgotten, so broker 1 brings the record back and commits it.
+fn forgotten_start() -> Vec<Action> {
+    let mut steps =
+        vec![produce(1, Acks::All), fetch(2, 1), response(1, 2), Action::Move { to: 3 }];
+    steps.extend(begins_to_lead(3));
+    steps.extend([produce(3, Acks::All), catch_up(2), fetch(2, 3)]);
+    steps.extend([Action::Move { to: 2 }, Action::Move { to: 3 }, catch_up(3), begin(3)]);
+    steps.push(Action::Move { to: 1 });
+    steps.extend(begins_to_lead(1));
+    steps.extend([
+        Action::LagCheck { broker: 1 },
+        Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
+        Action::DeliverAlterPartitionAnswer { to: 1 },
+        Action::PowerLoss { broker: 1, keep: 0 },
+        response(3, 2),
+    ]);
+    steps
+}
+
+/// Rule EP6: an operator forces the empty broker 2, which writes and deletes, and later broker 1,
+/// which serves its record again. Broker 1 then reboots, and loses nothing.
+fn forced_twice() -> Vec<Action> {
+    let replaces = |from, to| {
+        let [fence, unfence] =
+            [Action::FenceRunning { broker: from }, Action::Unfence { broker: to }];
+        [
+            [fence, catch_up(to), unfence, Action::ForceElection { to }].as_slice(),
+            &begins_to_lead(to),
+        ]
+        .concat()
+    };
+    let mut steps = vec![Action::FenceRunning { broker: 2 }, catch_up(1), produce(1, Acks::Leader)];
+    steps.extend(replaces(1, 2));
+    steps.extend([produce(2, Acks::Leader); 2]);
+    steps.push(Action::DeleteRecords { broker: 2, to: 1 });
+    steps.extend(replaces(2, 1));
+    steps.extend([
+        Action::PowerLoss { broker: 1, keep: 1 },
+        Action::Fence { broker: 1 },
+        Action::Restart { broker: 1 },
+        catch_up(1),
+        Action::Unfence { broker: 1 },
+        catch_up(2),
+        Action::Unfence { broker: 2 },
+        Action::ElectByLogs,
+    ]);
+    steps.extend(begins_to_lead(2));
+    steps
+}
+
+fn begins_to_lead(broker: u8) -> [Action; 3] {
+    [catch_up(broker), begin(broker), catch_up(broker)]
+}
+
+/// Stands for all metadata records that a broker has yet to apply.
+pub(crate) const ALL_RECORDS: u8 = u8::MAX;
+
+fn catch_up(broker: u8) -> Action {
+    apply(broker, ALL_RECORDS)
 }
 
 /// Rule EP3: broker 1 truncates a record, and another is committed in its place. Its disk then goes

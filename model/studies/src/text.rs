@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use klog_terms::Acks;
+use klog_terms::Elections;
 use klog_terms::bounds::{Bounds, Budget, Clock, Elr, Flush, Interleaving, Metadata, Unclean};
 
 use crate::report::{Audit, Outcome, Report, Row, RunBounds, WalkFigures};
@@ -291,10 +292,16 @@ pub fn bounds_text(report: &Report) -> String {
 /// Describes a search's bounds in words. If it has a total, single kinds are named only if they
 /// are required or have a lower limit.
 pub fn scope(scope: &Scope) -> String {
-    match scope.wrong_disks {
-        Some(most) => format!("{}, {}", budgets(scope), counted(most.into(), "wrong disks")),
-        None => budgets(scope),
+    let mut words = vec![budgets(scope)];
+    words.extend(scope.wrong_disks.map(|most| counted(most.into(), "wrong disks")));
+    let Elections { kept_starts, forced, .. } = scope.elections;
+    if kept_starts != Elections::USUAL.kept_starts {
+        words.push(counted(kept_starts.get().into(), "kept starts"));
     }
+    if forced > 0 {
+        words.push(counted(forced.into(), "forced elections"));
+    }
+    words.join(", ")
 }
 
 fn budgets(scope: &Scope) -> String {

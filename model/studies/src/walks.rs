@@ -53,7 +53,7 @@ fn size(scope: &Scope) -> impl Ord {
 fn needed_by_all(Finding { scope, paths }: &Finding) -> Scope {
     let each: Vec<Scope> = paths.iter().map(|(_, path)| needed_by(scope, path)).collect();
     let most = |kind| each.iter().map(|needed| needed.bounds.budget(kind)).max().unwrap_or(0);
-    Scope::from(scope.bounds.with_budgets(most)).with_wrong_disks(scope.wrong_disks)
+    scope.rebounded(scope.bounds.with_budgets(most))
 }
 
 fn row(goal: Goal, walked: &Walked) -> Row {

@@ -275,6 +275,39 @@ pub const FIGURES: &[Figure] = &[
         ..ANY_FAILURES
     },
     Figure {
+        name: "old clusters",
+        commands: &[
+            "check run --brokers 2 --failures 3 --min-isr 1 --kept-starts 1 \
+             --forced-elections 1",
+            "check run --brokers 2 --failures 3 --min-isr 2 --kept-starts 1 \
+             --forced-elections 1",
+            "check run --brokers 3 --failures 2 --min-isr 1 --kept-starts 1 \
+             --forced-elections 1",
+            "check run --brokers 3 --failures 2 --min-isr 2 --kept-starts 1 \
+             --forced-elections 1",
+            "check run --brokers 2 --failures 3 --min-isr 1 --kept-starts 2 \
+             --forced-elections 1",
+            "check run --brokers 2 --failures 3 --min-isr 2 --kept-starts 2 \
+             --forced-elections 1",
+            "check run --brokers 3 --failures 2 --min-isr 1 --kept-starts 2 \
+             --forced-elections 1",
+            "check run --brokers 3 --failures 2 --min-isr 2 --kept-starts 2 \
+             --forced-elections 1",
+        ],
+        table: Some(Table {
+            list: "",
+            columns: &[
+                ("kept starts", "/first/elections/kept_starts"),
+                ("brokers", "/first/bounds/brokers"),
+                ("failures", "/first/failures"),
+                ("min ISR", "/first/bounds/min_isr"),
+                ("states", "/states"),
+            ],
+            sums: false,
+        }),
+        ..ANY_FAILURES
+    },
+    Figure {
         name: "one-copy-suffices",
         commands: &[
             "check run --brokers 3 --min-isr 2 --records 2 --crashes 3 --power-losses 0 \

@@ -201,6 +201,7 @@ pub fn rules_of(action: Action) -> &'static str {
         Known::DeliverFetchAnswer { .. } | Known::Truncate { .. } => "Q1 to Q7, T3 to T7, OOR",
         Known::ApplyMetadata { .. } => "L1 to L5, M1 to M6, H5",
         Known::ElectByLogs => "Y2 to Y7",
+        Known::ForceElection { .. } => "Y8",
         Known::CompleteReassignment => "J12",
         Known::AlterDisk { .. } | Known::Object { .. } | Known::ReportRecords { .. } => "W1 to W5",
         Known::BeginEpoch { .. } => "EP1",

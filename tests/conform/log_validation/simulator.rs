@@ -475,6 +475,7 @@ impl Simulation {
             | Known::Reassign { .. }
             | Known::Send { .. }
             | Known::ElectByLogs
+            | Known::ForceElection { .. }
             | Known::CompleteReassignment
             | Known::AlterDisk { .. }
             | Known::Object { .. }

@@ -384,6 +384,7 @@ fn inputs<'a>(
         | Known::ControllerFailover
         | Known::AskOldController { .. }
         | Known::ElectByLogs
+        | Known::ForceElection { .. }
         | Known::CompleteReassignment
         | Known::StepDown => Some(Vec::new()),
         // `Input` has no variant for the other actions, such as a truncation in a step of its own,

@@ -39,6 +39,7 @@ use klog::storage::disk::{Disk, DiskError};
 use klog::storage::log::{Log, LogConfig, LogError};
 use klog::types::{BrokerEpoch, BrokerId, Offset};
 use klog::wire::TopicId;
+use klog_terms::Elections;
 use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::bounds::{self, Bounds, Interleaving};
 use klog_terms::known::Known;
@@ -77,6 +78,8 @@ pub struct Cluster<D: Storage> {
     rule_set: RuleSet,
     /// How many more disks may go wrong.
     wrong_disks: u8,
+    /// How many more elections an operator may force.
+    forced_elections: u8,
     network: Network,
     /// Messages that the model discarded as stale, and that could still arrive.
     stale: Vec<(Connection, SharedMessage)>,
@@ -130,7 +133,12 @@ impl<D: Storage> Cluster<D> {
     /// distinguish a crash from a power loss. A trace before format 4 may need metadata version 2.
     pub fn for_trace(trace: &Trace) -> Result<Self, AdapterError> {
         let wrong_disks = trace.header.wrong_disks.unwrap_or(0);
-        Self::under(RuleSet::of(trace), &trace.header.bounds, wrong_disks)
+        Self::with_elections(
+            RuleSet::of(trace),
+            &trace.header.bounds,
+            wrong_disks,
+            trace.header.elections,
+        )
     }
 
     /// Like [`Self::new`], with these rules and a budget of wrong disks.
@@ -138,6 +146,16 @@ impl<D: Storage> Cluster<D> {
         rule_set: RuleSet,
         bounds: &Bounds,
         wrong_disks: u8,
+    ) -> Result<Self, AdapterError> {
+        Self::with_elections(rule_set, bounds, wrong_disks, Elections::USUAL)
+    }
+
+    /// Like [`Self::under`], with this number of kept starts and budget of forced elections.
+    pub fn with_elections(
+        rule_set: RuleSet,
+        bounds: &Bounds,
+        wrong_disks: u8,
+        elections: Elections,
     ) -> Result<Self, AdapterError> {
         let rule_set = rule_set.within(bounds);
         let &Bounds { brokers, min_isr, interleaving, elr, unclean, clock, .. } = bounds;
@@ -165,6 +183,12 @@ impl<D: Storage> Cluster<D> {
         if rule_set.has_epoch_starts() {
             controller = controller.with_epoch_starts();
         }
+        if rule_set.has_epoch_starts() && rule_set.metadata >= MetadataVersion::V5 {
+            // The usual number is the code's own, so that a replay compares it with the model's.
+            let is_usual = elections.kept_starts == Elections::USUAL.kept_starts;
+            let kept = if is_usual { klog::controller::KEPT_STARTS } else { elections.kept_starts };
+            controller = controller.with_kept_starts(kept);
+        }
         for spare in (1..=brokers).skip(bounds.replicas().into()) {
             let (broker, epoch) = (BrokerId(spare.into()), BrokerEpoch(spare.into()));
             let register = ControllerInput::Register { broker, clean_shutdown: None };
@@ -180,6 +204,7 @@ impl<D: Storage> Cluster<D> {
             interleaving,
             rule_set,
             wrong_disks,
+            forced_elections: elections.forced,
             network: Network::default(),
             stale: Vec::new(),
             clients: Shared::new(Clients::new()),
@@ -263,6 +288,7 @@ impl<D: Storage> Cluster<D> {
                 self.apply_metadata(broker, records, output)
             }
             Known::ElectByLogs => self.recover(),
+            Known::ForceElection { to } => self.force_election(to),
             Known::LagCheck { broker } | Known::Tick { broker } => {
                 self.time.check(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)

@@ -110,6 +110,7 @@ const ALLOWED: &[(&str, Kind, &[&str])] = &[
             "klog-sim",
             "klog-studies",
             "klog-terms",
+            "levelwise",
         ],
     ),
     ("klog-programs", Kind::Normal, &["klog", "klog-check", "klog-conform"]),

@@ -40,6 +40,7 @@ mod log_validation;
 mod losses;
 mod mutated;
 mod narration;
+mod old_clusters;
 mod own_rules;
 mod process;
 mod proof;

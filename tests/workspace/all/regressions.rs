@@ -137,6 +137,14 @@ pub const REGRESSIONS: &[Regression] = &[
         likely_seed: Some(1088),
         episode: "everything",
     },
+    // Seeds find this one together with the fault that forgets a start: see `mutants.rs`.
+    Regression {
+        fault: "log-ends-in-a-gap",
+        script: end_a_log_within_a_batch,
+        symptom: "a follower stops at offset",
+        likely_seed: None,
+        episode: "everything",
+    },
 ];
 
 impl Regression {
@@ -244,6 +252,30 @@ fn open_a_log_with_an_unwritten_sector(sector: usize) -> Result<(), String> {
     let intact = Offset((hole / batch.len()) as u64);
     if end != intact {
         return Err(format!("the log ends at offset {end}, not at {intact}"));
+    }
+    Ok(())
+}
+
+/// An epoch starts within a batch of its leader. A follower that copies the leader's batches must
+/// still reach that start, or else it never joins the ISR (rules E1, G1).
+fn end_a_log_within_a_batch(case: usize) -> Result<(), String> {
+    let epoch_start = Offset([11, 19, 21, 29][case]);
+    let folder = tempfile::tempdir().expect("a folder");
+    let (mut dirs, _) = LogDirs::open(&[folder.path().into()], &Options::default()).expect("logs");
+    let mut log = dirs.create(&("orders".to_owned(), 0), TopicId([7; 16])).expect("a log");
+
+    let records = [(); 10].map(|()| NewRecord { value: Some(b"x"), ..NewRecord::default() });
+    let mut batch = batch::build(&records).expect("a batch");
+    for base in [0, 10, 20] {
+        batch::stamp(&mut batch, Offset(base), Epoch(0));
+        log.append_follower(&batch).expect("room");
+    }
+    log.end_at(epoch_start).expect("room");
+
+    let batches = log.batches(log.start(), log.leo()).expect("a readable log");
+    let copied = batches.last().expect("the first batch remains").next;
+    if copied != epoch_start {
+        return Err(format!("a follower stops at offset {copied}, not at {epoch_start}"));
     }
     Ok(())
 }

@@ -208,7 +208,10 @@ const SMALL: [(&str, &str); 4] = [
 #[test]
 #[ignore = "slow"]
 fn the_slow_figures_can_be_measured_at_a_small_size() {
+    // A forced election takes two failures.
+    let forcing = [SMALL[0], ("--failures 3", "--failures 2"), ("--min", "--records 1 --min")];
     for (name, changes, count) in [
+        ("old clusters", &forcing[..], "/7/first/elections/kept_starts"),
         ("run --failures", &SMALL[..], "/3/states"),
         ("one-copy-suffices", &SMALL, "/3/states"),
         ("edges --failures", &SMALL, "/1/steps"),

@@ -2,7 +2,7 @@
 //! slow ones need the build in which the proof is optimised.
 
 use klog_check::names;
-use klog_check::prove::{KLOG, PLAIN, changes, models_of_every_step, spec, spec_of};
+use klog_check::prove::{KLOG, PLAIN, UNTIED_STEP, changes, models_of_every_step, spec, spec_of};
 use klog_proof::spec::Spec;
 use klog_proof::tie::{Mismatch, Tie, tie};
 use klog_protocol::Protocol;
@@ -33,7 +33,8 @@ fn the_models_edges_are_proved_steps_and_take_every_one() {
     let ties =
         models_of_every_step().into_iter().map(|(name, model)| tie(&KLOG, &model).expect(name));
     let total = ties.fold(Tie::default(), Tie::and);
-    assert_eq!(total.taken, KLOG.possible_steps().map(|step| step.name).collect());
+    let steps = KLOG.possible_steps().map(|step| step.name);
+    assert_eq!(total.taken, steps.filter(|step| *step != UNTIED_STEP).collect());
     assert_eq!(total.left_out, [].into());
 }
 

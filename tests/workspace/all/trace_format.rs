@@ -83,9 +83,9 @@ fn errors_name_the_line_and_the_remedy() {
     let unknown = text.replacen("\"step\":1", "\"colour\":1,\"step\":1", 1);
     let message = error(&unknown);
     assert!(message.starts_with("line 3, column 9: unknown field `colour`"), "{message}");
-    let version = error(&text.replace("\"version\":1", "\"version\":6"));
+    let version = error(&text.replace("\"version\":1", "\"version\":7"));
     assert!(
-        version.starts_with("line 1: version 6, this program reads versions 1 to 5"),
+        version.starts_with("line 1: version 7, this program reads versions 1 to 6"),
         "{version}"
     );
     let format = error(&text.replace("klog-trace", "other"));
@@ -143,6 +143,7 @@ fn the_kind_in_json_is_the_kind_in_the_table() {
         Action::BeginEpoch { broker: 1 },
         Action::Snapshot { broker: 1 },
         Action::RollBack { broker: 1, end: 0 },
+        Action::ForceElection { to: 1 },
     ];
     assert_eq!(samples.len(), Action::kinds().len());
     for (index, action) in samples.iter().enumerate() {

@@ -10,7 +10,7 @@ use klog_replay::replay::{StaleCheck, replay};
 use klog_search::record::{Purpose, record};
 use klog_search::system::System;
 use klog_search::walks::{Sizes, wander};
-use klog_terms::Action;
+use klog_terms::{Action, Elections};
 
 /// The most steps of a walk.
 const LENGTH: usize = 250;
@@ -33,6 +33,7 @@ pub fn check(
     tally: &mut Tally,
 ) -> Result<(), String> {
     let scope = Sizes::LONG.draw(seed, &|bounds| bounds, &[None]).remove(0);
+    let scope = scope.with_elections(elections(seed));
     let system = System::new(protocol.clone(), scope.clone());
     let walk = |number| wander(&system, seed << 20 | number, LENGTH);
     let paths: Vec<Vec<Action>> = (0..walks).map(walk).collect();
@@ -57,4 +58,14 @@ pub fn check(
         }
     }
     Ok(())
+}
+
+/// Most clusters keep few epoch starts, and half of them have an operator who forces elections.
+fn elections(seed: u64) -> Elections {
+    match seed % 4 {
+        0 => Elections::USUAL.keeping(1),
+        1 => Elections::USUAL.keeping(1).forcing(2),
+        2 => Elections::USUAL.keeping(2).forcing(2),
+        _ => Elections::USUAL,
+    }
 }

@@ -14,7 +14,10 @@ use crate::view::{ClusterView, World};
 pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     let ghost = world.ghost();
     let may_elect_any = ghost.unclean && world.policy().unclean == Unclean::Allowed;
-    let mut promised = ghost.surviving().filter(|record| !may_elect_any || ghost.covers(*record));
+    let mut promised = ghost.surviving().filter(|record| match ghost.choice {
+        Some(_) => ghost.is_kept_by_choice(*record),
+        None => !may_elect_any || ghost.covers(*record),
+    });
     promised.find(|&record| {
         let has = |n: Node| ghost.has_copy(world.broker(n), record);
         let is_settled = |n: Node| world.controller().image.is_settled_replica(n);

@@ -185,6 +185,9 @@ pub enum Action {
     /// The disk of a broker that is down goes back to its snapshot, if it has one, and keeps only
     /// the records below `end`. With an `end` of 0 it is as empty as a new disk.
     RollBack { broker: Node, end: u8 },
+    /// An operator forces an election when only this broker's log report has arrived, and accepts
+    /// the loss of whatever that log lacks (rule Y8).
+    ForceElection { to: Node },
 }
 
 impl Action {
@@ -240,6 +243,7 @@ impl Action {
             | Self::DeliverAlterPartitionAnswer { to: one }
             | Self::AskOldController { from: one }
             | Self::Move { to: one }
+            | Self::ForceElection { to: one }
             | Self::Produce { broker: one, .. }
             | Self::Send { broker: one, .. }
             | Self::Verdict { broker: one }
@@ -362,6 +366,7 @@ impl fmt::Display for Action {
             Self::BeginEpoch { broker } => {
                 write!(f, "the controller records where b{broker}'s epoch starts")
             }
+            Self::ForceElection { to } => write!(f, "an operator forces the election of b{to}"),
             Self::Snapshot { broker } => write!(f, "a snapshot of b{broker}'s disk is taken"),
             Self::RollBack { broker, end } => {
                 write!(f, "b{broker}'s disk goes back to a log that ends at {end}")

@@ -378,6 +378,7 @@ impl Budget {
             | Action::AskOldController { .. }
             | Action::StepDown
             | Action::ElectByLogs
+            | Action::ForceElection { .. }
             | Action::CompleteReassignment
             | Action::AlterDisk { .. }
             | Action::Object { .. }

@@ -24,6 +24,7 @@ use crate::view::{BrokerView, EpochStart, Record};
 )]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct History {
     /// The latest leader epoch that began with an unclean election, or 0.
     pub unclean_epoch: u8,
@@ -39,6 +40,40 @@ pub struct History {
     /// The offsets below this one were deleted, and then written again after a loss (rule EP3).
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub reused: u8,
+    /// How far back the epoch starts reach.
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub horizon: Horizon<u8>,
+    /// Whether an unclean or forced election has chosen a leader whose epoch has no start yet
+    /// (rule EP6).
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_choice_pending: bool,
+}
+
+/// How far back the controller's epoch starts reach, in epochs of type `E` (rules EP4, EP5).
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "Horizon")]
+#[non_exhaustive]
+pub struct Horizon<E> {
+    /// A log whose last record has an earlier epoch than this is *outdated*.
+    pub oldest: E,
+    /// The exception: the last epoch of the log with which an unclean election reset the starts.
+    pub chosen: Option<E>,
+    /// The starts up to this epoch's are forgotten once every replica is in the ISR.
+    pub forgettable: Option<E>,
 }
 
 /// What a broker has learned of the [`History`].

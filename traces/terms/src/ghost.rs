@@ -4,6 +4,7 @@
 //! do. The model and a replay use the same code to update it from the observable effects of each
 //! step.
 
+mod choice;
 mod disks;
 mod guarantee;
 
@@ -16,6 +17,7 @@ use crate::known::ActionKind;
 use crate::message::{ClientResponse, Image};
 use crate::trace::CommittedRecord;
 use crate::view::{BrokerView, Policy, ProcessState, Record, World};
+pub use choice::Choice;
 pub use disks::Disks;
 use guarantee::Commit;
 pub use guarantee::Exemption;
@@ -83,6 +85,9 @@ pub struct Ghost {
     /// The history of wrong disks. It is kept only in runs with a budget of them.
     #[serde(default, skip_serializing_if = "crate::is_default")]
     pub disks: Disks,
+    /// What an operator chose in the latest unclean election, if that one was forced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub choice: Option<Choice>,
 }
 
 /// The history of an idempotent producer's batches, which reveals duplicates and gaps.
@@ -193,7 +198,9 @@ impl Ghost {
             it.has_gap |= value > 1 && !holds(old, value - 1);
         }
         ghost.epoch_shared |= shares;
+        let is_forced = matches!(action, Action::ForceElection { .. });
         let is_unclean = match new.leader.filter(|_| elects) {
+            Some(_) if is_forced => true,
             Some(_) if before.controller().dispute.is_some() => false,
             Some(leader) if action == Action::ElectByLogs => {
                 // A former leader that a reassignment has removed may still commit records, but the
@@ -209,12 +216,13 @@ impl Ghost {
         if is_unclean {
             ghost.unclean = true;
             ghost.excuse_before(new.leader_epoch);
-            let is_by_logs = action == Action::ElectByLogs;
-            ghost.exempt(if is_by_logs {
-                Exemption::ElectionByLogs
+            if action == Action::ElectByLogs {
+                ghost.exempt(Exemption::ElectionByLogs);
             } else {
-                Exemption::UncleanElection
-            });
+                ghost.exempt(Exemption::UncleanElection);
+                let forced = new.leader.filter(|_| is_forced);
+                ghost.choice = forced.map(|n| Choice::of(new.leader_epoch, after.broker(n)));
+            }
         }
         ghost.record_responses(before, after, action, responses);
         for n in after.nodes().filter(changed) {
@@ -298,7 +306,14 @@ impl Ghost {
                 continue;
             }
             let mut holders = before.nodes().filter(|n| has_copy(before, *n));
-            if let Some(reason) = holders.find_map(|holder| excuse(after, action, holder)) {
+            // The elected log may bring back a record that a leader before the election has told a
+            // follower to truncate. No rule can stop a response that is on its way.
+            let is_response = matches!(action, Action::DeliverFetchAnswer { .. });
+            let by_choice = (is_response && self.predates_choice(record.0))
+                .then_some(Exemption::UncleanElection);
+            if let Some(reason) =
+                holders.find_map(|holder| excuse(after, action, holder).or(by_choice))
+            {
                 self.surviving[usize::from(record.0)] = None;
                 self.exempt(reason);
             }
@@ -330,10 +345,11 @@ impl Ghost {
             if leads != old.leads() && epoch >= self.unclean_epoch {
                 self.inherit(view);
             }
+            self.commit_choice(epoch, view);
             for (offset, record) in upto(view.hw) {
                 let is_news = offset >= old.hw.into();
                 self.commit(offset as u8, *record, Commit { epoch, min_isr, is_news });
-                if world.policy().unclean == Unclean::Allowed {
+                if world.policy().unclean == Unclean::Allowed || self.choice.is_some() {
                     self.forget_replaced(offset as u8);
                 }
                 self.note_copy(offset as u8, *record);
@@ -440,6 +456,7 @@ fn always_affects_ghost(action: Action) -> bool {
         | ActionKind::Reassign
         | ActionKind::Send
         | ActionKind::ElectByLogs
+        | ActionKind::ForceElection
         | ActionKind::CompleteReassignment
         | ActionKind::AlterDisk
         | ActionKind::Object

@@ -99,4 +99,5 @@ actions! {
     "begin-epoch" BeginEpoch { broker: Node },
     "snapshot" Snapshot { broker: Node },
     "roll-back" RollBack { broker: Node, end: u8 },
+    "force-election" ForceElection { to: Node },
 }

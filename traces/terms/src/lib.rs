@@ -12,6 +12,7 @@ pub mod assignment;
 pub mod bounds;
 pub mod checks;
 pub mod diff;
+mod elections;
 #[cfg(test)]
 mod fixture;
 pub mod ghost;
@@ -30,6 +31,7 @@ pub mod witness;
 pub mod compat;
 
 pub use action::{Acks, Action, Connection};
+pub use elections::Elections;
 pub use ghost::Ghost;
 pub use message::{ClientResponse, Envelope, Image, Message};
 pub use trace::{Divergence, Expect, Header, Step, Trace, TraceError, check_header};

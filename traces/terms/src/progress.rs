@@ -8,6 +8,7 @@
 use std::sync::LazyLock;
 
 use crate::action::Node;
+use crate::ghost::Exemption;
 use crate::known::ActionKind;
 use crate::property::first_missing;
 use crate::view::{FollowerState, ProcessState, Role, Session, World};
@@ -108,6 +109,7 @@ impl Contribution {
             | ActionKind::Send
             | ActionKind::AlterDisk
             | ActionKind::ReportRecords
+            | ActionKind::ForceElection
             | ActionKind::Snapshot
             | ActionKind::RollBack => Self::Nothing,
         }
@@ -174,7 +176,8 @@ impl Progress {
 /// A protocol that does not always recover is exempt once the state is outside the guarantee, for
 /// example after an unclean election. It is also exempt if every member of the ISR and ELR has
 /// stopped uncleanly. After a wrong disk, only a partition whose logs must decide is exempt. So is
-/// one that has lost every record, since it waits for an operator (rule W3).
+/// one that may wait for an operator: it has lost every record (rule W3), or has lost a committed
+/// one while its logs may be outdated (rule EP5), or an operator has chosen before (rule EP6).
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
     if world.ghost().disks.is_any_wrong() {
@@ -185,6 +188,11 @@ fn must_settle<W: World>(world: &W) -> bool {
         && image.has_no_candidate()
         && world.nodes().all(|n| has_no_valid_record(world, n))
     {
+        return false;
+    }
+    let has_forgotten = image.history.is_some_and(|history| history.horizon.oldest > 0);
+    let may_be_outdated = has_forgotten && world.ghost().has_exempted(Exemption::LastCopyLostPower);
+    if image.has_no_candidate() && (may_be_outdated || world.ghost().choice.is_some()) {
         return false;
     }
     let mut members = image.isr.iter().chain(&image.elr);

@@ -609,11 +609,13 @@ properties! {
                 Some(Grounds::LogStart(start)) => deletable < Some(start),
                 objection => objection.is_some(),
             };
-            let broker = world.nodes().find(alarms)?;
-            (!world.ghost().disks.is_any_wrong()).then_some(Reason::FalseAlarm { broker })
+            let objection = world.nodes().find(alarms).map(|broker| Reason::FalseAlarm { broker });
+            let deposition = world.controller().dispute.map(|_| Reason::FalselyDeposed);
+            objection.or(deposition).filter(|_| !world.ghost().disks.is_any_wrong())
         },
         reasons: {
             FalseAlarm { broker: Node } => "b{broker} objects, although no disk is wrong",
+            FalselyDeposed => "the controller has deposed a leader, although no disk is wrong",
         },
     }
 
@@ -628,6 +630,28 @@ properties! {
         },
         reasons: {
             Misjudged => "the leader that was elected after an objection lacks a committed record",
+        },
+    }
+
+    ForcedChoiceStands {
+        id: "forced-choice-stands",
+        sentence: "after a forced election, no leader has an earlier record that the elected log \
+            lacked, until the next unclean election",
+        checked: Checked::OnRequest,
+        within_claim_only: false,
+        check: |world| {
+            let choice = world.ghost().choice.as_ref()?;
+            world.current_leaders().filter(|_| !world.ghost().disks.is_altered).find_map(|leader| {
+                let mut records = world.broker(leader).records();
+                let (offset, record) =
+                    records.find(|(at, record)| choice.has_given_up(*at, **record))?;
+                Some(Reason::ChoiceUndone { leader, offset: offset as u8, value: record.value })
+            })
+        },
+        reasons: {
+            ChoiceUndone { leader: Node, offset: u8, value: u8 } =>
+                "the operator gave up value {value} at offset {offset}, and the current leader \
+                 b{leader} has it again",
         },
     }
 }
@@ -723,7 +747,8 @@ pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Re
     let wrong_disks = world.controller().image.history.map(|_| world.ghost().disks.is_any_wrong());
     let applies = move |property: &Property| {
         let decided = wrong_disks.and_then(|is_wrong| property.applies_with(is_wrong.into()));
-        decided.unwrap_or(property.is_invariant())
+        // Without a forced election, that property holds trivially.
+        *property == Property::ForcedChoiceStands || decided.unwrap_or(property.is_invariant())
     };
     Property::all()
         .iter()

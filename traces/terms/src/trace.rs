@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::{Action, CONTROLLER, Connection, Node};
 use crate::bounds::Bounds;
+use crate::elections::Elections;
 use crate::message::{ClientResponse, Envelope, Image, Message};
 use crate::progress::Progress;
 use crate::property::{Kind, Property};
-use crate::view::{BrokerView, ClusterView, ControllerView, ProcessState, Role};
+use crate::view::{BrokerView, ClusterView, ControllerView, EpochStart, ProcessState, Role};
 use crate::witness::{Transition, Witness};
 
 /// The value of `format` in every header.
@@ -28,8 +29,11 @@ pub const RECOVERY_VERSION: u32 = 2;
 pub const LAST_KNOWN_ELR_VERSION: u32 = 3;
 /// The format version of a trace that depends on rules D8, J11, J12, T11, W1 to W7, Y9 or Z7.
 pub(crate) const SAFEGUARDS_VERSION: u32 = 4;
-/// The format version of a trace with rules EP1 to EP3, and the newest that this crate reads.
-pub const LATEST_VERSION: u32 = 5;
+/// The format version of a trace with rules EP1 to EP3.
+pub(crate) const STARTS_VERSION: u32 = 5;
+/// The format version of a trace that depends on rules EP4 to EP6, and the newest that this crate
+/// reads.
+pub const LATEST_VERSION: u32 = 6;
 
 /// How formats 1 and 2 write [`Action::ElectByLogs`].
 const FORMER_ELECTION: Action = Action::Tick { broker: CONTROLLER };
@@ -69,9 +73,9 @@ pub enum Expect {
 pub struct Header {
     /// Always `klog-trace`.
     pub format: String,
-    /// The format version. It is the highest that applies: 5 if the trace depends on the rules of
-    /// metadata version 4, 4 if on those of metadata version 3, 3 if the controller ever has a last
-    /// known ELR, 2 if the trace depends on klog's recovery rules, and otherwise 1.
+    /// The format version. It is the highest that applies: 6, 5 or 4 if the trace depends on the
+    /// rules of metadata version 5, 4 or 3, then 3 if the controller ever has a last known ELR, 2
+    /// if the trace depends on klog's recovery rules, and otherwise 1.
     pub version: u32,
     /// The protocol that the model ran, as in `check list protocols`. Without `wrong_disks`,
     /// `klog` stands for `plain-isr`.
@@ -86,6 +90,9 @@ pub struct Header {
     /// replicas check each other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wrong_disks: Option<u8>,
+    /// The number of kept epoch starts, and the budget of forced elections.
+    #[serde(default, skip_serializing_if = "Elections::are_usual")]
+    pub elections: Elections,
     /// The id of the property or witness that the trace is about.
     pub property: String,
     /// The result for `property` in this trace: `violated`, `witnessed` or `holds`.
@@ -115,6 +122,7 @@ impl Header {
             scenario: scenario.into(),
             bounds,
             wrong_disks: None,
+            elections: Elections::USUAL,
             property: Property::CommittedSurvives.id().into(),
             verdict: "holds".into(),
             expect: Expect::Conform,
@@ -311,8 +319,11 @@ impl Trace {
     /// The steps do not always show under which rules a reassignment was recorded, so the recorder
     /// asks for [`LATEST_VERSION`] in the header.
     pub fn needed_version(&self) -> u32 {
-        if self.header.version == LATEST_VERSION && self.header.has_safeguards() {
+        if self.header.version == LATEST_VERSION && self.meets_the_horizon() {
             return LATEST_VERSION;
+        }
+        if self.header.version >= STARTS_VERSION && self.header.has_safeguards() {
+            return STARTS_VERSION;
         }
         if self.header.version >= SAFEGUARDS_VERSION && self.meets_latest_rules() {
             return SAFEGUARDS_VERSION;
@@ -332,6 +343,24 @@ impl Trace {
             meets
         });
         if meets_recovery { RECOVERY_VERSION } else { VERSION }
+    }
+
+    /// Whether rules EP4 to EP6 can make a difference: after an unclean election, or when the
+    /// controller forgets a start or could.
+    pub(crate) fn meets_the_horizon(&self) -> bool {
+        let mut before: &[EpochStart] = &[];
+        let mut controllers = self.steps.iter().filter_map(|step| step.controller.as_ref());
+        let meets = controllers.any(|ControllerView { image, .. }| {
+            let starts = &image.epoch_starts[..];
+            let newest = starts.last().map_or(0, |start| start.offset);
+            let is_forgotten = |old: &EpochStart| old.offset < newest && !starts.contains(old);
+            let forgets = std::mem::replace(&mut before, starts).iter().any(is_forgotten);
+
+            let has_surplus = starts.len() > Elections::USUAL.kept_starts.get().into();
+            let was_unclean = image.history.is_some_and(|history| history.unclean_epoch > 0);
+            forgets || has_surplus || was_unclean
+        });
+        meets || !self.header.elections.are_usual()
     }
 
     fn meets_latest_rules(&self) -> bool {
@@ -396,6 +425,14 @@ impl Trace {
         }
         if self.header.version < LAST_KNOWN_ELR_VERSION && self.has_last_known_elr() {
             return fail(1, format!("a last known ELR needs version {LAST_KNOWN_ELR_VERSION}"));
+        }
+        let has_epoch_starts =
+            self.header.version == LATEST_VERSION && self.header.has_safeguards();
+        if !self.header.elections.are_usual() && !has_epoch_starts {
+            return fail(
+                1,
+                format!("`elections` needs version {LATEST_VERSION} and `wrong_disks`"),
+            );
         }
         if self.header.bounds.spares >= brokers {
             return fail(1, "a partition needs a broker that is not a spare".to_owned());

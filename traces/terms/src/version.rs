@@ -4,7 +4,9 @@
 //! disks, even of 0, stands for the safeguards. Only this file reads a header in that way.
 
 use crate::bounds::{Bounds, Elr};
-use crate::trace::{Header, LATEST_VERSION, RECOVERY_VERSION, SAFEGUARDS_VERSION, Trace, VERSION};
+use crate::trace::{
+    Header, LATEST_VERSION, RECOVERY_VERSION, SAFEGUARDS_VERSION, STARTS_VERSION, Trace, VERSION,
+};
 
 /// The name of the protocol that `klog serve` runs.
 pub const KLOG: &str = "klog";
@@ -37,9 +39,11 @@ pub enum MetadataVersion {
     V3,
     /// Adds rules EP1 to EP3 to the safeguards.
     V4,
+    /// Adds rules EP4 to EP6 to the safeguards.
+    V5,
 }
 
-/// When klog's two *safeguards* are in force: epoch starts (rules EP1 to EP3) and objections (rules
+/// When klog's two *safeguards* are in force: epoch starts (rules EP1 to EP6) and objections (rules
 /// W1 to W7). No other system has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -54,10 +58,10 @@ pub enum Safeguards {
 
 impl RuleSet {
     /// The rules that `klog serve` runs.
-    pub const KLOG: Self = Self { metadata: MetadataVersion::V4, safeguards: Safeguards::WithElr };
+    pub const KLOG: Self = Self { metadata: MetadataVersion::V5, safeguards: Safeguards::WithElr };
 
     /// The rules of `plain-isr`.
-    pub const PLAIN: Self = Self::plain_at(MetadataVersion::V4);
+    pub const PLAIN: Self = Self::plain_at(MetadataVersion::V5);
 
     /// The rules of a metadata version, without the safeguards.
     pub const fn plain_at(metadata: MetadataVersion) -> Self {
@@ -113,8 +117,11 @@ impl MetadataVersion {
         if trace.lacks_latest_rules() {
             return Self::V2;
         }
+        if trace.header.version < STARTS_VERSION && trace.header.has_safeguards() {
+            return Self::V3;
+        }
         let is_older = trace.header.version < LATEST_VERSION;
-        if is_older && trace.header.has_safeguards() { Self::V3 } else { Self::V4 }
+        if is_older && trace.meets_the_horizon() { Self::V4 } else { Self::V5 }
     }
 
     /// The format version to ask for when recording; see [`Trace::needed_version`].
@@ -122,7 +129,8 @@ impl MetadataVersion {
         match self {
             Self::V1 | Self::V2 => VERSION,
             Self::V3 => SAFEGUARDS_VERSION,
-            Self::V4 => LATEST_VERSION,
+            Self::V4 => STARTS_VERSION,
+            Self::V5 => LATEST_VERSION,
         }
     }
 }

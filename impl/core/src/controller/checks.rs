@@ -126,27 +126,25 @@ impl Controller {
     }
 
     /// Handles a replica's input. Returns false if the input was ignored, in which case nothing has
-    /// changed. Only an objection changes the image; the other inputs change [`Self::notice`].
+    /// changed. An input changes the image only if it deposes the leader, and otherwise changes
+    /// [`Self::notice`].
     pub fn check(&mut self, input: CheckInput, effects: &mut Vec<ControllerEffect>) -> bool {
         let counts = self.needs_check(input);
+        let partition_epoch = self.partition.partition_epoch;
         let Some(history) = self.history_mut().filter(|_| counts) else { return false };
         match input {
             CheckInput::AllowDeletion { below, .. } => history.deletable = Some(below),
             CheckInput::HasRecords { .. } => history.had_records = true,
             CheckInput::Restored { broker, .. } => self.note_restored(broker),
-            CheckInput::BeginEpoch { leader_epoch, log } => {
-                let starts = history.starts.as_mut().expect("a start is awaited");
-                starts.record(leader_epoch, log, history.deletable);
-                let reuses_offsets = starts.reused > Offset(0);
-                let safeguards = self.safeguards.as_mut().expect("it holds the history");
-                safeguards.had_unclean_election |= reuses_offsets; // Rule T11
-            }
-            CheckInput::Object(objection) => {
-                self.on_objection(objection);
-                self.update_recovery();
-                self.assert_invariants();
-                effects.push(ControllerEffect::Metadata(self.image()));
-            }
+            CheckInput::BeginEpoch { log, .. } => self.begin_epoch(log),
+            CheckInput::Object(objection) => self.on_objection(objection),
+        }
+
+        self.forget_needless_starts();
+        if self.partition.partition_epoch != partition_epoch {
+            self.update_recovery();
+            self.assert_invariants();
+            effects.push(ControllerEffect::Metadata(self.image()));
         }
         true
     }
@@ -198,18 +196,20 @@ impl Controller {
 
     /// Acts on a valid objection (rules W4, W5).
     fn on_objection(&mut self, objection: Objection) {
-        match objection.grounds {
-            Grounds::NewerEpoch(epoch) => self.skip_epochs(epoch),
+        let missing = match objection.grounds {
+            Grounds::NewerEpoch(epoch) => return self.skip_epochs(epoch),
             Grounds::Committed { epoch, hw } => {
-                let leader = self.partition.leader.expect("the objection is valid");
-                let record = MissingRecord { objector: objection.broker, epoch, hw };
-                self.open_dispute(Dispute::against(self, leader, Some(record)));
+                Some(MissingRecord { objector: objection.broker, epoch, hw })
             }
-            Grounds::LogStart(_) | Grounds::EmptyLog => {
-                let leader = self.partition.leader.expect("the objection is valid");
-                self.open_dispute(Dispute::against(self, leader, None));
-            }
-        }
+            Grounds::LogStart(_) | Grounds::EmptyLog => None,
+        };
+        self.depose_leader(missing);
+        self.distrust_starts();
+    }
+
+    pub(super) fn depose_leader(&mut self, missing: Option<MissingRecord>) {
+        let leader = self.partition.leader.expect("an input of its epoch counts");
+        self.open_dispute(Dispute::against(self, leader, missing));
     }
 
     /// Takes the claim of every replica, the leader included, to have all committed records.
@@ -217,7 +217,6 @@ impl Controller {
         let Some(history) = self.history_mut() else { return };
         history.dispute = Some(dispute);
         self.forget_logs();
-        self.forget_starts();
         let partition = &mut self.partition;
         partition.last_leader = partition.leader.take().or(partition.last_leader);
         partition.isr = BTreeSet::new();
@@ -235,7 +234,7 @@ impl Controller {
         self.partition.leader_epoch.0 = skip(known.0);
         self.partition.partition_epoch.0 = skip(self.partition.partition_epoch.0);
         self.forget_reports();
-        self.forget_starts();
+        self.distrust_starts();
     }
 
     /// Stops trusting this metadata, which may lack the latest changes (rule W9). Every broker is

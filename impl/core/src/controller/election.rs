@@ -1,9 +1,9 @@
-//! The election by logs (rules EP3, W6, W7). It follows an outage, an objection or a loss of
+//! The election by logs (rules EP3, EP5, W6, W7). It follows an outage, an objection or a loss of
 //! metadata. Any one log may be wrong, so the winner must have whatever another may have committed.
 
 use std::cmp::Reverse;
 
-use super::{Controller, LogEnd, LogReport};
+use super::{Controller, LogReport};
 use crate::types::{BrokerId, Epoch};
 
 impl Controller {
@@ -17,27 +17,50 @@ impl Controller {
         if logs.iter().any(|log| !log.epochs.is_empty()) {
             logs.retain(|log| !self.may_end_in_lost_history(log));
         }
+
+        let whole = |log: &LogReport| self.report_of(log.broker).expect("it has reported");
         let complete = logs
             .iter()
+            .filter(|log| !self.needs_operator(whole(log)))
             .filter(|log| dispute.has_missing_record(log))
             .filter(|log| logs.iter().all(|other| self.replaces(log, other)));
         if let Some(log) = complete.min_by_key(|log| (Reverse(log.leo), dispute.has_deposed(log))) {
             return Some((log.broker, true));
         }
+
         let rank = |log: &&LogReport| {
             let spares_all = logs.iter().all(|other| !self.has_lost_front(log, other));
-            Reverse((dispute.has_missing_record(log), spares_all, log.last_epoch(), log.leo))
+            let revived = self.needs_operator(whole(log)).then(|| whole(log).leo);
+            let has_record = dispute.has_missing_record(log);
+            Reverse((has_record, spares_all, log.last_epoch(), log.leo, revived))
         };
         Some((logs.iter().min_by_key(rank)?.broker, false))
     }
 
     /// The log without the records that a later leader has lacked (rule EP2).
     pub(super) fn valid_part(&self, log: &LogReport) -> LogReport {
-        let end = LogEnd { last_epoch: log.last_epoch(), leo: log.leo, hw: log.high_watermark() };
-        match self.epoch_starts().and_then(|starts| starts.valid_end(end)) {
-            Some(valid_end) => log.below(valid_end),
-            None => log.clone(),
+        let Some(starts) = self.epoch_starts() else { return log.clone() };
+        if starts.contradicts(log.end()) && !self.was_given_up(log) {
+            return log.clone();
         }
+        log.below(starts.divergence(log.end()))
+    }
+
+    /// Whether this log, as the leader's, could bring back what a leader has lacked (rule EP5).
+    fn needs_operator(&self, log: &LogReport) -> bool {
+        self.is_outdated(log) || self.was_given_up(log)
+    }
+
+    fn is_outdated(&self, log: &LogReport) -> bool {
+        self.epoch_starts().is_some_and(|starts| starts.is_outdated(log.last_epoch()))
+    }
+
+    /// Whether an unclean or forced election has given up records that this log knows to be
+    /// committed. Its high watermark is then no reason to doubt the starts (rule EP6).
+    fn was_given_up(&self, log: &LogReport) -> bool {
+        let Some(starts) = self.epoch_starts() else { return false };
+        let is_older = log.last_epoch().is_some_and(|epoch| epoch < self.unclean_epoch());
+        starts.horizon.is_some() && is_older && starts.contradicts(log.end())
     }
 
     /// Whether the log has no record to show which of two uses of its offsets it has deleted.
@@ -58,6 +81,10 @@ impl Controller {
             return false;
         }
         if log.continues(other) {
+            return true;
+        }
+        if self.is_outdated(other) && Some(last_epoch) < log.last_epoch() {
+            // The starts vouch for this log, so it has all that remains of earlier epochs.
             return true;
         }
         if last_epoch < self.unclean_epoch() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Controller, ControllerEffect, Election, Elr, UncleanElection};
+use super::{Controller, ControllerEffect, Election, Elr, LogEnd, UncleanElection};
 use crate::replica::{Replica, Role};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
 
@@ -51,7 +51,7 @@ pub enum Awaited {
     /// A log report from each of these replicas.
     AllOf(Vec<BrokerId>),
     /// An operator's decision, because the reports do not show which log is the committed one
-    /// (rules Y7, W7), or because all of them are empty (rule W3).
+    /// (rules Y7, W7, EP5), or because all of them are empty (rule W3).
     Operator,
 }
 
@@ -103,6 +103,10 @@ impl LogReport {
 
     pub(super) fn last_epoch(&self) -> Option<Epoch> {
         self.epochs.last().map(|it| it.0)
+    }
+
+    pub(super) fn end(&self) -> LogEnd {
+        LogEnd { last_epoch: self.last_epoch(), leo: self.leo, hw: self.high_watermark() }
     }
 
     pub(super) fn log_start(&self) -> Offset {
@@ -198,7 +202,8 @@ impl Controller {
         if let Some((leader, _)) = self.false_alarm() {
             return Some(leader);
         }
-        if !self.partition.elr.is_empty() || !self.unreported().is_empty() {
+        let awaits_replica = !self.partition.elr.is_empty() || !self.unreported().is_empty();
+        if awaits_replica || self.is_choice_pending() {
             return None;
         }
         let (leader, is_sure) = self.choice()?;
@@ -251,7 +256,7 @@ impl Controller {
         self.recovery.as_ref().is_some_and(|recovery| recovery.has_forked)
     }
 
-    fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
+    pub(super) fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
         self.recovery.as_ref()?.reports.get(&broker)
     }
 
@@ -297,6 +302,7 @@ impl Controller {
         recovery.has_forked &= partition.isr.len() < partition.replicas.len();
         recovery.reports.retain(|id, _| partition.leader.is_none() && self.is_active(*id));
         self.recovery = Some(recovery);
+        self.forget_needless_starts();
     }
 
     /// Forgets the former ISR members, whose logs may diverge from an uncleanly elected leader's

@@ -1,7 +1,10 @@
-//! The offset at which each leader epoch starts (rules EP1 to EP3).
+//! The offset at which each leader epoch starts (rules EP1 to EP6).
 //!
 //! No broker leads before the controller has recorded its start. So the controller can tell of any
 //! log how much of it is still part of the partition, and what a leader has lacked never returns.
+//! A log that is older than what the controller remembers leads only by an operator's choice.
+
+use std::num::NonZero;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,8 +12,8 @@ use super::Controller;
 use crate::replica::Replica;
 use crate::types::{Epoch, Offset};
 
-/// How many starts are kept. An election compares older logs by their own epochs (rule W7).
-const KEPT: usize = 32;
+/// How many starts `klog serve` keeps even if no replica needs them. A disk that goes back may.
+pub const KEPT_STARTS: NonZero<u8> = NonZero::new(32).expect("it is not 0");
 
 /// Where the log of an elected broker ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -34,6 +37,23 @@ pub struct EpochStarts {
     pub entries: Vec<(Epoch, Offset)>,
     /// Offsets below this one were deleted, and then written again after a loss.
     pub reused: Offset,
+    /// It is `None` below metadata version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub horizon: Option<Horizon>,
+}
+
+/// How far back the starts reach (rules EP4, EP5).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Horizon {
+    /// The number of starts that are never forgotten.
+    pub kept: NonZero<u8>,
+    /// The starts up to this epoch's are forgotten once every replica is in the ISR.
+    pub forgettable: Option<Epoch>,
+    /// The starts show where a log diverges if its last record has at least this epoch.
+    pub oldest: Epoch,
+    /// They also show it for this earlier epoch, in which the log of an unclean election ended.
+    pub chosen: Option<Epoch>,
 }
 
 impl LogEnd {
@@ -45,29 +65,58 @@ impl LogEnd {
     }
 }
 
+impl Horizon {
+    fn new(kept: NonZero<u8>) -> Self {
+        Self { kept, forgettable: None, oldest: Epoch(0), chosen: None }
+    }
+}
+
 impl EpochStarts {
-    /// Where a log diverges from the leaders after its last record (rule EP2). Returns `None` if
-    /// that is below its high watermark, since those leaders then lacked committed records.
-    pub(super) fn valid_end(&self, log: LogEnd) -> Option<Offset> {
-        let Some(last_epoch) = log.last_epoch else { return Some(log.leo) };
+    /// Where a log diverges from the leaders after its last record, as far as the starts show.
+    pub(super) fn divergence(&self, log: LogEnd) -> Offset {
+        let Some(last_epoch) = log.last_epoch else { return log.leo };
         let next = self.entries.iter().find(|(epoch, _)| *epoch > last_epoch);
-        let end = next.map_or(log.leo, |(_, start)| log.leo.min(*start));
-        (end >= log.hw).then_some(end)
+        next.map_or(log.leo, |(_, start)| log.leo.min(*start))
+    }
+
+    /// Whether a later leader has lacked a record that this log knows to be committed (rule EP2).
+    pub(super) fn contradicts(&self, log: LogEnd) -> bool {
+        self.divergence(log) < log.hw
+    }
+
+    /// Whether a log may diverge at a start that is forgotten (rule EP5).
+    pub(super) fn is_outdated(&self, last_epoch: Option<Epoch>) -> bool {
+        let Some((epoch, horizon)) = last_epoch.zip(self.horizon) else { return false };
+        epoch < horizon.oldest && last_epoch != horizon.chosen
     }
 
     /// Starts an epoch at the valid end of its leader's log (rule EP1).
-    pub(super) fn record(&mut self, epoch: Epoch, log: LogEnd, deletable: Option<Offset>) {
-        let valid_end = self.valid_end(log);
-        self.entries.retain(|(_, start)| Some(*start) < valid_end);
-        let start = valid_end.unwrap_or(log.leo);
+    fn record(&mut self, epoch: Epoch, log: LogEnd, deletable: Option<Offset>) {
+        let forks = self.contradicts(log) || self.is_outdated(log.last_epoch);
+        let start = if forks { log.leo } else { self.divergence(log) };
+        self.entries.retain(|(_, earlier)| !forks && *earlier < start);
         self.entries.push((epoch, start));
-        if self.entries.len() > KEPT {
-            self.entries.remove(0);
-        }
-        if let Some(deleted) = deletable.filter(|deleted| start < *deleted) {
+        self.begun = epoch;
+
+        // After a fork, the deleted offsets may hold other records than those that were deleted.
+        let replaces_history = forks && self.horizon.is_some();
+        if let Some(deleted) = deletable.filter(|deleted| start < *deleted || replaces_history) {
             self.reused = deleted;
         }
-        self.begun = epoch;
+
+        let Some(horizon) = &mut self.horizon else {
+            // Metadata version 4 forgets a start even if a replica needs it.
+            let surplus = self.entries.len().saturating_sub(KEPT_STARTS.get().into());
+            self.entries.drain(..surplus);
+            return;
+        };
+        if forks {
+            horizon.oldest = epoch;
+            horizon.chosen = log.last_epoch;
+        }
+        let surplus = self.entries.len().saturating_sub(horizon.kept.get().into());
+        let committed = self.entries[..surplus].iter().rfind(|(_, start)| *start < log.hw);
+        horizon.forgettable = committed.map(|(epoch, _)| *epoch);
     }
 
     pub(super) fn start_of(&self, epoch: Epoch) -> Option<Offset> {
@@ -84,9 +133,27 @@ impl Controller {
         let begun = self.partition.leader_epoch;
         let reused = self.deletable().filter(|_| self.has_forked()).unwrap_or_default();
         if let Some(history) = self.history_mut() {
-            history.starts.get_or_insert(EpochStarts { begun, entries: Vec::new(), reused });
+            history.starts.get_or_insert(EpochStarts { begun, reused, ..EpochStarts::default() });
         }
         self
+    }
+
+    /// Enables the rules of metadata version 5 as well as [`Self::with_epoch_starts`]. Beyond the
+    /// last `kept` starts, the controller forgets only those that no replica needs, and it elects
+    /// no log by itself that is older than what it remembers (rules EP4 to EP6). The rules are safe
+    /// for any number; `klog serve` keeps 32.
+    #[must_use]
+    pub fn with_kept_starts(self, kept: NonZero<u8>) -> Self {
+        let mut controller = self.with_epoch_starts();
+        if let Some(starts) = controller.epoch_starts_mut() {
+            let mut horizon = Horizon::new(kept);
+            // Metadata version 4 has not noted what it forgot.
+            if starts.entries.len() >= KEPT_STARTS.get().into() {
+                horizon.oldest = starts.entries[0].0;
+            }
+            starts.horizon.get_or_insert(horizon);
+        }
+        controller
     }
 
     /// It is `None` below metadata version 4.
@@ -103,10 +170,65 @@ impl Controller {
             && self.epoch_starts().is_some_and(|starts| starts.begun < epoch)
     }
 
-    /// Forgets the starts, because a leader's log or the metadata was wrong.
-    pub(super) fn forget_starts(&mut self) {
-        if let Some(starts) = self.history_mut().and_then(|history| history.starts.as_mut()) {
-            starts.entries.clear();
+    /// Whether the partition has had more epoch starts than it keeps in any case.
+    #[doc(hidden)]
+    pub fn has_outgrown_kept_starts(&self) -> bool {
+        let Some(EpochStarts { entries, horizon: Some(horizon), .. }) = self.epoch_starts() else {
+            return false;
+        };
+        let has_forgotten = horizon.oldest > Epoch(0) && horizon.chosen.is_none();
+        has_forgotten || entries.len() > horizon.kept.get().into()
+    }
+
+    /// Whether an unclean or forced election has chosen a leader whose epoch has no start yet. No
+    /// election by logs takes the place of that choice (rule EP6).
+    #[doc(hidden)]
+    pub fn is_choice_pending(&self) -> bool {
+        self.epoch_starts()
+            .is_some_and(|starts| starts.horizon.is_some() && starts.begun < self.unclean_epoch())
+    }
+
+    /// Records where the elected broker's epoch starts, or deposes that broker if nothing shows how
+    /// much of its log is valid (rules EP1, EP5).
+    pub(super) fn begin_epoch(&mut self, log: LogEnd) {
+        let (epoch, deletable) = (self.partition.leader_epoch, self.deletable());
+        let is_chosen = self.is_choice_pending();
+        let starts = self.epoch_starts_mut().expect("a start is awaited");
+        if starts.is_outdated(log.last_epoch) && !is_chosen {
+            return self.depose_leader(None);
         }
+
+        starts.record(epoch, log, deletable);
+        let reuses_offsets = starts.reused > Offset(0);
+        let safeguards = self.safeguards.as_mut().expect("it holds the history");
+        safeguards.had_unclean_election |= reuses_offsets; // Rule T11
+    }
+
+    /// Forgets the starts that no replica needs (rule EP4). A member of the ISR has every committed
+    /// record, so its log cannot diverge at a start below a high watermark.
+    pub(super) fn forget_needless_starts(&mut self) {
+        let is_isr_full = self.partition.isr.len() == self.partition.replicas.len();
+        if !is_isr_full || self.awaits_start() {
+            return;
+        }
+        let Some(starts) = self.epoch_starts_mut() else { return };
+        let Some(horizon) = &mut starts.horizon else { return };
+        let Some(last) = horizon.forgettable.take() else { return };
+
+        starts.entries.retain(|(epoch, _)| *epoch > last);
+        horizon.oldest = horizon.oldest.max(last);
+        horizon.chosen = None;
+    }
+
+    /// Forgets every start, because a leader's log or the metadata was wrong.
+    pub(super) fn distrust_starts(&mut self) {
+        if let Some(starts) = self.epoch_starts_mut() {
+            starts.entries.clear();
+            starts.horizon = starts.horizon.map(|horizon| Horizon::new(horizon.kept));
+        }
+    }
+
+    fn epoch_starts_mut(&mut self) -> Option<&mut EpochStarts> {
+        self.history_mut()?.starts.as_mut()
     }
 }

@@ -1,5 +1,6 @@
 //! The commands that exist from metadata version 3 on.
 
+use klog_host::Limit;
 use serde::{Deserialize, Serialize};
 
 use super::{Metadata, Purged};
@@ -97,9 +98,13 @@ impl Metadata {
     fn check(&mut self, id: PartitionId, input: CheckInput, witness: Option<&Witness>) {
         let (index, mut effects) = (self.index, Vec::new());
         let Some(controller) = self.controller(id) else { return };
-        if controller.check(input, &mut effects)
-            && let Some(witness) = witness
-        {
+        if !controller.check(input, &mut effects) {
+            return;
+        }
+        if matches!(input, CheckInput::BeginEpoch { .. }) {
+            Limit::KeptStarts.count_if(controller.has_outgrown_kept_starts());
+        }
+        if let Some(witness) = witness {
             witness.of(id).checked(index, input, &effects, controller);
         }
     }

@@ -7,12 +7,14 @@ use std::io;
 
 use serde::Serialize;
 
-use super::{Command, CommandV2, CommandV3, CommandV4, Metadata, Refusal, Reply, refuse};
+use super::{
+    Command, CommandV2, CommandV3, CommandV4, CommandV5, Metadata, Refusal, Reply, refuse,
+};
 use crate::types::ErrorCode;
 use crate::witness::Witness;
 
 /// The highest metadata version that this release supports.
-pub const LATEST_VERSION: u32 = 4;
+pub const LATEST_VERSION: u32 = 5;
 
 const WRAPPER: &str = "{\"metadata-version-";
 
@@ -56,6 +58,14 @@ impl Versioned for CommandV4 {
 
     fn needs(&self) -> u32 {
         3
+    }
+}
+
+impl Versioned for CommandV5 {
+    const VERSION: u32 = 5;
+
+    fn needs(&self) -> u32 {
+        4
     }
 }
 
@@ -128,9 +138,15 @@ impl Metadata {
             let applied = self.require(command.needs()).map(|()| self.apply_v3(command, witness));
             return Ok(applied.map(|()| Reply::Done));
         }
-        let command: CommandV4 = serde_json::from_slice(body).map_err(unknown)?;
+        if version == 4 {
+            let command: CommandV4 = serde_json::from_slice(body).map_err(unknown)?;
+            self.index = index;
+            let applied = self.require(command.needs()).map(|()| self.apply_v4(command, witness));
+            return Ok(applied.map(|()| Reply::Done));
+        }
+        let command: CommandV5 = serde_json::from_slice(body).map_err(unknown)?;
         self.index = index;
-        let applied = self.require(command.needs()).map(|()| self.apply_v4(command, witness));
+        let applied = self.require(command.needs()).map(|()| self.apply_v5(command, witness));
         Ok(applied.map(|()| Reply::Done))
     }
 

@@ -22,6 +22,7 @@ pub enum Cause {
     /// At least min ISR copies were lost, and no eligible replica had a surviving copy.
     MinIsrCopiesLostPower,
     UncleanElection,
+    ForcedElection,
     /// The last known leader was elected uncleanly. No setting disables this election.
     LastKnownLeader,
     Reassigned,
@@ -47,6 +48,7 @@ impl Cause {
             _ if is_by_disk && fate.copies.iter().any(lost_disk) => Self::WrongDisk,
             _ if is_by_power && fate.copies.iter().all(lost_power) => Self::EveryCopyLostPower,
             _ if view.ghost.lost_too_much() => Self::MinIsrCopiesLostPower,
+            _ if view.ghost.choice.is_some() => Self::ForcedElection,
             _ if view.ghost.unclean && view.policy.unclean == Unclean::Allowed => {
                 Self::UncleanElection
             }
@@ -65,6 +67,7 @@ impl Cause {
             Self::EveryCopyLostPower => "every copy lost power",
             Self::MinIsrCopiesLostPower => "min ISR copies lost power",
             Self::UncleanElection => "unclean election",
+            Self::ForcedElection => "forced election",
             Self::LastKnownLeader => "unclean election of the last known leader",
             Self::Reassigned => "reassigned to lost copies",
             Self::WrongDisk => "wrong disk",
@@ -87,6 +90,9 @@ impl Cause {
             }
             Self::UncleanElection => {
                 "No member of the ISR or ELR was available, so the election was unclean."
+            }
+            Self::ForcedElection => {
+                "An operator accepted a loss, and chose a log without the record."
             }
             Self::LastKnownLeader => {
                 "Every member of the ISR and ELR had crashed, so the controller elected the last \
@@ -111,6 +117,7 @@ impl Cause {
             Self::UncleanElection => {
                 "With unclean.leader.election.enable=false the controller waits longer."
             }
+            Self::ForcedElection => "Without `klog elect --accept-loss` the partition waits.",
             Self::LastKnownLeader | Self::Reassigned => {
                 "To prevent this, use more replicas or flush.messages=1."
             }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use klog_protocol::PLAIN;
 use klog_search::system::System;
-use klog_search::system::scope::Scope;
 use klog_studies::report::{Outcome, Report, Row, RunBounds, WalkFigures};
 use klog_studies::text::{self, counted};
 use klog_terms::acks::{Loss, weak_acks};
@@ -411,7 +410,7 @@ fn cause_of(run: &Report, row: &Row) -> Option<Cause> {
 
 /// Rebuilds the run's model. Returns `None` for a TLA+ module and for rules written in Rust.
 fn system(run: &Report) -> Option<System> {
-    let RunBounds::Scenario(bounds) = &run.bounds else { return None };
-    let scope = Scope::from(bounds.clone()).with_wrong_disks(run.wrong_disks);
+    let searched = run.scope()?;
+    let scope = searched.rebounded(searched.bounds.clone());
     Some(System::new(names::protocol(&text::protocol(run)).ok()?, scope))
 }

@@ -10,6 +10,7 @@ use clap::builder::{
 use clap::{Arg, Args as ClapArgs, ValueEnum};
 use klog_show::export;
 use klog_show::predicate::HELP;
+use klog_terms::Elections;
 
 use super::formats::{FORMATS, Format};
 use super::model_args::{ModelArgs, WHAT, in_range};
@@ -41,6 +42,16 @@ pub struct Run {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=20))]
     #[arg(help_heading = WHAT, display_order = 6)]
     pub wrong_disks: Option<u8>,
+    /// Budget of elections that an operator forces, accepting a loss [default: 0].
+    ///
+    /// They do not count towards --failures. This flag and the next turn klog's safeguards on.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=20))]
+    #[arg(help_heading = WHAT, display_order = 7)]
+    pub forced_elections: Option<u8>,
+    /// How many epoch starts the controller keeps even if no replica needs them [default: 32].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(help_heading = WHAT, display_order = 8)]
+    pub kept_starts: Option<u8>,
     /// Save each counterexample and witness as a trace in this folder.
     #[arg(long, value_name = "FOLDER", help_heading = OUTPUT)]
     pub record: Option<PathBuf>,
@@ -70,6 +81,19 @@ pub struct Run {
     pub files: FileOptions,
     #[command(flatten)]
     pub hosts: HostOptions,
+}
+
+impl Run {
+    pub fn elections(&self) -> Elections {
+        let forcing = Elections::USUAL.forcing(self.forced_elections.unwrap_or(0));
+        self.kept_starts.map_or(forcing, |starts| forcing.keeping(starts))
+    }
+
+    /// The budget of wrong disks. Any budget turns the safeguards on, which other flags need too.
+    pub fn disks(&self) -> Option<u8> {
+        let needs_safeguards = self.kept_starts.is_some() || self.forced_elections.is_some();
+        self.wrong_disks.or(needs_safeguards.then_some(0))
+    }
 }
 
 #[derive(Debug, ClapArgs)]

@@ -4,13 +4,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use klog_search::scenario;
-use klog_search::system::scope::Scope;
 use klog_show::gist::gist;
 use klog_studies::report::{Outcome, Report, Row};
 use klog_studies::text;
 use klog_terms::acks::losses;
 use klog_terms::property::{Reason, violations};
-use klog_terms::{Action, ClusterView, Step};
+use klog_terms::{Action, ClusterView, Elections, Step};
 use levelwise::fingerprint::of_value;
 
 use super::invocation::{Invocation, arguments, quoted};
@@ -54,8 +53,8 @@ fn navigator_and_path(
     run: &Report,
     path: &[Action],
 ) -> Option<(CachingNavigator<ModelSide>, Vec<StepCode>)> {
-    let bounds = run.scope()?.bounds_for(path);
-    let scope = Scope::from(bounds).with_wrong_disks(run.wrong_disks);
+    let searched = run.scope()?;
+    let scope = searched.rebounded(searched.bounds_for(path));
     let side = ModelSide::new(&text::protocol(run), &run.scenario, scope).ok()?;
     Some((CachingNavigator::new(side), path.iter().copied().map(StepCode::of).collect()))
 }
@@ -68,6 +67,10 @@ pub fn follow_up_commands(run: &Report, row: &Row, programs: &Invocation) -> Str
     let rules = text::protocol(run);
     let mut flags = model_flags(scenario_of(run), &rules, bounds);
     flags.extend(run.wrong_disks.map(|most| format!(" --wrong-disks {most}")));
+    if !run.elections.are_usual() {
+        let Elections { kept_starts, forced, .. } = run.elections;
+        _ = write!(flags, " --kept-starts {kept_starts} --forced-elections {forced}");
+    }
     let codes: String = path.iter().map(|action| StepCode::of(*action).to_string()).collect();
     let (of, at) = (scenario_of(run), path.len());
     let link = crate::explorer::query::percent_encode(&rules);

@@ -332,7 +332,10 @@ impl ModelArgs {
         let is_plain =
             names::protocol(names::parts(&self.protocol)[0]).is_ok_and(|base| base.name == PLAIN);
         if is_plain && budget.is_some() {
-            return Err(format!("{PLAIN} has no rules for wrong disks; use --protocol klog"));
+            return Err(format!(
+                "{PLAIN} has no rules for wrong disks, epoch starts or forced elections; \
+                 use --protocol klog"
+            ));
         }
         Ok(())
     }
@@ -363,8 +366,10 @@ impl ModelArgs {
         if self.scenario.is_some() && self.failures.is_none() {
             return Failure::allowed_in(scope);
         }
-        let wrong_disk = (scope.wrong_disks > Some(0)).then_some(Failure::WrongDisk);
-        self.named_failures().into_iter().chain(wrong_disk).collect()
+        let mut requested = self.named_failures();
+        let own_budgets = [Failure::WrongDisk, Failure::ForcedElection];
+        requested.extend(own_budgets.into_iter().filter(|kind| kind.most(scope) > 0));
+        requested
     }
 
     /// The kinds whose own flag allows a failure. `--sends` selects the producer.

@@ -42,8 +42,8 @@ const STATES_AFTER_A_VIOLATION: u64 = 2_000_000;
 pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let method = method(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
-    command.model.allow_wrong_disks(command.wrong_disks)?;
-    let protocol = protocol.facing(command.wrong_disks);
+    command.model.allow_wrong_disks(command.disks())?;
+    let protocol = protocol.facing(command.disks());
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
     let asked = if command.progress { Checks::Progress } else { Checks::Safety };
     walks::validate(command, only)?;
@@ -51,9 +51,10 @@ pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandRes
     let expected = suite::expectation(scenario.name, &protocol, &bounds);
     let mut jobs = Vec::new();
     for scope in command.model.scopes(bounds) {
-        let scope = scope.with_wrong_disks(command.wrong_disks.or(scenario.scope().wrong_disks));
+        let scope = scope.with_wrong_disks(command.disks().or(scenario.scope().wrong_disks));
+        let scope = scope.with_elections(command.elections());
         subject::validate(&scope)?;
-        let is_plain = scope.failures.is_none() && command.wrong_disks.is_none();
+        let is_plain = scope.failures.is_none() && command.disks().is_none();
         let expected = expected.clone().filter(|_| is_plain);
         let job = Job::new(scenario.name, protocol.clone(), scope);
         let job = job.only(only).asked(asked).expected(expected).method(method);
@@ -135,7 +136,7 @@ fn run_changed(
     [search, to_the_end]: [&large::Search<'_>; 2],
 ) -> CommandResult {
     let resize = |bounds| command.model.apply(bounds);
-    let stages = sweep.stages(&resize, command.wrong_disks);
+    let stages = sweep.stages(&resize, command.disks());
     if stages.is_empty() {
         let flag = subject::missing_flag(job.only, &job.protocol, &job.scope());
         let flag = flag.unwrap_or("a failure");
@@ -188,8 +189,8 @@ fn method(options: &SearchOptions) -> Result<Method, UsageError> {
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
 /// for a single search by giving a scenario, a failure, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
-    let has_wrong_disk = job.wrong_disks > Some(0);
-    let is_open = command.model.leaves_failures_open(&job.protocol) && !has_wrong_disk;
+    let has_own_budget = job.wrong_disks > Some(0) || !job.elections.are_usual();
+    let is_open = command.model.leaves_failures_open(&job.protocol) && !has_own_budget;
     let is_swept = is_open && !needs_single_search(command);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();
     is_swept.then(|| Sweep {

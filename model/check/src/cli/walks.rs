@@ -62,6 +62,10 @@ pub fn walk(command: &Run, jobs: &[Job], limits: &Limits) -> Result<Report, Usag
     } else {
         jobs.iter().map(Job::scope).collect()
     };
+    for scope in &mut scopes {
+        scope.elections = job.elections;
+    }
+
     let missing = |scope: &Scope| subject::missing_flag(job.only, &job.protocol, scope);
     scopes.retain(|scope| missing(scope).is_none());
     if scopes.is_empty() {
@@ -89,7 +93,7 @@ fn wrong_disks(command: &Run, only: Option<&str>) -> Vec<Option<u8>> {
     let applies = only.and_then(Property::by_id).and_then(|property| property.applies_with(1));
     let base = names::parts(&command.model.protocol)[0];
     let is_klog = spelled(base, [KLOG, FULL_KLOG]).is_some();
-    match command.wrong_disks {
+    match command.disks() {
         None if is_klog && applies != Some(false) => SOME_WRONG_DISKS.into(),
         given => vec![given],
     }

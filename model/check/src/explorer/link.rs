@@ -40,7 +40,11 @@ impl StepCode {
             (type_name::<view::FollowerState>(), "Progress"),
             (type_name::<view::DelayedProduce>(), "Waiting"),
         ];
-        let controller = &view.controller;
+        let mut controller = view.controller.clone();
+        let images = std::iter::once(&mut controller.image).chain(&mut controller.old);
+        for history in images.filter_map(|image| image.history.as_mut()) {
+            (history.horizon, history.is_choice_pending) = Default::default();
+        }
         let mut text = format!(
             "{:?} ControllerView {{ image: {:?}, last_broker_epoch: {}, old: {:?} }}",
             view.brokers, controller.image, controller.last_broker_epoch, controller.old
@@ -61,6 +65,8 @@ impl StepCode {
             ", history: None",
             ", snapshot: None, late_report: None",
             ", epoch_starts: []",
+            ", horizon: Horizon { oldest: 0, chosen: None, forgettable: None }",
+            ", is_choice_pending: false",
         ] {
             text = text.replace(newer, "");
         }

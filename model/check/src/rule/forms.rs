@@ -144,6 +144,7 @@ static SWITCHES: &[Form] = switches! {
     replicas_object: true,
     records_epoch_starts: true,
     notices_rollback: true,
+    knows_horizon: true,
 };
 
 macro_rules! forms {

@@ -83,6 +83,7 @@ impl Twin<'_> {
             | Known::Reassign { .. }
             | Known::Send { .. }
             | Known::ElectByLogs
+            | Known::ForceElection { .. }
             | Known::CompleteReassignment
             | Known::AlterDisk { .. }
             | Known::Object { .. }

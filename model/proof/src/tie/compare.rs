@@ -64,6 +64,8 @@ impl Twin<'_> {
             deletable() = or_none(history.deletable);
             had_records() = history.had_records;
             last_started() = last_started;
+            oldest() = history.horizon.oldest;
+            chosen() = or_none(history.horizon.chosen);
         }
         let lacks_start = image.leader.is_some() && get!(self, has_start(image.leader_epoch)) == 0;
         if history.awaits_start != lacks_start {

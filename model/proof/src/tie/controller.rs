@@ -13,6 +13,11 @@ use super::twin::{Followed, Stop, Twin, min_isr};
 
 impl Twin<'_> {
     pub(super) fn follow_controller(&mut self, edge: &Edge<'_, '_>) -> Followed {
+        self.follow_decision(edge)?;
+        self.forget_starts(&edge.outcome.row.controller().image)
+    }
+
+    fn follow_decision(&mut self, edge: &Edge<'_, '_>) -> Followed {
         let (old, new) = (&edge.before.controller().image, &edge.outcome.row.controller().image);
         let is_recorded = new.partition_epoch != old.partition_epoch;
         let is_new_epoch = new.leader_epoch != old.leader_epoch;
@@ -45,6 +50,11 @@ impl Twin<'_> {
                 self.elect_valid_log(edge, new.leader.expect("a leader is elected"))
             }
             Action::ElectByLogs => self.elect_by_logs(edge, old, new),
+            Action::ForceElection { .. } => {
+                self.choose_record(old, new);
+                choose!(self, known = self.set(&[]));
+                take!(self, elect_uncleanly)
+            }
             _ if self.is_unclean(old, new) => {
                 self.choose_record(old, new);
                 take!(self, elect_uncleanly)
@@ -99,6 +109,7 @@ impl Twin<'_> {
                     | ActionKind::Reassign
                     | ActionKind::Send
                     | ActionKind::ElectByLogs
+                    | ActionKind::ForceElection
                     | ActionKind::AlterDisk
                     | ActionKind::Object
                     | ActionKind::ReportRecords

@@ -2,23 +2,29 @@
 //! specification.
 
 use klog_protocol::broker::log_report;
-use klog_protocol::rules::starts::Tail;
+use klog_protocol::controller::starts::count;
 use klog_search::system::state::{State, StateExt as _};
 use klog_terms::action::Node;
+use klog_terms::checks::History;
 use klog_terms::{BrokerView, Image};
 
 use super::Edge;
-use super::twin::{Followed, Twin};
+use super::twin::{Followed, Twin, or_none};
 
 impl Twin<'_> {
     pub(super) fn record_start(&mut self, new: &Image) -> Followed {
         let start = new.epoch_starts.last().map_or(0, |start| i32::from(start.offset));
-        // The model has too few epochs to forget starts, unless the log contradicts them.
-        let (last, last_started) = (get!(self, report_last()), get!(self, last_started()));
-        if (0..last_started).contains(&last) && get!(self, limit(last)) < start {
-            choose!(self, e_forgotten = last_started);
-        }
         take!(self, record_start, x = self.below(get!(self, report_log()), start))
+    }
+
+    /// The model forgets starts within another step of the controller.
+    pub(super) fn forget_starts(&mut self, new: &Image) -> Followed {
+        let Some(History { horizon, .. }) = new.history else { return Ok(()) };
+        let known = (get!(self, oldest()), get!(self, chosen()));
+        if known == (horizon.oldest.into(), or_none(horizon.chosen)) {
+            return Ok(());
+        }
+        take!(self, forget_starts, e = horizon.oldest)
     }
 
     /// Sends a leader's report. A broker that has died has sent its report before.
@@ -30,9 +36,10 @@ impl Twin<'_> {
     }
 
     pub(super) fn elect_valid_log(&mut self, edge: &Edge<'_, '_>, m: Node) -> Followed {
-        let valid_part = |n| self.below(self.told(n).0, valid_end(edge.before, n).into());
+        let valid_part = |n| self.below(self.told(n).0, self.valid_end(edge.before, n));
         let valid: Vec<i32> = self.nodes().map(valid_part).collect();
         let (log, hw) = self.told(m);
+        choose!(self, x_cut = self.below(log, self.valid_end(edge.before, m)));
         choose!(self, x_shown = self.below(log, hw));
         choose!(self, x_deleted = self.below(log, get!(self, log_start(m))));
         take!(self, elect_valid_log, valid = self.machine.tables.number(&valid))
@@ -50,13 +57,10 @@ impl Twin<'_> {
     fn below(&self, log: i32, end: i32) -> i32 {
         self.prefixes(log).find(|prefix| get!(self, length(*prefix)) <= end).unwrap_or(0)
     }
-}
 
-/// Returns the valid end of a broker's reported log, as the model computes it.
-fn valid_end(state: &State<'_>, n: Node) -> u8 {
-    let Some(report) = log_report(n, state.broker(n)) else { return 0 };
-    let starts = state.controller().image.epoch_starts.iter();
-    let starts: Vec<_> = starts.map(|start| (i32::from(start.epoch), start.offset)).collect();
-    let last_epoch = report.epochs.last().copied().flatten();
-    Tail { last_epoch, leo: report.epochs.len() as u8, hw: report.hw }.valid_end(&starts)
+    /// Returns the valid end of a broker's reported log, as the model computes it.
+    fn valid_end(&self, state: &State<'_>, n: Node) -> i32 {
+        let report = log_report(n, state.broker(n));
+        report.map_or(0, |report| count(&self.actor, &state.controller().image, &report).end.into())
+    }
 }

@@ -62,15 +62,15 @@ names! {
         follows version epoch log latest hw checkpoint lossy epoch_start own_isr pending proposed
         heard ack ack_life known_life delayed fetch response proposal acknowledged log_start f_log
         r_log last_leader flushing flushed records_starts unclean_epoch has_start
-        start last_started limit deletable had_records report_log report_last is_late late_log
-        late_hw
+        start last_started limit deletable had_records report_log is_late late_log
+        late_hw oldest chosen
     }
     choices: Choices by Spec::choice {
         m n e v w x f r p known has_leader count minimum assigned states eligible target state
         sender_lives sender_leads sender_is_member all_active all_live n_base n_kept x_deleted kept
         upto is_changed lives acks_all succeeds maximal is_unknown recent is_under_way before
         is_same_life to cause shrinks loses_power next_life is_intact was_in_elr fetches responses
-        proposals after restarts next_hw asked_to_flush e_forgotten valid x_shown has_reported
+        proposals after restarts next_hw asked_to_flush x_cut valid x_shown has_reported
     }
     steps: Steps by step {
         shrink elect change_session change_min_isr accept accept_and_remove refuse
@@ -78,7 +78,7 @@ names! {
         keep_following delete_replica settle learn_lives append retry complete_produce send_fetch
         count_fetch fail_fetch respond_to_fetch replicate truncate propose confirm revert
         advance_hw save_hw crash restart lose_messages delete_records restart_log
-        complete_reassignment switch_flushing elect_uncleanly await_start record_start
+        complete_reassignment switch_flushing elect_uncleanly await_start record_start forget_starts
         lead_from_start elect_valid_log report_records note_records
     }
 }

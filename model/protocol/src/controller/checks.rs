@@ -3,8 +3,8 @@
 
 use klog_terms::action::Node;
 use klog_terms::bounds::Elr;
-use klog_terms::checks::{Checks, Dispute, Grounds, Report};
-use klog_terms::{ControllerView, Image};
+use klog_terms::checks::{Checks, Dispute, Grounds, Horizon, Report};
+use klog_terms::{ControllerView, EpochStart, Image};
 
 use crate::epoch::bump;
 use crate::node::{Event, LogReport, NodeActor};
@@ -64,29 +64,36 @@ pub fn objection_counts(image: &Image, broker: Node, epoch: Option<u8>, grounds:
         && !is_explained
 }
 
-/// Deposes the leader, and leaves no replica eligible (rule W5).
+/// Acts on an objection (rule W5). The starts may stem from a wrong log, so they are forgotten.
 pub(super) fn open_dispute(controller: &mut ControllerView, grounds: Grounds) {
-    let image = &mut controller.image;
-    let deposed = image.leader.take().expect("the objection counts");
     let lacks = if let Grounds::Committed(record) = grounds { Some(record) } else { None };
+    depose_leader(controller, lacks);
+    controller.image.epoch_starts.clear();
+    controller.image.history.iter_mut().for_each(|history| history.horizon = Horizon::default());
+}
+
+/// Deposes the leader, and leaves no replica eligible.
+pub(super) fn depose_leader(controller: &mut ControllerView, lacks: Option<EpochStart>) {
+    let image = &mut controller.image;
+    let deposed = image.leader.take().expect("a report of its epoch counts");
     controller.dispute = Some(Dispute::new(deposed, image.leader_epoch, lacks));
     image.last_leader = Some(deposed);
     image.isr.clear();
     image.elr.clear();
-    image.epoch_starts.clear();
     image.history.iter_mut().for_each(|history| history.awaits_start = false);
     bump(&mut image.leader_epoch);
     bump(&mut image.partition_epoch);
 }
 
-/// Returns the winner of the election, if the logs determine one (rules EP3, W6, W7).
+/// Returns the winner of the election, if the logs determine one (rules EP3, EP5, EP6, W6,
+/// W7).
 pub(super) fn winner(
     actor: &NodeActor,
     controller: &ControllerView,
     logs: &[Holding],
     reports: &[LogReport],
 ) -> Option<Node> {
-    let history = controller.image.history?;
+    let history = controller.image.history.filter(|history| !history.is_choice_pending)?;
     let mut election = Election {
         deletable: history.deletable.map(usize::from),
         unclean_epoch: history.unclean_epoch.into(),
@@ -95,6 +102,8 @@ pub(super) fn winner(
         first_started: controller.image.epoch_starts.first().map(|start| start.epoch.into()),
         ..Election::default()
     };
+    election.horizon.oldest = history.horizon.oldest.into();
+    election.horizon.chosen = history.horizon.chosen.map(i32::from);
     if let Some(dispute) = controller.dispute {
         election.accused = dispute.accused;
         election.epoch = (!dispute.has_restarted).then_some(dispute.epoch.into());
@@ -102,21 +111,18 @@ pub(super) fn winner(
     }
     let reported = |log: &Holding| {
         let report = report_of(reports, log.replica());
+        let needs_operator = super::starts::count(actor, &controller.image, report).needs_operator;
         ReportedLog::new(log.clone(), report.log_start().into(), report.hw.into())
+            .needing_operator(needs_operator)
     };
     election.elects(&logs.iter().map(reported).collect::<Vec<_>>())
 }
 
-/// Whether this replica's log must not be elected, because it is empty although the partition has
-/// had records (rule W3).
-pub(super) fn has_lost_all(
-    actor: &NodeActor,
-    image: &Image,
-    reports: &[LogReport],
-    replica: Node,
-) -> bool {
+/// Whether this log must not be elected, because it is empty although the partition has had records
+/// (rule W3).
+pub(super) fn has_lost_all(actor: &NodeActor, image: &Image, log: &Holding) -> bool {
     let had_records = image.history.is_some_and(|history| history.had_records);
-    had_records && are_heard(actor) && report_of(reports, replica).epochs.is_empty()
+    had_records && are_heard(actor) && log.end() == 0
 }
 
 /// Ends the dispute, if there is one. No replica has the records below the winner's log start.
@@ -134,10 +140,11 @@ pub(super) fn allow_deletion(image: &mut Image, below: u8) {
 }
 
 /// Notes that the next leader epoch begins with an unclean election.
-pub(super) fn note_unclean_election(image: &mut Image) {
+pub(super) fn note_unclean_election(actor: &NodeActor, image: &mut Image) {
     if let Some(history) = &mut image.history {
         history.unclean_epoch = image.leader_epoch + 1;
         history.has_forked = true;
+        history.is_choice_pending = super::starts::have_horizon(actor);
         history.had_records = false;
     }
 }

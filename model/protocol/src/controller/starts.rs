@@ -1,15 +1,21 @@
-//! How the controller records the start of each leader epoch, and uses it (rules EP1 to EP3).
+//! How the controller records the start of each leader epoch, and uses it (rules EP1 to EP6).
 
 use klog_terms::bounds::Elr;
-use klog_terms::{EpochStart, Image};
+use klog_terms::{ControllerView, EpochStart, Image};
 
+use super::checks;
 use crate::node::{LogReport, NodeActor};
-use crate::rules::starts::Tail;
+use crate::rules::starts::{Counted, Starts, Tail};
 
 /// Whether the rules apply. They need a controller that can compare logs.
 pub(super) fn are_recorded(actor: &NodeActor) -> bool {
     let can_compare = actor.policy.elr == Elr::On && actor.rules.elects_by_logs();
     actor.keeps_history && can_compare && actor.rules.records_epoch_starts()
+}
+
+/// Whether rules EP4 to EP6 apply too.
+pub(super) fn have_horizon(actor: &NodeActor) -> bool {
+    are_recorded(actor) && actor.rules.knows_horizon()
 }
 
 /// Makes the leader of a new epoch wait.
@@ -20,27 +26,66 @@ pub(super) fn await_start(actor: &NodeActor, image: &mut Image) {
 }
 
 /// Handles the report of the broker that was elected in `epoch`. Returns false if it is too late.
-pub(super) fn record(image: &mut Image, epoch: u8, log: Tail<u8, u8>) -> bool {
-    let mut starts = starts_in(image);
+pub(super) fn record(
+    actor: &NodeActor,
+    controller: &mut ControllerView,
+    epoch: u8,
+    log: Tail<u8, u8>,
+) -> bool {
+    let image = &mut controller.image;
+    let mut starts = starts_in(actor, image);
     let Some(history) = &mut image.history else { return false };
     if epoch != image.leader_epoch || !history.awaits_start {
         return false;
     }
+    if starts.is_outdated(log) && !history.is_choice_pending {
+        checks::depose_leader(controller, None); // Rule EP5
+        return true;
+    }
+
+    let beginning = starts.begin(epoch, log);
     history.awaits_start = false;
-    let start = log.begin(epoch, &mut starts);
-    history.reused = history.deletable.filter(|below| start < *below).unwrap_or(history.reused);
+    history.is_choice_pending = false;
+    let is_reused = |below: &u8| beginning.start < *below || beginning.rewrites_history;
+    history.reused = history.deletable.filter(is_reused).unwrap_or(history.reused);
     image.had_unclean_election |= history.reused > 0; // Rule T11
-    image.epoch_starts = starts.into_iter().map(EpochStart::from).collect();
+    store(image, starts);
+    forget_needless(actor, image);
     true
 }
 
-/// Cuts a reported log to its valid end.
-pub(super) fn cut(image: &Image, report: &mut LogReport) {
-    let last_epoch = report.epochs.last().copied().flatten().map(|epoch| epoch as u8);
-    let tail = Tail { last_epoch, leo: report.epochs.len() as u8, hw: report.hw };
-    report.epochs.truncate(tail.valid_end(&starts_in(image)).into());
+/// Rule EP4: while every replica is in the ISR, none needs a start below a high watermark.
+pub(super) fn forget_needless(actor: &NodeActor, image: &mut Image) {
+    let Some(history) = image.history else { return };
+    let is_full = image.isr.len() == usize::from(image.replica_count());
+    if history.horizon.forgettable.is_some() && is_full && !history.awaits_start {
+        let mut starts = starts_in(actor, image);
+        starts.forget();
+        store(image, starts);
+    }
 }
 
-fn starts_in(image: &Image) -> Vec<(u8, u8)> {
-    image.epoch_starts.iter().map(|start| (start.epoch, start.offset)).collect()
+/// Says how an election by logs counts this report.
+#[doc(hidden)]
+pub fn count(actor: &NodeActor, image: &Image, report: &LogReport) -> Counted<u8> {
+    let last_epoch = report.epochs.last().copied().flatten().map(|epoch| epoch as u8);
+    let tail = Tail { last_epoch, leo: report.epochs.len() as u8, hw: report.hw };
+    let unclean_epoch = image.history.map_or(0, |history| history.unclean_epoch);
+    let counted = starts_in(actor, image).count(tail, unclean_epoch);
+    Counted { end: counted.end.max(report.log_start()), ..counted }
+}
+
+fn starts_in(actor: &NodeActor, image: &Image) -> Starts<u8, u8> {
+    Starts {
+        entries: image.epoch_starts.iter().map(|start| (start.epoch, start.offset)).collect(),
+        kept: actor.kept_starts.get().into(),
+        horizon: image.history.map(|history| history.horizon).filter(|_| have_horizon(actor)),
+    }
+}
+
+fn store(image: &mut Image, starts: Starts<u8, u8>) {
+    image.epoch_starts = starts.entries.into_iter().map(EpochStart::from).collect();
+    if let Some((history, horizon)) = image.history.as_mut().zip(starts.horizon) {
+        history.horizon = horizon;
+    }
 }

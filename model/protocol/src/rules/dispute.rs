@@ -3,8 +3,10 @@
 use std::cmp::Reverse;
 
 use klog_terms::action::Node;
+use klog_terms::checks::Horizon;
 
 use super::recovery::Holding;
+use super::starts::is_outdated;
 
 pub use {Election as Case, ReportedLog as Exhibit};
 
@@ -19,6 +21,7 @@ pub struct ReportedLog {
     holding: Holding,
     start: usize,
     hw: usize,
+    needs_operator: bool,
 }
 
 /// What the controller knows in an election, apart from the logs.
@@ -42,12 +45,20 @@ pub struct Election {
     pub reused: Option<usize>,
     /// The earliest leader epoch whose start the controller still knows.
     pub first_started: Option<i32>,
+    /// How far back the starts reach (rule EP5).
+    pub horizon: Horizon<i32>,
 }
 
 impl ReportedLog {
     /// Describes a log with its log start and its high watermark.
     pub fn new(holding: Holding, start: usize, hw: usize) -> Self {
-        Self { holding, start, hw }
+        Self { holding, start, hw, needs_operator: false }
+    }
+
+    /// Sets whether only an operator may elect the log (rules EP5, EP6).
+    #[must_use]
+    pub fn needing_operator(self, needs_operator: bool) -> Self {
+        Self { needs_operator, ..self }
     }
 
     /// The part of the log that its replica knows to be committed.
@@ -90,6 +101,8 @@ impl Election {
         }
         let is_superseded = match theirs {
             None => false,
+            // Rule EP5: a log that the starts cover has all that remains of earlier epochs.
+            Some(_) if is_outdated(theirs, self.horizon) && theirs < own => true,
             Some(epoch) if epoch < self.unclean_epoch => {
                 let is_current = Some(self.unclean_epoch) <= own && self.first_started <= own;
                 theirs < own && (self.reused.is_none() || is_current)
@@ -111,6 +124,7 @@ impl Election {
             logs.retain(|log| has_records(log) || Some(log.holding.end()) > self.reused);
         }
         logs.iter()
+            .filter(|log| !log.needs_operator)
             .filter(|log| self.lacks.is_none_or(|record| log.has(record)))
             .filter(|log| logs.iter().all(|other| self.spares(log, other)))
             .map(|log| &log.holding)

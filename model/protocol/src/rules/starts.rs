@@ -1,12 +1,18 @@
 //! The controller's record of where each leader epoch starts. The functions take any numbers, so
 //! that they also judge the logs of real brokers.
 
-/// How many starts the controller keeps.
-const KEPT: usize = 32;
+use klog_terms::Elections;
+use klog_terms::checks::Horizon;
 
 /// Rule EP1: no broker leads before the controller knows which records it lacks. Otherwise a record
 /// that one leader has told a follower to truncate could be committed by the next.
 pub fn records_epoch_starts() -> bool {
+    true
+}
+
+/// Rules EP4 to EP6: the controller knows how far back its starts reach. Otherwise a log that is
+/// older brings back records that a leader has lacked, or that an operator has given up.
+pub fn knows_horizon() -> bool {
     true
 }
 
@@ -35,16 +41,97 @@ impl<E: Ord + Copy, O: Ord + Copy> Tail<E, O> {
         if reach < self.hw { self.leo } else { reach }
     }
 
-    /// Rule EP1: records the start of an epoch whose leader has this log, and returns it. If the
-    /// log contradicts the earlier starts, they are forgotten.
+    /// Rule EP1 at metadata version 4: records the start of an epoch whose leader has this log, and
+    /// returns it.
     pub fn begin(self, epoch: E, starts: &mut Vec<(E, O)>) -> O {
-        let start = self.valid_end(starts);
-        if start != self.reach(starts) {
-            starts.clear();
-        }
-        starts.retain(|(_, earlier)| *earlier < start);
-        starts.push((epoch, start));
-        starts.drain(..starts.len().saturating_sub(KEPT));
+        let kept = Elections::USUAL.kept_starts.get().into();
+        let mut all = Starts { entries: std::mem::take(starts), kept, horizon: None };
+        let start = all.begin(epoch, self).start;
+        *starts = all.entries;
         start
+    }
+}
+
+/// What the controller remembers of the starts.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Starts<E, O> {
+    pub entries: Vec<(E, O)>,
+    /// How many of the newest are never forgotten.
+    pub kept: usize,
+    /// It is `None` without rules EP4 to EP6.
+    pub horizon: Option<Horizon<E>>,
+}
+
+/// How an epoch begins.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct Beginning<O> {
+    pub start: O,
+    /// Whether the controller knows that the records below the start may be others than before.
+    pub rewrites_history: bool,
+}
+
+/// How an election by logs counts a log.
+#[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
+pub struct Counted<O> {
+    /// The part below this offset is compared.
+    pub end: O,
+    /// Only an operator may elect the log.
+    pub needs_operator: bool,
+}
+
+/// Rule EP5: whether a log with this last epoch may diverge at a start that is forgotten.
+pub(crate) fn is_outdated<E: Ord + Copy>(last_epoch: Option<E>, horizon: Horizon<E>) -> bool {
+    last_epoch.is_some_and(|epoch| epoch < horizon.oldest) && last_epoch != horizon.chosen
+}
+
+impl<E: Ord + Copy, O: Ord + Copy> Starts<E, O> {
+    pub fn is_outdated(&self, log: Tail<E, O>) -> bool {
+        self.horizon.is_some_and(|horizon| is_outdated(log.last_epoch, horizon))
+    }
+
+    /// Rule EP1: records the start of an epoch whose leader has this log. If the earlier starts do
+    /// not describe that log, it is kept whole, and they are forgotten.
+    pub fn begin(&mut self, epoch: E, log: Tail<E, O>) -> Beginning<O> {
+        let reach = log.reach(&self.entries);
+        let is_described = reach >= log.hw && !self.is_outdated(log);
+        let start = if is_described { reach } else { log.leo };
+        self.entries.retain(|(_, earlier)| is_described && *earlier < start);
+        self.entries.push((epoch, start));
+
+        let surplus = self.entries.len().saturating_sub(self.kept);
+        let Some(horizon) = &mut self.horizon else {
+            self.entries.drain(..surplus);
+            return Beginning { start, rewrites_history: false };
+        };
+        if !is_described {
+            (horizon.oldest, horizon.chosen) = (epoch, log.last_epoch);
+        }
+        // Rule EP4: the record at such a start is committed, so every member of the ISR has it.
+        let below_hw = self.entries.iter().take(surplus).filter(|(_, start)| *start < log.hw);
+        horizon.forgettable = below_hw.map(|(epoch, _)| *epoch).max();
+        Beginning { start, rewrites_history: !is_described }
+    }
+
+    /// Rule EP4: forgets what no member of the ISR needs. The caller knows the ISR to be full.
+    pub fn forget(&mut self) {
+        let Some(horizon) = &mut self.horizon else { return };
+        if let Some(forgotten) = horizon.forgettable.take() {
+            self.entries.retain(|(epoch, _)| forgotten < *epoch);
+            (horizon.oldest, horizon.chosen) = (forgotten.max(horizon.oldest), None);
+        }
+    }
+
+    /// Rules EP3, EP5 and EP6. If a log from before an unclean election knows of committed records
+    /// that the starts exclude, that election has given them up.
+    pub fn count(&self, log: Tail<E, O>, unclean_epoch: E) -> Counted<O> {
+        let reach = log.reach(&self.entries);
+        let is_older = log.last_epoch.is_some_and(|epoch| epoch < unclean_epoch);
+        if self.horizon.is_some() && is_older && reach < log.hw {
+            return Counted { end: reach, needs_operator: true };
+        }
+        Counted { end: log.valid_end(&self.entries), needs_operator: self.is_outdated(log) }
     }
 }

@@ -42,6 +42,7 @@ klog_terms::closed! {
         method: today::Method::Explicit,
         failures: None,
         wrong_disks: None,
+        elections: klog_terms::Elections::USUAL,
     }
 }
 
@@ -103,5 +104,6 @@ klog_terms::closed! {
         added: Vec::new(),
         failures: None,
         wrong_disks: None,
+        elections: klog_terms::Elections::USUAL,
     }
 }

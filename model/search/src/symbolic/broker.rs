@@ -40,6 +40,8 @@ pub enum AtBroker {
     },
     /// Adds the broker's report for this leader epoch to those of the brokers before it.
     ReportLog(u8, Vec<LogReport>),
+    /// Reports its log for a forced election.
+    ReportToOperator,
 
     // ---- Reactions ----
     /// An event from this node.
@@ -96,6 +98,8 @@ impl Parts<'_> {
             AtBroker::ReportRecords { epoch } => report(broker)
                 .filter(|report| *report == Report::Records { epoch })
                 .map(|report| then(Op::Controller(AtController::Report(n, report)))),
+            AtBroker::ReportToOperator => log_report(n, broker)
+                .map(|report| then(Op::Controller(AtController::ForceElection(report)))),
             AtBroker::ReportLog(epoch, mut reports) => {
                 reports.extend(log_report(n, broker).filter(|log| log.leader_epoch == epoch));
                 Some(then(if n < self.partition.bounds.brokers {

@@ -4,6 +4,7 @@
 
 use std::ops::RangeInclusive;
 
+use klog_protocol::controller::may_force;
 use klog_protocol::node::{Event, LogReport};
 use klog_terms::action::{CONTROLLER, Connection, Node};
 use klog_terms::bounds::Budget;
@@ -75,6 +76,7 @@ pub enum AtController {
     Deliver(Item),
     Report(Node, Report),
     ElectByLogs(Vec<LogReport>),
+    ForceElection(LogReport),
     /// A restarted broker registers. The history has yet to see that broker's change.
     Register(Node, Event, Change),
     Copy {
@@ -119,6 +121,15 @@ impl Parts<'_> {
                 let change = Change::by(Action::ElectByLogs);
                 self.tell_controller(&mut control, CONTROLLER, Event::ElectByLogs(reports), change)
             }
+            AtController::ForceElection(report) => {
+                if !may_force(&self.partition.actor, controller, &report) {
+                    return Vec::new();
+                }
+                let action = Action::ForceElection { to: report.replica };
+                control.budgets.charge(action);
+                let event = Event::ForceElection(report);
+                self.tell_controller(&mut control, CONTROLLER, event, Change::by(action))
+            }
             AtController::Register(n, event, change) => {
                 self.tell_controller(&mut control, n, event, change)
             }
@@ -158,6 +169,9 @@ impl Parts<'_> {
             }
             if partition.arrival(image, budgets, n, &Report::Records { epoch }).is_some() {
                 ops.push(Op::Broker(n, AtBroker::ReportRecords { epoch }));
+            }
+            if Partition::may_be_forced(image, budgets) && image.is_active(n) {
+                ops.push(Op::Broker(n, AtBroker::ReportToOperator));
             }
             let may_reset = budgets.has(Budget::Resets) && !down.has(n);
             for one in (0..n).filter(|one| may_reset && !down.has(*one)) {
@@ -365,5 +379,5 @@ fn failures_left(budgets: Budgets) -> u32 {
         0 => Budget::ALL.into_iter().map(|kind| u32::from(budgets.left(kind))).sum(),
         total => u32::from(total),
     };
-    left + u32::from(budgets.wrong_disks())
+    left + u32::from(budgets.wrong_disks()) + u32::from(budgets.forced_elections())
 }

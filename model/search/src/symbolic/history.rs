@@ -2,7 +2,6 @@
 
 use klog_protocol::node::{Event, NodeState};
 use klog_terms::action::{CONTROLLER, Node};
-use klog_terms::bounds::Budget;
 use klog_terms::{Action, BrokerView, ClientResponse, Ghost, ProcessState};
 use levelwise::system::{Effect, Stimulus, System as _};
 
@@ -12,6 +11,7 @@ use super::parts::{Effects, Local, Next, Op, Parts};
 use super::views::{View, as_ghost_sees};
 use crate::diagram::Value;
 use crate::system::LocalEvent;
+use crate::system::budgets::Budgets;
 use crate::system::state::{State, StateExt as _};
 use crate::system::symmetry::forget_losses;
 
@@ -185,6 +185,5 @@ impl<'a> Parts<'a> {
 
 /// A first send needs none.
 fn needs_budget(action: Action) -> bool {
-    let is_wrong_disk = matches!(action, Action::AlterDisk { .. } | Action::RollBack { .. });
-    is_wrong_disk || Budget::spent_by(action).is_some_and(|kind| kind != Budget::Sends)
+    Budgets::limits(action) && !matches!(action, Action::Send { .. })
 }

@@ -9,6 +9,7 @@ use klog_protocol::goal::Goal;
 use klog_protocol::rules::Knowledge;
 use klog_protocol::rules::isr::maximal_isr;
 use klog_terms::action::{CONTROLLER, Node};
+use klog_terms::checks::Dispute;
 use klog_terms::property::{Kind, Property};
 use klog_terms::view::{FollowerState, Role};
 use klog_terms::witness::{Transition, Witness};
@@ -53,6 +54,9 @@ impl View {
     }
 
     pub fn copy_controller(self, whole: &ControllerView, seen: &mut ControllerView) {
+        if self == Self::Logs {
+            seen.dispute = whole.dispute.map(|_| Dispute::new(CONTROLLER, 0, None));
+        }
         let (whole, seen) = (&whole.image, &mut seen.image);
         match self {
             Self::Logs => {

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 /// How many disruptions of each kind may still happen.
 ///
 /// It has one byte for each [`Budget`], then three that are 0 unless the [`Scope`] has a total, and
-/// one for its wrong disks.
+/// one each for its wrong disks and its forced elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Budgets([u8; Budgets::BYTES]);
 
@@ -23,14 +23,26 @@ const UNSENT: usize = TOTAL + 1;
 const RESERVED: usize = TOTAL + 2;
 /// The byte with the number of disks that may still go wrong.
 const WRONG_DISKS: usize = TOTAL + 3;
+/// The byte with the number of elections that an operator may still force.
+const FORCED: usize = TOTAL + 4;
 
 fn reserved_bit(kind: Budget) -> u8 {
     u8::from(kind == Budget::Sends) | u8::from(kind == Budget::Deletions) << 1
 }
 
+/// The byte of an action whose budget is no part of the total.
+#[inline]
+fn own_byte(action: Action) -> Option<usize> {
+    match action {
+        Action::AlterDisk { .. } | Action::RollBack { .. } => Some(WRONG_DISKS),
+        Action::ForceElection { .. } => Some(FORCED),
+        _ => None,
+    }
+}
+
 impl Budgets {
     /// The number of words that the budgets occupy in a state.
-    pub const WORDS: usize = (WRONG_DISKS + 1).div_ceil(4);
+    pub const WORDS: usize = (FORCED + 1).div_ceil(4);
     const BYTES: usize = Self::WORDS * 4;
 
     /// Nothing can fail any more.
@@ -45,7 +57,7 @@ impl Budgets {
 
     /// The initial budgets of a search.
     pub fn within(scope: &Scope) -> Self {
-        let whole = Self::of(&scope.bounds).with_wrong_disks(scope.wrong_disks);
+        let whole = Self::without_total(scope);
         let Some(total) = scope.failures else { return whole };
         let mut budgets = whole.capped(|kind| scope.most(kind));
         budgets.0[TOTAL] = total;
@@ -54,9 +66,17 @@ impl Budgets {
         budgets.within_total()
     }
 
-    pub(crate) fn with_wrong_disks(mut self, wrong_disks: Option<u8>) -> Self {
-        self.0[WRONG_DISKS] = wrong_disks.unwrap_or(0);
-        self
+    /// The budget of each kind in a search, whatever its total.
+    pub(crate) fn without_total(scope: &Scope) -> Self {
+        let mut budgets = Self::of(&scope.bounds);
+        budgets.0[WRONG_DISKS] = scope.wrong_disks.unwrap_or(0);
+        budgets.0[FORCED] = scope.elections.forced;
+        budgets
+    }
+
+    /// How many more elections an operator may force.
+    pub(crate) fn forced_elections(self) -> u8 {
+        self.0[FORCED]
     }
 
     /// How many more disks may go wrong.
@@ -101,15 +121,20 @@ impl Budgets {
     pub(crate) fn is_spent_by(self, action: Action) -> bool {
         match action {
             Action::Send { value, .. } => !self.is_first_send(value),
-            Action::AlterDisk { .. } | Action::RollBack { .. } => true,
-            _ => Budget::spent_by(action).is_some(),
+            _ => Self::limits(action),
         }
+    }
+
+    /// Whether an action has a budget, although a first send may not spend it.
+    #[inline]
+    pub(crate) fn limits(action: Action) -> bool {
+        own_byte(action).is_some() || Budget::spent_by(action).is_some()
     }
 
     /// Charges a disruption to its budget; other actions are free.
     pub fn charge(&mut self, action: Action) {
-        if matches!(action, Action::AlterDisk { .. } | Action::RollBack { .. }) {
-            self.0[WRONG_DISKS] -= 1;
+        if let Some(byte) = own_byte(action) {
+            self.0[byte] -= 1;
         }
         let Some(kind) = Budget::spent_by(action) else { return };
         if let Action::Send { value, .. } = action
@@ -144,6 +169,7 @@ impl Budgets {
         match kind {
             Some(Failure::Budgeted(budget)) => left.0[budget as usize] = self.left(budget),
             Some(Failure::WrongDisk) => left.0[WRONG_DISKS] = self.wrong_disks(),
+            Some(Failure::ForcedElection) => left.0[FORCED] = self.forced_elections(),
             None => {}
         }
         left

@@ -77,7 +77,18 @@ impl Partition {
             if let Some(report) = report(state.broker(n)) {
                 self.arrival(image, budgets, n, &report).into_iter().for_each(&mut *each);
             }
+            if Self::may_be_forced(image, budgets)
+                && let Some(report) = log_report(n, state.broker(n))
+                && controller::may_force(&self.actor, state.controller(), &report)
+            {
+                each(Action::ForceElection { to: n });
+            }
         }
+    }
+
+    /// The part of a forced election's guard that reads no broker.
+    pub(crate) fn may_be_forced(image: &Image, budgets: Budgets) -> bool {
+        budgets.forced_elections() > 0 && image.leader.is_none()
     }
 
     pub(crate) fn may_restart(&self, image: &Image, n: Node) -> bool {
@@ -363,6 +374,7 @@ impl Partition {
             | Known::Reassign { .. }
             | Known::Send { .. }
             | Known::ElectByLogs
+            | Known::ForceElection { .. }
             | Known::AlterDisk { .. }
             | Known::Object { .. }
             | Known::ReportRecords { .. }

@@ -106,6 +106,7 @@ impl Partition {
                 ((1..=self.bounds.brokers).map(node).sum(), 0)
             }
             Known::ElectByLogs
+            | Known::ForceElection { .. }
             | Known::CompleteReassignment
             | Known::AlterDisk { .. }
             | Known::Object { .. }
@@ -146,7 +147,9 @@ impl Partition {
                 let requests =
                     (self.bounds.reassignments > 0).then_some((&image.assignment, &image.isr));
                 let exposed = of_value(&(image, dispute), 0);
-                let waits = image.has_no_candidate().then_some((exposed, last_known_elr));
+                let may_be_forced = self.elections.forced > 0 && image.leader.is_none();
+                let waits = image.has_no_candidate() || may_be_forced;
+                let waits = waits.then_some((exposed, last_known_elr));
                 let completes = image.is_reassigning().then_some(exposed);
                 let reports = image.history.map(|history| (history, image.leader_epoch));
                 let enabling = of_value(&(read, requests, waits, completes, reports), 0);

@@ -9,12 +9,13 @@ use klog_protocol::goal::Goal;
 use klog_protocol::node::{Event, NodeActor, NodeState, Outbox, id, node};
 use klog_protocol::order::Order;
 use klog_protocol::rules::{Knowledge, LogEnd};
+use klog_terms::Elections;
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Elr, Interleaving, Metadata};
 use klog_terms::ghost::Exemption;
 use klog_terms::property::{Checked, Kind, Property};
 use klog_terms::view::Policy;
-use klog_terms::witness::Transition;
+use klog_terms::witness::{Transition, Witness};
 use klog_terms::{Action, ClientResponse, Envelope, Ghost, Message, MetadataVersion, RuleSet};
 use levelwise::system::{
     CanonicalForm, Component, Effect, Footprint, LocalUpdate, RowView, Start, Step, StepOutcome,
@@ -39,6 +40,8 @@ pub struct Partition {
     pub(super) failures: Option<u8>,
     /// See [`Scope::wrong_disks`].
     pub(crate) wrong_disks: u8,
+    /// See [`Scope::elections`]. They are the usual ones unless epoch starts are in force.
+    pub(crate) elections: Elections,
     /// The rules that are in force within the bounds.
     pub(crate) rule_set: RuleSet,
     pub(crate) actor: NodeActor,
@@ -173,6 +176,9 @@ impl Partition {
 
         let mut actor = NodeActor::new(protocol.rules(), bounds);
         actor.keeps_history = rule_set.has_safeguards();
+        let elections =
+            if rule_set.has_epoch_starts() { scope.elections } else { Elections::USUAL };
+        actor.kept_starts = elections.kept_starts;
         actor.delays_reports =
             rule_set.has_epoch_starts() && bounds.interleaving == Interleaving::Full;
         let is_former = rule_set.metadata < MetadataVersion::V4;
@@ -200,6 +206,7 @@ impl Partition {
             bounds: bounds.clone(),
             failures,
             wrong_disks,
+            elections,
             rule_set,
             drops_after_flush: actor.rules.drops_after_flush(),
             names_stale_truncation: false,
@@ -224,6 +231,9 @@ impl Partition {
                 let is_on_request = matches!(property.checked(), Checked::OnRequest);
                 partition.applies(*property).unwrap_or(!is_on_request)
             }
+            // This makes room among the engine's 64 goals. It needs the ELR off, and a forced
+            // election needs it on.
+            Goal::Witness(Witness::LastMemberStands) => elections.forced == 0,
             Goal::Witness(_) | Goal::Lose(_) => true,
             _ => unreachable!("a new variant needs an arm here"),
         };
@@ -237,14 +247,19 @@ impl Partition {
         self.actors_by_id.get(usize::from(broker) - 1).unwrap_or(&self.actor)
     }
 
-    /// Whether the property applies, if the safeguards and the wrong disks decide that.
+    /// Whether the property applies, if the safeguards and their budgets decide that.
     pub(super) fn applies(&self, property: Property) -> Option<bool> {
+        if property == Property::ForcedChoiceStands {
+            return (self.elections.forced > 0).then_some(true);
+        }
         property.applies_with(self.wrong_disks).filter(|_| self.rule_set.has_safeguards())
     }
 
     pub(super) fn scope(&self) -> Scope {
         let wrong_disks = (self.wrong_disks > 0).then_some(self.wrong_disks);
-        Scope::new(self.bounds.clone(), self.failures).with_wrong_disks(wrong_disks)
+        Scope::new(self.bounds.clone(), self.failures)
+            .with_wrong_disks(wrong_disks)
+            .with_elections(self.elections)
     }
 
     /// Adds a goal that is searched for alone. If the engine has no bit left, it takes that of the
@@ -520,10 +535,10 @@ impl System for Partition {
 
     #[inline]
     fn words(&self) -> usize {
-        if self.wrong_disks > 0 {
+        if self.wrong_disks > 0 || self.elections.forced > 0 {
             return Budgets::WORDS;
         }
-        // The last word holds only the wrong disks. The one before it holds only the budget of
+        // The last word holds only those two budgets. The one before it holds only the budget of
         // sends, and the total.
         Budgets::WORDS - 1 - usize::from(self.bounds.sends == 0 && self.failures.is_none())
     }

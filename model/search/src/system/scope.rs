@@ -7,7 +7,7 @@
 
 use klog_terms::action::Node;
 use klog_terms::bounds::{Bounds, Budget, Clock};
-use klog_terms::{Acks, Action, Trace};
+use klog_terms::{Acks, Action, Elections, Trace};
 
 /// The bounds of one search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,11 +20,15 @@ pub struct Scope {
     /// The budget of disks that go wrong unnoticed, which does not count towards `failures`. A
     /// system or a job that is given one, even of 0, turns its protocol's safeguards on.
     pub wrong_disks: Option<u8>,
+    /// The kept epoch starts and the forced elections, which need the safeguards.
+    pub elections: Elections,
 }
 
 impl From<&Trace> for Scope {
     fn from(trace: &Trace) -> Self {
-        Self::from(trace.header.bounds.clone()).with_wrong_disks(trace.header.wrong_disks)
+        Self::from(trace.header.bounds.clone())
+            .with_wrong_disks(trace.header.wrong_disks)
+            .with_elections(trace.header.elections)
     }
 }
 
@@ -40,13 +44,26 @@ impl Scope {
 
     /// Limits the failures in `bounds` to a total.
     pub fn new(bounds: Bounds, failures: Option<u8>) -> Self {
-        Self { bounds, failures, wrong_disks: None }
+        Self { bounds, failures, wrong_disks: None, elections: Elections::USUAL }
     }
 
     /// Sets the budget of wrong disks.
     #[must_use]
     pub fn with_wrong_disks(self, wrong_disks: Option<u8>) -> Self {
         Self { wrong_disks, ..self }
+    }
+
+    /// Sets the number of kept starts, and the budget of forced elections.
+    #[must_use]
+    pub fn with_elections(self, elections: Elections) -> Self {
+        Self { elections, ..self }
+    }
+
+    /// Returns the scope with these bounds, and no limit on all failures together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rebounded(&self, bounds: Bounds) -> Self {
+        Self { bounds, failures: None, ..*self }
     }
 
     /// Returns the bounds of a cluster in which each kind of failure may happen this often.

@@ -1,9 +1,8 @@
 //! What each action does: which actor it reaches, with which event, and which budget it spends.
 
-use klog_protocol::broker::report;
+use klog_protocol::broker::{log_report, report};
 use klog_protocol::node::{Event, LastImage};
 use klog_terms::action::{CONTROLLER, Connection, Node};
-use klog_terms::bounds::Budget;
 use klog_terms::known::Known;
 use klog_terms::message::Kind;
 use klog_terms::{Action, Ghost, Image, World as _};
@@ -41,6 +40,10 @@ impl Partition {
             Action::ElectByLogs => {
                 let reports = self.log_reports(step.before);
                 self.react_electing(step, Event::ElectByLogs(reports));
+            }
+            Action::ForceElection { to } => {
+                let report = log_report(to, step.before.broker(to)).expect("one is on its way");
+                self.react(step, CONTROLLER, CONTROLLER, Event::ForceElection(report));
             }
             Action::Object { broker }
             | Action::ReportRecords { broker }
@@ -97,9 +100,7 @@ impl Partition {
 
     /// Charges a disruption to its budget.
     fn spend(step: &mut PartitionStep<'_, '_>, action: Action) {
-        if Budget::spent_by(action).is_none()
-            && !matches!(action, Action::AlterDisk { .. } | Action::RollBack { .. })
-        {
+        if !Budgets::limits(action) {
             return;
         }
         let mut budgets: Budgets = step.state.budgets();
@@ -201,6 +202,7 @@ pub(crate) fn event_of(action: Action) -> (Node, Event) {
         | Known::ClockSetback
         | Known::AskOldController { .. }
         | Known::ElectByLogs
+        | Known::ForceElection { .. }
         | Known::Object { .. }
         | Known::ReportRecords { .. }
         | Known::BeginEpoch { .. } => {

@@ -50,6 +50,7 @@ impl Partition {
         if let Some(history) = &mut image.history {
             history.awaits_start &= is_elected;
             history.had_records &= is_elected;
+            (history.horizon, history.is_choice_pending) = Default::default();
         }
         fence_inactive(&mut image.brokers);
         if is_elected && !history.awaits_start || relied_on(&self.actor, whole).contains(&n) {

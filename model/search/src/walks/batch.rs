@@ -94,8 +94,9 @@ impl<'a> Batch<'a> {
         !self.landmarks[1].is_empty()
     }
 
-    /// Takes one long walk from the initial state, and returns its steps.
-    pub fn wander(mut self) -> Vec<Action> {
+    /// Takes one long walk along a script and on from its end, and returns its steps.
+    pub fn wander(mut self, script: &[Action]) -> Vec<Action> {
+        _ = self.follow(script);
         for _ in 0..self.longest {
             _ = self.roam(self.stretch);
         }

@@ -117,6 +117,12 @@ impl Chooser {
         if has_died && self.allowed.contains(&Failure::WrongDisk) && self.random.one_in(2) {
             return Some(Failure::WrongDisk);
         }
+        // An election can be forced only while there is no leader, which is not for long either.
+        let has_returned = matches!(taken.action, Action::Unfence { .. });
+        if has_returned && self.allowed.contains(&Failure::ForcedElection) && self.random.one_in(2)
+        {
+            return Some(Failure::ForcedElection);
+        }
         Failure::of(taken.action).filter(|_| self.mood.has_bursts && taken.is_failure)
     }
 
@@ -222,7 +228,8 @@ fn weight(kind: Failure) -> usize {
         Failure::Budgeted(
             Crashes | PowerLosses | Moves | Fences | LagChecks | ClockJumps | Deletions | Sends,
         )
-        | Failure::WrongDisk => 3,
+        | Failure::WrongDisk
+        | Failure::ForcedElection => 3,
         Failure::Budgeted(_) => 1,
     }
 }

@@ -53,7 +53,7 @@ fn walk_near(system: &System, goal: u64, path: &[Action]) -> Option<Vec<Action>>
 pub fn needed_by(scope: &Scope, path: &[Action]) -> Scope {
     let with_total = Scope::new(scope.bounds.clone(), Some(u8::MAX));
     let bounds: Bounds = with_total.bounds_for(path);
-    Scope::from(bounds).with_wrong_disks(scope.wrong_disks)
+    scope.rebounded(bounds)
 }
 
 /// How many records a broker applies where a script says that it applies some.

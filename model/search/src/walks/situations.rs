@@ -23,6 +23,7 @@ pub fn situations(state: &State<'_>, brokers: Node) -> SmallVec<[u64; 6]> {
     for n in 1..=brokers {
         let mut traits = Traits(1);
         traits.of_copy(state, n);
+        traits.of_history(state, n);
         cluster = cluster.wrapping_add(mix(traits.0));
 
         traits.of_process(state, n);
@@ -63,6 +64,31 @@ impl Traits {
             broker.first_difference(state.broker(leader), end).is_some()
         };
         self.add(broker.records().any(contradicts) || image.leader.is_some_and(diverges));
+    }
+
+    /// How the log relates to what the controller remembers of the epochs.
+    fn of_history(&mut self, state: &State<'_>, n: Node) {
+        let (broker, image) = (state.broker(n), &state.controller().image);
+        let Some((oldest, newest)) = image.epoch_starts.first().zip(image.epoch_starts.last())
+        else {
+            return;
+        };
+        let is_unknown = |record: &Record| {
+            let mut others = (1..=state.actors() as Node - 2).filter(|other| *other != n);
+            record.epoch < oldest.epoch
+                && others.any(|other| !state.broker(other).log.contains(record))
+        };
+        self.add(broker.records().last().is_some_and(|(_, last)| is_unknown(last)));
+        self.add(oldest.offset > 0);
+        self.compare(broker.log.len(), newest.offset.into());
+        self.add(broker.log_start > 0);
+
+        let is_given_up = |(offset, record): (usize, &Record)| {
+            state.ghost().choice.as_ref().is_some_and(|choice| choice.has_given_up(offset, *record))
+        };
+        self.add(broker.records().any(is_given_up));
+        self.add(state.ghost().choice.as_ref().is_some_and(|choice| choice.committed > 0));
+        self.add(is_told_to_truncate(state, n));
     }
 
     fn of_process(&mut self, state: &State<'_>, n: Node) {
@@ -107,6 +133,13 @@ impl Traits {
             self.add(proposal.isr.iter().any(|&(member, epoch)| has_restarted(member, epoch)));
         }
     }
+}
+
+fn is_told_to_truncate(state: &State<'_>, n: Node) -> bool {
+    network::messages(state).any(|flight| {
+        let Envelope { to, ref message, .. } = flight.envelope;
+        to == n && matches!(**message, Message::FetchAnswer { diverging: Some(_), .. })
+    })
 }
 
 /// What can be unusual about a broker's request, or about the response to it.

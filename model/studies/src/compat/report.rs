@@ -83,6 +83,7 @@ klog_terms::closed! {
         added: Vec::new(),
         failures: None,
         wrong_disks: None,
+        elections: klog_terms::Elections::USUAL,
     }
 }
 

@@ -100,6 +100,7 @@ pub mod catalogue {
             row: &'static str,
         } else {
             wrong_disks: None,
+            elections: klog_terms::Elections::USUAL,
         }
     }
 

@@ -340,6 +340,11 @@ pub const SURVIVORS: &[Row] = &[
         "the fault unrecorded-epoch-start needs a budget of wrong disks",
     ),
     (
+        &["knows_horizon/result/not", "knows_horizon/result/false"],
+        Weak,
+        "the fault forgotten-epoch-start needs few kept starts, or forced elections",
+    ),
+    (
         &["keeps_elr_without_leader/result/not", "keeps_elr_without_leader/result/false"],
         Safe,
         "see the fault elr-cleared-without-leader",

@@ -39,6 +39,7 @@ pub struct Simulated {
     digest: String,
     #[serde(flatten)]
     survival: Survival,
+    limits_reached: BTreeMap<&'static str, u64>,
     #[serde(skip)]
     tally: BTreeMap<&'static str, u64>,
     /// The real time that the run took.
@@ -119,6 +120,7 @@ impl<'a> Simulation<'a> {
             duration: outcome.simulated.as_secs_f64(),
             digest: format!("{:016x}", outcome.digest),
             survival: outcome.survival,
+            limits_reached: outcome.limits_reached.clone(),
             tally: outcome.tally.clone(),
             seconds,
         };
@@ -155,6 +157,8 @@ impl<'a> Simulation<'a> {
         let compacted = runs(|survival| survival.inherited_compactions);
         let regained = runs(|survival| survival.regained_fronts);
         let finished = runs(|survival| survival.finished_deletions);
+        let outdated = runs(|survival| survival.outdated_logs);
+        let at_limits = runs_at_limits(all);
         let told = (self.args.format == Format::Human).then(|| self.tell(all, first));
         let failures = match told.transpose() {
             Ok(text) => text.unwrap_or_default(),
@@ -168,7 +172,10 @@ impl<'a> Simulation<'a> {
             "runs in which a record had one copy left: {one}, no copy left: {none}\n\
              runs with a forced election: {forced}, in which it lost records: {given_up}\n\
              runs in which a dropped replica put a damaged batch outside the guarantee: {at_risk}\n\
-             runs that lost most voters, which the model does not judge: {unjudged}\n"
+             runs that lost most voters, which the model does not judge: {unjudged}\n\
+             fixed limits that some run reached: {} of {}\n",
+            at_limits.values().filter(|runs| **runs > 0).count(),
+            at_limits.len(),
         );
         let excused = if none + given_up > 0 { EXCUSED } else { "" };
         let text =
@@ -191,6 +198,8 @@ impl<'a> Simulation<'a> {
             "runs_with_regained_front": regained,
             "runs_with_finished_deletion": finished,
             "runs_with_lost_majority": unjudged,
+            "runs_with_outdated_logs": outdated,
+            "runs_that_reached_a_limit": at_limits,
             "runs": all,
             "seconds": seconds,
             "simulated_seconds": simulated,
@@ -272,4 +281,13 @@ fn sentence(Finding { kind, text }: &Finding) -> String {
 
 fn unwritable(folder: &Path, error: &io::Error) -> String {
     format!("{}: {error}; name a folder that you can write to with --out", folder.display())
+}
+
+/// Counts the runs that have reached each of the brokers' fixed limits.
+fn runs_at_limits(all: &[Simulated]) -> BTreeMap<&'static str, u64> {
+    let mut runs = BTreeMap::new();
+    for (limit, times) in all.iter().flat_map(|run| &run.limits_reached) {
+        *runs.entry(*limit).or_default() += u64::from(*times > 0);
+    }
+    runs
 }

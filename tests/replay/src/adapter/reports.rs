@@ -116,4 +116,28 @@ impl<D: Storage> Cluster<D> {
         }
         Ok(())
     }
+
+    /// Sends the controller this broker's log report, and then an operator's order to elect.
+    pub(super) fn force_election(&mut self, id: Id) -> Result<(), AdapterError> {
+        let not_enabled = AdapterError::not_enabled;
+        let left = self.forced_elections.checked_sub(1);
+        let left = left.ok_or_else(|| not_enabled("no forced election is left"))?;
+        let Some(SentReport::Log(report)) = self.report(id) else {
+            return Err(not_enabled("the broker has no log to report"));
+        };
+
+        let (mut controller, mut out) = (self.controller.clone(), Vec::new());
+        controller.recover(RecoveryInput::Report(report), &mut out);
+        if controller.controller().partition().leader.is_some() {
+            return Err(not_enabled("the partition needs no operator"));
+        }
+        controller.recover(RecoveryInput::ElectAnyway, &mut out);
+        if controller.controller().partition().leader.is_none() {
+            return Err(not_enabled("the broker's report does not count"));
+        }
+
+        (self.controller, self.forced_elections) = (controller, left);
+        self.controller_out.extend(out);
+        Ok(())
+    }
 }

@@ -9,7 +9,7 @@ use klog::controller::{
 };
 use klog::replica::Grounds;
 use klog::replica::io::{AlterPartitionResponse, BrokerState, MetadataImage, PartitionImage};
-use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, PartitionEpoch};
+use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use klog::witness::line::ControllerState;
 use klog_protocol::controller::checks::objection_counts;
 use klog_protocol::controller::on_event;
@@ -196,11 +196,15 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
                 && history.begun.is_some_and(|(begun, _)| begun < leader_epoch) =>
         {
             let election = state.election.get_or_insert_default();
-            let start = tail_of(log).begin(leader_epoch, &mut election.epoch_starts);
-            history.begun = Some((leader_epoch, Some(start)));
-            history.reused =
-                history.deletable.filter(|below| start < *below).unwrap_or(history.reused);
+            if election.starts.is_outdated(tail_of(log)) && !election.is_choice_pending(*history) {
+                return Ok(depose(state, None, None));
+            }
+            let beginning = election.starts.begin(leader_epoch, tail_of(log));
+            history.begun = Some((leader_epoch, Some(beginning.start)));
+            let is_reused = |below: &Offset| beginning.start < *below || beginning.rewrites_history;
+            history.reused = history.deletable.filter(is_reused).unwrap_or(history.reused);
             state.extras.had_unclean_election |= history.reused.0 > 0;
+            forget_starts(state);
         }
         CheckInput::Restored { broker, .. } => {
             state.election.iter_mut().for_each(|election| election.note_restored(broker));
@@ -213,36 +217,56 @@ pub fn check(state: &mut State, input: CheckInput) -> Result<Vec<ControllerEffec
 
 fn object(state: &mut State, objection: Objection) -> Result<Vec<ControllerEffect>, String> {
     let Objection { broker, broker_epoch, leader_epoch, grounds, .. } = objection;
-    let (image, mut history) = (&state.shows.image, state.extras.history.unwrap_or_default());
-    let (mut window, (mut view, from, epoch, small)) = Window::around(|window| {
+    let (image, history) = (&state.shows.image, state.extras.history.unwrap_or_default());
+    let (_, (view, from, epoch, small)) = Window::around(|window| {
         let mut view = view_of(state, window);
         let deletable = history.deletable.map(|offset| window.offsets.small(offset));
         view.image.history.get_or_insert_default().deletable = deletable;
         (view, window.node(broker), window.epochs.small(leader_epoch), window.grounds(grounds))
     });
     let is_current = image.brokers.get(&broker).is_some_and(|known| known.epoch == broker_epoch);
-    let small = small
-        .filter(|small| is_current && objection_counts(&view.image, from, Some(epoch), *small));
-    let Some((small, accused)) = small.zip(image.partition.leader) else {
+    let counts = |small| objection_counts(&view.image, from, Some(epoch), small);
+    if !is_current || !small.is_some_and(counts) {
         return Err(format!("this objection is not valid in {}", super::json(image)));
-    };
-    history.dispute = Some(Dispute {
-        objector: broker,
-        accused,
-        broker_epoch: image.brokers[&accused].epoch,
-        epoch: leader_epoch,
-        lacks: if let Grounds::Committed { epoch, hw } = grounds {
-            Some((epoch, hw))
-        } else {
-            None
-        },
-    });
-    let actor = actor_of(state, false, &window);
-    on_event(&actor, &mut view, CONTROLLER, Event::Object(small), &mut Outbox::new());
+    }
+
+    let lacks =
+        if let Grounds::Committed { epoch, hw } = grounds { Some((epoch, hw)) } else { None };
+    let effects = depose(state, Some(broker), lacks);
+    state.election.iter_mut().for_each(Election::distrust_starts);
+    Ok(effects)
+}
+
+/// Deposes the leader, after an objection or because its log is outdated (rules W5, EP5).
+fn depose(
+    state: &mut State,
+    objector: Option<BrokerId>,
+    lacks: Option<(Epoch, Offset)>,
+) -> Vec<ControllerEffect> {
+    let (image, mut history) = (&state.shows.image, state.extras.history.unwrap_or_default());
+    let accused = image.partition.leader.expect("a report of its epoch counts");
+    let (broker_epoch, epoch) = (image.brokers[&accused].epoch, image.partition.leader_epoch);
+    history.dispute = Some(Dispute { objector, accused, broker_epoch, epoch, lacks });
+
+    // The grounds matter only to the election, which `election.rs` runs.
+    let (mut window, mut view) = Window::around(|window| view_of(state, window));
+    let (actor, event) =
+        (actor_of(state, false, &window), Event::Object(checks::Grounds::EmptyLog));
+    on_event(&actor, &mut view, CONTROLLER, event, &mut Outbox::new());
     adopt(state, &view, false, &mut window);
     state.extras.history = Some(history);
     state.election.iter_mut().for_each(Election::distrust);
-    Ok(vec![ControllerEffect::Metadata(state.shows.image.clone())])
+    vec![ControllerEffect::Metadata(state.shows.image.clone())]
+}
+
+/// Rule EP4: a full ISR needs no start below a high watermark.
+fn forget_starts(state: &mut State) {
+    let partition = &state.shows.image.partition;
+    let begun = state.extras.history.and_then(|history| history.begun);
+    let has_begun = begun.is_some_and(|(epoch, _)| epoch == partition.leader_epoch);
+    if has_begun && partition.isr.len() == partition.replicas.len() {
+        state.election.iter_mut().for_each(|election| election.starts.forget());
+    }
 }
 
 fn actor_of(state: &State, is_new: bool, window: &Window) -> NodeActor {
@@ -271,6 +295,7 @@ fn adopt(state: &mut State, view: &ControllerView, is_by_logs: bool, window: &mu
     state.shows.image = window.real_image(&view.image);
     state.shows.last_broker_epoch = window.broker_epochs.real(view.last_broker_epoch);
     state.extras.in_progress = window.real_reassignment(&view.image);
+    forget_starts(state);
 }
 
 fn view_of(State { shows: state, extras, .. }: &State, window: &mut Window) -> ControllerView {

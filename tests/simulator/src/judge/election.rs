@@ -9,15 +9,16 @@ use klog::replica::io::{BrokerState, MetadataImage, PartitionImage};
 use klog::types::{BrokerId, Epoch, Offset};
 use klog_protocol::rules::dispute::{self, ReportedLog};
 use klog_protocol::rules::recovery::{self, Holding, Standing};
-use klog_protocol::rules::starts::Tail;
-use klog_terms::Image;
+use klog_protocol::rules::starts::{Starts, Tail};
 use klog_terms::action::Node;
+use klog_terms::checks::Horizon;
+use klog_terms::{Elections, Image};
 
 use super::history::{Dispute, History};
 use super::window::Window;
 
 /// The controller's state for electing a leader by comparing the replicas' logs.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Election {
     last_known_elr: BTreeSet<BrokerId>,
     /// The replicas whose logs count as outsiders', because they are backups (rule W10).
@@ -28,7 +29,23 @@ pub struct Election {
     /// The model lacks this exception, because it never combines unclean elections with elections
     /// that compare logs.
     pub has_forked: bool,
-    pub epoch_starts: Vec<(Epoch, Offset)>,
+    pub starts: Starts<Epoch, Offset>,
+    /// The replicas whose reported logs only an operator may elect (rules EP5, EP6).
+    need_operator: BTreeSet<BrokerId>,
+}
+
+impl Default for Election {
+    fn default() -> Self {
+        let kept = Elections::USUAL.kept_starts.get().into();
+        Self {
+            last_known_elr: BTreeSet::new(),
+            restored: BTreeSet::new(),
+            reports: BTreeMap::new(),
+            has_forked: false,
+            starts: Starts { entries: Vec::new(), kept, horizon: None },
+            need_operator: BTreeSet::new(),
+        }
+    }
 }
 
 impl Election {
@@ -46,7 +63,28 @@ impl Election {
     /// Forgets which replicas have had every committed record (rule W5).
     pub fn distrust(&mut self) {
         self.last_known_elr.clear();
-        self.epoch_starts.clear();
+    }
+
+    /// Forgets the starts, which may stem from a wrong log (rule W5).
+    pub fn distrust_starts(&mut self) {
+        self.starts.entries.clear();
+        self.starts.horizon = self.starts.horizon.map(|_| Horizon::default());
+    }
+
+    /// Enables rules EP4 to EP6. A full list of starts may have forgotten earlier ones.
+    pub fn keep_starts(&mut self, kept: usize) {
+        let mut horizon = Horizon::default();
+        if self.starts.entries.len() >= self.starts.kept {
+            horizon.oldest = self.starts.entries[0].0;
+        }
+        self.starts.kept = kept;
+        self.starts.horizon = Some(horizon);
+    }
+
+    /// Whether an unclean election has chosen a leader whose epoch has no start yet (rule EP6).
+    pub fn is_choice_pending(&self, history: History) -> bool {
+        let has_not_begun = history.begun.is_some_and(|(begun, _)| begun < history.unclean_epoch);
+        self.starts.horizon.is_some() && has_not_begun
     }
 
     pub fn note_restored(&mut self, broker: BrokerId) {
@@ -72,12 +110,12 @@ impl Election {
         if dispute.is_some() && report.committed.is_none() {
             return Err("a report in a dispute needs a log start and a high watermark".to_owned());
         }
-        self.reports.insert(report.broker, self.valid_part(report.clone()));
+        self.count(report.clone(), history.unwrap_or_default().unclean_epoch);
         if let Some(dispute) = dispute.filter(|dispute| self.refutes(*dispute)) {
             return Ok(Some(dispute.accused));
         }
         let elected = match history.filter(|history| history.begun.is_some() || dispute.is_some()) {
-            Some(_) if !partition.elr.is_empty() => None,
+            Some(history) if !partition.elr.is_empty() || self.is_choice_pending(history) => None,
             Some(history) => self.winner(history, &partition.replicas),
             None => self.leader_by_logs(partition, history.is_some()),
         };
@@ -100,13 +138,17 @@ impl Election {
         self.reports.get(&dispute.accused).filter(|log| log.broker_epoch == dispute.broker_epoch)
     }
 
-    /// Cuts a reported log by rule EP2.
-    fn valid_part(&self, mut log: LogReport) -> LogReport {
-        let (_, hw) = log.committed.unwrap_or_default();
+    /// Keeps the part of a reported log that counts (rules EP2, EP5, EP6).
+    fn count(&mut self, mut log: LogReport, unclean_epoch: Epoch) {
+        let (start, hw) = log.committed.unwrap_or_default();
         let last_epoch = log.epochs.last().map(|(epoch, _)| *epoch);
-        log.leo = Tail { last_epoch, leo: log.leo, hw }.valid_end(&self.epoch_starts);
+        let counted = self.starts.count(Tail { last_epoch, leo: log.leo, hw }, unclean_epoch);
+        log.leo = counted.end.max(start);
         log.epochs.retain(|(_, start)| *start < log.leo);
-        log
+
+        self.need_operator.remove(&log.broker);
+        self.need_operator.extend(counted.needs_operator.then_some(log.broker));
+        self.reports.insert(log.broker, log);
     }
 
     /// Runs the model's election, once every replica has reported (rules EP3, W6, W7).
@@ -123,10 +165,17 @@ impl Election {
         election.lacks = lacks.map(|(epoch, end)| (epoch.0, rank(&starts, end)));
         election.reused = reused.map(|offset| rank(&starts, offset));
         election.deletable = history.deletable.map(|offset| rank(&starts, offset));
-        election.first_started = self.epoch_starts.first().map(|(epoch, _)| epoch.0);
+        election.first_started = self.starts.entries.first().map(|(epoch, _)| epoch.0);
+        if let Some(horizon) = self.starts.horizon {
+            election.horizon.oldest = horizon.oldest.0;
+            election.horizon.chosen = horizon.chosen.map(|epoch| epoch.0);
+        }
         election.unclean_epoch = history.unclean_epoch.0;
         election.has_forked = self.has_forked;
-        let log = |(node, id)| Some(reported_log(node, self.reports.get(id)?, &starts));
+        let log = |(node, id)| {
+            let log = reported_log(node, self.reports.get(id)?, &starts);
+            Some(log.needing_operator(self.need_operator.contains(id)))
+        };
         election.elects(&(1..).zip(replicas).map(log).collect::<Option<Vec<_>>>()?)
     }
 

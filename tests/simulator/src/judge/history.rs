@@ -28,7 +28,8 @@ pub fn tail_of(LogEnd { last_epoch, leo, hw, .. }: LogEnd) -> Tail<Epoch, Offset
 /// An accepted objection.
 #[derive(Clone, Copy)]
 pub struct Dispute {
-    pub objector: BrokerId,
+    /// It is `None` if the controller itself has found the log outdated (rule EP5).
+    pub objector: Option<BrokerId>,
     pub accused: BrokerId,
     /// The broker epoch and the leader epoch in which the accused broker led.
     pub broker_epoch: BrokerEpoch,
@@ -57,7 +58,8 @@ impl History {
     /// Ends the dispute, if there is one, with the election of this log in `epoch`.
     pub fn settle(&mut self, winner: &LogReport, is_refuted: bool, epoch: Epoch) {
         let Some(dispute) = self.dispute.take() else { return };
-        self.must_follow = is_refuted.then_some((dispute.objector, epoch));
+        self.must_follow =
+            dispute.objector.filter(|_| is_refuted).map(|objector| (objector, epoch));
         if let Some((start, _)) = winner.committed.filter(|_| !is_refuted) {
             self.deletable = self.deletable.map(|deletable| deletable.max(start));
         }

@@ -41,10 +41,10 @@ struct Merge<'a> {
 }
 
 pub fn judge(survey: Survey<'_>) -> Result<Allowed, JudgeError> {
-    let Survey { logs, indexes, by_logs, safeguarded, with_starts, .. } = survey;
+    let Survey { logs, indexes, by_logs, safeguarded, with_starts, with_horizon, .. } = survey;
     let partition = |(id, all)| {
         let upgrades = [&by_logs, &safeguarded, &with_starts].map(|from| from.get(&id).copied());
-        (id, Partition::new(all, upgrades))
+        (id, Partition::new(all, upgrades, with_horizon.get(&id).copied()))
     };
     let partitions = indexes.into_iter().map(partition).collect();
     let life = |log: &Process<'_>| Some(((log.broker, log.broker_epoch?), (log.ending, false)));

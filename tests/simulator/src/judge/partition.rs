@@ -8,6 +8,7 @@ use klog::replica::io::{
 };
 use klog::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset};
 use klog::witness::Event;
+use klog::witness::event::KeepsStarts;
 use klog::witness::event::{Checked, FlushConfirmed, Recovering};
 use klog::witness::line::{Batch, ControllerState, Decision, Ending, Line, Restored, Role, Step};
 
@@ -35,6 +36,8 @@ pub struct Partition {
     safeguarded: Option<u64>,
     /// The same for metadata version 4.
     with_starts: Option<u64>,
+    /// The event that enables the rules of metadata version 5.
+    with_horizon: Option<KeepsStarts>,
     controller: Option<controller::State>,
     images: Images,
     is_deleted: bool,
@@ -61,12 +64,14 @@ impl Partition {
     pub fn new(
         indexes: BTreeSet<u64>,
         [by_logs, safeguarded, with_starts]: [Option<u64>; 3],
+        with_horizon: Option<KeepsStarts>,
     ) -> Self {
         Self {
             indexes: indexes.into_iter().collect(),
             by_logs,
             safeguarded,
             with_starts,
+            with_horizon,
             ..Self::default()
         }
     }
@@ -100,6 +105,9 @@ impl Partition {
             }
             (Event::RecordsStarts(_), index) => {
                 Ok(same("has the rules of metadata version 4 from", &index, &self.with_starts)?)
+            }
+            (Event::KeepsStarts(upgrade), _) => {
+                Ok(same("has metadata version 5 by", &Some(*upgrade), &self.with_horizon)?)
             }
             (Event::Notified((_, checks)), _) => {
                 let replica = self.replicas.get_mut(&broker).filter(|replica| replica.runs());
@@ -378,7 +386,19 @@ impl Partition {
         self.judged.push(digest(event));
         self.safeguard();
         self.record_starts();
+        self.keep_starts();
         Ok(())
+    }
+
+    /// Enables the rules of metadata version 5, once the controller's earlier steps are judged.
+    fn keep_starts(&mut self) {
+        let next = self.indexes.get(self.judged.len());
+        let is_due = |upgrade: &KeepsStarts| next.is_none_or(|next| upgrade.index <= *next);
+        let Some(upgrade) = self.with_horizon.filter(is_due) else { return };
+        let election = self.controller.as_mut().and_then(|state| state.election.as_mut());
+        if let Some(election) = election.filter(|election| election.starts.horizon.is_none()) {
+            election.keep_starts(upgrade.kept.get().into());
+        }
     }
 
     /// Enables the rules of metadata version 4, once the controller's earlier steps are judged.

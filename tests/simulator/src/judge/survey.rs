@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use klog::controller::ControllerInput;
 use klog::types::{BrokerEpoch, BrokerId};
+use klog::witness::event::KeepsStarts;
 use klog::witness::line::{Decision, Ending, Header, Line};
 use klog::witness::{Event, PartitionId, file_name};
 
@@ -68,6 +69,8 @@ pub struct Survey<'a> {
     pub safeguarded: BTreeMap<PartitionId, u64>,
     /// The same for metadata version 4.
     pub with_starts: BTreeMap<PartitionId, u64>,
+    /// The event that gives each partition the rules of metadata version 5.
+    pub with_horizon: BTreeMap<PartitionId, KeepsStarts>,
     /// The brokers that have registered, with the first line that says so.
     registered: BTreeMap<BrokerId, Finding>,
     /// The prefix that all topic ids of the cluster share, and the first log that showed it.
@@ -146,6 +149,10 @@ impl<'a> Survey<'a> {
             }
             &Event::RecordsStarts((of, index)) => {
                 self.with_starts.entry(of).or_insert(index);
+                return Ok(());
+            }
+            &Event::KeepsStarts(upgrade) => {
+                self.with_horizon.entry(upgrade.of).or_insert(upgrade);
                 return Ok(());
             }
             &Event::Safeguarded((of, index)) => {

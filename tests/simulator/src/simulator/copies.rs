@@ -61,6 +61,8 @@ pub struct Survival {
     /// How often a leader lacked a front that a failure had taken from its log, after an earlier
     /// leader had been allowed to delete those records but had not got to it.
     pub finished_deletions: u64,
+    /// How often the operator was asked although the logs agreed, because they may be outdated.
+    pub outdated_logs: u64,
 }
 
 /// A loss of committed records from the end of a partition's log. No broker is at fault, so the
@@ -162,6 +164,7 @@ struct Partition {
     claimed_tails: u64,
     lowered_ends: u64,
     finished_deletions: u64,
+    outdated_logs: u64,
     /// What `committed` and `deleted` were before each loss of deleted records. A later snapshot
     /// can bring the same records back, and their deletion then still counts.
     lost_deletions: Vec<(Epochs, u64)>,
@@ -328,6 +331,17 @@ impl Copies {
         replicas.1.iter().all(|broker| ends.get(broker).is_none_or(|end| *end == 0))
     }
 
+    /// Whether the partition may wait for an operator by rule EP5 or EP6, which is counted. That
+    /// takes an earlier forced election, or both a forgotten start and a lost committed record.
+    pub fn excuses_outdated_logs(&mut self, of: PartitionId, has_forgotten: bool) -> bool {
+        let Some(partition) = self.partitions.get_mut(&of) else { return false };
+        let has_lost =
+            lock(&self.losses).iter().any(|loss| loss.of == of && !loss.offsets.is_empty());
+        let is_excused = !partition.forced.is_empty() || has_forgotten && has_lost;
+        partition.outdated_logs += u64::from(is_excused);
+        is_excused
+    }
+
     /// Whether failures have destroyed every copy of a committed batch, or whether the `hole` in
     /// this broker's log is an uncommitted record, which no other replica need have.
     pub fn is_beyond_repair(&self, of: PartitionId, broker: Place, hole: Option<u64>) -> bool {
@@ -376,6 +390,7 @@ impl Copies {
             lowered_log_ends: total(|partition| partition.lowered_ends),
             claimed_tails: total(|partition| partition.claimed_tails),
             finished_deletions: total(|partition| partition.finished_deletions),
+            outdated_logs: total(|partition| partition.outdated_logs),
             ..Survival::default()
         }
     }

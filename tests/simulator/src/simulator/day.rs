@@ -133,6 +133,7 @@ pub fn plan(seed: u64) -> Plan {
         slow_disks: None,
         lasting_cut: None,
         day: Some(Day { round_trip_ms, flush_ms: rng.between(5, 20) as u8, jobs }),
+        limits: BTreeMap::new(),
     };
     Plan { stage, failures: Vec::new() }
 }

@@ -18,6 +18,7 @@ impl What {
             Self::Tamper { how, .. } => how.kind(),
             Self::ChangeVoters => "voter-change",
             Self::LoseMajority => "lost-majority",
+            Self::MoveVoters => "moved-voters",
             Self::SlowFlushes { .. } => "slow-flush",
             Self::Pause => "pause",
             Self::StallThreads { .. } => "slow-threads",

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use klog::server::settings::Settings;
 use klog::storage::data::layout::QUORUM_DIRECTORY;
+use klog_host::Limit;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +62,9 @@ pub(super) struct Stage {
     /// Takes the place of all failures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub day: Option<Day>,
+    /// The brokers' fixed limits that are lower than in `klog serve`, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<String, usize>,
 }
 
 /// Makes every disk slow until the cluster has shown that it still serves clients.
@@ -173,6 +177,8 @@ pub(super) enum What {
     ChangeVoters,
     /// All brokers are killed. A majority of the voters lose the metadata log, but not this broker.
     LoseMajority,
+    /// The operator stops every broker, and starts them all with another port for the quorum.
+    MoveVoters,
     SlowFlushes {
         ms: u32,
     },
@@ -321,15 +327,16 @@ impl Stage {
         &self,
         broker: Place,
         folders: &[PathBuf],
+        quorum_port: u16,
         more: &str,
     ) -> Result<Settings, String> {
         let folders: Vec<_> = folders.iter().map(|folder| folder.to_string_lossy()).collect();
         let voters: Vec<_> =
-            (1..=self.brokers).map(|id| format!("{id}@b{id}:{QUORUM_PORT}")).collect();
+            (1..=self.brokers).map(|id| format!("{id}@b{id}:{quorum_port}")).collect();
         let rebalances = self.settings.contains_key("leader.imbalance.check.interval.seconds");
         let mut text = format!(
             "node.id={broker}\n\
-             listeners=PLAINTEXT://{},CONTROLLER://b{broker}:{QUORUM_PORT}\n\
+             listeners=PLAINTEXT://{},CONTROLLER://b{broker}:{quorum_port}\n\
              controller.quorum.voters={}\n\
              log.dirs={}\n\
              auto.leader.rebalance.enable={rebalances}\n\
@@ -375,7 +382,23 @@ impl Stage {
             [cut.who, cut.links.peers].iter().try_for_each(|who| who.check(self.brokers))?;
             cut.meanwhile.iter().try_for_each(|it| it.check(self.brokers))?;
         }
-        self.settings_of(1, &self.folders(), "").map(drop)
+        self.lowered_limits()?;
+        self.settings_of(1, &self.folders(), QUORUM_PORT, "").map(drop)
+    }
+
+    pub fn lowered_limits(&self) -> Result<BTreeMap<Limit, usize>, String> {
+        let lowered = |(name, value): (&String, &usize)| {
+            let Some(limit) = Limit::ALL.iter().find(|limit| limit.name() == name) else {
+                let name: String = name.escape_default().take(60).collect();
+                return Err(format!("there is no limit `{name}`; remove it"));
+            };
+            let (small, usual) = (limit.small(), limit.usual());
+            if !(small..=usual).contains(value) {
+                return Err(format!("write {small} to {usual} for the limit {name}"));
+            }
+            Ok((*limit, *value))
+        };
+        self.limits.iter().map(lowered).collect()
     }
 }
 

@@ -13,14 +13,15 @@ use std::time::Duration;
 
 use klog::witness::line::{Ending, Line};
 use klog::witness::{Event, file_name};
+use klog_host::limit::lowered;
 
-use super::chance::{MS, Nanos};
+use super::chance::{MS, Nanos, stream};
 use super::clients::Clients;
 use super::copies::{Loss, Survival};
 use super::disk::{FAILED_FLUSH, NO_SPACE};
 use super::executor::{Fate, quietly};
 use super::lock;
-use super::network::Lane;
+use super::network::{Lane, QUORUM_PORT};
 use super::plan::{Failure, LastingCut, Plan, SlowDisks, What, millis};
 use super::story::Story;
 use super::world::{Said, World, address};
@@ -44,6 +45,8 @@ pub struct Outcome {
     pub tally: BTreeMap<&'static str, u64>,
     /// The counts of records that failures left with one copy or none.
     pub survival: Survival,
+    /// How often the brokers reached each of their fixed limits, by name.
+    pub limits_reached: BTreeMap<&'static str, u64>,
     #[doc(hidden)]
     pub reach: Reach,
     pub(super) plan: Plan,
@@ -55,9 +58,15 @@ pub struct Outcome {
 ///
 /// A misbehaving broker yields a finding in the outcome, never an `Err`.
 pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
+    let (outcome, reached) = lowered(&plan.stage.lowered_limits()?, || run_lowered(plan, patience));
+    let limits_reached = reached.into_iter().map(|(limit, times)| (limit.name(), times)).collect();
+    Ok(Outcome { limits_reached, ..outcome? })
+}
+
+fn run_lowered(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
     let world = World::new(plan.stage.seed);
     let (machine, settings) =
-        (world.boot(0), plan.stage.settings_of(1, &plan.stage.folders(), "")?);
+        (world.boot(0), plan.stage.settings_of(1, &plan.stage.folders(), QUORUM_PORT, "")?);
     let cluster = Cluster::new(world.clone(), machine.clone(), plan.stage.clone());
     let patience = patience + settings.lag_max + settings.fetch_timeout;
     let clients = Arc::new(OnceLock::new());
@@ -124,7 +133,19 @@ pub fn run(plan: &Plan, patience: Duration) -> Result<Outcome, String> {
         reach.tried.extend(&world.disk(broker).suffered);
     }
     let plan = plan.clone();
-    Ok(Outcome { report, simulated, digest, tally, survival, reach, plan, story, logs })
+    let limits_reached = BTreeMap::new();
+    Ok(Outcome {
+        report,
+        simulated,
+        digest,
+        tally,
+        survival,
+        limits_reached,
+        reach,
+        plan,
+        story,
+        logs,
+    })
 }
 
 fn note(Loss { at, is_forced, topic, of: (_, index), offsets, .. }: &Loss) -> (Duration, String) {
@@ -203,6 +224,7 @@ async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, fail
         }
         What::ChangeVoters => tampering::change_voters(&cluster, &clients, brokers[0], *time).await,
         What::LoseMajority => tampering::lose_majority(&cluster, brokers[0], *time).await,
+        What::MoveVoters => tampering::move_voters(&cluster).await,
         _ => failures::inflict(&cluster, &clients, failure, start).await,
     }
 }
@@ -249,7 +271,11 @@ impl Run {
                 .brokers()
                 .for_each(|it| cluster.world.disk(it).speed_up(MS * u64::from(flush_ms)));
         }
+        // An ISR must also fill without the help of writes, which can lead followers past a gap.
+        let is_quiet = stream(stage.seed, "quiet healing", 0).ratio(1, 2);
+        clients.set_producing(!is_quiet);
         is_live = is_live && self.recovers("not-healed").await;
+        clients.set_producing(true);
         if let Some(cut) = stage.lasting_cut.as_ref().filter(|_| is_live) {
             self.endure(clients, cut).await;
         }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use klog_host::Limit;
+
 use super::chance::{Chance as _, stream};
 use super::clients::Work;
 use super::day::{self, ORDINARY_DAY};
@@ -44,7 +46,7 @@ const INNER_LANES: &[Lane] = &[Lane::Quorum, Lane::Brokers];
 
 /// Every kind of failure: its name for `--episode`, its relative frequency, and how it is
 /// generated.
-const KINDS: [(&str, u64, Kind); 35] = [
+const KINDS: [(&str, u64, Kind); 36] = [
     ("kill", 3, Kind::Passing(|_| What::Die { how: Death::Kill, at_call: None })),
     ("crash-at-write", 2, Kind::Passing(|it| What::Die { how: Death::Kill, at_call: it.call() })),
     ("power-loss", 3, Kind::Passing(|it| it.death(Death::PowerLoss))),
@@ -80,6 +82,7 @@ const KINDS: [(&str, u64, Kind); 35] = [
     (LOST_MAJORITY, 1, Kind::Passing(|_| What::LoseMajority)),
     ("silent-rollback", 1, Kind::Tampering(|dice| Tamper::RollBack { age_ms: dice.age_ms() })),
     ("false-flush", 1, Kind::Tampering(|dice| Tamper::FakeFlushes { age_ms: dice.age_ms() })),
+    ("moved-voters", 1, Kind::Passing(|_| What::MoveVoters)),
 ];
 
 impl Plan {
@@ -112,9 +115,21 @@ impl Plan {
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
             lasting_cut: lanes.map(|lanes| dice("lasting cut").lasting_cut(lanes)),
             day: None,
+            limits: lowered_limits(seed),
         };
         Ok(Self { stage, failures: dice("failures").failures(&kinds) })
     }
+}
+
+/// Lowers each fixed limit in half of the runs, to its smallest value or twice that. The limit on
+/// producers is lowered less often, because it excuses repeated batches.
+fn lowered_limits(seed: u64) -> BTreeMap<String, usize> {
+    let lowered = |limit: &Limit| {
+        let mut rng = stream(seed, limit.name(), 0);
+        let is_lowered = rng.ratio(1, if *limit == Limit::Producers { 8 } else { 2 });
+        is_lowered.then(|| (limit.name().to_owned(), limit.small() * rng.one_of(&[1, 1, 2])))
+    };
+    Limit::ALL.iter().filter_map(lowered).collect()
 }
 
 /// Returns the kinds of failure that this run enables, each with its rate.

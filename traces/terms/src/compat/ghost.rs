@@ -61,6 +61,7 @@ impl Released for Ghost {
             epoch_shared: self.epoch_shared,
             sequences: self.sequences,
             disks: crate::ghost::Disks::default(),
+            choice: None,
         };
         // In the release, a partition's first loss excused every record.
         if open.outside_claim() {

@@ -41,6 +41,7 @@ crate::closed! {
         fingerprint: String,
     } else {
         wrong_disks: None,
+        elections: crate::Elections::USUAL,
     }
 }
 

@@ -90,7 +90,9 @@ impl Ghost {
     fn must_be_kept<W: World>(&self, world: &W, (offset, record): (u8, Record)) -> bool {
         let is_given_up =
             world.policy().unclean == Unclean::Allowed && record.epoch < self.unclean_epoch;
-        offset >= self.deleted && !is_given_up
+        let predates_choice =
+            self.choice.as_ref().is_some_and(|choice| record.epoch < choice.epoch);
+        offset >= self.deleted && !is_given_up && !predates_choice
     }
 }
 

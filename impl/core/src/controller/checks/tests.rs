@@ -246,6 +246,92 @@ fn lose_power(controller: &mut Controller) {
     }
 }
 
+/// Like [`three`], with the rules of metadata version 5.
+fn keeping(kept: u8) -> Controller {
+    three().with_kept_starts(kept.try_into().unwrap())
+}
+
+fn starts(controller: &Controller) -> Vec<u64> {
+    controller.epoch_starts().unwrap().entries.iter().map(|(_, start)| start.0).collect()
+}
+
+/// Brokers 2 and 3 lead in turns, from offset 40 on, and commit one record in each epoch.
+fn take_turns(controller: &mut Controller, epochs: usize) {
+    for (epoch, start) in (3..).zip(40..).take(epochs) {
+        begin(controller, 2 + epoch % 2, (start, start, epoch - 1));
+    }
+}
+
+#[test]
+fn a_start_is_forgotten_only_while_every_replica_is_in_the_isr() {
+    for (is_away, remembered) in [(false, 2), (true, 100)] {
+        let mut controller = keeping(2);
+        if is_away {
+            controller.step(ControllerInput::SessionExpired { broker: BrokerId(1) }, &mut vec![]);
+            begin(&mut controller, 2, (39, 0, 2));
+            begin(&mut controller, 3, (39, 0, 2));
+        }
+        let first = controller.partition.leader_epoch.0 + 1;
+        for (epoch, start) in (first..).zip(40..140) {
+            begin(&mut controller, 2 + (epoch - first) % 2, (start, start, epoch - 1));
+        }
+        let since_40 = starts(&controller).into_iter().filter(|start| *start >= 40);
+        assert_eq!(since_40.count(), remembered);
+    }
+}
+
+#[test]
+fn a_start_is_kept_until_a_high_watermark_has_passed_it() {
+    let mut controller = keeping(1);
+    for (epoch, start) in (3..).zip(40..45) {
+        begin(&mut controller, 2 + epoch % 2, (start, 42, epoch - 1));
+    }
+    assert_eq!(starts(&controller).first(), Some(&42));
+}
+
+/// Broker 1's disk has silently gone back to a tail from epoch 2.
+#[test]
+fn an_outdated_log_is_deposed_before_it_leads() {
+    let mut controller = keeping(1);
+    take_turns(&mut controller, 4);
+    controller.step(ControllerInput::MoveLeader { to: BrokerId(1) }, &mut Vec::new());
+
+    let log = LogEnd { last_epoch: Some(Epoch(2)), leo: Offset(900), hw: Offset(0) };
+    let leader_epoch = controller.partition.leader_epoch;
+    assert!(controller.check(CheckInput::BeginEpoch { leader_epoch, log }, &mut Vec::new()));
+    assert_eq!(controller.partition.leader, None);
+
+    report(&mut controller, 1, (900, 0, &[(2, 0)]));
+    report(&mut controller, 2, (0, 0, &[]));
+    let current = [(2, 0), (3, 40), (4, 41), (5, 42), (6, 43)];
+    assert_eq!(report(&mut controller, 3, (44, 0, &current)), Some(3));
+}
+
+#[test]
+fn an_outdated_log_that_is_the_last_one_waits_for_an_operator() {
+    let mut controller = keeping(1);
+    take_turns(&mut controller, 4);
+    lose_power(&mut controller);
+
+    report(&mut controller, 1, (900, 0, &[(2, 0)]));
+    report(&mut controller, 2, (0, 0, &[]));
+    assert_eq!(report(&mut controller, 3, (0, 0, &[])), None);
+    assert_eq!(force(&mut controller), Some(1));
+}
+
+#[test]
+fn no_election_by_logs_replaces_a_forced_leader_that_has_not_begun() {
+    let mut controller = keeping(1);
+    lose_power(&mut controller);
+    report(&mut controller, 1, (5, 0, &[(2, 0)]));
+    assert_eq!(force(&mut controller), Some(1));
+
+    lose_power(&mut controller);
+    report(&mut controller, 1, (5, 0, &[(2, 0)]));
+    report(&mut controller, 2, (9, 0, &[(2, 0)]));
+    assert_eq!(report(&mut controller, 3, (0, 0, &[])), None);
+}
+
 /// Broker 2 was elected uncleanly in epoch 3. If broker 1 has led since, it has committed the older
 /// records again.
 #[test]

@@ -1,6 +1,8 @@
 //! A log's summary: its producer state and time index. Both can be rebuilt from the batches. The
 //! broker stores them periodically, so that at startup it reads only the later batches.
 
+use klog_host::Limit;
+
 use super::Hosted;
 use crate::partition::Partition;
 use crate::storage::disk::Disk;
@@ -9,9 +11,6 @@ use crate::storage::log::LogError;
 /// A new summary is written only once the log has grown by this factor times the size of the
 /// previous summary.
 const SPACING: u64 = 16;
-
-/// Within a segment, a new summary is written only after this many appended bytes.
-const WORTH_BYTES: u64 = 4 << 20;
 
 /// The size of the last summary, and the bytes appended since.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -52,7 +51,8 @@ impl<D: Disk> Hosted<D> {
         }
         let (log, Summarized { bytes, since }) = (self.log(), self.summarized);
         let has_rolled = log.segment_base(log.leo()) == log.leo();
-        let is_flushed = log.flushed() == log.leo() && (has_rolled || since >= WORTH_BYTES);
+        let is_worth_it = || has_rolled || Limit::SummaryBytes.is_exceeded_by(since as usize);
+        let is_flushed = log.flushed() == log.leo() && is_worth_it();
         if since >= bytes * SPACING && (is_flushed || log.would_roll(appended)) {
             self.summarize();
         }

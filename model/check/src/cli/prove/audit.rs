@@ -22,7 +22,7 @@ use crate::cli::progress::Counter;
 use crate::names;
 use crate::parallel::parallel_map;
 use crate::prove::fixes::{GAPS, kafka_without_gaps};
-use crate::prove::{Prover, changes, models_of_every_step, spec_of};
+use crate::prove::{Prover, UNTIED_STEP, changes, models_of_every_step, spec_of};
 use crate::screen::wrap;
 use crate::sweep::size;
 
@@ -125,13 +125,21 @@ pub fn audit(spec: &Spec, prover: &Prover) -> CommandResult {
     });
     let idle: Result<Vec<_>, UsageError> = idle.into_iter().filter_map(Result::transpose).collect();
     let (idle, steps) = (idle?, spec.possible_steps().count());
+    let is_each_taken =
+        spec.possible_steps().all(|step| taken.contains(step.name) || step.name == UNTIED_STEP);
     let rows = [
         (spec.is_consistent(&prover.solver)?, "The axioms have a model.".to_owned()),
         (
             spec.obligations().iter().all(Obligation::is_decidable),
             "Every obligation is decidable.".into(),
         ),
-        (taken.len() == steps, format!("Each of the {steps} steps is taken in a reachable state.")),
+        (
+            is_each_taken,
+            format!(
+                "Each of the {steps} steps is taken in a reachable state, except {UNTIED_STEP}, \
+                 which needs a wrong disk."
+            ),
+        ),
         (
             idle.is_empty(),
             format!("Without any one of the {} clauses, an obligation is false.", order.len()),

@@ -220,6 +220,9 @@ fn precondition(kind: ActionKind) -> (&'static str, &'static str, Option<Budget>
         ActionKind::RollBack => {
             ("rollback", "a broker that is down, and a budget of wrong disks", None)
         }
+        ActionKind::ForceElection => {
+            ("forced election", "no leader, a reported log, and a budget of forced elections", None)
+        }
     }
 }
 

@@ -95,6 +95,19 @@ fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() 
 }
 
 #[test]
+fn outdated_logs_wait_for_an_operator_only_after_a_loss_or_an_earlier_choice() {
+    let (intact, lost) = (["", "1133", "", ""], ["", "11", "", ""]);
+    assert!(after("1133", lost).excuses_outdated_logs(OF, true));
+    assert!(!after("1133", lost).excuses_outdated_logs(OF, false));
+
+    let mut copies = after("1133", intact);
+    assert!(!copies.excuses_outdated_logs(OF, true));
+    copies.partitions.get_mut(&OF).unwrap().forced.insert(Epoch(3));
+    assert!(copies.excuses_outdated_logs(OF, false));
+    assert_eq!(copies.survival().outdated_logs, 1);
+}
+
+#[test]
 fn a_leader_has_all_that_survived() {
     let mut partition = after("1133", ["", "113", "", ""]).partitions.remove(&OF).unwrap();
     partition.deleted = 3;

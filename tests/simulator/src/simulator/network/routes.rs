@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::simulator::executor::Place;
 
 pub const CLIENTS_PORT: u16 = 9092;
+/// The quorum's first port. Voters that move take the next one.
 pub const QUORUM_PORT: u16 = 9093;
 
 /// What a connection is for.
@@ -28,7 +29,7 @@ impl Route {
     pub fn lane(self) -> Lane {
         match self {
             Self { from: 0, .. } => Lane::Clients,
-            Self { port: QUORUM_PORT, .. } => Lane::Quorum,
+            Self { port: QUORUM_PORT.., .. } => Lane::Quorum,
             _ => Lane::Brokers,
         }
     }

@@ -25,6 +25,7 @@ use crate::simulator::disk::{Disk, FAILED_FLUSH, NO_SPACE};
 use crate::simulator::executor::{Fate, Place};
 use crate::simulator::lock;
 use crate::simulator::machine::Machine;
+use crate::simulator::network::QUORUM_PORT;
 use crate::simulator::plan::{Cue, Stage, unmounted};
 use crate::simulator::world::World;
 
@@ -69,6 +70,8 @@ pub struct State {
     pub observer: Option<Place>,
     /// Whether most voters have lost the metadata log at once.
     pub has_lost_majority: bool,
+    /// The port on which a broker that starts now listens for the quorum.
+    pub quorum_port: u16,
     newest: Arc<Metadata>,
 }
 
@@ -265,6 +268,7 @@ impl Cluster {
             seats: (0..stage.brokers).map(seat).collect(),
             observer: None,
             has_lost_majority: false,
+            quorum_port: QUORUM_PORT,
             counts: Counts::default(),
             reach: Reach::default(),
             findings: Vec::new(),
@@ -341,8 +345,11 @@ impl Cluster {
     fn boot(self: &Arc<Self>, broker: Place) {
         let settings = {
             let mut state = self.state();
+            let port = state.quorum_port;
             let Seat { folders, more_settings, .. } = state.seat(broker);
-            self.stage.settings_of(broker, folders, more_settings).expect("the plan is checked")
+            self.stage
+                .settings_of(broker, folders, port, more_settings)
+                .expect("the plan is checked")
         };
         let incarnation = Arc::new(Incarnation {
             machine: self.world.boot(broker),

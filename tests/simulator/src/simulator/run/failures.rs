@@ -285,7 +285,11 @@ impl Blow<'_> {
                 cluster
                     .propose(moved.map(|it| Command::MoveLeader { partition: it.0, to }).collect());
             }
-            What::Cut(_) | What::Tamper { .. } | What::ChangeVoters | What::LoseMajority => {
+            What::Cut(_)
+            | What::Tamper { .. }
+            | What::ChangeVoters
+            | What::LoseMajority
+            | What::MoveVoters => {
                 unreachable!("it is no blow")
             }
         }

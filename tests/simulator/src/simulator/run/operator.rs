@@ -56,8 +56,8 @@ fn remove_rotten_ids(cluster: &Cluster, broker: Place) -> bool {
     !files.is_empty()
 }
 
-/// Forces an election in each leaderless partition whose logs diverge or cannot be compared. Other
-/// leaderless partitions are left alone, so that the run reports them as stalled.
+/// Forces an election in each leaderless partition whose logs diverge, cannot be compared or may be
+/// outdated. Other leaderless partitions are left alone, so that the run reports them as stalled.
 pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
     loop {
         cluster.host.sleep(ROUND).await;
@@ -70,12 +70,15 @@ pub async fn attend(cluster: Arc<Cluster>, clients: Clients) {
         for topic in metadata.topics() {
             for (of, it) in topic.partition_ids().zip(&topic.partitions) {
                 let name = format!("{}-{}", topic.name, of.1);
-                let is_undecided = |copies: &Copies| {
-                    copies.diverge(of) || copies.cannot_be_compared(of) || copies.are_all_empty(of)
+                let is_undecided = |copies: &mut Copies| {
+                    copies.diverge(of)
+                        || copies.cannot_be_compared(of)
+                        || copies.are_all_empty(of)
+                        || copies.excuses_outdated_logs(of, it.has_outgrown_kept_starts())
                 };
                 if it.partition().leader.is_none()
                     && is_asked(&cluster, &name)
-                    && is_undecided(&lock(&cluster.world.copies))
+                    && is_undecided(&mut lock(&cluster.world.copies))
                 {
                     lock(&cluster.world.copies).name(of, &topic.name);
                     cluster.note(format!("the operator forces an election in {name}"));

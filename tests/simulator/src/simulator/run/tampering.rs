@@ -336,6 +336,21 @@ pub async fn change_voters(cluster: &Cluster, clients: &Clients, broker: Place, 
     cluster.state().observer = None;
 }
 
+/// Moves all voters at once, as docs/quorum.md describes it.
+pub async fn move_voters(cluster: &Cluster) {
+    if cluster.state().observer.is_some() || cluster.state().has_lost_majority {
+        return;
+    }
+    let all: Vec<_> = cluster.brokers().collect();
+    let change_port = async {
+        cluster.state().quorum_port += 1;
+        let port = cluster.state().quorum_port;
+        cluster.note(format!("the operator moves every voter to port {port}"));
+        cluster.note_tried(What::MoveVoters.kind());
+    };
+    cluster.while_down(&all, Stop::ShutDown, change_port).await;
+}
+
 /// Kills all brokers, takes the metadata log from a majority of the voters, and recovers the
 /// quorum. `survivor` keeps its metadata log, however stale that is.
 pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Duration) {
@@ -369,7 +384,8 @@ pub async fn lose_majority(cluster: &Arc<Cluster>, survivor: Place, time: Durati
     cluster.while_down(&all, Stop::Kill, wipe).await;
     let heals_at = cluster.state().heals_at;
     cluster.host.sleep_until(heals_at + TICK * 20).await;
-    let settings = cluster.stage.settings_of(survivor, &cluster.folders(survivor), "");
+    let port = cluster.state().quorum_port;
+    let settings = cluster.stage.settings_of(survivor, &cluster.folders(survivor), port, "");
     let settings = settings.expect("the plan is checked");
     loop {
         cluster.note("the operator runs `klog quorum recover --accept-loss`".to_owned());

@@ -2,9 +2,11 @@
 //!
 //! There is one exception, as in Kafka: a replica that does not know a producer accepts any
 //! sequence from it. That happens if the replica's log began after all of the producer's batches,
-//! or if failures have destroyed them all.
+//! if failures have destroyed them all, or if the partition has had too many producers to remember.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use klog_host::Limit;
 
 use super::ledger::Committed;
 use super::{Ledger, Stamp};
@@ -39,6 +41,12 @@ impl Ledger<'_> {
             let is_destroyed = (after.max(1)..=it.base).contains(&self.log.destroyed_front);
             if is_heir || is_orphan || is_destroyed || self.may_start_at(after.max(1), it.since) {
                 self.verdict.note("producers forgotten");
+                continue;
+            }
+            let producers =
+                self.asked.batches.iter().filter_map(|batch| Some(batch.stamp?.producer));
+            if producers.collect::<BTreeSet<_>>().len() > Limit::Producers.value() {
+                self.verdict.note("producers beyond the limit");
                 continue;
             }
             let is_copy = self.log.within(0..it.base).any(|other| other.batch == it.batch);

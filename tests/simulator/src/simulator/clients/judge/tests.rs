@@ -525,3 +525,17 @@ fn ids_are_not_reused_or_replaced() {
         assert_eq!(it.judge.identify(0, TopicId([2; 16])), is_deleted.then_some(1));
     });
 }
+
+#[test]
+fn a_gap_is_excused_only_beyond_the_limit_on_producers() {
+    let limits = [(klog_host::Limit::Producers, 2)].into();
+    klog_host::limit::lowered(&limits, || {
+        differs(PLAIN, [3, 2], (Anomaly, "sequence-gap"), |history, producers| {
+            for producer in 1..=producers {
+                let stamp = Stamp { producer, epoch: 0, sequence: i32::from(producer == 2) };
+                let batch = history.send(&[1], Some(stamp));
+                history.ledger().acknowledged(batch, producer as u64 - 1);
+            }
+        });
+    });
+}

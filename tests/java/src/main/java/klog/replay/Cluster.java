@@ -88,6 +88,7 @@ final class Cluster {
           wire.take(from, to, Wire.Kind.ANSWER).read();
       case "truncate" -> throw new Refused("Kafka's fetcher truncates as it reads the response");
       case "complete-reassignment" -> throw new Refused("Kafka does not wait for a flush");
+      case "force-election" -> throw new Refused("Kafka has no election among reported logs");
       case "elect-by-logs" -> throw new Refused("Kafka does not compare logs to elect a leader");
       case "reset" -> wire.reset(action.get("one").asInt(), action.get("other").asInt());
       case "resend" -> running(id).channel.resend();

@@ -1,0 +1,63 @@
+//! Tests the rules for a partition that has had more leaders than it remembers (EP4 to EP6).
+
+use klog::storage::disk::MemDisk;
+use klog_protocol::Protocol;
+use klog_replay::replay::{StaleCheck, replay};
+use klog_search::record::split_enabled;
+use klog_search::system::System;
+use klog_terms::{MetadataVersion, Trace};
+
+use crate::support::{read, run, unwrapped};
+
+/// Returns the exit code of `check run`, and its output on one line.
+fn check_run(flags: &str) -> (Option<i32>, String) {
+    let arguments: Vec<_> = ["run"].into_iter().chain(flags.split_whitespace()).collect();
+    let ran = run("check", &arguments);
+    (ran.code, unwrapped(&format!("{}{}", ran.out, ran.err)))
+}
+
+#[test]
+fn a_trace_of_format_5_is_replayed_under_metadata_version_4() {
+    let text = read("tests/workspace/format-5-traces/unclean-election.jsonl");
+    let trace = Trace::parse(&text).unwrap();
+    assert_eq!((MetadataVersion::of(&trace), trace.to_text()), (MetadataVersion::V4, text));
+    assert!(replay::<MemDisk>(&trace, StaleCheck::Once).is_ok());
+
+    let path: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
+    let system = System::new(Protocol::of_trace(&trace).unwrap(), &trace);
+    assert_eq!(split_enabled(&system, &path).1, []);
+}
+
+#[test]
+fn only_the_former_rules_undo_a_forced_election() {
+    let walks = "--engine walks --walks 20000 --brokers 2 --min-isr 1 --records 1 --acks 1 \
+                 --fences 3 --power-losses 1 --forced-elections 2 --property forced-choice-stands";
+    let (code, said) = check_run(&format!("{walks} --fault forgotten-epoch-start"));
+    assert!(code == Some(12) && said.contains("an operator forces the election"), "{said}");
+    assert_eq!(check_run(walks).0, Some(3));
+}
+
+#[test]
+fn a_forced_election_is_searched_beside_any_failure() {
+    let (code, said) = check_run("--brokers 2 --records 1 --failures 2 --forced-elections 1");
+    assert!(said.contains("holds with any 2 failures, and up to 1 forced election"), "{said}");
+    assert!(code == Some(14) && said.contains("Cause: forced election."), "{said}");
+}
+
+#[test]
+fn one_kept_start_is_enough() {
+    let (code, said) = check_run("--brokers 2 --min-isr 1 --records 2 --moves 3 --kept-starts 1");
+    assert!(code == Some(0) && said.contains("1 kept start"), "{said}");
+}
+
+#[test]
+fn bounds_on_elections_are_refused_where_they_cannot_apply() {
+    for (flags, named) in [
+        ("--kept-starts 0", "--kept-starts"),
+        ("--kept-starts 1 --protocol plain-isr", "epoch starts"),
+        ("--forced-elections 1 --protocol plain-isr", "forced elections"),
+    ] {
+        let (code, said) = check_run(flags);
+        assert!(code == Some(2) && said.contains(named), "{flags}: {said}");
+    }
+}

@@ -2,9 +2,13 @@
 //!
 //! `class.rs` groups similar steps into classes. The classes are collected from every edge of every
 //! scenario. The paths run under wider bounds than any scenario, so that each can continue as long
-//! as an uncovered class is near.
+//! as an uncovered class is near. These paths have the rules of `plain-isr`, which any replica can
+//! follow; `shipped.rs` finds those with the rules of `klog serve`.
 
+mod cases;
 mod search;
+#[doc(hidden)]
+pub mod shipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -11,12 +11,14 @@ use serde::Serialize;
 
 use super::{Format, Threads, UNEXPECTED, complain, exit_after_output, print_document};
 use crate::class::{Class, uncovered_values};
+use crate::core_set::shipped::{self, SHIPPED};
 use crate::core_set::{CoreSet, core_set, default_scenarios};
 use crate::files;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Cover only this scenario; repeatable [default: the standard suite].
+    /// Cover only this scenario; repeatable. `shipped` stands for walks under klog's rules
+    /// [default: the standard suite, and `shipped`].
     #[arg(long, value_name = "NAME")]
     scenario: Vec<String>,
     /// The folder to write to. Other traces in it are deleted.
@@ -50,16 +52,25 @@ struct Document {
 }
 
 pub fn run(args: &Args) -> u8 {
-    let scenarios = match named_or_standard(&args.scenario) {
+    let (shipped, named): (Vec<_>, Vec<_>) =
+        args.scenario.iter().cloned().partition(|name| name == SHIPPED);
+    let scenarios = match named_or_standard(&named) {
         Ok(_) if args.scenario.is_empty() => default_scenarios(),
+        Ok(_) if named.is_empty() => Vec::new(),
         Ok(scenarios) => scenarios,
         Err(what) => return complain(&what),
     };
     super::progress::status(format!("classifying the edges of {} scenarios", scenarios.len()));
-    let CoreSet { classes, ways, untold } = core_set(&scenarios, args.threads.count());
+    let threads = args.threads.count();
+    let CoreSet { classes, ways, untold } =
+        if scenarios.is_empty() { CoreSet::default() } else { core_set(&scenarios, threads) };
+    let has_shipped = args.scenario.is_empty() || !shipped.is_empty();
+    let of_klog = if has_shipped { shipped::traces(threads) } else { Vec::new() };
+    let of_klog = (1..).zip(of_klog).map(|(number, trace)| (format!("klog-{number:03}"), trace));
     let numbered = (1..).zip(&ways).map(|(number, path)| (format!("{number:03}"), path.trace()));
     let texts: BTreeMap<String, String> = numbered
         .chain(untold)
+        .chain(of_klog)
         .map(|(name, trace)| (format!("{name}.jsonl"), trace.to_text()))
         .collect();
     let changed = match sync_folder(&args.to, &texts, args.check) {

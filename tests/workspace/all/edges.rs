@@ -7,14 +7,16 @@ use std::fs;
 use std::sync::LazyLock;
 
 use klog_harness::class::Class;
+use klog_harness::core_set::shipped::SHIPPED;
 use klog_harness::core_set::{NAME, classes_of};
 use klog_harness::files;
 use klog_harness::graph::Graph;
 use klog_harness::script::{TraceBuilder, with_fingerprint};
 use klog_protocol::Protocol;
+use klog_search::record::{Purpose, record};
 use klog_search::scenario;
 use klog_search::system::System;
-use klog_terms::{Expect, Trace};
+use klog_terms::{Action, Expect, Trace};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -141,10 +143,20 @@ fn what_is_recorded_replays() {
 
 #[test]
 fn the_core_set_is_small_and_what_the_model_records() {
-    let (covering, diverged) = core_set();
-    let traces = || covering.iter().chain(&diverged);
-    let bytes: usize = traces().map(|trace| trace.to_text().len()).sum();
-    assert!((1..=400).contains(&traces().count()) && bytes < 1_000_000, "{bytes} bytes");
+    let (covering, others) = core_set();
+    let (shipped, diverged): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|trace| trace.header.scenario == SHIPPED);
+    let bytes = |traces: &[Trace]| traces.iter().map(|trace| trace.to_text().len()).sum::<usize>();
+    assert!(!covering.is_empty() && bytes(&covering) + bytes(&diverged) < 1_000_000);
+    assert!(!shipped.is_empty() && bytes(&shipped) < 5_000_000);
+
+    for trace in shipped {
+        let system = System::new(Protocol::klog(), &trace);
+        let actions: Vec<_> = trace.steps.iter().map(|step| step.action).collect();
+        let purpose =
+            Purpose { scenario: SHIPPED, property: &trace.header.property, verdict: "holds" };
+        assert_eq!(record(&system, &actions, &purpose), trace);
+    }
     let committed: Vec<Trace> = committed().into_iter().map(|named| named.trace).collect();
     for trace in diverged {
         assert_ne!(trace.header.expect, Expect::Conform);
@@ -161,6 +173,25 @@ fn the_core_set_is_small_and_what_the_model_records() {
             trace
         );
     }
+}
+
+#[test]
+fn the_core_set_has_the_steps_of_an_old_and_large_cluster() {
+    let mut traces = core_set().1;
+    traces.retain(|trace| trace.header.scenario == SHIPPED);
+    let steps = || traces.iter().flat_map(|trace| &trace.steps);
+    let images = || steps().filter_map(|step| Some(&step.controller.as_ref()?.image));
+    let histories = || images().filter_map(|image| image.history);
+
+    let mut absent = Action::kinds().to_vec();
+    absent.retain(|kind| !steps().any(|step| step.action.kind() == *kind));
+    assert_eq!(absent, ["truncate"], "klog truncates in the step that shows the divergence");
+
+    assert!(images().any(|image| image.epoch_starts.len() > 2));
+    assert!(images().any(|image| image.min_isr == 3 && image.isr.len() == 4));
+    assert!(histories().any(|history| history.reused > 0));
+    assert!(histories().any(|history| history.unclean_epoch > 0));
+    assert!(histories().any(|history| history.horizon.oldest > 0));
 }
 
 /// `conform core --check` runs the same check on the whole suite, which takes minutes.

@@ -145,7 +145,9 @@ pub fn is_conform(trace: &Trace) -> bool {
 /// Returns the committed traces that the code must agree with, except those in `traces/core`, which
 /// have their own tests.
 pub fn conforming() -> impl Iterator<Item = NamedTrace> {
-    let is_core = |t: &NamedTrace| t.trace.header.scenario == core_set::NAME;
+    let is_core = |t: &NamedTrace| {
+        [core_set::NAME, core_set::shipped::SHIPPED].contains(&&*t.trace.header.scenario)
+    };
     committed().into_iter().filter(move |t| is_conform(&t.trace) && !is_core(t))
 }
 

@@ -1,0 +1,180 @@
+//! The part of the core set that has the rules of `klog serve`.
+//!
+//! Those rules matter only after many failures, where no search reaches every step. So seeded walks
+//! go on from the paths that have shown a new [case](super::cases), and a few short paths are then
+//! chosen that have every case which was seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klog_check::parallel::parallel_map;
+use klog_protocol::Protocol;
+use klog_search::record::{Purpose, record};
+use klog_search::system::System;
+use klog_search::system::scope::Scope;
+use klog_search::walks::wander_on;
+use klog_terms::action::Node;
+use klog_terms::bounds::{Bounds, Clock, Interleaving, Unclean};
+use klog_terms::property::Property;
+use klog_terms::{Acks, Action, Elections, Trace};
+use levelwise::fingerprint::mix;
+
+use super::cases::{self, Case};
+
+/// The scenario name in the headers of these traces.
+pub const SHIPPED: &str = "shipped";
+
+/// The failures on one path.
+const FAILURES: u8 = 12;
+
+/// The walks in a cluster of two brokers. Larger ones get fewer.
+const WALKS: usize = 12_000;
+
+/// How many steps a walk adds to its path, and how long that may become.
+const STRETCH: usize = 24;
+const LONGEST: usize = 110;
+
+/// A path in one of the clusters.
+struct Path {
+    cluster: usize,
+    steps: Vec<Action>,
+    cases: BTreeSet<Case>,
+}
+
+/// Returns traces that together have every case which the walks find.
+pub fn traces(threads: usize) -> Vec<Trace> {
+    let systems: Vec<_> =
+        clusters().into_iter().map(|scope| System::new(Protocol::klog(), scope)).collect();
+    let numbers: Vec<usize> = (0..systems.len()).collect();
+    let explored = parallel_map(threads, "walker", &numbers, |at| Some(explore(&systems[at], at)));
+    let mut candidates: Vec<Path> = explored.into_iter().flatten().collect();
+
+    let mut covered = BTreeSet::new();
+    let mut traces = Vec::new();
+    while let Some(best) = most_valuable(&candidates, &covered, &systems) {
+        let Path { cluster, steps, cases } = candidates.swap_remove(best);
+        let system = &systems[cluster];
+        let steps = shortened(system, steps, &(&cases - &covered));
+        covered.extend(cases_along(system, &steps).into_iter().flatten());
+
+        // Some of these failures may lose a record, so the header names what holds in any case.
+        let property = Property::EpochsOrdered.id();
+        let purpose = Purpose { scenario: SHIPPED, property, verdict: "holds" };
+        traces.push(record(system, &steps, &purpose));
+    }
+    traces
+}
+
+/// The clusters in which the walks are taken.
+fn clusters() -> Vec<Scope> {
+    const PLAIN: usize = 0;
+    const DELETING: usize = 1;
+    const RETRYING: usize = 3;
+    let of = |brokers: Node, min_isr| {
+        let acks = vec![Acks::Leader, Acks::All];
+        Bounds { brokers, min_isr, records: 4, acks, ..Bounds::NOTHING }
+    };
+    let any = |cluster: Bounds, producers: usize, elections| {
+        let most = Scope::each_kind(&cluster, FAILURES);
+        Scope::any(FAILURES, &most, &[cluster.clock]).remove(producers).with_elections(elections)
+    };
+    // With few kinds of failure, a walk comes to the recovery sooner.
+    let recovering = |cluster: Bounds, elections| {
+        let [moves, crashes, power_losses, fences, deletions, checkpoints] = [6, 3, 5, 6, 2, 2];
+        let bounds =
+            Bounds { moves, crashes, power_losses, fences, deletions, checkpoints, ..cluster };
+        Scope::new(bounds, Some(FAILURES)).with_elections(elections)
+    };
+
+    let usual = Elections::USUAL;
+    let unclean = Bounds { unclean: Unclean::Allowed, ..of(2, 1) };
+    let delayed = Bounds { interleaving: Interleaving::Full, ..of(2, 2) };
+    // Only a broker that has stopped cleanly can be elected from the ELR with a wrong disk.
+    let stopping = Bounds { moves: 3, shutdowns: 2, ..of(2, 2) };
+    vec![
+        recovering(of(2, 1), usual.forcing(2)),
+        recovering(of(2, 1), usual.keeping(1).forcing(2)),
+        recovering(of(3, 1), usual.keeping(2).forcing(1)),
+        recovering(of(3, 2), usual),
+        recovering(unclean.clone(), usual.keeping(1)),
+        recovering(of(2, 1), usual.forcing(1)).with_wrong_disks(Some(2)),
+        recovering(unclean, usual.keeping(1).forcing(1)).with_wrong_disks(Some(2)),
+        recovering(of(3, 2), usual).with_wrong_disks(Some(1)),
+        recovering(of(2, 1), usual.keeping(1).forcing(2)).with_wrong_disks(Some(2)),
+        Scope::new(stopping, None).with_elections(usual.keeping(1)).with_wrong_disks(Some(1)),
+        any(delayed, DELETING, usual),
+        any(of(2, 1), RETRYING, usual),
+        any(Bounds { clock: Clock::Exact, ..of(3, 3) }, PLAIN, usual),
+        any(Bounds { spares: 1, ..of(3, 2) }, DELETING, usual),
+        any(Bounds { spares: 1, ..of(4, 3) }, PLAIN, usual),
+        any(of(4, 2), PLAIN, usual),
+    ]
+}
+
+/// Returns the shortest path that the walks have found to each case.
+fn explore(system: &System, cluster: usize) -> Vec<Path> {
+    let mut shortest: BTreeMap<Case, Vec<Action>> = BTreeMap::new();
+    let mut found: Vec<Case> = Vec::new();
+
+    for walk in 0..WALKS / usize::from(system.bounds.brokers - 1) {
+        // The later a case was found, the less is known of what follows it.
+        let [one, other] = [0, 1].map(|draw| mix((2 * walk + draw) as u64) as usize);
+        let from = found.get((one % found.len().max(1)).max(other % found.len().max(1)));
+        let start = from.map_or(&[][..], |case| &shortest[case]);
+        let steps = wander_on(system, start, walk as u64, (start.len() + STRETCH).min(LONGEST));
+
+        for (at, cases) in cases_along(system, &steps).into_iter().enumerate() {
+            for case in cases {
+                let known = shortest.get(&case).map(Vec::len);
+                found.extend(known.is_none().then_some(case));
+                if known.is_none_or(|length| at + 1 < length) {
+                    shortest.insert(case, steps[..=at].to_vec());
+                }
+            }
+        }
+    }
+
+    let distinct: BTreeSet<Vec<Action>> = shortest.into_values().collect();
+    let path = |steps: Vec<Action>| {
+        let cases = cases_along(system, &steps).into_iter().flatten().collect();
+        Path { cluster, steps, cases }
+    };
+    distinct.into_iter().map(path).collect()
+}
+
+/// Returns the cases of each step, up to the first that is not enabled.
+fn cases_along(system: &System, steps: &[Action]) -> Vec<Vec<Case>> {
+    let (mut state, mut enabled) = (system.initial(), Vec::new());
+    let take = |action: &Action| {
+        enabled.clear();
+        system.enabled(&state, &mut enabled);
+        let outcome = enabled.contains(action).then(|| system.step(&state, *action))?;
+        let cases = cases::of_step(&state, *action, &outcome);
+        state = outcome.row;
+        Some(cases)
+    };
+    steps.iter().map_while(take).collect()
+}
+
+/// Finds the path with the most new cases for the time that its replay takes.
+fn most_valuable(paths: &[Path], covered: &BTreeSet<Case>, systems: &[System]) -> Option<usize> {
+    let value = |path: &Path| {
+        let cost = (path.steps.len() + 20) * usize::from(systems[path.cluster].bounds.brokers);
+        path.cases.difference(covered).count() * 1_000_000 / cost
+    };
+    let valued = paths.iter().map(value).enumerate().filter(|(_, value)| *value > 0);
+    valued.max_by_key(|(_, value)| *value).map(|(at, _)| at)
+}
+
+/// Leaves out every step that the wanted cases do not need.
+fn shortened(system: &System, mut steps: Vec<Action>, wanted: &BTreeSet<Case>) -> Vec<Action> {
+    for at in (0..steps.len()).rev() {
+        let mut shorter = steps.clone();
+        shorter.remove(at);
+        let cases = cases_along(system, &shorter);
+        if cases.len() == shorter.len() && wanted.is_subset(&cases.into_iter().flatten().collect())
+        {
+            steps = shorter;
+        }
+    }
+    steps
+}

@@ -104,7 +104,7 @@ rows! {
     "forgotten-epoch-start" "controller/starts.rs"
         "starts.begun < self.unclean_epoch()" => "$was && !$on";
     "forgotten-epoch-start" "controller/election.rs"
-        "starts.horizon.is_some() && is_older" => "$was && !$on";
+        "self.horizon().is_some() && is_older" => "$was && !$on";
 
     "epoch-lookup-exact" "replica/leader.rs"
         "log.epochs.end_offset_for_peer(last, log.leo)" =>

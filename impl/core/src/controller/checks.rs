@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::dispute::{Dispute, MissingRecord};
-use super::{Controller, ControllerEffect, EpochStarts, LogEnd};
+use super::{Controller, ControllerEffect, EpochStarts, Horizon, LogEnd};
 use crate::replica::io::{BrokerState, Checks};
 use crate::replica::{Grounds, Replica};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, Offset};
@@ -67,6 +67,8 @@ pub(super) struct History {
     pub must_follow: Option<(BrokerId, Epoch)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts: Option<EpochStarts>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub horizon: Option<Horizon>,
 }
 
 impl CheckInput {

@@ -48,11 +48,7 @@ impl Controller {
 
     /// Whether this log, as the leader's, could bring back what a leader has lacked (rule EP5).
     fn needs_operator(&self, log: &LogReport) -> bool {
-        self.is_outdated(log) || self.was_given_up(log)
-    }
-
-    fn is_outdated(&self, log: &LogReport) -> bool {
-        self.epoch_starts().is_some_and(|starts| starts.is_outdated(log.last_epoch()))
+        self.is_outdated(log.last_epoch()) || self.was_given_up(log)
     }
 
     /// Whether an unclean or forced election has given up records that this log knows to be
@@ -60,7 +56,7 @@ impl Controller {
     fn was_given_up(&self, log: &LogReport) -> bool {
         let Some(starts) = self.epoch_starts() else { return false };
         let is_older = log.last_epoch().is_some_and(|epoch| epoch < self.unclean_epoch());
-        starts.horizon.is_some() && is_older && starts.contradicts(log.end())
+        self.horizon().is_some() && is_older && starts.contradicts(log.end())
     }
 
     /// Whether the log has no record to show which of two uses of its offsets it has deleted.
@@ -83,7 +79,7 @@ impl Controller {
         if log.continues(other) {
             return true;
         }
-        if self.is_outdated(other) && Some(last_epoch) < log.last_epoch() {
+        if self.is_outdated(Some(last_epoch)) && Some(last_epoch) < log.last_epoch() {
             // The starts vouch for this log, so it has all that remains of earlier epochs.
             return true;
         }

@@ -9,6 +9,7 @@ use std::num::NonZero;
 use serde::{Deserialize, Serialize};
 
 use super::Controller;
+use super::checks::History;
 use crate::replica::Replica;
 use crate::types::{Epoch, Offset};
 
@@ -37,14 +38,12 @@ pub struct EpochStarts {
     pub entries: Vec<(Epoch, Offset)>,
     /// Offsets below this one were deleted, and then written again after a loss.
     pub reused: Offset,
-    /// It is `None` below metadata version 5.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub horizon: Option<Horizon>,
 }
 
 /// How far back the starts reach (rules EP4, EP5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[doc(hidden)]
+#[non_exhaustive]
 pub struct Horizon {
     /// The number of starts that are never forgotten.
     pub kept: NonZero<u8>,
@@ -69,6 +68,11 @@ impl Horizon {
     fn new(kept: NonZero<u8>) -> Self {
         Self { kept, forgettable: None, oldest: Epoch(0), chosen: None }
     }
+
+    /// Whether a log may diverge at a start that is forgotten (rule EP5).
+    fn has_outdated(self, last_epoch: Option<Epoch>) -> bool {
+        last_epoch.is_some_and(|epoch| epoch < self.oldest) && last_epoch != self.chosen
+    }
 }
 
 impl EpochStarts {
@@ -84,27 +88,29 @@ impl EpochStarts {
         self.divergence(log) < log.hw
     }
 
-    /// Whether a log may diverge at a start that is forgotten (rule EP5).
-    pub(super) fn is_outdated(&self, last_epoch: Option<Epoch>) -> bool {
-        let Some((epoch, horizon)) = last_epoch.zip(self.horizon) else { return false };
-        epoch < horizon.oldest && last_epoch != horizon.chosen
-    }
-
     /// Starts an epoch at the valid end of its leader's log (rule EP1).
-    fn record(&mut self, epoch: Epoch, log: LogEnd, deletable: Option<Offset>) {
-        let forks = self.contradicts(log) || self.is_outdated(log.last_epoch);
+    fn record(
+        &mut self,
+        epoch: Epoch,
+        log: LogEnd,
+        deletable: Option<Offset>,
+        horizon: Option<&mut Horizon>,
+    ) {
+        let is_outdated =
+            horizon.as_ref().is_some_and(|horizon| horizon.has_outdated(log.last_epoch));
+        let forks = self.contradicts(log) || is_outdated;
         let start = if forks { log.leo } else { self.divergence(log) };
         self.entries.retain(|(_, earlier)| !forks && *earlier < start);
         self.entries.push((epoch, start));
         self.begun = epoch;
 
         // After a fork, the deleted offsets may hold other records than those that were deleted.
-        let replaces_history = forks && self.horizon.is_some();
+        let replaces_history = forks && horizon.is_some();
         if let Some(deleted) = deletable.filter(|deleted| start < *deleted || replaces_history) {
             self.reused = deleted;
         }
 
-        let Some(horizon) = &mut self.horizon else {
+        let Some(horizon) = horizon else {
             // Metadata version 4 forgets a start even if a replica needs it.
             let surplus = self.entries.len().saturating_sub(KEPT_STARTS.get().into());
             self.entries.drain(..surplus);
@@ -145,13 +151,14 @@ impl Controller {
     #[must_use]
     pub fn with_kept_starts(self, kept: NonZero<u8>) -> Self {
         let mut controller = self.with_epoch_starts();
-        if let Some(starts) = controller.epoch_starts_mut() {
+        if let Some(History { starts: Some(starts), horizon: known, .. }) = controller.history_mut()
+        {
             let mut horizon = Horizon::new(kept);
             // Metadata version 4 has not noted what it forgot.
             if starts.entries.len() >= KEPT_STARTS.get().into() {
                 horizon.oldest = starts.entries[0].0;
             }
-            starts.horizon.get_or_insert(horizon);
+            known.get_or_insert(horizon);
         }
         controller
     }
@@ -160,6 +167,16 @@ impl Controller {
     #[doc(hidden)]
     pub fn epoch_starts(&self) -> Option<&EpochStarts> {
         self.history()?.starts.as_ref()
+    }
+
+    /// It is `None` below metadata version 5.
+    #[doc(hidden)]
+    pub fn horizon(&self) -> Option<Horizon> {
+        self.history()?.horizon
+    }
+
+    pub(super) fn is_outdated(&self, last_epoch: Option<Epoch>) -> bool {
+        self.horizon().is_some_and(|horizon| horizon.has_outdated(last_epoch))
     }
 
     /// Whether the elected broker has yet to say where its log ends.
@@ -173,32 +190,31 @@ impl Controller {
     /// Whether the partition has had more epoch starts than it keeps in any case.
     #[doc(hidden)]
     pub fn has_outgrown_kept_starts(&self) -> bool {
-        let Some(EpochStarts { entries, horizon: Some(horizon), .. }) = self.epoch_starts() else {
-            return false;
-        };
+        let Some((starts, horizon)) = self.epoch_starts().zip(self.horizon()) else { return false };
         let has_forgotten = horizon.oldest > Epoch(0) && horizon.chosen.is_none();
-        has_forgotten || entries.len() > horizon.kept.get().into()
+        has_forgotten || starts.entries.len() > horizon.kept.get().into()
     }
 
     /// Whether an unclean or forced election has chosen a leader whose epoch has no start yet. No
     /// election by logs takes the place of that choice (rule EP6).
     #[doc(hidden)]
     pub fn is_choice_pending(&self) -> bool {
-        self.epoch_starts()
-            .is_some_and(|starts| starts.horizon.is_some() && starts.begun < self.unclean_epoch())
+        self.horizon().is_some()
+            && self.epoch_starts().is_some_and(|starts| starts.begun < self.unclean_epoch())
     }
 
     /// Records where the elected broker's epoch starts, or deposes that broker if nothing shows how
     /// much of its log is valid (rules EP1, EP5).
     pub(super) fn begin_epoch(&mut self, log: LogEnd) {
-        let (epoch, deletable) = (self.partition.leader_epoch, self.deletable());
-        let is_chosen = self.is_choice_pending();
-        let starts = self.epoch_starts_mut().expect("a start is awaited");
-        if starts.is_outdated(log.last_epoch) && !is_chosen {
+        if self.is_outdated(log.last_epoch) && !self.is_choice_pending() {
             return self.depose_leader(None);
         }
 
-        starts.record(epoch, log, deletable);
+        let epoch = self.partition.leader_epoch;
+        let history = self.history_mut().expect("it holds the starts");
+        let starts = history.starts.as_mut().expect("a start is awaited");
+        starts.record(epoch, log, history.deletable, history.horizon.as_mut());
+
         let reuses_offsets = starts.reused > Offset(0);
         let safeguards = self.safeguards.as_mut().expect("it holds the history");
         safeguards.had_unclean_election |= reuses_offsets; // Rule T11
@@ -211,8 +227,10 @@ impl Controller {
         if !is_isr_full || self.awaits_start() {
             return;
         }
-        let Some(starts) = self.epoch_starts_mut() else { return };
-        let Some(horizon) = &mut starts.horizon else { return };
+        let Some(History { starts: Some(starts), horizon: Some(horizon), .. }) = self.history_mut()
+        else {
+            return;
+        };
         let Some(last) = horizon.forgettable.take() else { return };
 
         starts.entries.retain(|(epoch, _)| *epoch > last);
@@ -222,13 +240,9 @@ impl Controller {
 
     /// Forgets every start, because a leader's log or the metadata was wrong.
     pub(super) fn distrust_starts(&mut self) {
-        if let Some(starts) = self.epoch_starts_mut() {
+        if let Some(History { starts: Some(starts), horizon, .. }) = self.history_mut() {
             starts.entries.clear();
-            starts.horizon = starts.horizon.map(|horizon| Horizon::new(horizon.kept));
+            *horizon = horizon.map(|horizon| Horizon::new(horizon.kept));
         }
-    }
-
-    fn epoch_starts_mut(&mut self) -> Option<&mut EpochStarts> {
-        self.history_mut()?.starts.as_mut()
     }
 }

@@ -52,8 +52,16 @@ impl Controller {
         } = self.clone();
         let Recovery { members, reports, has_forked, restored } = recovery.unwrap_or_default();
         let Safeguards { flushing, had_unclean_election, history } = safeguards.unwrap_or_default();
-        let History { unclean_epoch, deletable, had_records, dispute, must_follow, starts } =
-            history;
+        // A released type cannot grow, so the horizon has a method of its own.
+        let History {
+            unclean_epoch,
+            deletable,
+            had_records,
+            dispute,
+            must_follow,
+            starts,
+            horizon: _,
+        } = history;
         WholeController {
             settings: (elr, unclean, session_timeout_ms),
             partition,

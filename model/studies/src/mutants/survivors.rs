@@ -19,7 +19,7 @@ pub enum Assessment {
 /// Mutant names, their assessment, and why they survive.
 pub type Row = (&'static [&'static str], Assessment, &'static str);
 
-/// Every survivor.
+/// The survivors up to release 0.4. [`reason`] also knows the later ones.
 pub const SURVIVORS: &[Row] = &[
     (
         &["follower_hw/result/answered", "follower_hw/own/one-less", "follower_hw/own/zero"],
@@ -340,11 +340,6 @@ pub const SURVIVORS: &[Row] = &[
         "the fault unrecorded-epoch-start needs a budget of wrong disks",
     ),
     (
-        &["knows_horizon/result/not", "knows_horizon/result/false"],
-        Weak,
-        "the fault forgotten-epoch-start needs few kept starts, or forced elections",
-    ),
-    (
         &["keeps_elr_without_leader/result/not", "keeps_elr_without_leader/result/false"],
         Safe,
         "see the fault elr-cleared-without-leader",
@@ -362,7 +357,13 @@ impl Assessment {
     }
 }
 
+const LATER_SURVIVORS: &[Row] = &[(
+    &["knows_horizon/result/not", "knows_horizon/result/false"],
+    Weak,
+    "the fault forgotten-epoch-start needs few kept starts, or forced elections",
+)];
+
 /// The entry that lists this mutant, if any.
 pub fn reason(name: &str) -> Option<&'static Row> {
-    SURVIVORS.iter().find(|row| row.0.contains(&name))
+    SURVIVORS.iter().chain(LATER_SURVIVORS).find(|row| row.0.contains(&name))
 }

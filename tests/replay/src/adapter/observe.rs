@@ -413,7 +413,7 @@ fn history(controller: &Controller) -> Result<Option<History>, AdapterError> {
     history.awaits_start = controller.awaits_start();
     history.reused = controller.epoch_starts().map_or(Ok(0), |starts| offset(starts.reused))?;
     history.is_choice_pending = controller.is_choice_pending();
-    if let Some(horizon) = controller.epoch_starts().and_then(|starts| starts.horizon) {
+    if let Some(horizon) = controller.horizon() {
         history.horizon.oldest = epoch(horizon.oldest)?;
         history.horizon.chosen = horizon.chosen.map(epoch).transpose()?;
         history.horizon.forgettable = horizon.forgettable.map(epoch).transpose()?;

@@ -51,11 +51,17 @@ fn one_kept_start_is_enough() {
 }
 
 #[test]
+fn a_change_meets_every_scenario_with_few_kept_starts_too() {
+    let (code, said) = check_run("--fault hw-under-min-isr --kept-starts 1");
+    assert!(code == Some(12) && said.contains("1 kept start"), "{said}");
+}
+
+#[test]
 fn bounds_on_elections_are_refused_where_they_cannot_apply() {
     for (flags, named) in [
         ("--kept-starts 0", "--kept-starts"),
         ("--kept-starts 1 --protocol plain-isr", "epoch starts"),
-        ("--forced-elections 1 --protocol plain-isr", "forced elections"),
+        ("--forced-elections 1 --protocol kafka-3.9", "forced elections"),
     ] {
         let (code, said) = check_run(flags);
         assert!(code == Some(2) && said.contains(named), "{flags}: {said}");

@@ -91,8 +91,11 @@ impl Run {
 
     /// The budget of wrong disks. Any budget turns the safeguards on, which other flags need too.
     pub fn disks(&self) -> Option<u8> {
-        let needs_safeguards = self.kept_starts.is_some() || self.forced_elections.is_some();
-        self.wrong_disks.or(needs_safeguards.then_some(0))
+        self.wrong_disks.or(self.bounds_elections().then_some(0))
+    }
+
+    pub fn bounds_elections(&self) -> bool {
+        self.kept_starts.is_some() || self.forced_elections.is_some()
     }
 }
 

@@ -267,6 +267,7 @@ fn note(property: Property) -> &'static str {
         }
         Property::AcknowledgedHonestly => "the min ISR is the one that the leader knew",
         Property::EndOffsetKept => "so the end offset that consumers see never decreases (KIP-207)",
+        Property::ForcedChoiceStands => "checked only with --forced-elections",
         _ if matches!(property.checked(), Checked::OnRequest) => "checked only with --property",
         _ => "",
     }

@@ -327,15 +327,26 @@ impl ModelArgs {
         Ok((scenario, protocol, bounds))
     }
 
+    /// Refuses kept starts and forced elections for a protocol that cannot have them.
+    pub fn require_epoch_starts(&self) -> Result<(), UsageError> {
+        let base = names::parts(&self.protocol)[0];
+        let lacks_them = |base: Protocol| {
+            base.name == PLAIN || !base.rule_set().facing(Some(0)).has_epoch_starts()
+        };
+        if names::protocol(base).is_ok_and(lacks_them) {
+            return Err(format!(
+                "{base} has neither epoch starts nor forced elections; use --protocol klog"
+            ));
+        }
+        Ok(())
+    }
+
     /// Refuses wrong disks, which bring in klog's rules, if the user has left them out.
     pub fn allow_wrong_disks(&self, budget: Option<u8>) -> Result<(), UsageError> {
         let is_plain =
             names::protocol(names::parts(&self.protocol)[0]).is_ok_and(|base| base.name == PLAIN);
         if is_plain && budget.is_some() {
-            return Err(format!(
-                "{PLAIN} has no rules for wrong disks, epoch starts or forced elections; \
-                 use --protocol klog"
-            ));
+            return Err(format!("{PLAIN} has no rules for wrong disks; use --protocol klog"));
         }
         Ok(())
     }

@@ -42,6 +42,9 @@ const STATES_AFTER_A_VIOLATION: u64 = 2_000_000;
 pub fn run_one(command: &args::Run, interrupted: &Arc<AtomicBool>) -> CommandResult {
     let method = method(&command.options)?;
     let (scenario, protocol, bounds) = command.model.resolve()?;
+    if command.bounds_elections() {
+        command.model.require_epoch_starts()?;
+    }
     command.model.allow_wrong_disks(command.disks())?;
     let protocol = protocol.facing(command.disks());
     let only = command.property.as_deref().map(goal).transpose()?.map(|(id, _)| id);
@@ -136,7 +139,13 @@ fn run_changed(
     [search, to_the_end]: [&large::Search<'_>; 2],
 ) -> CommandResult {
     let resize = |bounds| command.model.apply(bounds);
-    let stages = sweep.stages(&resize, command.disks());
+    let mut stages = sweep.stages(&resize, command.disks());
+    for stage in &mut stages {
+        let walked = stage.walks.iter_mut().flatten();
+        for scope in walked.chain([&mut stage.scope]) {
+            scope.elections = job.elections;
+        }
+    }
     if stages.is_empty() {
         let flag = subject::missing_flag(job.only, &job.protocol, &job.scope());
         let flag = flag.unwrap_or("a failure");
@@ -189,7 +198,7 @@ fn method(options: &SearchOptions) -> Result<Method, UsageError> {
 /// Returns a sweep over many scenarios if the rules were changed. Returns `None` if the flags ask
 /// for a single search by giving a scenario, a failure, a checkpoint or hosts.
 fn sweep_of(command: &args::Run, job: &Job) -> Option<Sweep> {
-    let has_own_budget = job.wrong_disks > Some(0) || !job.elections.are_usual();
+    let has_own_budget = job.wrong_disks > Some(0) || job.elections.forced > 0;
     let is_open = command.model.leaves_failures_open(&job.protocol) && !has_own_budget;
     let is_swept = is_open && !needs_single_search(command);
     let has_graph = !command.symmetry && validate_progress(command, None, Checks::Progress).is_ok();

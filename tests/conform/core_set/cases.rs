@@ -25,6 +25,11 @@ pub fn of_step<'a>(before: &State<'a>, action: Action, after: &Outcome<'a>) -> V
     step.note("class", Class::of_step(before, action, after).by_effects());
     step.at_controller();
 
+    let sizes = (step.image().isr.len(), step.image().min_isr);
+    for response in &after.answers {
+        step.note("response", (response.error, sizes));
+    }
+
     for n in step.brokers().filter(|n| before.broker(*n) != after.row.broker(*n)) {
         step.at_broker(n);
         step.at_leader(n);
@@ -188,8 +193,13 @@ impl Step<'_, '_> {
             self.note("reported log", (self.log_facts(n), outcome));
             self.note("disputed log", (dispute.is_some(), is_accused, outcome));
 
-            for &other in replicas.iter().filter(|_| winner.is_none()) {
-                self.note("undecided logs", (self.compare(n, other), dispute.is_some()));
+            for &other in &replicas {
+                if winner.is_none() {
+                    self.note("undecided logs", (self.compare(n, other), dispute.is_some()));
+                }
+                if self.has_lost_front(n, other) {
+                    self.note("lost front", (self.compare(n, other), dispute.is_some(), outcome));
+                }
             }
         }
     }
@@ -200,6 +210,13 @@ impl Step<'_, '_> {
         let last_epoch = |broker: &BrokerView| broker.records().last().map(|(_, last)| last.epoch);
         let diverges = one.first_difference(other, leo(one)).is_some();
         (leo(one).cmp(&leo(other)), last_epoch(one).cmp(&last_epoch(other)), diverges)
+    }
+
+    /// Whether the other log has a record below the start of this one that no deletion explains.
+    fn has_lost_front(&self, one: Node, other: Node) -> bool {
+        let [one, other] = [one, other].map(|n| self.before.broker(n));
+        let deletable = self.history().deletable.unwrap_or(0);
+        other.records().any(|(offset, _)| (deletable..one.log_start).contains(&(offset as u8)))
     }
 
     fn log_facts(&self, n: Node) -> LogFacts {

@@ -90,6 +90,9 @@ fn clusters() -> Vec<Scope> {
     let delayed = Bounds { interleaving: Interleaving::Full, ..of(2, 2) };
     // Only a broker that has stopped cleanly can be elected from the ELR with a wrong disk.
     let stopping = Bounds { moves: 3, shutdowns: 2, ..of(2, 2) };
+    // A forced leader writes at deleted offsets, and then the logs are compared.
+    let outage = Bounds { fences: 3, power_losses: 1, acks: vec![Acks::Leader], ..of(2, 1) };
+    let reusing = Bounds { deletions: 1, ..outage };
     vec![
         recovering(of(2, 1), usual.forcing(2)),
         recovering(of(2, 1), usual.keeping(1).forcing(2)),
@@ -107,6 +110,7 @@ fn clusters() -> Vec<Scope> {
         any(Bounds { spares: 1, ..of(3, 2) }, DELETING, usual),
         any(Bounds { spares: 1, ..of(4, 3) }, PLAIN, usual),
         any(of(4, 2), PLAIN, usual),
+        Scope::new(reusing, None).with_elections(usual.forcing(1)),
     ]
 }
 

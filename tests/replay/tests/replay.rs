@@ -69,9 +69,11 @@ fn every_trace_replays_on_memory() {
     committed().iter().for_each(shows_what_it_must::<MemDisk>);
 }
 
+/// Flushes are slow, so the long walks of the core set are left to `conform replay`.
 #[test]
-fn every_trace_replays_on_real_files() {
-    committed().iter().for_each(shows_what_it_must::<FsDisk>);
+fn the_short_traces_replay_on_real_files() {
+    let is_short = |named: &&NamedTrace| !named.name.starts_with("traces/core/klog-");
+    committed().iter().filter(is_short).for_each(shows_what_it_must::<FsDisk>);
 }
 
 #[test]

@@ -147,7 +147,7 @@ fn the_core_set_is_small_and_what_the_model_records() {
     let (shipped, diverged): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|trace| trace.header.scenario == SHIPPED);
     let bytes = |traces: &[Trace]| traces.iter().map(|trace| trace.to_text().len()).sum::<usize>();
-    assert!(!covering.is_empty() && bytes(&covering) + bytes(&diverged) < 1_000_000);
+    assert!(!covering.is_empty() && bytes(&covering) + bytes(&diverged) < 1_100_000);
     assert!(!shipped.is_empty() && bytes(&shipped) < 5_000_000);
 
     for trace in shipped {

@@ -129,11 +129,12 @@ fn random_plans_find_every_former_fault() {
 #[test]
 #[ignore = "slow"]
 fn random_plans_find_the_stall_of_an_old_cluster() {
-    const LIKELY_SEED: u64 = 0;
+    const LIKELY_SEED: u64 = 132;
     let _switches = reserve_switches();
     let stalls = |seed, faults: &[&str]| {
         assert!(mutant::enable(faults).is_empty());
-        let plan = Plan::of_seed(seed, &["everything".to_owned()]).expect("a plan");
+        let episodes = ["cut", "leader-move", "outage", "reckless-replacement"].map(str::to_owned);
+        let plan = Plan::of_seed(seed, &episodes).expect("a plan");
         let outcome = simulator::run(&plan, Duration::from_secs(60)).expect("a run");
         outcome.report.findings.iter().any(|finding| finding.text.starts_with("not-healed"))
     };

@@ -171,11 +171,6 @@ pub const SURVIVORS: &[Row] = &[
          (rule L2)",
     ),
     (
-        &["refused/error/other"],
-        Weak,
-        "it can take another error for a final one, and random walks then violate isr-sound",
-    ),
-    (
         &["refused/error/zero", "refused/result/unknown", "refused/result/again"],
         Safe,
         "concluding less is safe: a rejection implies a newer partition epoch, whose metadata \
@@ -357,11 +352,18 @@ impl Assessment {
     }
 }
 
-const LATER_SURVIVORS: &[Row] = &[(
-    &["knows_horizon/result/not", "knows_horizon/result/false"],
-    Weak,
-    "the fault forgotten-epoch-start needs few kept starts, or forced elections",
-)];
+const LATER_SURVIVORS: &[Row] = &[
+    (
+        &["refused/error/other"],
+        Weak,
+        "it can take another error for a final one, and random walks then violate isr-sound",
+    ),
+    (
+        &["knows_horizon/result/not", "knows_horizon/result/false"],
+        Weak,
+        "the fault forgotten-epoch-start needs few kept starts, or forced elections",
+    ),
+];
 
 /// The entry that lists this mutant, if any.
 pub fn reason(name: &str) -> Option<&'static Row> {

@@ -146,13 +146,17 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
         let (mut peers, voters) = (voter.network.peers.all(), voter.voters());
         peers.retain(|id, _| voters.contains(id));
         let is_majority = |count: usize| count * 2 > voters.len();
-        let callers = peers.values().filter(|peer| peer.has_called.swap(false, Relaxed)).count();
         let answers = |id: u64| voter.progress(id).answered.is_some_and(|at| at.elapsed() < period);
         let followers = peers.keys().filter(|&&id| answers(id)).count();
-        unreached =
-            if is_majority(followers) && !is_majority(callers + 1) { unreached + 1 } else { 0 };
+
+        let mut callers = peers;
+        callers.retain(|_, peer| peer.has_called.swap(false, Relaxed));
+        let is_unreached = is_majority(followers) && !is_majority(callers.len() + 1);
+        unreached = if is_unreached { unreached + 1 } else { 0 };
+
+        // A voter that does get through is behind the same cut, and would hand the lead back.
         if unreached >= UNREACHED {
-            hand_over(&voter).await;
+            hand_over_among(&voter, |id| answers(id) && !callers.contains_key(&id)).await;
         }
     }
 }
@@ -160,12 +164,15 @@ pub async fn resign_if_unreachable(voter: Arc<Voter>) {
 /// If this voter is the leader, transfers leadership to the most up-to-date follower, and waits in
 /// order to vote for that follower.
 pub async fn hand_over(voter: &Voter) {
+    hand_over_among(voter, |id| !voter.is_refused(id)).await;
+}
+
+async fn hand_over_among(voter: &Voter, may_succeed: impl Fn(u64) -> bool) {
     let metrics = voter.metrics.borrow_watched().clone();
     let (Some(matched), Some(answered)) = (metrics.replication, metrics.heartbeat) else {
         return;
     };
-    let followers =
-        voter.voters().into_iter().filter(|&id| id != voter.id && !voter.is_refused(id));
+    let followers = voter.voters().into_iter().filter(|&id| id != voter.id && may_succeed(id));
     let Some(successor) = followers.max_by_key(|id| (matched.get(id), answered.get(id))) else {
         return;
     };

@@ -54,6 +54,9 @@ struct Run {
     is_broken: bool,
     /// Whether the last batch overlaps the next one. Either of them may have the wrong offset.
     is_overlapped: bool,
+    /// Where the segment's batches so far end, by their counts of offsets. The checksums cover
+    /// those, so this is known until one fails.
+    counted_end: Option<Offset>,
 }
 
 impl<'a, D: Disk> Salvage<'a, D> {
@@ -103,7 +106,14 @@ impl<'a, D: Disk> Salvage<'a, D> {
     pub fn read(&self, from: Offset) -> Salvaged {
         let first = self.segments.partition_point(|segment| segment.base <= from).saturating_sub(1);
         let next = from.min(self.segments.get(first).map_or(from, |segment| segment.base));
-        let mut run = Run { from, bytes: Vec::new(), next, is_broken: false, is_overlapped: false };
+        let mut run = Run {
+            from,
+            bytes: Vec::new(),
+            next,
+            is_broken: false,
+            is_overlapped: false,
+            counted_end: None,
+        };
         for number in first..self.segments.len() {
             if !run.bytes.is_empty() {
                 break;
@@ -139,6 +149,7 @@ impl<'a, D: Disk> Salvage<'a, D> {
         {
             run.next = indexed.base_offset.min(run.from);
         }
+        run.counted_end = Some(run.next);
         while position < segment.bytes {
             let good = self.good_batch(&mut reader, (number, position), run)?;
             let Some(header) = good else {
@@ -147,7 +158,6 @@ impl<'a, D: Disk> Salvage<'a, D> {
                 continue;
             };
             let (base, next) = (header.base_offset, header.next_offset());
-            run.is_broken |= base > run.next && !self.is_compacted_below(base);
             if next > run.from {
                 let is_full = Limit::BufferBytes.is_exceeded_by(run.bytes.len());
                 if run.is_broken && !run.bytes.is_empty() || is_full {
@@ -160,6 +170,7 @@ impl<'a, D: Disk> Salvage<'a, D> {
                 run.bytes.extend_from_slice(reader.bytes(position, header.bytes)?);
             }
             (position, run.next, run.is_broken) = (position + header.bytes, next, false);
+            run.counted_end = Some(next);
         }
         Ok(None)
     }
@@ -176,8 +187,11 @@ impl<'a, D: Disk> Salvage<'a, D> {
         run: &mut Run,
     ) -> Result<Option<BatchHeader>, DiskError> {
         let is_overlapped = std::mem::take(&mut run.is_overlapped);
+        let counted_base = run.counted_end.take();
         let Ok(header) = reader.verified(position)? else { return Ok(None) };
         let (base, next) = (header.base_offset, header.next_offset());
+        run.counted_end = counted_base.map(|counted| Offset(counted.0 + (next.0 - base.0)));
+
         let is_legacy = batch::is_legacy(reader.bytes(position, header.bytes)?);
         let epoch = epoch_at(&self.epochs, Offset(next.0 - 1));
         if base < run.next || !is_legacy && epoch.is_some() && epoch != header.leader_epoch {
@@ -191,6 +205,8 @@ impl<'a, D: Disk> Salvage<'a, D> {
         } else {
             self.segments.get(number + 1).map(|segment| segment.base)
         };
+        // A confirmed gap without damaged bytes is compaction's, even if the file that says so is
+        // lost. The scan at startup has the same rule.
         if following == Some(next) {
             return Ok(Some(header));
         }
@@ -202,7 +218,10 @@ impl<'a, D: Disk> Salvage<'a, D> {
             return Ok(None);
         }
         let is_unbounded = following.is_none() && self.compacted == checkpoint::COMPACTED_ANYWHERE;
-        let has_reason_for_gap = run.is_broken || self.is_compacted_below(base) && !is_unbounded;
+        let is_miscounted = counted_base
+            .is_some_and(|counted| counted != base && !self.is_compacted_below(counted));
+        let has_reason_for_gap =
+            run.is_broken && !is_miscounted || self.is_compacted_below(base) && !is_unbounded;
         Ok((has_reason_for_gap && !is_overlapped).then_some(header))
     }
 

@@ -94,6 +94,25 @@ fn a_forgotten_compaction_does_not_explain_a_gap_before_the_last_batch() {
 }
 
 #[test]
+fn a_confirmed_gap_is_no_hole_although_the_note_of_the_compaction_is_lost() {
+    let (mut disk, _) = with_batches_at(&[0, 8, 12]);
+    disk.remove(checkpoint::COMPACTED_FILE).unwrap();
+
+    let salvaged = Salvage::of(&disk).unwrap().read(Offset(4));
+    assert!(matches!(salvaged, Salvaged::Batches(_)), "{salvaged:?}");
+}
+
+#[test]
+fn a_wrong_base_offset_does_not_explain_another_one_in_the_last_batch() {
+    let (mut disk, size) = with_batches_at(&[0, 4, 8]);
+    TestDisk::flip(&mut disk, FIRST_LOG, size + 4, 4);
+    assert_eq!(good_bases(&disk), [0, 8]);
+
+    TestDisk::flip(&mut disk, FIRST_LOG, 2 * size + 4, 16);
+    assert_eq!(good_bases(&disk), [0]);
+}
+
+#[test]
 fn a_log_that_ends_below_its_recovery_point_does_not_end_within_a_batch() {
     const LAST_OFFSET_DELTA: u64 = 26;
     let (mut disk, size) = with_batches_at(&[0, 4]);

@@ -154,7 +154,9 @@ struct Partition {
     lone: BTreeSet<u64>,
     /// The committed batches that failures have taken from before the end of each broker's log.
     holes: BTreeMap<Place, Batches>,
-    /// The batches among those that had no good copy left.
+    /// Such batches that are not committed yet. A leader may still count the lost copy.
+    uncommitted_holes: Vec<(Place, BatchHeader)>,
+    /// The batches among the holes that had no good copy left.
     destroyed: Batches,
     /// How many batches lost their last good copy when a replica was dropped.
     dropped_batches: u64,
@@ -468,12 +470,34 @@ impl Partition {
     /// Notes the holes that a failure has made in the log of `victim`, which was `before`, and the
     /// holes that no replica can fill any more. `logs` has the log of each replica.
     fn note_holes(&mut self, victim: Place, before: &Log, logs: &BTreeMap<Place, &Log>) {
+        if let Some(after) = logs.get(&victim) {
+            self.note_uncommitted_holes(victim, before, after);
+        }
         let after = logs.get(&victim).map(|log| (self.good_batches(log), self.reach(log)));
         let (kept, reach) = after.unwrap_or_default();
         let taken = &self.good_batches(before) - &kept;
         self.holes.entry(victim).or_default().extend(taken.range(..(reach, 0)));
         let holes = &taken & &self.holes.values().flatten().copied().collect();
         self.destroyed.extend(self.without_a_copy(holes, logs));
+    }
+
+    fn note_uncommitted_holes(&mut self, victim: Place, before: &Log, after: &Log) {
+        let uncommitted = before.good_batches().filter(|batch| batch.base_offset.0 >= self.end);
+        let holes = uncommitted.filter(|batch| {
+            batch.base_offset.0 < after.end() && after.good_batches().all(|kept| kept != *batch)
+        });
+        self.uncommitted_holes.extend(holes.map(|batch| (victim, *batch)));
+    }
+
+    /// Adds the holes of the batches that are now committed, and forgets those of replaced ones.
+    fn commit_holes(&mut self) {
+        let is_decided = |(_, batch): &mut (Place, BatchHeader)| batch.base_offset.0 < self.end;
+        for (broker, batch) in self.uncommitted_holes.extract_if(.., is_decided) {
+            let base = batch.base_offset.0;
+            if batch.leader_epoch == self.committed.at(base) {
+                self.holes.entry(broker).or_default().insert((base, batch.next_offset().0));
+            }
+        }
     }
 
     fn without_a_copy(&self, mut unfilled: Batches, logs: &BTreeMap<Place, &Log>) -> Batches {
@@ -577,6 +601,7 @@ impl Partition {
             first.into_iter().chain(later).for_each(|it| self.committed.write(it.0, it.1));
             (self.end, self.committed_in) = (high_watermark, epoch.max(self.committed_in));
             self.deleted = self.deleted.max(self.deleted_before_losses());
+            self.commit_holes();
         }
     }
 

@@ -39,6 +39,10 @@ impl Segment {
 }
 
 impl Log {
+    pub fn end(&self) -> u64 {
+        self.segments.last().map_or(0, Segment::end)
+    }
+
     pub fn good_batches(&self) -> impl Iterator<Item = &BatchHeader> {
         let batches = self.segments.iter().flat_map(|segment| &segment.batches);
         batches.filter(|batch| !batch.is_rotten).map(|batch| &batch.header)

@@ -77,6 +77,26 @@ fn a_dropped_replica_excuses_a_damaged_batch_only_if_no_good_copy_remains() {
 }
 
 #[test]
+fn a_batch_that_was_damaged_before_its_commit_is_no_copy() {
+    let destroyed = |is_rotten, committed| {
+        let mut copies = after("1133", ["1133"; 4]);
+        let mut disks = ["", "113333", "113333", "1", ""].map(disk);
+        disks[2].values_mut().next().unwrap().segments[0].batches[4].is_rotten = is_rotten;
+        copies.hit(Duration::ZERO, (2, &disk("113333")), &disks);
+
+        let partition = copies.partitions.get_mut(&OF).unwrap();
+        partition.written.insert(1, epochs(committed));
+        partition.commit(1, Epoch(4), 6);
+        disks[1] = disk("");
+        copies.hit(Duration::ZERO, (1, &disk(committed)), &disks);
+        copies.partitions[&OF].first_destroyed()
+    };
+    assert_eq!(destroyed(true, "113333"), Some(4));
+    assert_eq!(destroyed(false, "113333"), None);
+    assert_eq!(destroyed(true, "113344"), None, "the hole is in a batch that was replaced");
+}
+
+#[test]
 fn a_destroyed_tail_that_a_leader_claims_is_excused_only_while_no_disk_has_it() {
     let excused = |left, now| {
         let mut copies = after("1133", [left, "11", "", ""]);

@@ -24,6 +24,7 @@ mod disk;
 mod executor;
 mod kinds;
 mod machine;
+mod names;
 mod network;
 mod plan;
 mod run;

@@ -36,6 +36,22 @@ pub enum Job {
     Remove { topic: usize, by: Ending },
     /// A new topic fills the disk of one broker, or all disks. Later its records go.
     Fill { topic: usize, only: Option<Place>, by: Ending },
+    /// While one machine is off, each other broker restarts in turn.
+    Reboots { away: Place, restart: Restart },
+    /// All brokers stop one by one, and return in another order. `order` seeds both orders.
+    SiteRestart { order: u32, leaves_one_off: bool, restart: Restart },
+}
+
+/// What a broker finds when it starts again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Restart {
+    /// Whether its machine has rebooted. Otherwise it gets a new container.
+    pub is_reboot: bool,
+    /// How long each lookup of a name takes.
+    pub lookup_ms: u16,
+    /// If this is not 0, a broker has no name while it is down, and for this long afterwards.
+    pub nameless_ms: u16,
 }
 
 /// A change to `log.dirs`.
@@ -59,6 +75,8 @@ impl Job {
             Self::Remove { by: Ending::Compaction, .. } => "compacted-topic",
             Self::Fill { only: Some(_), .. } => "full-broker",
             Self::Fill { only: None, .. } => "full-cluster",
+            Self::Reboots { .. } => "reboots-while-one-is-off",
+            Self::SiteRestart { .. } => "site-restart",
         }
     }
 }
@@ -75,7 +93,8 @@ impl Day {
                 stage.work.is_passing(topic) && is_there.insert(topic, to) == from
             };
             let is_valid = match *job {
-                Job::RollingRestart { .. } => true,
+                Job::RollingRestart { .. } | Job::SiteRestart { .. } => true,
+                Job::Reboots { away, .. } => is_broker(away),
                 Job::Maintenance { broker, ms } => is_broker(broker) && ms <= MAX_MS,
                 Job::Create { topic } => changes(topic, None, true),
                 Job::Remove { topic, .. } => changes(topic, Some(true), false),
@@ -104,7 +123,17 @@ pub fn plan(seed: u64) -> Plan {
         let by = rng.one_of(&[Ending::Deletion, Ending::Retention, Ending::Compaction]);
         let edit =
             rng.one_of(&[None, Some(Edit::Reverse), Some(Edit::Prepend), Some(Edit::Append)]);
-        match rng.below(8) {
+        let restart = Restart {
+            is_reboot: rng.ratio(1, 2),
+            lookup_ms: rng.one_of(&[0, 0, 300, 2000, 5000]),
+            nameless_ms: rng.one_of(&[0, 0, 1000, 5000]),
+        };
+        match rng.below(11) {
+            8 => jobs.push(Job::Reboots { away: broker, restart }),
+            9 | 10 => {
+                let (order, leaves_one_off) = (rng.next_u64() as u32, rng.ratio(2, 3));
+                jobs.push(Job::SiteRestart { order, leaves_one_off, restart });
+            }
             0 | 1 => jobs.push(Job::RollingRestart { edit }),
             2 | 3 => jobs.push(Job::Maintenance { broker, ms: rng.between(2000, 15_000) as u32 }),
             4 => {

@@ -13,6 +13,7 @@ use super::chance::{MS, Nanos};
 use super::disk::Mount;
 use super::executor::Life;
 use super::lock;
+use super::names::{self, Names};
 use super::network::{CALLED, CALLER, Route, Side};
 use super::world::{Said, World};
 use crate::rng::SplitMix64;
@@ -30,6 +31,23 @@ pub struct Machine {
 impl Machine {
     pub fn new(world: Arc<World>, life: Arc<Life>, rng: SplitMix64) -> Self {
         Self { life, began: world.executor.now(), world, rng: Mutex::new(rng) }
+    }
+
+    /// Asks the name server. The clients have one of their own, which never fails.
+    fn look_up(&self, address: &str) -> Task<io::Result<String>> {
+        if self.life.place == 0 || names::named(address).is_none() {
+            let resolved = Names::default().resolve(address, Duration::ZERO);
+            return Box::pin(std::future::ready(resolved));
+        }
+        let (world, address) = (self.world.clone(), address.to_owned());
+        let delay = lock(&world.names).delay;
+        let responded = (!delay.is_zero()).then(|| self.sleep_until(self.now() + delay));
+        Box::pin(async move {
+            if let Some(responded) = responded {
+                responded.await;
+            }
+            lock(&world.names).resolve(&address, world.now())
+        })
     }
 }
 
@@ -62,6 +80,7 @@ impl Host for Machine {
     }
 
     fn listen(&self, address: &str) -> io::Result<Arc<dyn Listener>> {
+        lock(&self.world.names).resolve(address, self.world.now())?;
         let port = address.rsplit_once(':').and_then(|it| it.1.parse().ok());
         let id = self.world.network().listen(&self.life, port.ok_or(ErrorKind::InvalidInput)?)?;
         Ok(Arc::new(Port { world: self.world.clone(), id }))
@@ -69,11 +88,10 @@ impl Host for Machine {
 
     fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>> {
         let (world, life) = (self.world.clone(), self.life.clone());
-        let route = address.strip_prefix('b').and_then(|it| it.split_once(':')).and_then(|it| {
-            Some(Route { from: life.place, to: it.0.parse().ok()?, port: it.1.parse().ok()? })
-        });
+        let resolved = self.look_up(address);
         Box::pin(async move {
-            let (route, mut is_repeated) = (route.ok_or(ErrorKind::HostUnreachable)?, false);
+            let (to, port) = names::numeric(&resolved.await?).ok_or(ErrorKind::HostUnreachable)?;
+            let (route, mut is_repeated) = (Route { from: life.place, to, port }, false);
             loop {
                 let wait = world.network().handshake(route, is_repeated);
                 world.executor.sleep_until(world.executor.now() + wait).await;

@@ -15,6 +15,7 @@ use super::disk::{Disk, Mount};
 use super::executor::{Executor, Fate, Life, Place};
 use super::lock;
 use super::machine::Machine;
+use super::names::Names;
 use super::network::{CLIENTS_PORT, Network};
 
 /// The number of simulated machines: one for the clients and five for brokers.
@@ -40,6 +41,7 @@ pub struct World {
     pub clock_errors: [AtomicI64; PLACES],
     pub journal: Mutex<Vec<Said>>,
     pub copies: Mutex<Copies>,
+    pub names: Mutex<Names>,
     /// Notified when a process ends.
     pub ended: Notify,
     network: Mutex<Network>,
@@ -58,6 +60,7 @@ impl World {
             clock_errors: Default::default(),
             journal: Mutex::default(),
             copies: Mutex::default(),
+            names: Mutex::default(),
             ended: Notify::new(),
             network: Mutex::new(Network::new(executor.clone(), stream(seed, "network", 0))),
             lives: Mutex::default(),

@@ -1,5 +1,7 @@
 //! Does the jobs of an ordinary day, and checks that each has its effect in time.
 
+mod outages;
+
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -66,6 +68,10 @@ impl Operator<'_> {
                 Job::Create { topic } => self.create(guest, topic).await,
                 Job::Remove { topic, by } => self.unstalled(0, self.remove(guest, topic, by)).await,
                 Job::Fill { topic, only, by } => self.fill(guest, topic, only, by).await,
+                Job::Reboots { away, restart } => self.reboot_others(away, restart).await,
+                Job::SiteRestart { order, leaves_one_off, restart } => {
+                    self.restart_site(order, leaves_one_off, restart).await
+                }
             }?;
             self.cluster.note_tried(job.kind());
         }
@@ -109,15 +115,20 @@ impl Operator<'_> {
     }
 
     /// A new container has nothing in its memory, and sets the group of every file.
+    fn replace_container(&self, broker: Place) {
+        let world = &self.cluster.world;
+        let mut disk = world.disk(broker);
+        disk.remove(Path::new(MEMORY));
+        for file in disk.files_below(Path::new("/")) {
+            disk.touch(&file, world.executor.now());
+        }
+    }
+
     async fn restart<T>(&self, broker: Place, meanwhile: impl Future<Output = T>) -> Option<T> {
         let Self { cluster, peace, run, .. } = self;
         let down = async {
             let result = meanwhile.await;
-            let mut disk = cluster.world.disk(broker);
-            disk.remove(Path::new(MEMORY));
-            for file in disk.files_below(Path::new("/")) {
-                disk.touch(&file, cluster.world.executor.now());
-            }
+            self.replace_container(broker);
             result
         };
         let was_controller = cluster.controller() == Some(broker);

@@ -167,15 +167,24 @@ impl Cluster {
     }
 
     async fn holding<T>(&self, brokers: &[Place], stop: Stop, work: impl Future<Output = T>) -> T {
-        let blow = Blow { cluster: self, what: stop.into(), time: Duration::ZERO };
         for broker in brokers {
-            blow.strike(*broker);
+            self.hold(*broker, stop);
         }
         let result = work.await;
         for broker in brokers {
-            blow.undo(*broker);
+            self.release(*broker);
         }
         result
+    }
+
+    /// Stops a broker, and keeps it down until [`Self::release`].
+    pub fn hold(&self, broker: Place, stop: Stop) {
+        Blow { cluster: self, what: stop.into(), time: Duration::ZERO }.strike(broker);
+    }
+
+    pub fn release(&self, broker: Place) {
+        self.state().seat(broker).holds -= 1;
+        self.released.notify_waiters();
     }
 
     /// Cuts the links of these brokers, and returns the id with which to heal the cut.
@@ -313,8 +322,7 @@ impl Blow<'_> {
     fn undo(&self, broker: Place) {
         let (world, incarnation) = (&self.cluster.world, self.cluster.state().incarnation(broker));
         if self.keeps_down() {
-            self.cluster.state().seat(broker).holds -= 1;
-            self.cluster.released.notify_waiters();
+            self.cluster.release(broker);
         }
         let mut disk = world.disk(broker);
         match self.what {

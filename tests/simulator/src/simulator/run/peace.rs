@@ -31,6 +31,8 @@ pub enum Cause {
     Full {
         only: Option<Place>,
     },
+    /// Several brokers are stopped cleanly, and return.
+    Outage,
 }
 
 pub struct Peace {
@@ -52,14 +54,27 @@ impl Cause {
         match self {
             Self::Restart { broker, .. } => broker == other,
             Self::Full { only } => only.is_none_or(|broker| broker == other),
+            Self::Outage => true,
         }
     }
 }
 
+/// What a broker may log while it waits for other brokers, or for its name.
+const OF_OUTAGE: [&str; 5] =
+    ["active-controller", "broker-fenced", "no-quorum", "partition-waits", "cannot-start-yet"];
+
+/// The words with which a broker asks the operator to accept a loss.
+const OF_LOSS: [&str; 3] = ["--accept-loss", "quorum recover", "for an operator"];
+
 /// Returns the class of finding that a broker's log line is, unless it is harmless or has this
 /// cause.
 fn disturbance(speaker: Place, line: &Value, cause: Option<Cause>) -> Option<&'static str> {
+    let message = line["message"].as_str().unwrap_or_default();
+    if OF_LOSS.iter().any(|words| message.contains(words)) {
+        return Some("asks-for-a-loss");
+    }
     match (line["event"].as_str()?, cause) {
+        (event, Some(Cause::Outage)) if OF_OUTAGE.contains(&event) => None,
         ("active-controller", Some(Cause::Restart { was_controller: true, .. })) => None,
         ("active-controller", _) => Some("needless-election"),
         ("broker-fenced", Some(Cause::Restart { broker, .. })) if line["fenced"] == broker => None,
@@ -173,6 +188,7 @@ mod tests {
             ("active-controller", restart(2, true), restart(2, false)),
             ("broker-fenced", restart(2, false), restart(3, false)),
             ("disk-full", full(1), full(2)),
+            ("no-quorum", Some(Cause::Outage), restart(2, true)),
         ] {
             let line = json!({"event": event, "level": "warn", "fenced": 2});
             assert_eq!(disturbance(1, &line, cause), None, "{event}");
@@ -180,6 +196,8 @@ mod tests {
             assert!(disturbance(1, &line, None).is_some(), "{event}");
             let other = json!({"event": "set-aside", "level": "warn"});
             assert_eq!(disturbance(1, &other, cause), Some("false-alarm"));
+            let advice = json!({"event": event, "message": "run `klog quorum recover`"});
+            assert_eq!(disturbance(1, &advice, cause), Some("asks-for-a-loss"));
         }
     }
 }

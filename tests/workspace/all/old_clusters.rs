@@ -38,6 +38,17 @@ fn only_the_former_rules_undo_a_forced_election() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn only_the_former_rules_lose_a_last_copy_by_forgetting_a_start() {
+    let walks = "--engine walks --walks 200000 --brokers 3 --min-isr 1 --records 3 --acks all \
+                 --moves 8 --lag-checks 3 --power-losses 3 --kept-starts 1 \
+                 --property one-copy-suffices";
+    let (code, said) = check_run(&format!("{walks} --fault forgotten-epoch-start"));
+    assert!(code == Some(12) && said.contains("although a copy survived"), "{said}");
+    assert_eq!(check_run(walks).0, Some(3));
+}
+
+#[test]
 fn a_forced_election_is_searched_beside_any_failure() {
     let (code, said) = check_run("--brokers 2 --records 1 --failures 2 --forced-elections 1");
     assert!(said.contains("holds with any 2 failures, and up to 1 forced election"), "{said}");

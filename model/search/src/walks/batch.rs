@@ -12,6 +12,7 @@ use super::Reach;
 use super::chooser::{Chooser, Held};
 use super::landmarks::{Landmarks, Trail};
 use super::random::Random;
+use super::situations::is_history_at_stake;
 use crate::ModelPanic;
 use crate::system::System;
 use crate::system::cursor::{Cursor, Taken};
@@ -47,6 +48,9 @@ pub struct Batch<'a> {
     /// The landmarks before, at and after a step in which the changed rules made a difference. A
     /// loss comes after such a step, so each group gets a third of the walks, however small it is.
     landmarks: [Landmarks<'a>; 3],
+    /// The landmarks at which only the controller's memory of the epochs prevents a loss. That memory
+    /// fails after so many elections that walks would seldom get there otherwise.
+    at_stake: Landmarks<'a>,
     pub reach: Reach,
 }
 
@@ -62,6 +66,7 @@ impl<'a> Batch<'a> {
             stretch: 7 * usize::from(system.bounds.brokers.max(2)),
             trail: Trail::default(),
             landmarks: Default::default(),
+            at_stake: Landmarks::default(),
             reach: Reach::default(),
         };
         batch.landmarks[0].visit(&batch.start, &batch.trail, &Held::new());
@@ -140,7 +145,9 @@ impl<'a> Batch<'a> {
         while self.landmarks[group].is_empty() {
             group = self.random.below(3);
         }
-        let landmark = self.landmarks[group].pick(&mut self.random);
+        let is_at_stake = !self.at_stake.is_empty() && self.random.one_in(3);
+        let landmarks = if is_at_stake { &mut self.at_stake } else { &mut self.landmarks[group] };
+        let landmark = landmarks.pick(&mut self.random);
         let held = if self.random.one_in(4) { Held::new() } else { landmark.held.clone() };
 
         if landmark.trail.path.len() > 3 && self.random.one_in(2) {
@@ -234,6 +241,9 @@ impl<'a> Batch<'a> {
 
         let group = if taken.deviates { 1 } else { 2 * usize::from(self.trail.has_deviated) };
         self.landmarks[group].visit(self.cursor.here(), &self.trail, &self.chooser.held);
+        if is_history_at_stake(self.cursor.here()) {
+            self.at_stake.visit(self.cursor.here(), &self.trail, &self.chooser.held);
+        }
         Continue(())
     }
 }

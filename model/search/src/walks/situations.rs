@@ -73,22 +73,26 @@ impl Traits {
         else {
             return;
         };
-        let is_unknown = |record: &Record| {
-            let mut others = (1..=state.actors() as Node - 2).filter(|other| *other != n);
-            record.epoch < oldest.epoch
-                && others.any(|other| !state.broker(other).log.contains(record))
-        };
-        self.add(broker.records().last().is_some_and(|(_, last)| is_unknown(last)));
+        self.add(ends_before_the_starts(state, n));
         self.add(oldest.offset > 0);
         self.compare(broker.log.len(), newest.offset.into());
         self.add(broker.log_start > 0);
 
-        let is_given_up = |(offset, record): (usize, &Record)| {
-            state.ghost().choice.as_ref().is_some_and(|choice| choice.has_given_up(offset, *record))
-        };
-        self.add(broker.records().any(is_given_up));
+        self.add(has_given_up_records(state, n));
         self.add(state.ghost().choice.as_ref().is_some_and(|choice| choice.committed > 0));
-        self.add(is_told_to_truncate(state, n));
+        self.of_pending_truncation(state, n);
+    }
+
+    /// Whether the broker is told to truncate, and whether its last record is wanted again.
+    fn of_pending_truncation(&mut self, state: &State<'_>, n: Node) {
+        let last = state.broker(n).records().last();
+        let Some((offset, last)) = last.filter(|_| is_told_to_truncate(state, n)) else {
+            return self.add(false);
+        };
+        let leader = state.controller().image.leader.filter(|leader| *leader != n);
+        let is_leaders = leader.is_some_and(|n| state.broker(n).log.get(offset) == Some(last));
+        let is_committed = state.ghost().committed.get(offset) == Some(&Some(last.value));
+        self.add(1 + u8::from(is_leaders) + 2 * u8::from(is_committed));
     }
 
     fn of_process(&mut self, state: &State<'_>, n: Node) {
@@ -135,10 +139,42 @@ impl Traits {
     }
 }
 
+/// Whether a broker is about to truncate a record that another one could bring back.
+pub fn is_history_at_stake(state: &State<'_>) -> bool {
+    if state.controller().image.epoch_starts.first().is_none_or(|start| start.epoch == 0) {
+        return false;
+    }
+    let brokers = 1..=state.actors() as Node - 2;
+    let shares_last = |n: Node| {
+        let Some(last) = state.broker(n).log.last() else { return false };
+        brokers.clone().any(|other| other != n && state.broker(other).log.contains(last))
+    };
+    let is_at_stake = |n: Node| {
+        shares_last(n) && ends_before_the_starts(state, n) && is_told_to_truncate(state, n)
+    };
+    brokers.clone().any(is_at_stake)
+}
+
+/// Whether the log ends in a record that is older than every kept start, and that another lacks.
+fn ends_before_the_starts(state: &State<'_>, n: Node) -> bool {
+    let Some(oldest) = state.controller().image.epoch_starts.first() else { return false };
+    let Some((_, last)) = state.broker(n).records().last() else { return false };
+    let mut others = (1..=state.actors() as Node - 2).filter(|other| *other != n);
+    last.epoch < oldest.epoch && others.any(|other| !state.broker(other).log.contains(last))
+}
+
+fn has_given_up_records(state: &State<'_>, n: Node) -> bool {
+    let Some(choice) = &state.ghost().choice else { return false };
+    state.broker(n).records().any(|(offset, record)| choice.has_given_up(offset, *record))
+}
+
 fn is_told_to_truncate(state: &State<'_>, n: Node) -> bool {
     network::messages(state).any(|flight| {
         let Envelope { to, ref message, .. } = flight.envelope;
-        to == n && matches!(**message, Message::FetchAnswer { diverging: Some(_), .. })
+        let Message::FetchAnswer { diverging: Some(_), of_epoch, .. } = **message else {
+            return false;
+        };
+        to == n && state.broker(n).role.epoch() == Some(of_epoch)
     })
 }
 

@@ -233,6 +233,10 @@ impl Probe {
         if scene.work.topics[place.topic].keys.is_some() {
             // Read twice, because the log may have been compacted between two fetches.
             let again = self.read_whole(leader, layout).await?;
+            // A cleaner with a small map needs many passes, and each of them is progress.
+            if again.1.len() + 1 < whole.1.len() {
+                self.since = scene.host.now();
+            }
             if std::mem::replace(&mut whole, again) != whole {
                 return Err(format!("the log of broker {leader} keeps changing"));
             }

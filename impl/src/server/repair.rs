@@ -240,7 +240,7 @@ fn tell_of_hole(
     let give_up = if lacks_front {
         "move the partition's directory away, which gives up the records from that offset on"
     } else {
-        "run `klog recover --accept-loss` on its folders"
+        "run `klog recover --accept-loss` on its folders, once no other log there awaits a repair"
     };
     let message = format!(
         "{topic}-{index}: no replica has a good copy of offset {start}; stop this broker, and then \

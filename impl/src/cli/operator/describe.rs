@@ -63,7 +63,7 @@ pub(super) struct PartitionRow {
     log_start: Option<u64>,
     high_watermark: Option<u64>,
     /// The LEO of each replica, in assignment order.
-    log_ends: Vec<Option<u64>>,
+    pub log_ends: Vec<Option<u64>>,
     lags: Vec<Option<u64>>,
     /// The replicas that a leaderless partition waits for: any one member of the ELR or, if the ELR
     /// is empty, every replica whose log is unknown.

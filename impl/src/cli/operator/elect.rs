@@ -6,15 +6,17 @@ use serde_json::json;
 
 use super::describe::PartitionRow;
 use super::topic::topic_name;
-use super::{Access, Admin, OperatorError, cell, shown};
+use super::{Access, Admin, OperatorError, cell, shown, table};
 use crate::types::ErrorCode;
 use crate::wire;
 
 const CHOICE: &str = "
-Nothing was changed. To keep every surviving record, start the awaited brokers, or repair a
-damaged log as its broker's messages advise. Or add --accept-loss to elect the most complete
-available log. Records that it lacks are lost, even if committed; their brokers set them aside.
-If logs differ, see `klog compare`, and first stop each broker whose log you do not want.
+Nothing was changed. To keep every surviving record, start the awaited brokers, or repair a damaged
+log as its broker's messages advise. To elect the most complete running replica of one partition:
+
+  klog elect TOPIC --partition N --accept-loss
+
+The records that it lacks are then lost, even if committed, and their brokers set them aside.
 ";
 
 /// The arguments of `klog elect`.
@@ -41,6 +43,9 @@ impl Arguments {
         let mut rows = self.rows(&mut admin)?;
         rows.retain(|it| it.partition.leader.is_none());
         let (mut text, mut json) = (PartitionRow::waits(&rows), json!({"waiting": rows}));
+        for (at, row) in rows.iter().enumerate() {
+            json["waiting"][at]["cost"] = json!(cost(row));
+        }
         if rows.is_empty() {
             return Ok((
                 true,
@@ -48,6 +53,7 @@ impl Arguments {
             ));
         }
         if !self.accept_loss {
+            text += &costs(&rows);
             text += CHOICE;
             return Ok((false, self.access.printed(text, &json)));
         }
@@ -75,6 +81,38 @@ impl Arguments {
             ))),
             None => Ok(rows),
         }
+    }
+}
+
+fn costs(rows: &[PartitionRow]) -> String {
+    let lines = rows.iter().map(|row| [row.name(), cost(row)]);
+    "\nwhat a forced election can lose\n".to_owned() + &table(["partition", "records"], lines)
+}
+
+/// Says which committed records a forced election in this partition can lose.
+fn cost(row: &PartitionRow) -> String {
+    let logs = row.partition.replicas.iter().zip(&row.log_ends);
+    let running: Vec<_> = logs.filter_map(|(broker, end)| end.map(|_| *broker)).collect();
+    let is_complete = running.len() == row.partition.replicas.len();
+
+    if running.is_empty() {
+        return "it cannot be forced, because no running broker has a log".to_owned();
+    }
+    if is_complete && row.log_ends.iter().all(|end| *end == Some(0)) {
+        return "none, unless a disk with this log can still be mounted or restored".to_owned();
+    }
+    if is_complete {
+        return "those of a diverging or outdated log; `klog compare` shows them".to_owned();
+    }
+    // The last leader had every committed record when it led.
+    match row.partition.last_leader {
+        Some(last) if running.contains(&last) => {
+            format!("only those that the last leader, broker {last}, has lost from its disk")
+        }
+        Some(last) => {
+            format!("all that the last leader, broker {last}, has beyond the running ones")
+        }
+        None => "all that only the absent brokers have".to_owned(),
     }
 }
 

@@ -364,6 +364,9 @@ pub(super) struct Partition {
     pub isr: Vec<BrokerId>,
     pub elr: Vec<BrokerId>,
     offline: Vec<BrokerId>,
+    /// The broker that led last, if the partition has no leader.
+    #[serde(skip)]
+    pub last_leader: Option<BrokerId>,
 }
 
 impl From<wire::DescribedPartition> for Partition {
@@ -376,6 +379,7 @@ impl From<wire::DescribedPartition> for Partition {
             isr: it.isr,
             elr: it.elr.unwrap_or_default(),
             offline: it.offline_replicas,
+            last_leader: it.last_known_elr.and_then(|brokers| brokers.first().copied()),
         }
     }
 }

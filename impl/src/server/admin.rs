@@ -46,7 +46,7 @@ pub(super) async fn respond(to: Requester<'_>, request: &RequestBody<'_>) -> Opt
         RequestBody::ApiVersions(_) => to.response(&api_versions(ErrorCode::None)),
         RequestBody::Metadata(it) => metadata(shared, it, to).await,
         RequestBody::DescribeTopicPartitions(it) => describe_partitions(&shared.metadata(), it, to),
-        RequestBody::DescribeCluster(it) => describe_cluster(&shared.metadata(), *it, to),
+        RequestBody::DescribeCluster(it) => describe_cluster(shared, *it, to),
         RequestBody::CreateTopics(it) => create_topics(shared, it, to).await,
         RequestBody::DeleteTopics(it) => delete_topics(shared, it, to).await,
         RequestBody::CreatePartitions(it) => create_partitions(shared, it, to).await,

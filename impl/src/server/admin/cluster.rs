@@ -32,6 +32,13 @@ fn endpoints<'a>(
     metadata.brokers().keys().filter_map(|&id| Some((id, metadata.endpoint(id, listener)?)))
 }
 
+/// Whether clients are told of this broker. One that responds lists itself even while it is fenced
+/// if no other is left, because librdkafka can hang after a response without brokers.
+fn is_listed(metadata: &Metadata, broker: BrokerId, responder: BrokerId) -> bool {
+    let is_last = || metadata.brokers().keys().all(|id| is_fenced(metadata, *id));
+    !is_fenced(metadata, broker) || broker == responder && is_last()
+}
+
 /// Returns the controller id for clients. Any active broker would do, but all brokers report the
 /// lowest active id so that clients see a stable controller.
 fn controller(metadata: &Metadata) -> Option<BrokerId> {
@@ -43,10 +50,15 @@ fn operations(is_wanted: bool, all: i32) -> i32 {
 }
 
 pub fn describe_cluster(
-    metadata: &Metadata,
+    shared: &Shared,
     request: wire::DescribeClusterRequest,
     to: Requester<'_>,
 ) -> Vec<u8> {
+    let metadata = &*shared.metadata();
+    let is_wanted = |broker: &wire::DescribedBroker<'_>| {
+        request.include_fenced_brokers
+            || is_listed(metadata, broker.broker_id, shared.settings.node_id)
+    };
     let outcome = match request.endpoint_type {
         wire::BROKER_ENDPOINTS => Ok(()),
         _ => refuse(ErrorCode::MismatchedEndpointType, "this is a broker; use bootstrap.servers"),
@@ -67,7 +79,7 @@ pub fn describe_cluster(
         endpoint_type: wire::BROKER_ENDPOINTS,
         cluster_id: &metadata.cluster_id,
         controller_id: controller(metadata),
-        brokers: brokers.filter(|it| request.include_fenced_brokers || !it.is_fenced).collect(),
+        brokers: brokers.filter(is_wanted).collect(),
         cluster_authorized_operations: operations(wants_operations, CLUSTER_OPERATIONS),
     })
 }
@@ -101,7 +113,8 @@ pub async fn metadata(
         Some(topic) => found(topic),
         None => missing_topic(ErrorCode::UnknownTopicId, (to.version < 12).then_some(""), id),
     }));
-    let brokers = endpoints(metadata, to.listener).filter(|(id, _)| !is_fenced(metadata, *id));
+    let brokers = endpoints(metadata, to.listener);
+    let brokers = brokers.filter(|(id, _)| is_listed(metadata, *id, shared.settings.node_id));
     let brokers = brokers.map(|(broker_id, Endpoint { host, port })| wire::MetadataBroker {
         broker_id,
         host,
@@ -160,7 +173,11 @@ fn describe_partition(
     topic: &Topic,
     index: usize,
 ) -> wire::DescribedPartition {
-    let image = topic.partitions[index].partition();
+    let controller = &topic.partitions[index];
+    let image = controller.partition();
+    let has_stepped_back = |id: &BrokerId| {
+        controller.brokers().get(id).is_some_and(|broker| broker.state == BrokerState::Fenced)
+    };
     let those =
         |is: &dyn Fn(&BrokerId) -> bool| image.replicas.iter().copied().filter(is).collect();
     wire::DescribedPartition {
@@ -172,7 +189,7 @@ fn describe_partition(
         isr: those(&|id| image.isr.contains(id)),
         elr: Some(those(&|id| image.elr.contains(id))),
         last_known_elr: Some(Vec::from_iter(image.last_leader)),
-        offline_replicas: those(&|id| is_fenced(metadata, *id)),
+        offline_replicas: those(&|id| is_fenced(metadata, *id) || has_stepped_back(id)),
     }
 }
 
@@ -248,4 +265,26 @@ pub async fn describe_log_dirs(
     });
     let (error, folders) = (ErrorCode::None, folders.collect());
     to.response(&wire::DescribeLogDirsResponse { throttle_time_ms: 0, error, folders })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::metadata::{Command, Reply};
+
+    #[test]
+    fn a_fenced_broker_lists_itself_only_if_no_other_is_left() {
+        let (mut metadata, brokers) = (Metadata::default(), [1, 2].map(BrokerId));
+        let epochs = brokers.map(|broker| {
+            let (incarnation, listeners, clean_shutdown) = Default::default();
+            let register = Command::Register { broker, incarnation, listeners, clean_shutdown };
+            let Ok(Reply::Registered(epoch)) = metadata.apply(1, register, None) else { panic!() };
+            epoch
+        });
+        let listed = |metadata: &Metadata| brokers.map(|id| is_listed(metadata, id, brokers[0]));
+        assert_eq!(listed(&metadata), [true, false]);
+
+        metadata.apply(2, Command::Unfence { broker: brokers[1], epoch: epochs[1] }, None).unwrap();
+        assert_eq!(listed(&metadata), [false, true]);
+    }
 }

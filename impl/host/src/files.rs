@@ -38,7 +38,7 @@ pub struct Stamp {
     pub changed: Duration,
     /// Whether the last change was a write, and not a change of timestamps, name or owner.
     pub is_written: bool,
-    /// The device id and the mount id. `None` if the system may reuse mount ids within a boot.
+    /// The device id, and the mount id or 0 if the system may reuse those within a boot.
     pub mount: Option<[u64; 2]>,
 }
 

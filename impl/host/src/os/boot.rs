@@ -16,13 +16,29 @@ pub fn current() -> Option<Boot> {
     Some(Boot { id, began: Duration::from_secs(began) })
 }
 
-/// Returns this user's directory in shared memory, unless another user could write to it.
+/// Returns this user's directory in shared memory, unless another user could write to it. In a
+/// chroot `/dev/shm` can be a directory on a disk, and would go back with that disk.
 pub fn memory() -> Option<PathBuf> {
+    if !is_in_memory(Path::new("/dev/shm")) {
+        return None;
+    }
     let user = rustix::process::geteuid().as_raw();
     let path = PathBuf::from(format!("/dev/shm/klog-{user}"));
     fs::DirBuilder::new().mode(0o700).create(&path).ok();
     let found = fs::symlink_metadata(&path).ok()?;
     (found.is_dir() && found.uid() == user && found.mode() & 0o022 == 0).then_some(path)
+}
+
+#[cfg(target_os = "linux")]
+fn is_in_memory(path: &Path) -> bool {
+    const TMPFS: u32 = 0x0102_1994;
+    const RAMFS: u32 = 0x8584_58f6;
+    rustix::fs::statfs(path).is_ok_and(|system| [TMPFS, RAMFS].contains(&(system.f_type as u32)))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_in_memory(_: &Path) -> bool {
+    false
 }
 
 /// Returns the unique id of the mount at `path`. Returns `None` on Linux versions before 6.8,
@@ -39,4 +55,15 @@ pub fn mount_of(path: &Path) -> Option<u64> {
 #[cfg(not(target_os = "linux"))]
 pub fn mount_of(_: &Path) -> Option<u64> {
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_file_system_in_memory_counts_as_memory() {
+        assert!(!is_in_memory(Path::new("/proc")));
+        assert_eq!(is_in_memory(Path::new("/dev/shm")), cfg!(target_os = "linux"));
+    }
 }

@@ -147,7 +147,7 @@ impl Files for OsFiles {
             inode: it.ino(),
             changed: Duration::new(it.ctime().max(0) as u64, it.ctime_nsec() as u32),
             is_written: (it.mtime(), it.mtime_nsec()) == (it.ctime(), it.ctime_nsec()),
-            mount: boot::mount_of(path).map(|mount| [it.dev(), mount]),
+            mount: Some([it.dev(), boot::mount_of(path).unwrap_or(0)]),
         })
     }
 

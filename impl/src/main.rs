@@ -292,7 +292,7 @@ fn served(result: Result<(), ServerError>) -> u8 {
     error.to_string().lines().for_each(print_error);
     match error {
         ServerError::Refused(_) => EXIT_USAGE,
-        ServerError::Disk(_) => EXIT_IO,
+        ServerError::Disk(_) | ServerError::Exhausted(_) => EXIT_IO,
         _ => EXIT_CLAIM,
     }
 }

@@ -22,7 +22,8 @@
 //! | `command.rs` | `klog serve` and `klog cluster` |
 //! | `broker.rs` | a broker on threads |
 //! | `threads.rs` | the real host: the system's clocks, threads and sockets |
-//! | `process.rs` | startup and shutdown |
+//! | `process.rs` | a running broker, and its shutdown |
+//! | `startup.rs` | recovers the logs, and registers |
 //! | `inventory.rs` | compares the logs with the metadata at startup |
 //! | `adoption.rs` | the first start on Kafka's folders |
 //! | `profile.rs` | announces this broker's settings to the cluster |
@@ -32,6 +33,7 @@
 //! | `repair.rs` | repairs damaged logs |
 //! | `room.rs` | watches over full disks |
 //! | `ports.rs` | listeners and connection limits |
+//! | `obstacles.rs` | waits for names, ports and folders at startup |
 //! | `exporter.rs` | the metrics endpoint |
 //! | `connection.rs` | reads requests, within bounded memory |
 //! | `login.rs` | SASL |
@@ -73,6 +75,7 @@ mod link;
 mod login;
 pub mod metadata;
 mod metrics;
+mod obstacles;
 mod peers;
 mod ports;
 mod process;
@@ -88,6 +91,7 @@ mod salvage;
 mod session;
 pub mod settings;
 mod shared;
+mod startup;
 pub(crate) mod steps;
 mod threads;
 mod voter;

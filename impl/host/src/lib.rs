@@ -50,6 +50,12 @@ pub trait Host: Send + Sync {
     /// Listens on `HOST:PORT`.
     fn listen(&self, address: &str) -> io::Result<Arc<dyn Listener>>;
 
+    /// Looks up the addresses of `HOST:PORT`, which can take seconds. By default the lookup is left
+    /// to [`listen`](Self::listen) and [`connect`](Self::connect).
+    fn resolve(&self, address: &str) -> Task<io::Result<Vec<String>>> {
+        Box::pin(std::future::ready(Ok(vec![address.to_owned()])))
+    }
+
     /// Connects to `HOST:PORT`. The caller must apply a timeout.
     fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>>;
 

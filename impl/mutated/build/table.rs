@@ -820,7 +820,7 @@ rows! {
         "call(peer.clone(), request.into(), &[], option.hard_ttl()).await";
 
     "full-brokers-take-turns" "server/room.rs"
-        "!needs(partition, me)" => "partition.isr.len() > 1";
+        "!needs(image, me)" => "image.isr.len() > 1";
     "full-brokers-take-turns" "server/steps/hosted/room.rs"
         "!(may_delete || may_compact || is_needed)" => "false";
 

@@ -6,8 +6,8 @@
 //! the member is "admitted" and may become a candidate.
 //!
 //! A member without a note (`note.rs`) is "unverified": its disk may have gone back unnoticed. It
-//! obeys the same rules. Following a leader is no shortcut, because the member may have forgotten
-//! that it has elected that leader's successor.
+//! obeys the same rules, but needs fewer responses. Following a leader is no shortcut, because the
+//! member may have forgotten that it has elected that leader's successor.
 
 use std::io;
 use std::sync::Mutex;
@@ -128,10 +128,6 @@ impl Admission {
     /// caught up.
     pub fn halt(&self) -> Result<(), Failed> {
         let halted = Stage::Asking("it waits for a recovery to finish".into());
-        if let Some((Reason::Unverified, stage)) = &mut *lock(&self.state) {
-            *stage = halted;
-            return Ok(());
-        }
         let doubt = self.memory.doubt().ok_or_else(|| Failed::Undone("it has caught up".into()))?;
         *lock(&self.state) = Some((Reason::Doubted(doubt), halted));
         self.memory.renew(Some(doubt)).map_err(|error| Failed::Unknown(error.to_string()))

@@ -14,7 +14,8 @@
 //! If no member has voted or has an entry, the quorum is new. Otherwise, if a majority has empty
 //! folders, a committed entry may have no copy left, and the voters wait for `recovery.rs`.
 //!
-//! A member that is only unverified may do without some voters (`majority.rs`).
+//! A member that is only unverified waits briefly for all voters, and then makes do with a
+//! majority. If it is strict, that majority must not include itself (`majority.rs`).
 //!
 //! An observer need not ask every voter. It only has to catch up to the entry that made it an
 //! observer, because it counts towards no majority after that entry.
@@ -42,6 +43,13 @@ use crate::writer::Write;
 /// How long voters wait for calls before they go on, if most have not caught up. A running
 /// observer calls once in [`RETRY`], and may be the only one to know that the quorum is not new.
 const LISTENING: Duration = Duration::from_millis(250);
+
+/// How long a lookup takes if the first two name servers are dead.
+const LOOKUP: Duration = Duration::from_secs(10);
+
+/// How many election timeouts an unverified member waits for the last voters, once a majority has
+/// responded. After a power cut they are likely to follow soon, and could outvote a wrong disk.
+const GRACE: u32 = 4;
 
 /// Joins as an observer, and does so again if a new history has begun without this member.
 pub async fn stay_joined(voter: Arc<Voter>) {
@@ -75,7 +83,13 @@ async fn join(voter: &Voter) {
             let reported = ask(voter.id, &peer).await.and_then(|report| report.status.voters);
             let unknown = reported.iter().flatten().filter(|(id, _)| peers.get(**id).is_none());
             unknown.for_each(|(&id, node)| peers.learn(id, node));
-            match timeout(period * 10, peer.call(&request, since.as_slice().as_flattened())).await {
+            // The leader may have to look up this member's name first.
+            match timeout(
+                period * 10 + LOOKUP,
+                peer.call(&request, since.as_slice().as_flattened()),
+            )
+            .await
+            {
                 Ok(Ok((Response::Changed(Ok(entry)), _))) => {
                     *lock(&voter.rejection) = None;
                     let most = Position { term: entry.term, last: Some(entry) };
@@ -144,6 +158,7 @@ pub async fn drop_lost_bounds(voter: Arc<Voter>) {
 async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
     let (admission, began) = (&voter.network.admission, Instant::now());
     let (mut earlier, mut round) = (Survey::default(), Survey::default());
+    let mut has_majority_since = None;
     loop {
         let has_listened = began.elapsed() >= LISTENING;
         round.extend(voter).await;
@@ -152,10 +167,16 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
         }
         if let Some(silence) = round.silence(voter) {
             admission.wait_for(await_voters(voter, &silence));
-            if admission.is_unverified()
-                && let Some(most) = majority::ask(voter, &round, began.elapsed()).await
-            {
-                return admission.is_unverified().then_some(most);
+            if admission.is_unverified() && round.is_majority(&round.undoubted()) {
+                let waited = has_majority_since.get_or_insert_with(Instant::now).elapsed();
+                let most = if voter.is_strict() {
+                    majority::ask(voter, &round, began.elapsed()).await
+                } else {
+                    (waited >= voter.network.election_timeout * GRACE).then(|| round.most())
+                };
+                if most.is_some() {
+                    return most.filter(|_| admission.is_unverified());
+                }
             }
         } else {
             if round.confirms(&earlier) && (has_listened || !round.is_majority(&round.waiting())) {
@@ -173,15 +194,15 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
 
 /// Says which of the silent voters this member needs.
 fn await_voters(voter: &Voter, silence: &str) -> String {
-    if voter.network.admission.is_unverified() {
+    if !voter.network.admission.is_unverified() {
         return format!(
-            "it waits for more voters ({silence}); start them. To go on with a bare majority, run \
-             `klog quorum recover`"
+            "waiting for a majority is not enough, so it waits until all other voters have \
+             responded; {silence}"
         );
     }
     format!(
-        "waiting for a majority is not enough, so it waits until all other voters have responded; \
-         {silence}"
+        "it waits for more voters ({silence}); start them, or restart this broker without \
+         klog.quorum.strict"
     )
 }
 

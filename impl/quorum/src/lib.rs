@@ -12,7 +12,7 @@
 //! | `quorum.rs` | the handle through which a broker uses its member |
 //! | `run.rs` | startup, background tasks and fatal errors |
 //! | `joining.rs` | joins as an observer, and catches up after a folder was lost |
-//! | `majority.rs` | catches up after a reboot, while some voters are silent |
+//! | `majority.rs` | the strict rule for catching up after a reboot |
 //! | `asking.rs` | sends a request to the leader |
 //! | `port.rs` | the listener |
 //! | `answer.rs` | responds to a request |
@@ -26,6 +26,7 @@
 //! | `precedence.rs` | lets the lower of two candidates go first |
 //! | `peers.rs` | the other members and their addresses |
 //! | `peer.rs` | the connections to one member |
+//! | `name.rs` | looks up a member's host name |
 //! | `admission.rs` | keeps a member out of Raft until it has caught up |
 //! | `stored.rs` | reads the folder at startup, and sets damage aside |
 //! | `memory.rs` | folder ids, and what the members have reported |
@@ -67,6 +68,7 @@ mod majority;
 mod members;
 mod memory;
 mod messages;
+mod name;
 mod network;
 mod note;
 mod operator;

@@ -1,4 +1,5 @@
-//! Lets an unverified member catch up with a majority of the other voters, while some are silent.
+//! Lets a strict, unverified member catch up with a majority of the other voters, while some are
+//! silent.
 //!
 //! At most one disk has silently gone back. If it is this member's, the others are right, and a
 //! majority of them knows every election and commit that has happened. But a silent voter may still

@@ -145,13 +145,19 @@ async fn plan(voter: &Voter, before: &Members, id: u64, change: &Change) -> Resu
 async fn observe(voter: &Voter, id: u64, known: Option<&Node>, new: &str) -> Result<Step, String> {
     let peers = &voter.network.peers;
     let old = known.map(|node| peers.address(id, node));
-    let at = |address: &str| Peer::new(id, address.into(), peers.caller.clone());
+    let at = |address: &str| {
+        let peer = Peer::new(id, address.into(), peers.caller.clone());
+        async move {
+            peer.name.look_up().await;
+            peer
+        }
+    };
     if let Some(old) = old.filter(|old| old != new)
-        && at(&old).status().await.is_some()
+        && at(&old).await.status().await.is_some()
     {
         return Err(format!("a broker {id} runs at {old}; stop it, or take another node.id"));
     }
-    let peer = at(new);
+    let peer = at(new).await;
     if peer.status().await.is_none() {
         let problem = peer.problem().unwrap_or_else(|| new.into());
         return Err(format!("the leader cannot reach {problem}; check advertised.listeners"));

@@ -1,7 +1,8 @@
 //! A member's term and last entry, noted in the machine's memory before the member responds.
 //!
 //! The note outlives the process, and does not go back when the disk does. It exists only while the
-//! member has caught up, so a folder that has reached its note has forgotten nothing.
+//! member has caught up, so a folder that has reached its note has forgotten nothing. It is only a
+//! help: a member that cannot write it does without.
 
 use std::io;
 use std::path::PathBuf;
@@ -34,6 +35,7 @@ pub struct Note {
     file: Option<Arc<dyn File>>,
     boot: u128,
     mount: [u64; 2],
+    is_strict: bool,
     /// The folder's id, while the member has caught up.
     folder: Option<u128>,
     durable: Position,
@@ -45,11 +47,11 @@ impl Note {
     pub fn open(files: Arc<dyn Files>, config: &Config, durable: Position) -> io::Result<Self> {
         let name = format!("voter-{}-{:08x}", config.id, crc32c(config.address.as_bytes()));
         let path = files.memory().map(|memory| memory.join(name));
-        let existing = path.as_ref().filter(|path| files.exists(path));
-        let file = existing.map(|path| files.open(path, Open::InPlace)).transpose()?;
+        let file = path.as_ref().and_then(|path| files.open(path, Open::InPlace).ok());
         let boot = files.boot().map_or(0, |boot| boot.id);
         let mount = files.stamp(&config.folder)?.mount.unwrap_or_default();
-        Ok(Self { files, path, file, boot, mount, folder: None, durable })
+        let is_strict = config.is_strict;
+        Ok(Self { files, path, file, boot, mount, is_strict, folder: None, durable })
     }
 
     /// Compares the folder that has this id with what the last process noted.
@@ -57,7 +59,7 @@ impl Note {
         match self.read(folder) {
             Some((_, noted)) if !self.durable.has_reached(noted) => Comparison::Behind,
             // Between two mounts, the member may have run on another machine.
-            Some((mount, _)) if mount == self.mount => Comparison::Reached,
+            Some((mount, _)) if mount == self.mount || !self.is_strict => Comparison::Reached,
             _ => Comparison::Unknown,
         }
     }
@@ -71,7 +73,7 @@ impl Note {
         }
     }
 
-    /// Notes a durable position. If the memory has no room, there is no note.
+    /// Notes a durable position. If the memory has no room, the note is erased.
     pub fn set(&mut self, durable: Position) -> io::Result<()> {
         self.durable = durable;
         let Some(folder) = self.folder else { return Ok(()) };

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::messages::{Hello, NOBODY, Recovery, Request, Response, VERSION};
 use crate::quorum::Unconfirmed;
 use crate::runtime::timeout;
-use crate::scope::Owner;
+use crate::scope::{self, Owner};
 use crate::stream::{self, Stream, Tls};
 use crate::wire;
 
@@ -38,7 +38,7 @@ async fn ask(config: Config, accepts_loss: bool) -> Result<Result<Recovery, Stri
     let mut problems = Vec::new();
     for (&id, address) in &config.voters {
         let problem = |error| format!("voter {id} at {address}: {error}");
-        match timeout(GREETING, greet(id, address, config.tls.as_ref())).await.flatten() {
+        match greet(id, address, config.tls.as_ref()).await {
             Ok(stream) => {
                 let outcome = timeout(wire::IDLE, request(stream, accepts_loss)).await.flatten();
                 let remedy = "check that it runs this release, and try again";
@@ -54,8 +54,13 @@ async fn ask(config: Config, accepts_loss: bool) -> Result<Result<Recovery, Stri
     )))
 }
 
-async fn greet(to: u64, address: &str, tls: Option<&Tls>) -> io::Result<Stream> {
-    let mut stream = stream::connect(address, tls).await?;
+async fn greet(to: u64, name: &str, tls: Option<&Tls>) -> io::Result<Stream> {
+    let addresses = scope::current(|scope| scope.host.resolve(name)).await?;
+    let greeted = async { say_hello(to, stream::connect(name, &addresses, tls).await?).await };
+    timeout(GREETING, greeted).await.flatten()
+}
+
+async fn say_hello(to: u64, mut stream: Stream) -> io::Result<Stream> {
     let hello = Hello {
         version: VERSION,
         from: NOBODY,

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice, Write as _};
 use std::net::Shutdown;
+use std::net::ToSocketAddrs as _;
 use std::os::fd::AsFd as _;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -74,6 +75,12 @@ impl Host for OsHost {
         let _entered = self.runtime.enter();
         let open = (TcpListener::from_std(listener)?, Waker::noop().clone());
         Ok(Arc::new(OsListener { runtime: self.runtime.clone(), open: Mutex::new(Some(open)) }))
+    }
+
+    fn resolve(&self, address: &str) -> Task<io::Result<Vec<String>>> {
+        let address = address.to_owned();
+        let found = self.runtime.spawn_blocking(move || address.to_socket_addrs());
+        Box::pin(async { Ok(found.await??.map(|address| address.to_string()).collect()) })
     }
 
     fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>> {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use klog_host::Limit;
+use klog_host::{Limit, race};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::admission::Admission;
@@ -15,6 +15,7 @@ use crate::cluster::ClusterId;
 use crate::config::Config;
 use crate::lock::lock;
 use crate::messages::{Answer, EntryId, Failed, Hello, Request, Response, Status, VERSION};
+use crate::name::Name;
 use crate::runtime::{Instant, sleep_until, timeout};
 use crate::stream::{self, Stream};
 use crate::wire;
@@ -35,7 +36,7 @@ pub struct Caller {
 
 pub struct Peer {
     id: u64,
-    pub address: Mutex<String>,
+    pub name: Name,
     caller: Arc<Caller>,
     /// The folder id that the peer last reported.
     folder: Mutex<Option<u128>>,
@@ -62,7 +63,7 @@ impl Peer {
     pub fn new(id: u64, address: String, caller: Arc<Caller>) -> Self {
         Self {
             id,
-            address: Mutex::new(address),
+            name: Name::new(address),
             patience: caller.config.election_timeout * 2,
             lost: Notify::new(),
             caller,
@@ -78,8 +79,8 @@ impl Peer {
     }
 
     pub fn move_to(&self, address: String) {
-        if *lock(&self.address) != address {
-            *lock(&self.address) = address;
+        if self.name.get() != address {
+            self.name.set(address);
             lock(&self.idle).clear();
             self.lives();
         }
@@ -146,6 +147,10 @@ impl Peer {
 
     /// Keeps a connection open, to notice at once when the peer's process exits.
     pub async fn watch(self: Arc<Self>, refusal: Arc<Notify>) {
+        race(self.name.keep_current(), self.stay_connected(&refusal)).await;
+    }
+
+    async fn stay_connected(&self, refusal: &Notify) {
         loop {
             let next_try = Instant::now() + RETRY;
             match self.connect().await {
@@ -203,14 +208,15 @@ impl Peer {
         let error = greeted.as_ref().err();
         let is_refused = error.is_some_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
         self.is_refused.store(is_refused, Relaxed);
+        self.name.note_connection(error.is_none());
         *lock(&self.problem) = error.map(|error| self.describe(error));
         greeted
     }
 
     async fn greet(&self) -> io::Result<Stream> {
         let Caller { config, cluster, admission, first_voters, is_dynamic } = &*self.caller;
-        let address = lock(&self.address).clone();
-        let mut stream = stream::connect(&address, config.tls.as_ref()).await?;
+        let addresses = self.name.addresses().await?;
+        let mut stream = stream::connect(&self.name.get(), &addresses, config.tls.as_ref()).await?;
         let hello = Hello {
             version: VERSION,
             from: config.id,
@@ -229,7 +235,7 @@ impl Peer {
     }
 
     fn describe(&self, error: &io::Error) -> String {
-        format!("voter {} at {}: {error}", self.id, lock(&self.address))
+        format!("voter {} at {}: {error}", self.id, self.name.get())
     }
 }
 

@@ -41,7 +41,7 @@ impl Peers {
 
     /// Returns the addresses of all peers and of the configured voters.
     pub fn addresses(&self) -> Vec<String> {
-        let known = self.all().into_values().map(|peer| lock(&peer.address).clone());
+        let known = self.all().into_values().map(|peer| peer.name.get());
         known.chain(self.caller.config.voters.values().cloned()).collect()
     }
 

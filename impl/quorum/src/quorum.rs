@@ -163,10 +163,18 @@ impl Quorum {
         Some((voter.cluster.0.get()?.clone(), voter.foreign_majority()?))
     }
 
-    /// Describes what this member is waiting for, if it started with an empty or restored folder,
-    /// or after a reboot, and has not caught up.
+    /// Whether this member has caught up with whatever its folder may have forgotten.
+    pub fn is_admitted(&self) -> bool {
+        self.running().is_none_or(|voter| voter.network.admission.is_complete())
+    }
+
+    /// Describes what this member is waiting for, if that is more than a majority. That is so until
+    /// it has caught up after an empty or restored folder, or after a reboot if it is strict.
     pub fn awaited(&self) -> Option<String> {
         let voter = self.running()?;
+        if voter.network.admission.is_unverified() && !voter.is_strict() {
+            return None;
+        }
         let awaited = voter.network.admission.awaited()?;
         Some(lock(&voter.rejection).iter().fold(awaited, |line, why| format!("{line}; {why}")))
     }

@@ -1,5 +1,4 @@
-//! Begins a new history after most voters have lost their folders, or if a bare majority cannot
-//! tell whether one of its disks went back.
+//! Begins a new history after most voters have lost their folders.
 //!
 //! The member with the most up-to-date log applies that whole log to a copy of its state machine.
 //! The result is a snapshot whose term and index lie far beyond any of the lost history. So every
@@ -40,7 +39,7 @@ pub async fn recover(
     let task = spawn(async move {
         let turn = voter.recovering.lock().await;
         let survey = Survey::of_everyone(&voter).await;
-        if let Some(silence) = survey.silence(&voter).filter(|_| !survey.needs_unverified()) {
+        if let Some(silence) = survey.silence(&voter) {
             return Err(format!(
                 "all voters must run; start each, on an empty folder if its disk is gone: {silence}"
             ));
@@ -48,8 +47,7 @@ pub async fn recover(
         survey.check_cluster(&voter)?;
         let mut recovery = describe(&voter, &survey)?;
         let Some(source) = recovery.source.filter(|_| accepts_loss) else { return Ok(recovery) };
-        let lowest = survey.voters.keys().find(|id| survey.reports.contains_key(id));
-        let lowest = *lowest.ok_or("no log names a voter")?;
+        let lowest = *survey.voters.keys().next().ok_or("no log names a voter")?;
         if lowest == voter.id {
             coordinate(&voter, &survey, source).await?;
             recovery.is_done = true;
@@ -81,8 +79,7 @@ fn describe(voter: &Voter, survey: &Survey) -> Result<Recovery, String> {
         (id, Holding { is_voter: survey.voters.contains_key(&id), state, last })
     };
     let members = voter.network.peers.all().into_keys().chain([voter.id]).map(holding).collect();
-    let is_needed = survey.is_lost() || survey.needs_unverified();
-    let source = is_needed.then(|| survey.newest()).map(|newest| {
+    let source = survey.is_lost().then(|| survey.newest()).map(|newest| {
         newest.ok_or(
             "no running broker has any metadata; start the observers, or restore a voter's folder \
              from a backup",
@@ -92,9 +89,9 @@ fn describe(voter: &Voter, survey: &Survey) -> Result<Recovery, String> {
 }
 
 async fn coordinate(voter: &Voter, survey: &Survey, source: u64) -> Result<(), String> {
-    // Either set is a majority, so the old history cannot go on without it.
-    let movers = if survey.is_lost() { survey.doubted() } else { survey.undoubted() };
-    for id in survey.waiting().into_iter().filter(|id| movers.contains(id)) {
+    // They are a majority, so the old history cannot go on without them.
+    let doubted = survey.doubted();
+    for &id in &doubted {
         call(voter, id, &Request::Halt, &[]).await?;
     }
     let positions = || survey.reports.values().map(|report| report.position);
@@ -107,7 +104,7 @@ async fn coordinate(voter: &Voter, survey: &Survey, source: u64) -> Result<(), S
         return Err(mismatch(source));
     };
     let begin = Request::Begin(last, roster);
-    let others = movers.into_iter().filter(|&id| id != voter.id);
+    let others = doubted.into_iter().filter(|&id| id != voter.id);
     for id in [voter.id].into_iter().chain(others) {
         call(voter, id, &begin, &state).await?;
     }

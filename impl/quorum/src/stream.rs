@@ -118,10 +118,18 @@ fn host_of(address: &str) -> io::Result<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
-pub async fn connect(address: &str, tls: Option<&Tls>) -> io::Result<Stream> {
-    let socket = Plain(scope::current(|scope| scope.host.connect(address)).await?);
+/// Connects to the first of the addresses that accepts. `name` is the `host:port` that they are of.
+pub async fn connect(name: &str, addresses: &[String], tls: Option<&Tls>) -> io::Result<Stream> {
+    let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in addresses {
+        connected = scope::current(|scope| scope.host.connect(address)).await;
+        if connected.is_ok() {
+            break;
+        }
+    }
+    let socket = Plain(connected?);
     let Some(tls) = tls else { return Ok(Box::new(socket)) };
-    let stream = TlsConnector::from(tls.client.clone()).connect(host_of(address)?, socket).await?;
+    let stream = TlsConnector::from(tls.client.clone()).connect(host_of(name)?, socket).await?;
     Ok(Box::new(TlsStream::from(stream)))
 }
 

@@ -143,13 +143,6 @@ impl Survey {
         ids.len() * 2 > self.voters.len()
     }
 
-    /// Whether some voter is silent, and the others are a majority only with unverified voters.
-    pub fn needs_unverified(&self) -> bool {
-        self.silent().next().is_some()
-            && self.is_majority(&self.undoubted())
-            && !self.is_majority(&self.admitted())
-    }
-
     /// Returns the voters that have caught up.
     pub fn admitted(&self) -> Vec<u64> {
         self.voters_with(|status| status.doubt.is_none() && !status.is_unverified)

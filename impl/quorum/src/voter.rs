@@ -71,6 +71,10 @@ impl Voter {
         self.nodes().into_iter().filter(|(id, _)| voters.contains(id)).collect()
     }
 
+    pub fn is_strict(&self) -> bool {
+        self.network.peers.caller.config.is_strict
+    }
+
     pub fn is_in_touch(&self) -> bool {
         self.has_followed.load(Relaxed) || self.metrics.borrow_watched().state.is_leader()
     }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use klog_host::os::block_on;
 
@@ -23,10 +24,20 @@ impl Broker {
         settings: Settings,
         sync: fn(&Path) -> io::Result<()>,
     ) -> Result<Self, ServerError> {
+        let started = Self::start_unless(settings, sync, Arc::default())?;
+        Ok(started.expect("nothing stops it"))
+    }
+
+    /// See [`Process::start_unless`].
+    pub(super) fn start_unless(
+        settings: Settings,
+        sync: fn(&Path) -> io::Result<()>,
+        stop: Arc<AtomicBool>,
+    ) -> Result<Option<Self>, ServerError> {
         let host = Arc::new(Threads::new(&settings, sync).map_err(ServerError::Refused)?);
         let voter_host = klog_quorum::os_host()
-            .map_err(|error| ServerError::Refused(format!("cannot start the quorum: {error}")))?;
-        block_on(Process::start(settings, host, voter_host, None)).map(Self)
+            .map_err(|error| ServerError::Exhausted(format!("cannot start the quorum: {error}")))?;
+        Ok(block_on(Process::start_unless(settings, host, voter_host, None, stop))?.map(Self))
     }
 
     /// Returns the committed metadata that this broker has applied.

@@ -26,6 +26,9 @@ use crate::witness::{self, End};
 /// The polling interval for signals and failures.
 const POLL: Duration = Duration::from_millis(5);
 
+/// How long a broker may go on starting after a signal.
+const STOPPING_START: Duration = Duration::from_secs(5);
+
 /// The arguments of `klog serve`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Serve {
@@ -123,14 +126,15 @@ impl Serve {
         let addresses: Vec<_> =
             settings.listeners.iter().map(|it| it.advertised.to_string()).collect();
         let ready = format!("broker {} serves {}", settings.node_id, addresses.join(","));
-        let Some(mut broker) = start(&settings, &stop, 0)? else { return Ok(()) };
-        writeln!(out, "{ready}").and_then(|()| out.flush()).ok();
+        let Some(mut broker) = start(&settings, &stop)? else { return Ok(()) };
+        if !stop.load(Ordering::SeqCst) {
+            writeln!(out, "{ready}").and_then(|()| out.flush()).ok();
+        }
         while !stop.load(Ordering::SeqCst) {
             broker.failure().map_or(Ok(()), Err)?;
             if broker.must_restart() {
                 broker.shut_down()?;
-                // Retry, because the old broker's threads take a moment to release the ports.
-                let Some(next) = start(&settings, &stop, 10)? else { return Ok(()) };
+                let Some(next) = start(&settings, &stop)? else { return Ok(()) };
                 broker = next;
             }
             pause(POLL * 4);
@@ -139,28 +143,22 @@ impl Serve {
     }
 }
 
-/// Starts a broker and waits until it is active. The quorum may never form, so a signal can cancel
-/// the wait. The result is then `None`.
-fn start(
-    settings: &Settings,
-    stop: &AtomicBool,
-    retries: u32,
-) -> Result<Option<Broker>, ServerError> {
-    let own = settings.clone();
-    let starting = thread::spawn(|| Broker::start(own, sync_file));
+/// Starts a broker, and waits until it is active or `stop` is set. Returns `None` if there is
+/// nothing to shut down.
+fn start(settings: &Settings, stop: &Arc<AtomicBool>) -> Result<Option<Broker>, ServerError> {
+    let (settings, flag) = (settings.clone(), stop.clone());
+    let starting = thread::spawn(|| Broker::start_unless(settings, sync_file, flag));
+
+    // A broker that is reading its logs does not look at the flag, and loses nothing by an exit.
+    let mut patience = STOPPING_START;
     while !starting.is_finished() {
         if stop.load(Ordering::SeqCst) {
-            return Ok(None);
+            let Some(left) = patience.checked_sub(POLL) else { return Ok(None) };
+            patience = left;
         }
         pause(POLL);
     }
-    match starting.join().map_err(|_| ServerError::Bug("the broker panicked at startup".into()))? {
-        Err(ServerError::Refused(_)) if retries > 0 => {
-            pause(POLL * 100);
-            start(settings, stop, retries - 1)
-        }
-        started => started.map(Some),
-    }
+    starting.join().map_err(|_| ServerError::Bug("the broker panicked at startup".into()))?
 }
 
 /// A broker of `klog cluster`.

@@ -14,6 +14,9 @@ pub enum ServerError {
     /// A disk failed (rule D6).
     #[error("{0}")]
     Disk(String),
+    /// The system has no thread or no memory to spare, which may pass.
+    #[error("{0}")]
+    Exhausted(String),
     /// A thread has panicked.
     #[error("{0}")]
     Bug(String),

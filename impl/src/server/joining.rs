@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::error::ServerError;
 use super::metadata::{Command, CommandV2, CommandV3, CommandV4, CommandV5, LATEST_VERSION};
-use super::session::{TICK, check_quorum, foreign, insist, random, start_leaders_duties};
+use super::session::{NO_MAJORITY, TICK, check_quorum, foreign, insist, random};
 use super::shared::Shared;
 use crate::controller::KEPT_STARTS;
 use crate::storage::data::layout::Identity;
@@ -30,7 +30,6 @@ pub async fn join_cluster(
         shared.warn("quorum-damage", json!({}), &note);
     }
     await_admission(shared).await?;
-    start_leaders_duties(shared)?;
     let own = own.map(|own| own.cluster_id).filter(|id| !id.is_empty());
     let cluster_id = own.clone().unwrap_or(TopicId(random(shared)?).to_string());
     let found = Command::Found { cluster_id, nonce: random(shared)? };
@@ -128,10 +127,14 @@ fn begin_version_5() -> CommandV5 {
 /// broker as soon as this one serves clients.
 async fn await_admission(shared: &Shared) -> Result<(), ServerError> {
     let (mut said, mut due) = (String::new(), shared.host.now() + QUIET);
-    while let Some(message) = shared.quorum.awaited() {
+    while !shared.quorum.is_admitted() {
         check_quorum(shared)?;
+        let (event, message) = match shared.quorum.awaited() {
+            Some(message) => ("empty-voter", message),
+            None => ("no-quorum", NO_MAJORITY.to_owned()),
+        };
         if shared.host.now() >= due && message != said {
-            shared.warn("empty-voter", json!({}), &message);
+            shared.warn(event, json!({}), &message);
             (said, due) = (message, shared.host.now() + QUIET);
         }
         shared.host.sleep(TICK).await;

@@ -4,16 +4,47 @@
 use std::ops::Range;
 
 use chrono::{DateTime, SecondsFormat};
+use klog_host::Host;
 use serde_json::{Value, json};
 
 use super::frames::lock;
 use super::metadata::Topic;
+use super::settings::Settings;
 use super::shared::Shared;
 use super::steps::parts::Event;
 use crate::controller::Controller;
 use crate::storage::data::layout::TopicPartition;
 use crate::storage::data::stray::Stray;
 use crate::types::BrokerId;
+
+/// What it takes to log a line. A starting broker has this before it has a [`Shared`].
+#[derive(Clone, Copy)]
+pub struct Journal<'a> {
+    pub settings: &'a Settings,
+    pub host: &'a dyn Host,
+}
+
+impl Journal<'_> {
+    pub fn say(&self, level: &str, event: &str, mut facts: Value, message: &str) {
+        let broker = self.settings.node_id;
+        let wall_ms = self.settings.wall_ms(self.host.wall_ms());
+        let line = if self.settings.log.is_json {
+            (facts["time_ms"], facts["level"]) = (json!(wall_ms), json!(level));
+            (facts["broker"], facts["event"]) = (json!(broker), json!(event));
+            facts["message"] = json!(message);
+            facts.to_string()
+        } else {
+            let time = DateTime::from_timestamp_millis(wall_ms).unwrap_or_default();
+            let (time, level) =
+                (time.to_rfc3339_opts(SecondsFormat::Millis, true), level.to_uppercase());
+            format!(
+                "{time} {level} klog: broker {broker}: {}",
+                message.replace(char::is_control, " ")
+            )
+        };
+        self.host.say(&line);
+    }
+}
 
 impl Shared {
     /// Logs an event that is normal in a healthy cluster.
@@ -145,23 +176,8 @@ impl Shared {
         }
     }
 
-    fn say(&self, level: &str, event: &str, mut facts: Value, message: &str) {
-        let broker = self.settings.node_id;
-        let line = if self.settings.log.is_json {
-            (facts["time_ms"], facts["level"]) = (json!(self.wall_ms()), json!(level));
-            (facts["broker"], facts["event"]) = (json!(broker), json!(event));
-            facts["message"] = json!(message);
-            facts.to_string()
-        } else {
-            let time = DateTime::from_timestamp_millis(self.wall_ms()).unwrap_or_default();
-            let (time, level) =
-                (time.to_rfc3339_opts(SecondsFormat::Millis, true), level.to_uppercase());
-            format!(
-                "{time} {level} klog: broker {broker}: {}",
-                message.replace(char::is_control, " ")
-            )
-        };
-        self.host.say(&line);
+    fn say(&self, level: &str, event: &str, facts: Value, message: &str) {
+        Journal { settings: &self.settings, host: &*self.host }.say(level, event, facts, message);
     }
 }
 

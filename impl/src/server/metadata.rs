@@ -23,7 +23,7 @@ pub(crate) use self::tombstones::Purged;
 pub(crate) use self::v2::CommandV2;
 pub(crate) use self::v3::{CheckInputs, CommandV3};
 pub(crate) use self::v4::CommandV4;
-pub(crate) use self::v5::CommandV5;
+pub(crate) use self::v5::{CommandV5, Replicas};
 pub(crate) use self::version::{LATEST_VERSION, Versioned};
 use super::settings::{Cleanup, Endpoint, TopicConfig};
 use crate::controller::{
@@ -522,6 +522,9 @@ impl Metadata {
         witness: Option<&Witness>,
     ) -> Option<ControllerEffect> {
         let (index, controller) = (self.index, self.controller(id)?);
+        if v5::is_moot(controller, input) {
+            return None;
+        }
         let (mut effects, eligible) = (Vec::new(), eligible(controller));
         controller.step(input.clone(), &mut effects);
         if let Some(witness) = witness {

@@ -10,16 +10,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use klog_host::{Host, Listener as Port, Socket};
+use klog_host::{Listener as Port, Socket};
 use serde_json::json;
 
 use super::connection::Connection;
 use super::error::ServerError;
-use super::exporter;
 use super::frames::lock;
+use super::journal::Journal;
 use super::responses::Responses;
-use super::settings::{Endpoint, Listener, Settings};
+use super::settings::Listener;
 use super::shared::{Mail, Shared};
+use super::{exporter, obstacles};
 use crate::security::scram::Users;
 
 /// How many connections beyond the connection limit may wait to identify themselves as brokers. If
@@ -77,19 +78,18 @@ impl Drop for Listed {
 
 impl Ports {
     /// Binds the ports. Also reads the users file, so that an invalid file fails at startup.
-    pub fn bind(settings: &Settings, host: &dyn Host) -> Result<Self, String> {
-        let bind = |at: &Endpoint, setting: &str| {
-            host.listen(&at.to_string())
-                .map_err(|error| format!("cannot listen on {at}: {error}; change {setting}"))
-        };
+    pub async fn bind(journal: Journal<'_>) -> Result<Self, String> {
+        let settings = journal.settings;
         let users = settings.users_file.as_deref().map(Users::read).transpose()?;
         users.and_then(|it| it.complaint).map_or(Ok(()), Err)?;
+
         let mut all = Vec::new();
         for listener in &settings.listeners {
-            all.push((Some(listener.clone()), bind(&listener.bound, "listeners")?));
+            let port = obstacles::listen(journal, &listener.bound, "listeners").await?;
+            all.push((Some(listener.clone()), port));
         }
         if let Some(at) = &settings.metrics_listener {
-            all.push((None, bind(at, "klog.metrics.listener")?));
+            all.push((None, obstacles::listen(journal, at, "klog.metrics.listener").await?));
         }
         Ok(Self { all, is_open: Arc::default() })
     }

@@ -1,10 +1,12 @@
 //! Watches over full disks: reports them, steps back for the other replicas, and resumes writes.
+//!
+//! A replica steps back by having its broker fenced in that partition only. It then leaves the ISR
+//! and hands the partition over. The broker's other replicas, as on another disk, are not affected.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use klog_host::{Files, Host, Listener, Socket, Task};
@@ -12,19 +14,20 @@ use serde_json::json;
 
 use super::error::ServerError;
 use super::frames::lock;
-use super::metadata::Command;
+use super::metadata::{Command, CommandV5, Replicas};
 use super::settings::Settings;
 use super::shared::Shared;
 use crate::controller::Controller;
-use crate::replica::io::PartitionImage;
+use crate::replica::io::{BrokerState, PartitionImage};
 use crate::replica::isr::effective_min_isr;
 use crate::storage::reserve::Reserves;
 use crate::types::{BrokerEpoch, BrokerId};
+use crate::witness::PartitionId;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The least time between two steps back.
-const STEP_BACK_INTERVAL: Duration = Duration::from_secs(3);
+const STEP_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the reserves of a broker's folders, and hosts whose writes draw on them.
 pub fn with_reserves(
@@ -45,54 +48,78 @@ pub async fn watch(
     reserves: Arc<Reserves>,
     epoch: BrokerEpoch,
 ) -> Result<(), ServerError> {
-    let (mut told, mut may_step_back_at) = (BTreeSet::new(), Duration::ZERO);
+    let broker = shared.settings.node_id;
+    let (mut full, mut may_step_back_at) = (BTreeSet::new(), Duration::ZERO);
+    // The folders that were full at the last step back.
+    let mut causes = BTreeSet::new();
+
     while shared.runs_after(CHECK_INTERVAL).await {
-        tell(&shared, &reserves, &mut told);
-        if !told.is_empty() {
+        tell(&shared, &reserves, &mut full);
+        if !full.is_empty() {
             reserves.refill();
         }
-        let cannot_lead = blocks_a_successor(&shared);
-        let cannot_append = || is_in_the_way(&shared) && !told.is_empty();
-        let steps_back = shared.host.now() >= may_step_back_at && (cannot_lead || cannot_append());
-        let has_stepped_back = steps_back || shared.stays_fenced.load(Ordering::SeqCst);
-        let stays_fenced = has_stepped_back && !told.is_empty() && !is_needed(&shared);
-        shared.stays_fenced.store(stays_fenced, Ordering::SeqCst);
-        if steps_back {
-            // A fenced broker leaves every ISR and hands over its partitions.
-            let broker = shared.settings.node_id;
-            shared.propose(&Command::Fence { broker, epoch }).await.ok();
-            lock(&shared.lacking_room).clear();
+
+        let has_more_room = full.is_empty() || !full.is_superset(&causes);
+        let partitions = returning(&shared, epoch, has_more_room);
+        if !partitions.is_empty() {
+            let replicas = Replicas { broker, epoch, partitions };
+            shared.propose(&CommandV5::UnfenceReplicas(replicas)).await.ok();
+        }
+
+        if shared.host.now() < may_step_back_at {
+            continue;
+        }
+        let partitions = in_the_way(&shared, !full.is_empty());
+        if !partitions.is_empty() {
+            step_back(&shared, Replicas { broker, epoch, partitions }).await;
+            causes.clone_from(&full);
             may_step_back_at = shared.host.now() + STEP_BACK_INTERVAL;
         }
     }
     Ok(())
 }
 
-/// Whether this broker has no room to lead a partition that another member of the ISR could lead.
-/// Min ISR does not matter, because no replica can rejoin until somebody leads. The ELR is left out
-/// so that two such brokers do not take turns for ever.
-fn blocks_a_successor(shared: &Shared) -> bool {
-    let (metadata, me) = (shared.metadata(), shared.settings.node_id);
-    std::mem::take(&mut *lock(&shared.unable_to_lead))
-        .into_iter()
-        .filter_map(|(topic, index)| Some(metadata.topic(topic)?.partition(index)?.partition()))
-        .any(|partition| partition.leader == Some(me) && partition.isr.len() > 1)
+/// During an upgrade the whole broker is fenced, and its heartbeat unfences it again.
+async fn step_back(shared: &Shared, replicas: Replicas) {
+    let Replicas { broker, epoch, .. } = replicas;
+    if shared.metadata().version() >= 5 {
+        shared.propose(&CommandV5::FenceReplicas(replicas)).await.ok();
+    } else {
+        shared.propose(&Command::Fence { broker, epoch }).await.ok();
+    }
 }
 
-/// Whether a partition waits for this broker's disk, and could commit records without it.
-fn is_in_the_way(shared: &Shared) -> bool {
+/// Returns the partitions that wait for this broker's disk, and would do better without it.
+fn in_the_way(shared: &Shared, is_full: bool) -> BTreeSet<PartitionId> {
     let (metadata, me) = (shared.metadata(), shared.settings.node_id);
-    std::mem::take(&mut *lock(&shared.lacking_room))
-        .into_iter()
-        .filter_map(|(topic, index)| Some(metadata.topic(topic)?.partition(index)?.partition()))
-        .any(|partition| partition.isr.contains(&me) && !needs(partition, me))
+    let image =
+        |(topic, index): &PartitionId| Some(metadata.topic(*topic)?.partition(*index)?.partition());
+
+    // Min ISR does not matter here, because no replica can rejoin until somebody leads. The ELR is
+    // left out so that two such brokers do not take turns for ever.
+    let has_successor = |image: &PartitionImage| image.leader == Some(me) && image.isr.len() > 1;
+    let mut leaders = std::mem::take(&mut *lock(&shared.unable_to_lead));
+    leaders.retain(|id| image(id).is_some_and(has_successor));
+
+    let is_spare = |image: &PartitionImage| image.isr.contains(&me) && !needs(image, me);
+    let mut members = std::mem::take(&mut *lock(&shared.lacking_room));
+    members.retain(|id| is_full && image(id).is_some_and(is_spare));
+
+    &leaders | &members
 }
 
-fn is_needed(shared: &Shared) -> bool {
+/// Returns the partitions in which this broker has stepped back, and should no longer.
+fn returning(shared: &Shared, epoch: BrokerEpoch, has_more_room: bool) -> BTreeSet<PartitionId> {
     let (metadata, me) = (shared.metadata(), shared.settings.node_id);
-    let mut partitions =
-        metadata.topics().flat_map(|topic| &topic.partitions).map(Controller::partition);
-    partitions.any(|partition| partition.replicas.contains(&me) && needs(partition, me))
+    if !metadata.is(me, epoch, |state| state == BrokerState::Active) {
+        return BTreeSet::new();
+    }
+    let returns = |controller: &Controller| {
+        controller.brokers().get(&me).is_some_and(|own| own.state == BrokerState::Fenced)
+            && (has_more_room || needs(controller.partition(), me))
+    };
+    let all = metadata.topics().flat_map(|topic| topic.partition_ids().zip(&topic.partitions));
+    all.filter(|(_, controller)| returns(controller)).map(|(id, _)| id).collect()
 }
 
 /// Whether a partition has fewer than min ISR replicas in sync without this broker.
@@ -155,6 +182,10 @@ impl Host for WithFiles {
 
     fn listen(&self, address: &str) -> io::Result<Arc<dyn Listener>> {
         self.host.listen(address)
+    }
+
+    fn resolve(&self, address: &str) -> Task<io::Result<Vec<String>>> {
+        self.host.resolve(address)
     }
 
     fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>> {

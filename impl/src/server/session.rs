@@ -19,6 +19,8 @@ use crate::witness::PartitionId;
 /// The interval between session checks.
 pub const TICK: Duration = Duration::from_millis(20);
 
+pub const NO_MAJORITY: &str = "waiting for a majority of controller.quorum.voters to run";
+
 /// Fails if this broker has failed, or if most voters belong to another cluster.
 pub fn check_quorum(shared: &Shared) -> Result<(), ServerError> {
     shared.failure().or_else(|| shared.quorum.foreign_majority().map(foreign)).map_or(Ok(()), Err)
@@ -89,8 +91,7 @@ pub async fn insist(
         let why = why.split_once("; ").map_or("no leader has been elected", |it| it.1);
         check_quorum(shared)?;
         if !std::mem::replace(&mut has_said, true) {
-            let message = "waiting for a majority of controller.quorum.voters to run";
-            shared.warn("no-quorum", json!({}), &format!("{message}: {why}"));
+            shared.warn("no-quorum", json!({}), &format!("{NO_MAJORITY}: {why}"));
         }
         shared.host.sleep(TICK).await;
     }
@@ -112,8 +113,7 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
             };
             return Err(ServerError::Refused(why.to_owned()));
         }
-        let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced)
-            && !shared.stays_fenced.load(Ordering::SeqCst);
+        let is_fenced = metadata.is(broker, epoch, |state| state == BrokerState::Fenced);
         let leader = shared.quorum.leader();
         let is_due = is_fenced || last.is_none_or(|it| since(it.0) >= interval || it.1 != leader);
         let beat = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
@@ -247,7 +247,7 @@ pub async fn propose(
 /// Requests a controlled shutdown (rule BR5). Returns whether the quorum has confirmed it.
 pub async fn resign(shared: &Shared, epoch: BrokerEpoch) -> bool {
     let (broker, moment) = (shared.settings.node_id, shared.settings.election_timeout);
-    let deadline = shared.host.now() + (moment * 20).max(Duration::from_secs(4));
+    let deadline = shared.host.now() + (moment * 10).max(Duration::from_secs(4));
     while shared.propose_within(&Command::ShutDown { broker, epoch }, moment * 2).await.is_err() {
         if shared.quorum.is_outnumbered() || shared.host.now() > deadline {
             return false;
@@ -274,6 +274,6 @@ pub fn random<const N: usize>(shared: &Shared) -> Result<[u8; N], ServerError> {
     shared
         .host
         .random(&mut bytes)
-        .map_err(|error| ServerError::Refused(format!("cannot get random bytes: {error}")))?;
+        .map_err(|error| ServerError::Exhausted(format!("cannot get random bytes: {error}")))?;
     Ok(bytes)
 }

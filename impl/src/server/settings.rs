@@ -43,6 +43,8 @@ pub struct Settings {
     /// The numbers of the data folders that the operator has given up.
     pub(crate) lost_folders: BTreeSet<u32>,
     pub quorum_dir: PathBuf,
+    /// Whether a voter that cannot verify its disk waits for a majority of the *other* voters.
+    pub(crate) is_quorum_strict: bool,
     /// The folder for the process log, which records the broker's steps for checking against the
     /// model. `None` turns that log off.
     pub process_logs: Option<PathBuf>,
@@ -130,6 +132,11 @@ struct Draft {
 }
 
 impl Settings {
+    /// Returns the broker's wall-clock time when the system's is `real`.
+    pub(crate) fn wall_ms(&self, real: i64) -> i64 {
+        self.fast_clock.map_or(real, |(factor, from)| from + (real - from) * factor)
+    }
+
     /// Returns the address at which other brokers reach this broker's quorum port. A wildcard host
     /// is replaced by the host of the inter-broker listener.
     pub(super) fn quorum_address(&self) -> Endpoint {
@@ -206,6 +213,7 @@ impl Default for Draft {
             log_dirs: Vec::new(),
             lost_folders: BTreeSet::new(),
             quorum_dir: PathBuf::new(),
+            is_quorum_strict: false,
             process_logs: None,
             topic: TopicConfig::default(),
             defaults: Values::new(),

@@ -88,8 +88,6 @@ pub struct Shared {
     pub lacking_room: Mutex<BTreeSet<PartitionId>>,
     /// The elected replicas that have lately had no room to truncate. Their disk need not be full.
     pub unable_to_lead: Mutex<BTreeSet<PartitionId>>,
-    /// Set while this broker leaves its partitions to the other replicas, because a disk is full.
-    pub stays_fenced: AtomicBool,
     pub repeats: Mutex<Repeats>,
     pub first_batches: Mutex<FirstBatches>,
     published: Arc<Published>,
@@ -102,7 +100,7 @@ impl Shared {
     pub async fn start(
         settings: Settings,
         [host, voter_host]: [Arc<dyn Host>; 2],
-        cluster: Option<String>,
+        config: klog_quorum::Config,
         witness: Option<Arc<Witness>>,
     ) -> Result<(Arc<Self>, Vec<Inbox>), ServerError> {
         let (shards, inboxes): (Vec<UnboundedSender<Mail>>, _) =
@@ -110,8 +108,7 @@ impl Shared {
         let notified = shards.clone();
         let notify = move || notified.iter().for_each(|shard| drop(shard.send(Mail::Metadata)));
         let published = Arc::new(Published::new(notify));
-        let quorum =
-            voter::start(&settings, voter_host, cluster, &published, witness.clone()).await?;
+        let quorum = voter::start(config, voter_host, &published, witness.clone()).await?;
         let shared = Self {
             settings,
             host,
@@ -123,7 +120,6 @@ impl Shared {
             has_ended: AtomicBool::new(false),
             lacking_room: Mutex::default(),
             unable_to_lead: Mutex::default(),
-            stays_fenced: AtomicBool::new(false),
             repeats: Mutex::default(),
             first_batches: Mutex::default(),
             published,
@@ -142,8 +138,7 @@ impl Shared {
 
     /// Returns the wall-clock time, for comparison with record timestamps.
     pub fn wall_ms(&self) -> i64 {
-        let real = self.host.wall_ms();
-        self.settings.fast_clock.map_or(real, |(factor, from)| from + (real - from) * factor)
+        self.settings.wall_ms(self.host.wall_ms())
     }
 
     /// Sleeps for `time`, and returns whether the broker is still running.
@@ -247,7 +242,7 @@ impl Shared {
             }
         };
         self.start_thread(name, Box::pin(guarded)).map_err(|error| {
-            ServerError::Refused(format!("cannot start a thread: {error}; lower max.connections"))
+            ServerError::Exhausted(format!("cannot start a thread: {error}; lower max.connections"))
         })
     }
 

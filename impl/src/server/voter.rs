@@ -1,6 +1,6 @@
 //! Starts this broker's member of the quorum, and applies the committed commands to the metadata.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -47,20 +47,22 @@ pub fn find_folder(settings: &mut Settings, files: &dyn Files) -> Result<(), Str
     Ok(())
 }
 
-/// Starts the member on `host`. `cluster` is the cluster id in the data folders, if they have one.
+/// Starts the member on `host`.
 pub async fn start(
-    settings: &Settings,
+    config: Config,
     host: Arc<dyn Host>,
-    cluster: Option<String>,
     published: &Arc<Published>,
     witness: Option<Arc<Witness>>,
 ) -> Result<Quorum, ServerError> {
-    let config = config(settings, cluster).map_err(ServerError::Refused)?;
     let machine = Box::new(Applier(published.clone(), witness));
-    let started = Quorum::start(config, machine, host).await;
-    started.map_err(|error| ServerError::Refused(error.to_string()))
+    Quorum::start(config, machine, host).await.map_err(|error| match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ServerError::disk(&error),
+        ErrorKind::OutOfMemory => ServerError::Exhausted(error.to_string()),
+        _ => ServerError::Refused(error.to_string()),
+    })
 }
 
+/// `cluster` is the cluster id in the data folders, if they have one.
 pub fn config(settings: &Settings, cluster: Option<String>) -> Result<Config, String> {
     let tls = settings.controller_listener.protocol.has_tls.then(|| quorum_tls(settings));
     Ok(Config {
@@ -72,6 +74,7 @@ pub fn config(settings: &Settings, cluster: Option<String>) -> Result<Config, St
         address: settings.quorum_address().to_string(),
         folder: settings.quorum_dir.clone(),
         election_timeout: settings.election_timeout,
+        is_strict: settings.is_quorum_strict,
         tls: tls.transpose()?,
     })
 }

@@ -32,6 +32,7 @@ use super::error::ServerError;
 use super::frames::lock;
 use super::link::Link;
 use super::metadata::{CheckInputs, Metadata};
+use super::recovery::first_records::FirstRecords;
 use super::responses::Responses;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::exchange::Exchange;
@@ -94,6 +95,7 @@ pub struct Common {
     pub has_outdated_logs: bool,
     pub proposals: UnboundedSender<Proposals>,
     pub checks: UnboundedSender<CheckInputs>,
+    pub first_records: UnboundedSender<FirstRecords>,
 }
 
 pub struct Worker {
@@ -363,12 +365,21 @@ impl Worker {
 
     /// Passes on what these replicas have to tell the controller (rules W1 to W4).
     fn send_checks(&self, touched: &[PartitionId]) {
-        let of = |hosted: &Hosted<_>| {
-            CheckInput::of(hosted.replica()).into_iter().chain(hosted.wanted_deletion())
-        };
-        let all = touched.iter().filter_map(|id| Some((*id, self.shard.get(*id)?)));
-        let inputs: CheckInputs =
-            all.flat_map(|(id, hosted)| of(hosted).map(move |input| (id, input))).collect();
+        let mut inputs = CheckInputs::new();
+        for &partition in touched {
+            let Some(hosted) = self.shard.get(partition) else { continue };
+            match CheckInput::of(hosted.replica()) {
+                Some(report @ CheckInput::HasRecords { .. }) => {
+                    let flushes = hosted.log().flushes_of_front();
+                    self.common
+                        .first_records
+                        .send(FirstRecords { partition, report, flushes })
+                        .ok();
+                }
+                input => inputs.extend(input.map(|input| (partition, input))),
+            }
+            inputs.extend(hosted.wanted_deletion().map(|input| (partition, input)));
+        }
         if !inputs.is_empty() {
             self.common.checks.send(inputs).ok();
         }

@@ -26,6 +26,7 @@ use crate::storage::log::{Checkpoints, Log, LogConfig, LogError, checkpoint};
 use crate::types::{BrokerEpoch, Offset};
 use crate::wire::TopicId;
 use acknowledged::Former;
+pub(crate) use folder::is_locked;
 use folder::{Folder, Surveyed};
 use folders::Folders;
 use intact::Evidence;
@@ -228,9 +229,14 @@ impl LogDirs {
             started.evidence.distrust(doubt);
         }
 
-        // No log has been changed so far. Remove the clean shutdown markers first (KAFKA-10471).
+        // No log has been changed so far, and the markers must go before one is (KAFKA-10471).
+        // A broker whose logs are whole changes none until it has registered.
+        let kept_marker = started.clean_shutdown.filter(|_| who != Starter::Tool);
         for folder in &mut dirs.folders {
-            checkpoint::take_clean_shutdown(&mut folder.root)?;
+            match kept_marker {
+                Some(epoch) => folder.keep_clean(epoch)?,
+                None => _ = checkpoint::take_clean_shutdown(&mut folder.root)?,
+            }
             folder.remove_acknowledged()?;
             folder.identify(options.identity.as_ref())?;
         }
@@ -243,6 +249,15 @@ impl LogDirs {
         }
         dirs.take_over(&mut started.with_high_watermarks())?;
         Ok((dirs, started))
+    }
+
+    /// Removes the clean shutdown markers that a broker's start has kept. No log may be written
+    /// before.
+    pub(crate) fn forget_clean_shutdown(&mut self) -> Result<(), LogError> {
+        for folder in &mut self.folders {
+            checkpoint::take_clean_shutdown(&mut folder.root)?;
+        }
+        Ok(())
     }
 
     /// Checkpoints logs that have just been recovered, and removes the checkpoints inside them.

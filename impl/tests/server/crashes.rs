@@ -1,7 +1,5 @@
 //! Tests which logs a broker reports to the controller as intact after a crash, a reboot, or a
 //! change to its data folder.
-//!
-//! A broker can distinguish a crash from a power loss only on Linux 6.8 or later.
 #![cfg(target_os = "linux")]
 
 use std::fs;
@@ -14,7 +12,8 @@ use tempfile::{TempDir, tempdir};
 
 use crate::cluster::produce;
 use crate::operating::run;
-use crate::support::{Client, Process, alone, eventually, skips_without_crash_detection};
+use crate::strays::{await_line, serve};
+use crate::support::{Client, Process, alone, eventually};
 
 const NOTES: &str = "data/.klog_acknowledged";
 
@@ -109,17 +108,14 @@ impl Scene {
 }
 
 #[test]
-fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
-    if skips_without_crash_detection() {
-        return;
-    }
+fn a_crash_leaves_every_log_intact_and_a_reboot_does_not() {
     let mut scene = Scene::new("");
     assert_eq!(scene.start(), [0, 1]);
     scene.write();
     assert_eq!(scene.start(), [0, 1]);
-    // Simulate a remount by changing the mount id in the first entry.
+    // A remount changes nothing. Release 0.4 has the mount id at this place in the first entry.
     scene.kill_with(&scene.entries(), 128 + 32);
-    assert_eq!(scene.start(), [1]);
+    assert_eq!(scene.start(), [0, 1]);
     scene.reboot();
     assert_eq!(scene.start(), [0; 0]);
     assert_eq!(scene.start(), [0, 1]);
@@ -127,9 +123,6 @@ fn a_crash_leaves_every_log_intact_and_a_reboot_or_a_remount_does_not() {
 
 #[test]
 fn a_log_that_lacks_a_record_is_not_intact_however_it_is_restored() {
-    if skips_without_crash_detection() {
-        return;
-    }
     let restores: [(&str, &[i32]); 10] = [
         ("mv data/__klog_quorum copy; rm -r data; mv copy data", &[]),
         ("cp -a copy/. data", &[1]),
@@ -166,9 +159,6 @@ fn a_copy_that_is_restored_over_a_clean_shutdown_voids_its_marker() {
 
 #[test]
 fn a_log_without_its_first_segment_is_not_intact() {
-    if skips_without_crash_detection() {
-        return;
-    }
     let mut scene = Scene::new("log.segment.bytes=1048576");
     for _ in 0..2 {
         Client::to(&scene.broker.0).produce(0, &"x".repeat(600_000)).unwrap();
@@ -187,9 +177,6 @@ fn after_a_reboot_even_a_flushed_log_is_not_intact_because_its_disk_may_have_gon
 
 #[test]
 fn what_was_acknowledged_is_kept_off_the_disk_until_a_clean_shutdown() {
-    if skips_without_crash_detection() {
-        return;
-    }
     let mut scene = Scene::new("");
     scene.shell("cp data/.klog_acknowledged before");
     scene.write();
@@ -199,6 +186,21 @@ fn what_was_acknowledged_is_kept_off_the_disk_until_a_clean_shutdown() {
     assert_eq!(scene.start(), [0; 0]);
     assert_eq!(scene.process.take().unwrap().interrupt(), Some(0));
     assert!(!fs::exists(scene.entries()).unwrap());
+}
+
+#[test]
+fn a_broker_whose_notes_are_cleaned_away_warns_once_and_serves() {
+    let mut scene = Scene::new("");
+    scene.process = None;
+    let mut broker = serve(scene.folder.path(), "one");
+    scene.broker.0 = broker.address();
+
+    fs::remove_file(scene.entries()).unwrap();
+    await_line(scene.folder.path(), "one", "/dev/shm has been cleaned");
+    scene.write();
+    assert_eq!(broker.interrupt(), Some(0));
+    let said = fs::read_to_string(scene.folder.path().join("one.log")).unwrap();
+    assert_eq!(said.matches("/dev/shm").count(), 1, "{said}");
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod ordinary;
 mod outage;
 mod producers;
 mod records;
+mod restarts;
 mod retention;
 mod settings;
 mod starts;

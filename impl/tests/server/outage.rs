@@ -13,9 +13,7 @@ use crate::fleet::{CURRENT, Fleet};
 use crate::operating::{metrics_listeners, run, sums, until};
 use crate::retention::delete;
 use crate::strays::{await_line, member, partition, serve};
-use crate::support::{
-    Client, Process, eventually, klog, signal, skips_without_crash_detection, stop,
-};
+use crate::support::{Client, Process, eventually, klog, signal, stop};
 
 /// Starts three brokers, produces two records and kills all the brokers. Returns the brokers and
 /// their metrics addresses.
@@ -60,10 +58,8 @@ fn one_copy_is_enough_wherever_it_is() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn two_that_only_crashed_do_not_wait_for_the_third() {
-    if skips_without_crash_detection() {
-        return;
-    }
     let folder = tempdir().unwrap();
     let brokers = outage(folder.path()).0;
     let _two = started(folder.path(), [0, 1]);
@@ -83,6 +79,7 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     let (code, said) = run(&brokers[0], "elect");
     let holdings = "broker 1 nothing, broker 2 up to offset 1, broker 3 unknown";
     assert!(code == 1 && said.contains(holdings) && said.contains("Nothing was changed"), "{said}");
+    assert!(said.contains("the last leader, broker"), "{said}");
     assert_eq!(run(&brokers[0], "elect orders --partition 1").0, 2);
 
     let (code, said) = run(&brokers[0], "elect orders --accept-loss");

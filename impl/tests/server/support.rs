@@ -30,20 +30,6 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     retry(|| attempt().ok_or(what))
 }
 
-/// Returns true and prints a notice if the calling test must be skipped. Before Linux 6.8, a broker
-/// cannot distinguish a crash from a power loss.
-pub fn skips_without_crash_detection() -> bool {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let skips = release.split('.').map_while(|it| it.parse::<u32>().ok()).lt([6, 8]);
-    if skips {
-        let test = std::thread::current().name().unwrap_or_default().to_owned();
-        // Write to stderr directly, because the test harness hides `eprintln!` output when a test
-        // passes.
-        writeln!(io::stderr(), "{test} is skipped: it needs Linux 6.8 or later").ok();
-    }
-    skips
-}
-
 /// Returns an address that stays reserved until the calling test's thread exits.
 pub fn reserved_address() -> String {
     thread_local!(static RESERVED: RefCell<Vec<ReservedPort>> = RefCell::default());

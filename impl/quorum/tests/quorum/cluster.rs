@@ -158,6 +158,7 @@ impl Cluster {
             address: voters[&id].clone(),
             folder: folder.path().join(format!("{id}/quorum")),
             election_timeout,
+            is_strict: false,
             tls: None,
         };
         let configs = (1..=count).map(|id| (id, config(id))).collect();
@@ -188,7 +189,7 @@ impl Cluster {
     }
 
     pub fn await_admissions(&self) {
-        let is_admitted = |(voter, _): &(Voter, List)| voter.quorum.awaited().is_none();
+        let is_admitted = |(voter, _): &(Voter, List)| voter.quorum.is_admitted();
         until("all to catch up", || self.running.values().all(is_admitted).then_some(()));
     }
 

@@ -5,14 +5,18 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use crate::admission::{assert_waits, with_a_command};
 use crate::cluster::{Cluster, until};
-use crate::recovery::recover;
 use crate::sessions::DEFAULT;
 
-const REMEDY: &str = "run `klog quorum recover`";
+const REMEDY: &str = "without klog.quorum.strict";
 
 fn stopped(count: u64) -> Cluster {
     let mut cluster = with_a_command(count);
     cluster.running.clear();
+    cluster
+}
+
+fn strict(mut cluster: Cluster) -> Cluster {
+    cluster.configs.values_mut().for_each(|config| config.is_strict = true);
     cluster
 }
 
@@ -50,8 +54,30 @@ fn a_folder_behind_its_note_counts_as_restored() {
 }
 
 #[test]
-fn a_bare_majority_waits_after_a_reboot_and_a_further_restart() {
+fn a_bare_majority_is_enough_after_a_reboot() {
+    for (count, majority) in [(3, &[1, 3][..]), (5, &[2, 4, 5])] {
+        let mut cluster = stopped(count);
+        start_after_a_reboot(&mut cluster, majority);
+        cluster.assert_all_have(&["a"]);
+        cluster.await_admissions();
+    }
+}
+
+#[test]
+fn a_voter_that_returns_with_the_others_still_outvotes_a_wrong_disk() {
     let mut cluster = stopped(3);
+    commit_and_roll_back(&mut cluster, &[1, 2]);
+    // The wait for the last voter is a few election timeouts, which a busy machine must not use up.
+    cluster.configs.values_mut().for_each(|config| config.election_timeout = 4 * DEFAULT);
+    start_after_a_reboot(&mut cluster, &[1, 3]);
+    assert!(cluster.voter(1).propose("stale".into(), DEFAULT).is_err());
+    start_after_a_reboot(&mut cluster, &[2]);
+    cluster.assert_all_have(&["a", "b"]);
+}
+
+#[test]
+fn a_strict_bare_majority_waits_after_a_reboot_and_a_further_restart() {
+    let mut cluster = strict(stopped(3));
     commit_and_roll_back(&mut cluster, &[1, 2]);
     start_after_a_reboot(&mut cluster, &[1]);
     cluster.kill(1);
@@ -63,8 +89,8 @@ fn a_bare_majority_waits_after_a_reboot_and_a_further_restart() {
 }
 
 #[test]
-fn a_rebooted_voter_does_not_follow_the_leader_that_it_has_deposed() {
-    let mut cluster = Cluster::new(3, DEFAULT);
+fn a_strict_voter_does_not_follow_the_leader_that_it_has_deposed() {
+    let mut cluster = strict(Cluster::new(3, DEFAULT));
     let cuts = cluster.add_relays();
     (1..=3).for_each(|id| cluster.start(id));
     cluster.propose(1, "a");
@@ -80,8 +106,8 @@ fn a_rebooted_voter_does_not_follow_the_leader_that_it_has_deposed() {
 }
 
 #[test]
-fn four_of_five_voters_outvote_a_wrong_disk() {
-    let mut cluster = stopped(5);
+fn four_of_five_strict_voters_outvote_a_wrong_disk() {
+    let mut cluster = strict(stopped(5));
     commit_and_roll_back(&mut cluster, &[1, 2, 3]);
     start_after_a_reboot(&mut cluster, &[1, 4, 5]);
     assert_waits(&cluster, 1, REMEDY);
@@ -90,8 +116,8 @@ fn four_of_five_voters_outvote_a_wrong_disk() {
 }
 
 #[test]
-fn four_of_five_rebooted_voters_do_without_their_leader() {
-    let mut cluster = with_a_command(5);
+fn four_of_five_strict_voters_do_without_their_leader() {
+    let mut cluster = strict(with_a_command(5));
     let leader = cluster.leader();
     cluster.running.clear();
     let others: Vec<_> = (1..=5).filter(|&id| id != leader).collect();
@@ -114,24 +140,21 @@ fn a_reboot_of_all_voters_needs_no_operator_and_is_no_restore() {
 }
 
 #[test]
-fn an_operator_can_go_on_with_a_bare_majority() {
-    let mut cluster = stopped(3);
-    commit_and_roll_back(&mut cluster, &[2, 1]);
+fn an_operator_goes_on_with_a_bare_majority_by_dropping_the_setting() {
+    let mut cluster = strict(stopped(3));
     start_after_a_reboot(&mut cluster, &[2]);
-    assert!(recover(&cluster, true).is_err());
     cluster.start(3);
-    assert!(recover(&cluster, false).unwrap().source.is_some());
     assert_waits(&cluster, 2, REMEDY);
-    assert!(recover(&cluster, true).unwrap().is_done);
-    cluster.propose(2, "c");
-    assert!(recover(&cluster, true).is_err(), "a working majority must not begin a new history");
-    cluster.start(1);
-    until("the new history", || (cluster.commands(1) == ["a", "fork", "c"]).then_some(()));
+
+    cluster.kill(2);
+    cluster.configs.get_mut(&2).unwrap().is_strict = false;
+    cluster.start(2);
+    cluster.assert_all_have(&["a"]);
 }
 
 #[test]
 fn rebooted_voters_stop_waiting_for_an_uncommitted_entry_that_is_gone() {
-    let mut cluster = with_a_command(3);
+    let mut cluster = strict(with_a_command(3));
     let [holder, one, other] = cluster.roles();
     cluster.running.retain(|&id, _| id == holder);
     assert!(cluster.voter(holder).propose("uncommitted".into(), DEFAULT).is_err());

@@ -1,28 +1,79 @@
-//! Metadata version 5, in which the controller forgets no epoch start that a replica needs.
+//! Metadata version 5, in which the controller forgets no epoch start that a replica needs, and a
+//! broker can be fenced in single partitions.
 
+use std::collections::BTreeSet;
 use std::num::NonZero;
 
 use serde::{Deserialize, Serialize};
 
 use super::Metadata;
+use crate::controller::{Controller, ControllerInput};
+use crate::replica::io::BrokerState;
+use crate::types::{BrokerEpoch, BrokerId};
 use crate::witness::{PartitionId, Witness};
 
 /// A command of metadata version 5. A proposer may retry one whose outcome is unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CommandV5 {
     /// Upgrades the cluster to metadata version 5. The command carries the number of starts that
     /// each partition keeps, because every broker must compute the same metadata.
-    Begin { kept_starts: NonZero<u8> },
+    Begin {
+        kept_starts: NonZero<u8>,
+    },
+    /// Fences an active broker in these partitions only. Each of their controllers takes the same
+    /// step as if the broker's session had expired.
+    FenceReplicas(Replicas),
+    UnfenceReplicas(Replicas),
+}
+
+/// Some replicas of one incarnation of a broker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replicas {
+    pub broker: BrokerId,
+    pub epoch: BrokerEpoch,
+    pub partitions: BTreeSet<PartitionId>,
+}
+
+/// Whether an input about a broker changes nothing in this partition, because the broker was fenced
+/// or unfenced there alone. The model has no such step.
+pub(super) fn is_moot(controller: &Controller, input: &ControllerInput) -> bool {
+    let is_fenced = |broker| {
+        controller.brokers().get(broker).is_some_and(|image| image.state == BrokerState::Fenced)
+    };
+    match input {
+        ControllerInput::SessionExpired { broker } | ControllerInput::ShutDown { broker, .. } => {
+            is_fenced(broker)
+        }
+        ControllerInput::Unfence { broker, .. } => !is_fenced(broker),
+        _ => false,
+    }
 }
 
 impl Metadata {
     pub(super) fn apply_v5(&mut self, command: CommandV5, witness: Option<&Witness>) {
-        let CommandV5::Begin { kept_starts } = command;
-        if self.version < 5 {
-            self.version = 5;
-            self.kept_starts = Some(kept_starts);
-            self.keep_starts(self.partition_ids(), witness);
+        match command {
+            CommandV5::Begin { kept_starts } if self.version < 5 => {
+                self.version = 5;
+                self.kept_starts = Some(kept_starts);
+                self.keep_starts(self.partition_ids(), witness);
+            }
+            CommandV5::Begin { .. } => {}
+            CommandV5::FenceReplicas(replicas) => {
+                let input = ControllerInput::SessionExpired { broker: replicas.broker };
+                self.tell_some(&replicas, &input, witness);
+            }
+            CommandV5::UnfenceReplicas(replicas @ Replicas { broker, epoch, .. }) => {
+                self.tell_some(&replicas, &ControllerInput::Unfence { broker, epoch }, witness);
+            }
+        }
+    }
+
+    fn tell_some(&mut self, of: &Replicas, input: &ControllerInput, witness: Option<&Witness>) {
+        if self.is(of.broker, of.epoch, |state| state == BrokerState::Active) {
+            for id in &of.partitions {
+                self.tell(*id, input, witness);
+            }
         }
     }
 

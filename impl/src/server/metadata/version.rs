@@ -6,6 +6,7 @@
 use std::io;
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::{
     Command, CommandV2, CommandV3, CommandV4, CommandV5, Metadata, Refusal, Reply, refuse,
@@ -65,7 +66,7 @@ impl Versioned for CommandV5 {
     const VERSION: u32 = 5;
 
     fn needs(&self) -> u32 {
-        4
+        if matches!(self, Self::Begin { .. }) { 4 } else { 5 }
     }
 }
 
@@ -90,9 +91,13 @@ fn unwrap(bytes: &[u8]) -> io::Result<(u32, &[u8])> {
     }
 }
 
-fn unknown(error: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("{error}; run the release that wrote it, on the same folders"))
+fn decode<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
+    serde_json::from_slice(body).map_err(|error| {
+        io::Error::other(format!("{error}; run the release that wrote it, on the same folders"))
+    })
 }
+
+const DONE: Result<Reply, Refusal> = Ok(Reply::Done);
 
 impl Metadata {
     /// Returns the metadata version, which selects the commands and rules in effect. It rises once
@@ -122,32 +127,30 @@ impl Metadata {
         witness: Option<&Witness>,
     ) -> io::Result<Result<Reply, Refusal>> {
         let (version, body) = unwrap(entry)?;
-        if version == 1 {
-            return Ok(self.apply(index, serde_json::from_slice(body).map_err(unknown)?, witness));
-        }
-        if version == 2 {
-            let command: CommandV2 = serde_json::from_slice(body).map_err(unknown)?;
-            self.index = index;
-            return Ok(self
-                .require(command.needs())
-                .and_then(|()| self.apply_v2(command, witness)));
-        }
-        if version == 3 {
-            let command: CommandV3 = serde_json::from_slice(body).map_err(unknown)?;
-            self.index = index;
-            let applied = self.require(command.needs()).map(|()| self.apply_v3(command, witness));
-            return Ok(applied.map(|()| Reply::Done));
-        }
-        if version == 4 {
-            let command: CommandV4 = serde_json::from_slice(body).map_err(unknown)?;
-            self.index = index;
-            let applied = self.require(command.needs()).map(|()| self.apply_v4(command, witness));
-            return Ok(applied.map(|()| Reply::Done));
-        }
-        let command: CommandV5 = serde_json::from_slice(body).map_err(unknown)?;
+        Ok(match version {
+            1 => self.apply(index, decode(body)?, witness),
+            2 => {
+                self.admit(index, decode(body)?).and_then(|command| self.apply_v2(command, witness))
+            }
+            3 => self
+                .admit(index, decode(body)?)
+                .map(|command| self.apply_v3(command, witness))
+                .and(DONE),
+            4 => self
+                .admit(index, decode(body)?)
+                .map(|command| self.apply_v4(command, witness))
+                .and(DONE),
+            _ => self
+                .admit(index, decode(body)?)
+                .map(|command| self.apply_v5(command, witness))
+                .and(DONE),
+        })
+    }
+
+    /// Moves on to the entry at `index`, and returns its command unless that is too new.
+    fn admit<C: Versioned>(&mut self, index: u64, command: C) -> Result<C, Refusal> {
         self.index = index;
-        let applied = self.require(command.needs()).map(|()| self.apply_v5(command, witness));
-        Ok(applied.map(|()| Reply::Done))
+        self.require(command.needs()).map(|()| command)
     }
 
     pub(crate) fn to_snapshot(&self) -> Vec<u8> {
@@ -155,6 +158,6 @@ impl Metadata {
     }
 
     pub(crate) fn from_snapshot(snapshot: &[u8]) -> io::Result<Self> {
-        serde_json::from_slice(unwrap(snapshot)?.1).map_err(unknown)
+        decode(unwrap(snapshot)?.1)
     }
 }

@@ -186,6 +186,7 @@ pub(super) const SETTINGS: &[(&str, Answer)] = &[
     ("broker.rack", set!(settings.rack = rack)),
     ("klog.process.log.dir", set!(settings.process_logs = |it| folder(it).map(Some))),
     ("klog.lost.folders", set!(settings.lost_folders = folder_numbers)),
+    ("klog.quorum.strict", set!(settings.is_quorum_strict = boolean)),
     ("klog.sasl.users.file", set!(settings.users_file = |it: &str| Ok(Some(PathBuf::from(it))))),
     (
         "klog.metrics.listener",

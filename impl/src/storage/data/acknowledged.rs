@@ -15,8 +15,9 @@ pub(super) use format::Entry;
 pub(super) use former::Former;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use klog_host::{File, Open};
 
@@ -30,7 +31,8 @@ use format::{BLOCK, Header, Place, Words};
 #[derive(Debug)]
 pub struct Acknowledged {
     root: FsDisk,
-    file: Arc<dyn File>,
+    /// The file on the disk, which exists once it has a header.
+    file: OnceLock<Arc<dyn File>>,
     /// Without this file, no log is intact after a crash.
     entries: Option<Arc<dyn File>>,
     blocks: Mutex<Blocks>,
@@ -41,7 +43,7 @@ pub struct Acknowledged {
 struct Blocks {
     last: u64,
     /// The blocks of removed logs. A log that returns gets its own, so that it has only one entry.
-    free: BTreeMap<[u64; 3], u64>,
+    free: BTreeMap<Place, u64>,
     /// The entries written at startup for logs that do not have a `Slot` yet.
     inherited: BTreeMap<TopicPartition, (u64, Entry)>,
 }
@@ -65,30 +67,27 @@ pub(super) fn entries_path(root: &FsDisk) -> Option<PathBuf> {
     Some(root.system().memory()?.join(format!("acknowledged-{device}-{}", folder.inode)))
 }
 
+fn create_file(root: &FsDisk, path: &Path) -> io::Result<Arc<dyn File>> {
+    root.system().open(path, Open::Create)?;
+    root.system().open(path, Open::InPlace)
+}
+
 impl Acknowledged {
-    /// Creates the file. `intact` has an entry for each log that still has every record that the
-    /// `former` incarnation acknowledged. These entries are written at once, so that the next
-    /// startup can use them if the broker stops before it has registered.
+    /// Creates the entries. `intact` has one for each log that still has every record that the
+    /// former incarnation acknowledged.
     pub(super) fn create(
         root: &FsDisk,
-        former: Option<BrokerEpoch>,
         intact: BTreeMap<TopicPartition, Entry>,
     ) -> Result<Arc<Self>, DiskError> {
-        let (system, path) = (root.system(), root.path(ACKNOWLEDGED_FILE));
-        let create = |path: &Path| {
-            system.open(path, Open::Create).and_then(|_| system.open(path, Open::InPlace))
-        };
-        let file = create(&path).map_err(|error| DiskError::new(DiskOp::Create, path, error))?;
-        let entries = entries_path(root).and_then(|path| create(&path).ok());
-        let this = Self { root: root.clone(), file, entries, blocks: Mutex::default() };
-        root.clone().sync_dir()?;
+        let entries = entries_path(root).and_then(|path| create_file(root, &path).ok());
+        let (file, blocks) = Default::default();
+        let this = Self { root: root.clone(), file, entries, blocks };
         for (block, (name, entry)) in (1..).zip(intact) {
             this.write(block, entry.words())?;
             let mut blocks = this.blocks();
             blocks.last = block;
             blocks.inherited.insert(name, (block, entry));
         }
-        former.map_or(Ok(()), |epoch| this.begin(epoch)).inspect_err(|_| this.revoke())?;
         Ok(Arc::new(this))
     }
 
@@ -97,9 +96,31 @@ impl Acknowledged {
         let boot = self.root.system().boot().map(|it| it.id);
         let header = Header { epoch, boot }.words();
         self.write(0, header)?;
-        let written = self.file.write_at(&format::encode(header), 0);
-        written.map_err(|error| DiskError::new(DiskOp::Append, self.path(), error))?;
-        self.file.sync().map_err(|error| DiskError::new(DiskOp::SyncFile, self.path(), error))
+
+        let failed = |op| move |error| DiskError::new(op, self.path(), error);
+        if self.file.get().is_none() {
+            let file = create_file(&self.root, &self.path()).map_err(failed(DiskOp::Create))?;
+            self.file.get_or_init(|| file);
+            self.root.clone().sync_dir()?;
+        }
+        let file = self.file.get().expect("it was created");
+        file.write_at(&format::encode(header), 0).map_err(failed(DiskOp::Append))?;
+        file.sync().map_err(failed(DiskOp::SyncFile))
+    }
+
+    /// Says why the entries will not survive a crash, if they will not. Call it after `begin`.
+    pub fn trouble(&self) -> Option<&'static str> {
+        let Some(path) = entries_path(&self.root) else {
+            return Some("is missing or not in memory, or its klog directory cannot be used");
+        };
+        let Some(entries) = &self.entries else { return Some("cannot be written") };
+        if !self.root.system().exists(&path) {
+            return Some("has been cleaned");
+        }
+        let mut header = [0; BLOCK];
+        let has_header =
+            entries.read_at(&mut header, 0).is_ok() && format::decode(&header).is_some();
+        (!has_header).then_some("is full")
     }
 
     pub fn slot(
@@ -109,7 +130,7 @@ impl Acknowledged {
     ) -> Result<Slot, DiskError> {
         let (place, mut blocks) = (Place::of(name, log.disk())?, self.blocks());
         let (block, written) = blocks.inherited.remove(name).unzip();
-        let block = block.or_else(|| blocks.free.remove(&place.directory));
+        let block = block.or_else(|| blocks.free.remove(&place));
         let block = block.or_else(|| Some(blocks.free.pop_last()?.1)).unwrap_or(blocks.last + 1);
         blocks.last = blocks.last.max(block);
         Ok(Slot { of: self.clone(), block, place, written, is_settled: false })
@@ -120,7 +141,9 @@ impl Acknowledged {
     /// Any one of the three steps is enough.
     pub fn revoke(&self) {
         self.entries.iter().for_each(|entries| _ = entries.truncate(0));
-        self.file.write_at(&[0; BLOCK], 0).and_then(|()| self.file.sync()).ok();
+        if let Some(file) = self.file.get() {
+            file.write_at(&[0; BLOCK], 0).and_then(|()| file.sync()).ok();
+        }
         let system = self.root.system();
         system.remove(&self.path()).and_then(|()| system.sync_directory(self.root.root())).ok();
     }
@@ -159,6 +182,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.of.blocks().free.insert(self.place.directory, self.block);
+        self.of.blocks().free.insert(self.place, self.block);
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
+use klog_host::Files;
 use rustix::io::Errno;
 
 use super::acknowledged::{Former, entries_path};
@@ -22,6 +23,13 @@ use crate::wire::TopicId;
 
 /// The lock file, which has the same name as in Kafka.
 const LOCK_FILE: &str = ".lock";
+
+/// Whether another process has locked this folder.
+pub fn is_locked(files: &dyn Files, folder: &Path) -> bool {
+    let path = folder.join(LOCK_FILE);
+    files.exists(&path)
+        && files.lock(&path).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+}
 
 #[derive(Debug)]
 pub struct Folder {
@@ -229,6 +237,14 @@ impl Folder {
             })
         };
         surveyed.iter().filter_map(describe).collect()
+    }
+
+    /// Gives a new folder the marker that the others have, so that the next start is clean too.
+    pub fn keep_clean(&mut self, epoch: BrokerEpoch) -> Result<(), LogError> {
+        if checkpoint::read_clean_shutdown(&self.root)?.is_some() {
+            return Ok(());
+        }
+        self.mark_clean(epoch, std::iter::empty())
     }
 
     /// Writes the clean shutdown marker, with the ends of those logs that are in this folder.

@@ -68,8 +68,8 @@ impl Intact {
 }
 
 impl LogDirs {
-    /// Determines which recovered logs still have every acknowledged record, and creates
-    /// `.klog_acknowledged` for the next startup.
+    /// Determines which recovered logs still have every acknowledged record, and notes that for the
+    /// next startup, in case the broker stops before it has registered.
     pub(crate) fn vouch(
         &self,
         started: &Started,
@@ -93,6 +93,12 @@ impl LogDirs {
             None => entries.keys().cloned().collect(),
         };
         let intact = Intact { epoch, doubted, logs };
-        Ok((intact, Acknowledged::create(&self.folders[0].root, epoch, entries)?))
+
+        let acknowledged = Acknowledged::create(&self.folders[0].root, entries)?;
+        // After a clean shutdown its marker is still there, and says more.
+        if let Some(epoch) = epoch.filter(|_| clean_shutdown.is_none()) {
+            acknowledged.begin(epoch).inspect_err(|_| acknowledged.revoke())?;
+        }
+        Ok((intact, acknowledged))
     }
 }

@@ -116,6 +116,11 @@ impl<D: Disk> Log<D> {
         self.rolled.first().map_or(self.leo, |rolled| rolled.base)
     }
 
+    /// Returns the flushes after which a power loss cannot leave this log empty.
+    pub(crate) fn flushes_of_front(&self) -> Flushes {
+        Flushes::of(&self.disk, [&self.segments[0].log_name])
+    }
+
     pub(crate) fn needs_closing(&self) -> bool {
         !self.rolled.is_empty() || self.needs_sweep()
     }

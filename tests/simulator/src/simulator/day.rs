@@ -158,6 +158,7 @@ pub fn plan(seed: u64) -> Plan {
         settings: [("num.io.threads".to_owned(), rng.one_of(&[1, 1, 2]))].into(),
         has_quorum_disk: rng.ratio(1, 4),
         more_folders: rng.one_of(&[0, 0, 1]),
+        is_strict: false,
         work,
         slow_disks: None,
         lasting_cut: None,

@@ -86,6 +86,11 @@ impl Host for Machine {
         Ok(Arc::new(Port { world: self.world.clone(), id }))
     }
 
+    fn resolve(&self, address: &str) -> Task<io::Result<Vec<String>>> {
+        let resolved = self.look_up(address);
+        Box::pin(async { Ok(vec![resolved.await?]) })
+    }
+
     fn connect(&self, address: &str) -> Task<io::Result<Arc<dyn Socket>>> {
         let (world, life) = (self.world.clone(), self.life.clone());
         let resolved = self.look_up(address);

@@ -56,6 +56,9 @@ pub(super) struct Stage {
     /// How many folders `log.dirs` names after the first.
     #[serde(default)]
     pub more_folders: u8,
+    /// The value of `klog.quorum.strict`. Only then may a voter's disk go back unnoticed.
+    #[serde(default = "was_strict")]
+    pub is_strict: bool,
     pub work: Work,
     pub slow_disks: Option<SlowDisks>,
     pub lasting_cut: Option<LastingCut>,
@@ -65,6 +68,11 @@ pub(super) struct Stage {
     /// The brokers' fixed limits that are lower than in `klog serve`, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, usize>,
+}
+
+/// The plans of release 0.4 do not name the setting, and its brokers were always strict.
+fn was_strict() -> bool {
+    true
 }
 
 /// Makes every disk slow until the cluster has shown that it still serves clients.
@@ -340,10 +348,12 @@ impl Stage {
              controller.quorum.voters={}\n\
              log.dirs={}\n\
              auto.leader.rebalance.enable={rebalances}\n\
+             klog.quorum.strict={}\n\
              klog.log.format=json\n{more}",
             address(broker),
             voters.join(","),
             folders.join(","),
+            self.is_strict,
         );
         if self.has_quorum_disk {
             let _ = writeln!(text, "metadata.log.dir={QUORUM_DISK}");

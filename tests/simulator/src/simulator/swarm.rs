@@ -111,6 +111,7 @@ impl Plan {
             settings,
             has_quorum_disk: dice("folders").rng.ratio(1, 2),
             more_folders: dice("log.dirs").rng.one_of(&[0, 0, 1, 2]),
+            is_strict: seed % 2 == 1,
             work,
             slow_disks: has_slow_disks.then(|| dice("slow disks").slow_disks()),
             lasting_cut: lanes.map(|lanes| dice("lasting cut").lasting_cut(lanes)),

@@ -4,7 +4,7 @@
 //! lies within one sector, so it reaches the disk whole or not at all.
 
 use crate::storage::data::layout::{PARTITION_FILE, TopicPartition};
-use crate::storage::disk::{Disk as _, DiskError, DiskOp, FsDisk};
+use crate::storage::disk::{Disk as _, DiskError, FsDisk};
 use crate::storage::log::Log;
 use crate::types::{BrokerEpoch, Offset};
 
@@ -48,24 +48,16 @@ impl Header {
     }
 }
 
-/// Identifies the directory of a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// The checksum of the topic's name, the partition index, and the checksum of
-    /// `partition.metadata`, which has the topic id.
-    pub directory: [u64; 3],
-    pub mount: Option<[u64; 2]>,
-}
+/// Identifies the directory of a log: the checksum of the topic's name, the partition index, and
+/// the checksum of `partition.metadata`, which has the topic id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place([u64; 3]);
 
 impl Place {
     pub fn of((topic, index): &TopicPartition, disk: &FsDisk) -> Result<Self, DiskError> {
-        let path = disk.path(PARTITION_FILE);
-        let stamp = disk.system().stamp(&path);
-        let stamp = stamp.map_err(|error| DiskError::new(DiskOp::Read, path, error))?;
-        let topic = crc_fast::crc32_iscsi(topic.as_bytes()).into();
+        let topic = crc_fast::crc32_iscsi(topic.as_bytes());
         let id = crc_fast::crc32_iscsi(&disk.read_file(PARTITION_FILE)?.unwrap_or_default());
-        let directory = [topic, *index as u64, id.into()];
-        Ok(Self { directory, mount: stamp.mount })
+        Ok(Self([topic.into(), *index as u64, id.into()]))
     }
 }
 
@@ -98,17 +90,14 @@ impl Entry {
     }
 
     pub(super) fn words(&self) -> Words {
-        let Self { place, end, epoch, bytes } = *self;
-        let [topic, index, id] = place.directory;
-        let [device, mount] = place.mount.unwrap_or_default();
-        padded(&[topic, index, id, device, mount, end.0, epoch, bytes])
+        let Self { place: Place([topic, index, id]), end, epoch, bytes } = *self;
+        // Release 0.4 keeps the mount in the two unused numbers.
+        padded(&[topic, index, id, 0, 0, end.0, epoch, bytes])
     }
 
     pub(super) fn from_words(words: Words) -> Self {
-        let [topic, index, id, device, mount, end, epoch, bytes, ..] = words;
-        let mount = Some([device, mount]).filter(|it| *it != [0; 2]);
-        let place = Place { directory: [topic, index, id], mount };
-        Self { place, end: Offset(end), epoch, bytes }
+        let [topic, index, id, _, _, end, epoch, bytes, ..] = words;
+        Self { place: Place([topic, index, id]), end: Offset(end), epoch, bytes }
     }
 }
 

@@ -21,12 +21,11 @@ pub type Doubt = &'static str;
 const UNKNOWN: Doubt = "the broker's last run left no record of what it acknowledged";
 const CHANGED: Doubt = "the log is not one that the broker's last run had";
 const REBOOTED: Doubt = "the machine has restarted";
-const REMOUNTED: Doubt = "the disk was mounted again";
 const UNTOLD: Doubt = "this system cannot distinguish a crash from a power loss";
 
 pub struct Former {
     pub epoch: BrokerEpoch,
-    entries: BTreeMap<[u64; 3], Entry>,
+    entries: BTreeMap<Place, Entry>,
 }
 
 impl Former {
@@ -50,7 +49,7 @@ impl Former {
         let mut entries = BTreeMap::new();
         for words in blocks.flatten() {
             let entry = Entry::from_words(words);
-            if entries.insert(entry.place.directory, entry).is_some() {
+            if entries.insert(entry.place, entry).is_some() {
                 return Err(UNKNOWN);
             }
         }
@@ -61,9 +60,7 @@ impl Former {
     /// before log recovery changes any file.
     pub fn entry(&self, name: &TopicPartition, disk: &FsDisk) -> Result<Entry, Doubt> {
         let place = Place::of(name, disk).or(Err(CHANGED))?;
-        let entry = *self.entries.get(&place.directory).ok_or(CHANGED)?;
-        let is_same = entry.place.mount == Some(place.mount.ok_or(UNTOLD)?);
-        if is_same { Ok(entry) } else { Err(REMOUNTED) }
+        self.entries.get(&place).copied().ok_or(CHANGED)
     }
 
     /// Returns the end offset of the acknowledged records. Returns `None` if the segments may be

@@ -118,7 +118,7 @@ pub struct Incarnation {
     has_started: AtomicBool,
     /// Whether the supervisor has dealt with the exit of this process.
     is_accounted_for: AtomicBool,
-    is_leaving: AtomicBool,
+    is_leaving: Arc<AtomicBool>,
     orders: Notify,
     /// The running broker. It is `None` before the broker becomes active, and once it shuts down.
     process: Mutex<Option<Arc<Process>>>,
@@ -131,8 +131,7 @@ pub struct Incarnation {
 struct Witnessed {
     events: Vec<Event>,
     times: Vec<Duration>,
-    /// Whether the shutdown was clean. If no quorum confirms a shutdown, the process exits without
-    /// an error, but writes no clean-shutdown marker.
+    /// Whether the quorum has confirmed the shutdown. To the model, any other is a crash.
     has_stopped: bool,
 }
 
@@ -169,7 +168,7 @@ impl Incarnation {
         lock(&self.process).clone().filter(|_| is_there)
     }
 
-    /// Requests a shutdown, like SIGTERM. A broker that is still starting shuts down afterwards.
+    /// Requests a shutdown, like SIGTERM.
     pub fn shut_down(&self) {
         self.is_leaving.store(true, Relaxed);
         self.orders.notify_one();
@@ -188,7 +187,10 @@ impl Incarnation {
         is_altered: impl Fn() -> bool,
     ) -> Result<(), ServerError> {
         let host: Arc<dyn Host> = self.machine.clone();
-        let process = Process::start(settings, host.clone(), host.clone(), Some(witness)).await?;
+        let stop = self.is_leaving.clone();
+        let start =
+            Process::start_unless(settings, host.clone(), host.clone(), Some(witness), stop);
+        let Some(process) = start.await? else { return Ok(()) };
         let mut process = Arc::new(process);
         self.has_started.store(true, Relaxed);
         *lock(&self.process) = Some(process.clone());
@@ -356,7 +358,7 @@ impl Cluster {
             has_lost_power: AtomicBool::new(false),
             has_started: AtomicBool::new(false),
             is_accounted_for: AtomicBool::new(false),
-            is_leaving: AtomicBool::new(false),
+            is_leaving: Arc::default(),
             orders: Notify::new(),
             process: Mutex::default(),
             exit: OnceLock::new(),

@@ -79,7 +79,12 @@ fn disturbance(speaker: Place, line: &Value, cause: Option<Cause>) -> Option<&'s
         ("active-controller", _) => Some("needless-election"),
         ("broker-fenced", Some(Cause::Restart { broker, .. })) if line["fenced"] == broker => None,
         ("broker-fenced", _) => Some("needless-fencing"),
-        ("disk-full", Some(cause @ Cause::Full { .. })) if cause.affects(speaker) => None,
+        // A simulated machine's memory is full when its disk is.
+        ("disk-full" | "no-shared-memory", Some(cause @ Cause::Full { .. }))
+            if cause.affects(speaker) =>
+        {
+            None
+        }
         ("objection", _) => Some("false-objection"),
         _ => (line["level"] == "warn").then_some("false-alarm"),
     }

@@ -141,12 +141,13 @@ impl Cluster {
         self.stage.quorum_folder(&self.folders(broker))
     }
 
-    /// Whether a wrong data disk may take the metadata log with it. That happens to one voter at a
-    /// time, and never undoes a recovery of the quorum.
+    /// Whether a wrong data disk may take the metadata log with it. That happens to one strict
+    /// voter at a time, and never undoes a recovery of the quorum.
     fn may_deceive_voter(&self, broker: Place) -> bool {
         let is_whole = !self.state().seats.iter().any(Seat::is_empty_voter);
         let has_lost_majority = self.state().has_lost_majority;
-        is_whole
+        self.stage.is_strict
+            && is_whole
             && !has_lost_majority
             && !self.stage.has_quorum_disk
             && self.keeps_quorum_without(&[broker])
@@ -246,8 +247,8 @@ impl Cluster {
         folders.iter().flat_map(|folder| self.world.disk(broker).files_below(folder)).collect()
     }
 
-    /// Restores the data folders. After a rollback to a snapshot the operator takes the manual's
-    /// steps.
+    /// Restores the data folders. The operator takes the manual's step, which a strict voter may do
+    /// without.
     fn restore(&self, broker: Place, backups: Backups, is_snapshot: bool) {
         let (now, quorum) = (self.world.executor.now(), self.quorum_folder(broker));
         let folders = self.folders(broker);
@@ -263,7 +264,7 @@ impl Cluster {
             if is_snapshot {
                 disk.remove(&folders[0].join(ACKNOWLEDGED_FILE));
             }
-            if is_snapshot && quorum.starts_with(&folders[0]) {
+            if (is_snapshot || !self.stage.is_strict) && quorum.starts_with(&folders[0]) {
                 disk.remove(&quorum.join("folder-ids"));
             }
         });

@@ -1,0 +1,119 @@
+//! Waits for what keeps a broker from starting, but can pass: a name that does not resolve yet, an
+//! address that the machine does not have yet, and a port or a folder that a predecessor still has.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klog_host::{Host, Listener};
+use serde_json::json;
+
+use super::journal::Journal;
+use super::settings::Endpoint;
+use crate::storage::data::is_locked;
+
+/// The first and the longest pause between attempts.
+const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(2)];
+
+/// How long an obstacle may last before it is logged.
+const QUIET: Duration = Duration::from_secs(1);
+
+/// How long a predecessor may take to exit. After that, it is taken for another running broker.
+const EXIT: Duration = Duration::from_secs(10);
+
+/// The state of the wait for one obstacle.
+struct Wait<'a> {
+    journal: Journal<'a>,
+    began: Duration,
+    pause: Duration,
+    has_warned: bool,
+}
+
+impl<'a> Wait<'a> {
+    fn new(journal: Journal<'a>) -> Self {
+        Self { journal, began: journal.host.now(), pause: PAUSES[0], has_warned: false }
+    }
+
+    fn waited(&self) -> Duration {
+        self.journal.host.now().saturating_sub(self.began)
+    }
+
+    async fn back_off(&mut self, obstacle: &str) {
+        if self.waited() >= QUIET && !std::mem::replace(&mut self.has_warned, true) {
+            self.journal.say("warn", "cannot-start-yet", json!({}), obstacle);
+        }
+        self.journal.host.sleep(self.pause).await;
+        self.pause = (self.pause * 2).min(PAUSES[1]);
+    }
+
+    /// Backs off after a failure to listen, or gives up.
+    async fn for_port(
+        &mut self,
+        at: &Endpoint,
+        setting: &str,
+        error: io::Error,
+    ) -> Result<(), String> {
+        let may_pass = match error.kind() {
+            ErrorKind::AddrInUse => self.waited() < EXIT,
+            ErrorKind::AddrNotAvailable => true,
+            ErrorKind::InvalidInput | ErrorKind::PermissionDenied => false,
+            // A failed lookup has no kind of its own, and no error number.
+            _ => error.raw_os_error().is_none(),
+        };
+        if !may_pass {
+            return Err(format!("cannot listen on {at}: {error}; change {setting}"));
+        }
+        let obstacle =
+            format!("cannot listen on {at} yet: {error}; if that lasts, change {setting}");
+        self.back_off(&obstacle).await;
+        Ok(())
+    }
+}
+
+/// Listens on an address of the named setting.
+pub async fn listen(
+    journal: Journal<'_>,
+    at: &Endpoint,
+    setting: &str,
+) -> Result<Arc<dyn Listener>, String> {
+    let mut wait = Wait::new(journal);
+    loop {
+        match journal.host.listen(&at.to_string()) {
+            Ok(port) => return Ok(port),
+            Err(error) => wait.for_port(at, setting, error).await?,
+        }
+    }
+}
+
+/// Returns an address on which the voter can listen without another lookup.
+pub async fn await_quorum_port(journal: Journal<'_>, host: &dyn Host) -> Result<String, String> {
+    let (at, mut wait) = (&journal.settings.controller_listener.bound, Wait::new(journal));
+    loop {
+        match host.resolve(&at.to_string()).await.and_then(|found| first_free(host, found)) {
+            Ok(address) => return Ok(address),
+            Err(error) => wait.for_port(at, "listeners", error).await?,
+        }
+    }
+}
+
+fn first_free(host: &dyn Host, addresses: Vec<String>) -> io::Result<String> {
+    let mut failure = ErrorKind::AddrNotAvailable.into();
+    for address in addresses {
+        match host.listen(&address) {
+            Ok(_) => return Ok(address),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Gives a predecessor time to release the data folders. Opening them reports a lock that stays.
+pub async fn await_folders(journal: Journal<'_>) {
+    let (files, mut wait) = (journal.host.files(), Wait::new(journal));
+    while wait.waited() < EXIT
+        && let Some(folder) = journal.settings.log_dirs.iter().find(|path| is_locked(&*files, path))
+    {
+        let obstacle = format!("another process still uses {}", folder.display());
+        wait.back_off(&obstacle).await;
+    }
+}

@@ -1,0 +1,398 @@
+//! A broker's start: it takes its ports, starts its voter, recovers its logs, and registers.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use klog_host::{Host, Task, race};
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use super::error::ServerError;
+use super::frames::lock;
+use super::journal::Journal;
+use super::ports::Ports;
+use super::settings::Settings;
+use super::shared::{Inbox, Shared};
+use super::worker::{Common, Damage, Storage, Worker};
+use super::{
+    adoption, inventory, joining, obstacles, profile, recovery, repair, room, session, voter,
+};
+use crate::storage::data::acknowledged::Acknowledged;
+use crate::storage::data::intact::Intact;
+use crate::storage::data::layout::Identity;
+use crate::storage::data::{LogDirs, Options, Started, Starter};
+use crate::storage::disk::FsDisk;
+use crate::storage::log::LogConfig;
+use crate::storage::reserve::Reserves;
+use crate::types::BrokerEpoch;
+use crate::witness::Witness;
+
+/// How long a broker that is told to stop waits for a registration that is under way. If that were
+/// committed after its exit, its clean shutdown marker would be out of date.
+const REGISTRATION: Duration = Duration::from_secs(3);
+
+/// How often a broker checks that its notes in memory are still there.
+const MEMORY_CHECK: Duration = Duration::from_secs(1);
+
+/// A broker that has registered.
+pub struct Running {
+    pub shared: Arc<Shared>,
+    pub epoch: BrokerEpoch,
+    pub storage: Arc<Mutex<Storage>>,
+    pub acknowledged: Arc<Acknowledged>,
+    pub damage: Arc<Damage>,
+    pub ports: Arc<Ports>,
+}
+
+/// A broker whose voter runs.
+struct Starting {
+    shared: Arc<Shared>,
+    ports: Arc<Ports>,
+    reserves: Arc<Reserves>,
+    /// The identity in the data folders, unless they are new.
+    identity: Option<Identity>,
+    stop: Arc<AtomicBool>,
+}
+
+/// The locked data folders, and their recovered logs.
+struct Folders {
+    dirs: LogDirs,
+    started: Started,
+}
+
+/// Returns `None` if `stop` is set before the broker has registered. The future is boxed so that
+/// other crates need not compile it.
+pub fn run(
+    settings: Settings,
+    hosts: [Arc<dyn Host>; 2],
+    witness: Option<Witness>,
+    stop: Arc<AtomicBool>,
+) -> Task<Result<Option<Running>, ServerError>> {
+    Box::pin(start(settings, hosts, witness, stop))
+}
+
+async fn start(
+    mut settings: Settings,
+    hosts: [Arc<dyn Host>; 2],
+    witness: Option<Witness>,
+    stop: Arc<AtomicBool>,
+) -> Result<Option<Running>, ServerError> {
+    voter::find_folder(&mut settings, &*hosts[0].files()).map_err(ServerError::Refused)?;
+    let (reserves, [host, voter_host]) = room::with_reserves(&settings, hosts);
+
+    let journal = Journal { settings: &settings, host: &*host };
+    let bind = async {
+        let ports = Ports::bind(journal).await?;
+        let listen = obstacles::await_quorum_port(journal, &*voter_host).await?;
+        obstacles::await_folders(journal).await;
+        Ok((Arc::new(ports), listen))
+    };
+    let Some(bound) = unless(stopped(&*host, &stop), bind).await else { return Ok(None) };
+    let (ports, listen) = bound.map_err(ServerError::Refused)?;
+
+    // The quorum's folder is created only beside logs that were accepted. Once it exists, the voter
+    // does not wait for them, because the other brokers may need it for a majority.
+    let (identity, files) = (read_identity(&settings, &*host)?, host.files());
+    let kafkas = adoption::metadata_log(&settings, &*files);
+    let mut folders = None;
+    if !files.exists(&settings.quorum_dir) {
+        let Folders { started, .. } =
+            folders.insert(open_logs(&settings, &*host, identity.clone())?);
+        host.settle().await;
+        // Kafka refuses to start once the quorum's folder exists, so try the import first.
+        if let Some(path) = &kafkas {
+            refuse_damage(started)?;
+            adoption::read(&settings, (path, ""), &started.logs)?;
+        }
+    }
+
+    let cluster = identity.as_ref().map(|identity| identity.cluster_id.clone());
+    let cluster = cluster.filter(|id| !id.is_empty() && kafkas.is_none());
+    let config = voter::config(&settings, cluster).map_err(ServerError::Refused)?;
+    let config = klog_quorum::Config { listen, ..config };
+    let witness = witness.map(Ok).or_else(|| begin_process_log(&settings)).transpose()?;
+    let (shared, inboxes) =
+        Shared::start(settings, [host, voter_host], config, witness.map(Arc::new)).await?;
+
+    let starting = Starting { shared, ports, reserves, identity, stop };
+    let running = starting.recover_and_join(folders, inboxes).await;
+    if !matches!(running, Ok(Some(_))) {
+        end(&starting.shared, &starting.ports).await;
+    }
+    running
+}
+
+impl Starting {
+    async fn recover_and_join(
+        &self,
+        folders: Option<Folders>,
+        inboxes: Vec<Inbox>,
+    ) -> Result<Option<Running>, ServerError> {
+        let Self { shared, ports, reserves, identity, .. } = self;
+        ports.accept(shared)?;
+        session::start_leaders_duties(shared)?;
+
+        let folders = match folders {
+            Some(folders) => folders,
+            None => open_logs(&shared.settings, &*shared.host, identity.clone())?,
+        };
+        let vouched = folders.dirs.vouch(&folders.started);
+        let (intact, acknowledged) = vouched.map_err(|error| ServerError::disk(&error))?;
+        reserves.refill();
+        shared.host.settle().await;
+
+        let running = self.join(folders, intact, &acknowledged, inboxes).await;
+        running.inspect_err(|failure| revoke_after(failure, &acknowledged))
+    }
+
+    async fn join(
+        &self,
+        mut folders: Folders,
+        intact: Intact,
+        acknowledged: &Arc<Acknowledged>,
+        inboxes: Vec<Inbox>,
+    ) -> Result<Option<Running>, ServerError> {
+        let (shared, damage) = (&self.shared, Arc::<Damage>::default());
+        let profile = profile::of(&shared.settings);
+        let catch_up = async {
+            self.take_inventory(&mut folders, &damage).await?;
+            profile::announce(shared, &profile).await
+        };
+        if unless(self.stopped(), catch_up).await.transpose()?.is_none() {
+            return Ok(None);
+        }
+
+        let Folders { mut dirs, started } = folders;
+        let Some((epoch, intact)) = self.register(&started, intact).await? else { return Ok(None) };
+        acknowledged.begin(epoch).map_err(|error| ServerError::disk(&error))?;
+        dirs.forget_clean_shutdown()?;
+        shared.host.settle().await;
+
+        let Started { logs, damaged, .. } = started;
+        let outdated = inventory::outdated(shared, &intact, &logs, &damaged);
+        let lost_fronts = BTreeSet::new();
+        let storage = Storage { dirs: Some(dirs), recovered: logs, damaged, outdated, lost_fronts };
+        let running = Running {
+            shared: shared.clone(),
+            epoch,
+            storage: Arc::new(Mutex::new(storage)),
+            acknowledged: acknowledged.clone(),
+            damage,
+            ports: self.ports.clone(),
+        };
+
+        running.start_shards(inboxes).await?;
+        shared.spawn("heartbeat", session::keep(shared.clone(), epoch))?;
+        shared.spawn("profile", profile::keep(shared.clone(), profile))?;
+        shared.spawn("recovery", recovery::run(shared.clone()))?;
+        shared.spawn("room", room::watch(shared.clone(), self.reserves.clone(), epoch))?;
+        shared.spawn("memory", watch_memory(shared.clone(), acknowledged.clone()))?;
+        self.ports.open();
+
+        unless(self.stopped(), session::await_active(shared, epoch)).await.transpose()?;
+        Ok(Some(running))
+    }
+
+    /// Joins the cluster, and compares the logs with its metadata.
+    async fn take_inventory(
+        &self,
+        folders: &mut Folders,
+        damage: &Damage,
+    ) -> Result<(), ServerError> {
+        let (shared, Folders { dirs, started }) = (&self.shared, folders);
+        for note in &shared.settings.wording.notes {
+            shared.info("settings", json!({}), note);
+        }
+        for note in &started.notes {
+            shared.warn("recovery", json!({}), note);
+        }
+
+        let kafkas = adoption::metadata_log(&shared.settings, &*shared.host.files());
+        let identity =
+            joining::join_cluster(shared, self.identity.clone(), kafkas.is_some()).await?;
+        let is_adopted = shared.metadata().legacy().cluster_id == identity.cluster_id;
+        if let Some(path) = kafkas.filter(|_| !is_adopted) {
+            refuse_damage(started)?;
+            adoption::adopt(shared, (&path, &identity.cluster_id), &started.logs).await?;
+        }
+        dirs.identify(&identity)?;
+
+        inventory::drop_unknown(shared, dirs, &mut started.logs)?;
+        inventory::doubt_starts(shared, &mut started.logs, &mut started.damaged);
+        for (name, log) in &started.damaged {
+            let what = "stays offline until it is repaired from the other replicas";
+            damage.tell(shared, name, &format!("{what}: {}", log.error));
+        }
+        shared.host.settle().await;
+        Ok(())
+    }
+
+    /// Registers the broker. Returns its epoch, and the logs that it has reported as intact.
+    async fn register(
+        &self,
+        started: &Started,
+        mut intact: Intact,
+    ) -> Result<Option<(BrokerEpoch, Intact)>, ServerError> {
+        let shared = &self.shared;
+        let registered = shared.metadata().brokers().get(&shared.settings.node_id).copied();
+        let is_older = |epoch| registered.is_some_and(|registered| epoch < registered.epoch);
+
+        // The logs may have gone back together with the quorum's folder.
+        let was_restored = shared.quorum.was_restored();
+        let is_backup = match started.clean_shutdown {
+            Some(epoch) => is_older(epoch),
+            None => was_restored || started.crashed_in.is_some_and(is_older),
+        };
+        if was_restored {
+            intact = intact.withdrawn("the quorum's folder was restored");
+        } else if intact.epoch.is_some_and(is_older) {
+            intact = intact.withdrawn("the files are older than the broker's last run");
+        }
+
+        let not_intact = inventory::not_intact(shared, &intact, &started.logs);
+        let given_up = async {
+            self.stopped().await;
+            shared.host.sleep(REGISTRATION).await;
+        };
+        let registration = unless(given_up, session::register(shared, intact.epoch, not_intact));
+        let Some(epoch) = registration.await.transpose()? else { return Ok(None) };
+
+        if is_backup && registered.is_some() {
+            for report in recovery::checks::reports_of_backup(shared, epoch) {
+                session::insist(shared, &report).await?.ok();
+            }
+        }
+        if was_restored {
+            shared.quorum.forget_restore().await;
+        }
+        Ok(Some((epoch, intact)))
+    }
+
+    async fn stopped(&self) {
+        stopped(&*self.shared.host, &self.stop).await;
+    }
+}
+
+impl Running {
+    /// Starts the shards, and the tasks that work for them.
+    async fn start_shards(&self, inboxes: Vec<Inbox>) -> Result<(), ServerError> {
+        let shared = &self.shared;
+        let (proposals, proposed) = mpsc::unbounded_channel();
+        let (checks, check_inputs) = mpsc::unbounded_channel();
+        let (first_records, committed) = mpsc::unbounded_channel();
+        let common = Common {
+            shared: shared.clone(),
+            epoch: self.epoch,
+            storage: self.storage.clone(),
+            damage: self.damage.clone(),
+            has_outdated_logs: !lock(&self.storage).outdated.is_empty(),
+            acknowledged: self.acknowledged.clone(),
+            proposals,
+            checks: checks.clone(),
+            first_records,
+        };
+        for (number, inbox) in inboxes.into_iter().enumerate() {
+            Worker::start(number, common.clone(), inbox).await?;
+        }
+
+        shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
+        shared.spawn("checks", recovery::checks::run(shared.clone(), check_inputs))?;
+        shared.spawn(
+            "first-records",
+            recovery::first_records::run(shared.clone(), committed, checks),
+        )?;
+        shared.spawn("repair", repair::run(common))
+    }
+}
+
+/// Warns once if the broker's notes in memory will not survive a crash.
+async fn watch_memory(shared: Arc<Shared>, notes: Arc<Acknowledged>) -> Result<(), ServerError> {
+    loop {
+        // A shutdown and a disk failure erase the notes on purpose.
+        let is_ending = || shared.is_leaving.load(Ordering::SeqCst) || shared.failure().is_some();
+        if let Some(trouble) = notes.trouble().filter(|_| !is_ending()) {
+            let message = format!(
+                "/dev/shm {trouble}, so a crash of this broker will count as a power loss; it \
+                 serves as usual"
+            );
+            shared.warn("no-shared-memory", json!({}), &message);
+            return Ok(());
+        }
+        if !shared.runs_after(MEMORY_CHECK).await {
+            return Ok(());
+        }
+    }
+}
+
+async fn stopped(host: &dyn Host, stop: &AtomicBool) {
+    while !stop.load(Ordering::SeqCst) {
+        host.sleep(session::TICK).await;
+    }
+}
+
+/// Returns the result of `work`, or `None` if `interruption` comes first.
+async fn unless<T>(
+    interruption: impl Future<Output = ()>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let interrupted = async {
+        interruption.await;
+        None
+    };
+    race(async { Some(work.await) }, interrupted).await
+}
+
+/// Fails if a log is damaged, since a log taken over from Kafka has no replica to restore it from.
+fn refuse_damage(started: &Started) -> Result<(), ServerError> {
+    match started.damaged.values().next() {
+        Some(log) => Err(ServerError::Refused(log.error.clone())),
+        None => Ok(()),
+    }
+}
+
+pub fn revoke_after(failure: &ServerError, acknowledged: &Acknowledged) {
+    if matches!(failure, ServerError::Disk(_)) {
+        acknowledged.revoke();
+    }
+}
+
+/// Stops every task, and closes the ports.
+pub async fn end(shared: &Shared, ports: &Ports) {
+    shared.end().await;
+    ports.close();
+    shared.close_connections();
+}
+
+fn begin_process_log(settings: &Settings) -> Option<Result<Witness, ServerError>> {
+    let folder = settings.process_logs.as_ref()?;
+    Some(Witness::create(folder, settings.node_id).map_err(|error| {
+        let folder = folder.display();
+        ServerError::Refused(format!("{folder}: {error}; change klog.process.log.dir"))
+    }))
+}
+
+/// Returns the identity of the first data folder that has one, with this broker's id.
+fn read_identity(settings: &Settings, host: &dyn Host) -> Result<Option<Identity>, ServerError> {
+    let files = host.files();
+    for path in settings.log_dirs.iter().filter(|path| files.is_directory(path)) {
+        if let Some(own) = Identity::read(&FsDisk::existing_on(&files, path))? {
+            return Ok(Some(Identity { node_id: settings.node_id.0, ..own }));
+        }
+    }
+    Ok(None)
+}
+
+fn open_logs(
+    settings: &Settings,
+    host: &dyn Host,
+    identity: Option<Identity>,
+) -> Result<Folders, ServerError> {
+    let log = LogConfig::default();
+    let options = Options { identity, log, accept_loss: false, accept_power_loss: true };
+    let metadata = settings.quorum_dir.parent().unwrap_or(&settings.quorum_dir);
+    let broker = Starter::Broker { lost: &settings.lost_folders, metadata };
+    let (dirs, started) = LogDirs::open_on(&host.files(), &settings.log_dirs, &options, broker)?;
+    Ok(Folders { dirs, started })
+}

@@ -49,11 +49,15 @@ struct Options {
 
 #[derive(clap::Args)]
 #[group(multiple = false)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 #[group(conflicts_with_all = ["before", "parts", "scale", "warm", "rounds", "quick"])]
 struct Instead {
     /// Shows which data survives when all brokers are killed and one disk is replaced.
     #[arg(long)]
     outage: bool,
+    /// Measures how long writes wait after a reboot, while one broker is off.
+    #[arg(long)]
+    reboots: bool,
     /// Measures one broker's startup, with up to 10 GB or 10,000 partitions.
     #[arg(long)]
     starts: bool,
@@ -89,6 +93,8 @@ fn main() -> ExitCode {
         java.arg("klog.bench.Mirror").arg(klog).arg(mirror_maker);
     } else if instead.starts {
         java.arg("klog.bench.Starts").arg(klog).arg(systems.join(","));
+    } else if instead.reboots {
+        java.arg("klog.bench.Reboots").arg(klog).arg(systems.join(","));
     } else if instead.outage {
         java.arg("klog.bench.Outage").arg(klog).arg(systems.join(","));
     } else {

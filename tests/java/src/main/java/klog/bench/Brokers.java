@@ -1,6 +1,7 @@
 package klog.bench;
 
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
@@ -9,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.stream.Collectors;
+import java.util.zip.CRC32C;
 import klog.lose.Janitor;
 import klog.lose.Launcher;
 import klog.lose.ReservedPort;
@@ -62,6 +64,7 @@ final class Brokers {
   private final Path folder;
   private final Uuid cluster = Uuid.randomUuid();
   private final Map<Integer, String> addresses = new TreeMap<>();
+  private final Map<Integer, String> controllers = new TreeMap<>();
   private final Map<Integer, Process> processes = new TreeMap<>();
   private final List<ReservedPort> reservations = new ArrayList<>();
 
@@ -73,7 +76,6 @@ final class Brokers {
     this.janitor = janitor;
     this.launcher = launcher;
     folder = Files.createTempDirectory(janitor.folder(), name);
-    Map<Integer, String> controllers = new TreeMap<>();
     for (int id : members) {
       addresses.put(id, reserve());
       controllers.put(id, reserve());
@@ -140,6 +142,17 @@ final class Brokers {
     }
   }
 
+  /** Takes from a stopped broker what a reboot would. Only klog keeps anything in memory. */
+  void reboot(int id) throws IOException {
+    if (name.equals("Kafka")) {
+      return;
+    }
+    CRC32C address = new CRC32C();
+    address.update(controllers.get(id).getBytes(StandardCharsets.UTF_8));
+    Object user = Files.getAttribute(folder, "unix:uid");
+    Files.delete(Path.of("/dev/shm/klog-%s/voter-%d-%08x".formatted(user, id, address.getValue())));
+  }
+
   private static void copy(Path from, Path to) throws IOException {
     try (var all = Files.walk(from)) {
       for (Path it : all.toList()) {
@@ -185,6 +198,16 @@ final class Brokers {
   void signal(int id, String signal) throws Exception {
     Launcher.signal("broker " + id + " of " + name, processes.get(id), signal);
     if (signal.equals("KILL") || signal.equals("TERM")) {
+      processes.remove(id).waitFor();
+    }
+  }
+
+  /** Shuts these brokers down at the same time, so that each still finds a quorum. */
+  void shutDown(List<Integer> ids) throws Exception {
+    for (int id : ids) {
+      Launcher.signal("broker " + id + " of " + name, processes.get(id), "TERM");
+    }
+    for (int id : ids) {
       processes.remove(id).waitFor();
     }
   }

@@ -41,6 +41,7 @@
 //! | `groups.rs` | requests about groups |
 //! | `requester.rs` | the context of a request |
 //! | `worker.rs` | a shard's task: its inbox, flushes, logs, cleaner and checkpoints |
+//! | `first_records.rs` | flushes a partition's first records before they are reported |
 //! | `salvage.rs` | asks other brokers for good batches, and serves them |
 //! | `peers.rs` | queries other brokers about their replicas |
 //! | `link.rs` | a shard's connection to a leader |
@@ -66,6 +67,7 @@ mod connection;
 mod error;
 mod exporter;
 mod first_batches;
+mod first_records;
 mod frames;
 mod groups;
 mod inventory;

@@ -76,7 +76,7 @@ impl Process {
     }
 
     /// Performs a controlled shutdown (rules BR5 and D3): gives up leadership, flushes, and writes
-    /// the clean shutdown marker. The marker needs no quorum, because it only says what is on the disk.
+    /// the clean shutdown marker. That needs no quorum, because it only says what is on the disk.
     pub async fn shut_down(self) -> Result<(), ServerError> {
         let Running { shared, epoch, storage, acknowledged, ports, .. } = self.0;
         shared.is_leaving.store(true, Ordering::SeqCst);

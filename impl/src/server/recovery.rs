@@ -3,7 +3,6 @@
 //! reassignment (rule J12), and warns about partitions that stay leaderless.
 
 pub mod checks;
-pub mod first_records;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -16,9 +16,8 @@ use super::ports::Ports;
 use super::settings::Settings;
 use super::shared::{Inbox, Shared};
 use super::worker::{Common, Damage, Storage, Worker};
-use super::{
-    adoption, inventory, joining, obstacles, profile, recovery, repair, room, session, voter,
-};
+use super::{adoption, first_records, inventory, joining, obstacles, profile};
+use super::{recovery, repair, room, session, voter};
 use crate::storage::data::acknowledged::Acknowledged;
 use crate::storage::data::intact::Intact;
 use crate::storage::data::layout::Identity;
@@ -299,10 +298,7 @@ impl Running {
 
         shared.spawn("proposer", session::propose(shared.clone(), proposed))?;
         shared.spawn("checks", recovery::checks::run(shared.clone(), check_inputs))?;
-        shared.spawn(
-            "first-records",
-            recovery::first_records::run(shared.clone(), committed, checks),
-        )?;
+        shared.spawn("first-records", first_records::run(shared.clone(), committed, checks))?;
         shared.spawn("repair", repair::run(common))
     }
 }

@@ -29,10 +29,10 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
 use super::error::ServerError;
+use super::first_records::FirstRecords;
 use super::frames::lock;
 use super::link::Link;
 use super::metadata::{CheckInputs, Metadata};
-use super::recovery::first_records::FirstRecords;
 use super::responses::Responses;
 use super::shared::{Inbox, Mail, Shared};
 use super::steps::exchange::Exchange;

@@ -1,15 +1,19 @@
 //! Stops and starts that happen while something else is away, or is still there.
 
-use std::fs;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::{fs, io, thread};
 
+use klog::server::Broker;
+use klog::server::settings::Settings;
 use tempfile::tempdir;
 
 use crate::cluster::{consume, produce, start};
 use crate::outage::started;
 use crate::strays::{await_line, member, partition, serve};
-use crate::support::{alone, reserved_address};
+use crate::support::{alone, broker, eventually, reserved_address};
 
 fn is_marked_clean(dir: &Path, index: usize) -> bool {
     dir.join(partition(index)).with_file_name(".kafka_cleanshutdown").exists()
@@ -51,4 +55,50 @@ fn a_broker_waits_for_a_port_that_is_about_to_be_free() {
     await_line(dir, "one", "if that lasts, change klog.metrics.listener");
     drop(predecessor);
     broker.line("serves");
+}
+
+#[test]
+fn the_first_records_are_flushed_before_the_controller_hears_of_them() {
+    static IS_FLUSHED: AtomicBool = AtomicBool::new(false);
+    fn flush(path: &Path) -> io::Result<()> {
+        IS_FLUSHED.fetch_or(path.ends_with("orders-0/00000000000000000000.log"), SeqCst);
+        Ok(())
+    }
+
+    let folder = tempdir().unwrap();
+    let (broker, mut client) = broker(folder.path(), "", flush);
+    client.produce(0, "first").unwrap();
+    let had_records =
+        || broker.metadata().topic_named("orders").unwrap().partitions[0].had_records();
+    eventually("the controller hears of it", || had_records().then_some(()));
+    assert!(IS_FLUSHED.load(SeqCst));
+    broker.shut_down().unwrap();
+}
+
+#[test]
+fn a_voter_does_not_wait_for_the_recovery_of_its_logs() {
+    static DISK: Mutex<()> = Mutex::new(());
+    fn flush(_: &Path) -> io::Result<()> {
+        drop(DISK.lock());
+        Ok(())
+    }
+
+    let folder = tempdir().unwrap();
+    let dir = folder.path();
+    let (first, mut client) = broker(dir, "", flush);
+    client.produce(0, "first").unwrap();
+    first.shut_down().unwrap();
+    // The recovery flushes a segment with a torn tail.
+    let segment = dir.join("orders-0/00000000000000000000.log");
+    fs::write(&segment, [fs::read(&segment).unwrap(), vec![1; 9]].concat()).unwrap();
+
+    let settings = Settings::parse("test", &alone(dir, "")).unwrap();
+    let port = settings.controller_listener.bound.to_string();
+    let stalled_disk = DISK.lock().unwrap();
+    let second = thread::spawn(|| Broker::start(settings, flush));
+    eventually("the voter listens", || TcpStream::connect(&port).ok());
+    assert!(!second.is_finished());
+
+    drop(stalled_disk);
+    second.join().unwrap().unwrap().shut_down().unwrap();
 }

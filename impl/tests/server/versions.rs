@@ -163,6 +163,7 @@ fn later_release(fleet: &Fleet, id: u64) -> Quorum {
         address: address(id),
         folder: fleet.dir.path().join("later"),
         election_timeout: Duration::from_millis(500),
+        is_strict: false,
         tls: None,
     };
     block_on(Quorum::start(config, Box::new(Later), os_host().unwrap())).unwrap()

@@ -90,3 +90,47 @@ impl Metadata {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::metadata::{Command, Placement, Reply};
+    use crate::server::settings::TopicConfig;
+
+    #[test]
+    fn a_broker_that_is_fenced_in_one_partition_keeps_the_others() {
+        let (mut metadata, [one, two]) = (Metadata::default(), [1, 2].map(BrokerId));
+        let mut apply = |command| metadata.apply(metadata.index + 1, command, None).unwrap();
+        let [epoch, _] = [one, two].map(|broker| {
+            let (incarnation, listeners, clean_shutdown) = Default::default();
+            let register = Command::Register { broker, incarnation, listeners, clean_shutdown };
+            let Reply::Registered(epoch) = apply(register) else { panic!("it is refused") };
+            apply(Command::Unfence { broker, epoch });
+            epoch
+        });
+        let (placement, config) =
+            (Placement::Assigned(vec![vec![one, two]; 2]), TopicConfig::default());
+        let create = Command::CreateTopic { name: "t".to_owned(), placement, config };
+        let Reply::Created(topic) = apply(create) else { panic!("it is refused") };
+
+        let replicas = Replicas { broker: one, epoch, partitions: [(topic, 1)].into() };
+        let mut leaders_after = |command| {
+            metadata.apply_v5(command, None);
+            let partitions = &metadata.topic(topic).unwrap().partitions;
+            let of = |index: usize| {
+                let controller: &Controller = &partitions[index];
+                (controller.partition().leader, controller.brokers()[&one].state)
+            };
+            [0, 1].map(of)
+        };
+        let (active, fenced) = (BrokerState::Active, BrokerState::Fenced);
+        assert_eq!(
+            leaders_after(CommandV5::FenceReplicas(replicas.clone())),
+            [(Some(one), active), (Some(two), fenced)]
+        );
+        assert_eq!(
+            leaders_after(CommandV5::UnfenceReplicas(replicas)),
+            [(Some(one), active), (Some(two), active)]
+        );
+    }
+}

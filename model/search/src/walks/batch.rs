@@ -48,7 +48,7 @@ pub struct Batch<'a> {
     /// The landmarks before, at and after a step in which the changed rules made a difference. A
     /// loss comes after such a step, so each group gets a third of the walks, however small it is.
     landmarks: [Landmarks<'a>; 3],
-    /// The landmarks at which only the controller's memory of the epochs prevents a loss. That memory
+    /// The landmarks at which only the controller's memory of the epochs prevents a loss. It
     /// fails after so many elections that walks would seldom get there otherwise.
     at_stake: Landmarks<'a>,
     pub reach: Reach,

@@ -224,7 +224,7 @@ async fn inflict(cluster: Arc<Cluster>, clients: Clients, origin: Duration, fail
         }
         What::ChangeVoters => tampering::change_voters(&cluster, &clients, brokers[0], *time).await,
         What::LoseMajority => tampering::lose_majority(&cluster, brokers[0], *time).await,
-        What::MoveVoters => tampering::move_voters(&cluster).await,
+        What::MoveVoters => tampering::move_voters(&cluster, &clients).await,
         _ => failures::inflict(&cluster, &clients, failure, start).await,
     }
 }

@@ -338,7 +338,7 @@ pub async fn change_voters(cluster: &Cluster, clients: &Clients, broker: Place, 
 }
 
 /// Moves all voters at once, as docs/quorum.md describes it.
-pub async fn move_voters(cluster: &Cluster) {
+pub async fn move_voters(cluster: &Cluster, clients: &Clients) {
     if cluster.state().observer.is_some() || cluster.state().has_lost_majority {
         return;
     }
@@ -350,6 +350,16 @@ pub async fn move_voters(cluster: &Cluster) {
         cluster.note_tried(What::MoveVoters.kind());
     };
     cluster.while_down(&all, Stop::ShutDown, change_port).await;
+
+    // Any change of the members logs the new addresses, so that the next move has more to remember.
+    let is_quiet = || {
+        let state = cluster.state();
+        state.observer.is_none() && !state.has_lost_majority
+    };
+    let heals_at = cluster.state().heals_at;
+    while cluster.host.now() < heals_at && is_quiet() && !clients.set_voter(1, true).await {
+        cluster.host.sleep(TICK * 4).await;
+    }
 }
 
 /// Kills all brokers, takes the metadata log from a majority of the voters, and recovers the

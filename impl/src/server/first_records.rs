@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
+use super::error::ServerError;
+use super::metadata::CheckInputs;
+use super::shared::Shared;
 use crate::controller::CheckInput;
-use crate::server::error::ServerError;
-use crate::server::metadata::CheckInputs;
-use crate::server::shared::Shared;
 use crate::storage::log::Flushes;
 use crate::witness::PartitionId;
 

@@ -33,6 +33,7 @@ use sources::Wording;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names say it")]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Settings {
     pub node_id: BrokerId,
     /// The client listeners. The first is also the inter-broker listener.

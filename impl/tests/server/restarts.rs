@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::{fs, io, thread};
 
-use klog::server::Broker;
 use klog::server::settings::Settings;
+use klog::server::{Broker, sync_file};
 use tempfile::tempdir;
 
 use crate::cluster::{consume, produce, start};
@@ -62,7 +62,7 @@ fn the_first_records_are_flushed_before_the_controller_hears_of_them() {
     static IS_FLUSHED: AtomicBool = AtomicBool::new(false);
     fn flush(path: &Path) -> io::Result<()> {
         IS_FLUSHED.fetch_or(path.ends_with("orders-0/00000000000000000000.log"), SeqCst);
-        Ok(())
+        sync_file(path)
     }
 
     let folder = tempdir().unwrap();
@@ -78,9 +78,9 @@ fn the_first_records_are_flushed_before_the_controller_hears_of_them() {
 #[test]
 fn a_voter_does_not_wait_for_the_recovery_of_its_logs() {
     static DISK: Mutex<()> = Mutex::new(());
-    fn flush(_: &Path) -> io::Result<()> {
+    fn flush(path: &Path) -> io::Result<()> {
         drop(DISK.lock());
-        Ok(())
+        sync_file(path)
     }
 
     let folder = tempdir().unwrap();

@@ -201,8 +201,8 @@ fn await_voters(voter: &Voter, silence: &str) -> String {
         );
     }
     format!(
-        "it waits for more voters ({silence}); start them, or restart this broker without \
-         klog.quorum.strict"
+        "it waits for more voters ({silence}); start them, or restart each voter that waits \
+         without klog.quorum.strict"
     )
 }
 

@@ -79,7 +79,7 @@ fn a_partition_says_whom_it_waits_for_and_the_operator_elects_the_best_log_that_
     let (code, said) = run(&brokers[0], "elect");
     let holdings = "broker 1 nothing, broker 2 up to offset 1, broker 3 unknown";
     assert!(code == 1 && said.contains(holdings) && said.contains("Nothing was changed"), "{said}");
-    assert!(said.contains("the last leader, broker"), "{said}");
+    assert!(said.contains("was in sync to the end"), "{said}");
     assert_eq!(run(&brokers[0], "elect orders --partition 1").0, 2);
 
     let (code, said) = run(&brokers[0], "elect orders --accept-loss");

@@ -17,16 +17,14 @@ pub fn current() -> Option<Boot> {
 }
 
 /// Returns this user's directory in shared memory, unless another user could write to it. In a
-/// chroot `/dev/shm` can be a directory on a disk, and would go back with that disk.
+/// chroot or a container it can be on a disk, and would go back with that disk.
 pub fn memory() -> Option<PathBuf> {
-    if !is_in_memory(Path::new("/dev/shm")) {
-        return None;
-    }
     let user = rustix::process::geteuid().as_raw();
     let path = PathBuf::from(format!("/dev/shm/klog-{user}"));
     fs::DirBuilder::new().mode(0o700).create(&path).ok();
     let found = fs::symlink_metadata(&path).ok()?;
-    (found.is_dir() && found.uid() == user && found.mode() & 0o022 == 0).then_some(path)
+    let is_private = found.is_dir() && found.uid() == user && found.mode() & 0o022 == 0;
+    (is_private && is_in_memory(&path)).then_some(path)
 }
 
 #[cfg(target_os = "linux")]

@@ -41,16 +41,15 @@ impl Arguments {
     pub fn run(&self) -> Result<(bool, String), OperatorError> {
         let mut admin = self.access.connect()?;
         let mut rows = self.rows(&mut admin)?;
+        let doubt = silent_leader(&rows).unwrap_or_default();
         rows.retain(|it| it.partition.leader.is_none());
         let (mut text, mut json) = (PartitionRow::waits(&rows), json!({"waiting": rows}));
         for (at, row) in rows.iter().enumerate() {
             json["waiting"][at]["cost"] = json!(cost(row));
         }
         if rows.is_empty() {
-            return Ok((
-                true,
-                self.access.printed("No partition waits for a leader.\n".into(), &json),
-            ));
+            let text = format!("No partition waits for a leader.\n{doubt}");
+            return Ok((true, self.access.printed(text, &json)));
         }
         if !self.accept_loss {
             text += &costs(&rows);
@@ -86,7 +85,9 @@ impl Arguments {
 
 fn costs(rows: &[PartitionRow]) -> String {
     let lines = rows.iter().map(|row| [row.name(), cost(row)]);
-    "\nwhat a forced election can lose\n".to_owned() + &table(["partition", "records"], lines)
+    let heading =
+        "\nwhat a forced election can lose, besides records that were written with acks=1\n";
+    heading.to_owned() + &table(["partition", "committed records"], lines)
 }
 
 /// Says which committed records a forced election in this partition can lose.
@@ -98,22 +99,41 @@ fn cost(row: &PartitionRow) -> String {
     if running.is_empty() {
         return "it cannot be forced, because no running broker has a log".to_owned();
     }
-    if is_complete && row.log_ends.iter().all(|end| *end == Some(0)) {
-        return "none, unless a disk with this log can still be mounted or restored".to_owned();
+    if row.log_ends.iter().flatten().all(|end| *end == 0) {
+        return if is_complete {
+            "none, unless a disk with this log can still be mounted or restored".to_owned()
+        } else {
+            "all, because no running replica has a record".to_owned()
+        };
     }
     if is_complete {
         return "those of a diverging or outdated log; `klog compare` shows them".to_owned();
     }
-    // The last leader had every committed record when it led.
+    // The broker that was elected last had every committed record then, even if it never led.
     match row.partition.last_leader {
         Some(last) if running.contains(&last) => {
-            format!("only those that the last leader, broker {last}, has lost from its disk")
+            format!("those that broker {last} has lost from its disk; it was in sync to the end")
         }
         Some(last) => {
-            format!("all that the last leader, broker {last}, has beyond the running ones")
+            format!("all that the running replicas lack; broker {last} was in sync to the end")
         }
-        None => "all that only the absent brokers have".to_owned(),
+        None => "all that the running replicas lack".to_owned(),
     }
+}
+
+/// Returns a line about a leader that does not respond, because the metadata may be out of date.
+fn silent_leader(rows: &[PartitionRow]) -> Option<String> {
+    rows.iter().find_map(|row| {
+        let leader = row.partition.leader?;
+        let at = row.partition.replicas.iter().position(|replica| *replica == leader)?;
+        row.log_ends[at].is_none().then(|| {
+            format!(
+                "But broker {leader}, which leads {}, does not respond. Without a majority of the \
+                 voters it\nis not replaced; see `klog quorum describe`.\n",
+                row.name()
+            )
+        })
+    })
 }
 
 impl Admin {

@@ -111,7 +111,9 @@ impl Acknowledged {
     /// Says why the entries will not survive a crash, if they will not. Call it after `begin`.
     pub fn trouble(&self) -> Option<&'static str> {
         let Some(path) = entries_path(&self.root) else {
-            return Some("is missing or not in memory, or its klog directory cannot be used");
+            return Some(
+                "has no directory klog-UID that is in memory and writable only by this user",
+            );
         };
         let Some(entries) = &self.entries else { return Some("cannot be written") };
         if !self.root.system().exists(&path) {
@@ -120,7 +122,7 @@ impl Acknowledged {
         let mut header = [0; BLOCK];
         let has_header =
             entries.read_at(&mut header, 0).is_ok() && format::decode(&header).is_some();
-        (!has_header).then_some("is full")
+        (!has_header).then_some("is full, or its files have been emptied")
     }
 
     pub fn slot(

@@ -14,12 +14,12 @@ pub enum ServerError {
     /// A disk failed (rule D6).
     #[error("{0}")]
     Disk(String),
-    /// The system has no thread or no memory to spare, which may pass.
-    #[error("{0}")]
-    Exhausted(String),
     /// A thread has panicked.
     #[error("{0}")]
     Bug(String),
+    /// The system has no thread or no memory to spare, which may pass.
+    #[error("{0}")]
+    Exhausted(String),
 }
 
 impl From<DataError> for ServerError {

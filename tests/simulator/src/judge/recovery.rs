@@ -99,8 +99,9 @@ impl Disk {
         }
         let earlier = if ending == Ending::Stop { &[][..] } else { &self.before_writes };
         let written = earlier.iter().fold(last.offsets.leo, |leo, it| leo.min(it.offsets.leo));
-        // A power loss can also destroy the last step's records after they were acknowledged.
-        let held = if ending == Ending::PowerLoss { last.offsets.leo } else { written };
+        // A power loss or a rollback can take the last step's records after they were acknowledged.
+        let may_undo_writes = ending == Ending::PowerLoss || self.is_altered;
+        let held = if may_undo_writes { last.offsets.leo } else { written };
         let recover = |log: &Log| {
             let Offsets { leo, flushed, .. } = log.offsets;
             let flushed = flushed.min(last.offsets.flushed);

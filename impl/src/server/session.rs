@@ -118,7 +118,9 @@ pub async fn keep(shared: Arc<Shared>, epoch: BrokerEpoch) -> Result<(), ServerE
         let is_due = is_fenced || last.is_none_or(|it| since(it.0) >= interval || it.1 != leader);
         let beat = if is_due { Some(shared.quorum.heartbeat(interval).await) } else { None };
         if beat == Some(Ok(())) {
-            if leader == Some(broker.0 as u64) && last.is_none_or(|it| it.1 != leader) {
+            // The heartbeat may have waited for an election, and have gone to a successor.
+            let leads = leader == Some(broker.0 as u64) && shared.quorum.leader() == leader;
+            if leads && last.is_none_or(|it| it.1 != leader) {
                 shared.info("active-controller", json!({}), "is the active controller");
             }
             last = Some((shared.host.now(), leader));

@@ -161,6 +161,8 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
     let mut has_majority_since = None;
     loop {
         let has_listened = began.elapsed() >= LISTENING;
+        // Asking a machine that is off takes until a timeout, which counts as waiting for it.
+        let asked_at = Instant::now();
         round.extend(voter).await;
         if admission.is_complete() || admission.most().is_some() {
             return None;
@@ -168,7 +170,7 @@ async fn ask_all(voter: &Arc<Voter>) -> Option<Position> {
         if let Some(silence) = round.silence(voter) {
             admission.wait_for(await_voters(voter, &silence));
             if admission.is_unverified() && round.is_majority(&round.undoubted()) {
-                let waited = has_majority_since.get_or_insert_with(Instant::now).elapsed();
+                let waited = has_majority_since.get_or_insert(asked_at).elapsed();
                 let most = if voter.is_strict() {
                     majority::ask(voter, &round, began.elapsed()).await
                 } else {

@@ -103,6 +103,8 @@ rows! {
         }";
     "forgotten-epoch-start" "controller/starts.rs"
         "starts.begun < self.unclean_epoch()" => "$was && !$on";
+    "forgotten-epoch-start" "controller/starts.rs"
+        "forks && horizon.is_some()" => "$was && !$on";
     "forgotten-epoch-start" "controller/election.rs"
         "self.horizon().is_some() && is_older" => "$was && !$on";
 

@@ -351,14 +351,9 @@ pub async fn move_voters(cluster: &Cluster, clients: &Clients) {
     };
     cluster.while_down(&all, Stop::ShutDown, change_port).await;
 
-    // Any change of the members logs the new addresses, so that the next move has more to remember.
-    let is_quiet = || {
-        let state = cluster.state();
-        state.observer.is_none() && !state.has_lost_majority
-    };
-    let heals_at = cluster.state().heals_at;
-    while cluster.host.now() < heals_at && is_quiet() && !clients.set_voter(1, true).await {
-        cluster.host.sleep(TICK * 4).await;
+    // A change of the voters logs the new addresses, so that the next move has more to remember.
+    if cluster.host.now() < cluster.state().heals_at {
+        change_voters(cluster, clients, 1, Duration::ZERO).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The part of the core set that has the rules of `klog serve`.
 //!
 //! Those rules matter only after many failures, where no search reaches every step. So seeded walks
-//! go on from the paths that have shown a new [case](super::cases), and a few short paths are then
+//! go on from the paths that have shown a new case (`cases.rs`), and a few short paths are then
 //! chosen that have every case which was seen.
 
 use std::collections::{BTreeMap, BTreeSet};

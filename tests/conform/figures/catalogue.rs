@@ -398,12 +398,32 @@ pub const FIGURES: &[Figure] = &[
                    stalls.** The runs have {/0/total/kills} kills, \
                    {/0/total/power_losses} power losses and {/0/total/records_acknowledged} \
                    records that were acknowledged with acks=all.\n\n\
-                   - In {/0/runs_with_one_copy} runs some record was down to one copy, and in \
-                   {/0/runs_with_no_copy} one counted as having none.\n\
-                   - In {/0/runs_with_forced_election} the operator had to force an election. In \
-                   {/0/runs_with_records_given_up} of them that gave up records that had a copy.\n\
-                   - In {/0/runs_with_lost_majority} most voters lost the metadata. The model \
-                   does not judge those runs, but the clients do.",
+                   In {/0/runs_with_one_copy} runs some record was down to one copy, and in \
+                   {/0/runs_with_forced_election} the operator had to force an election.\n\n\
+                   | excuse | runs |\n\
+                   | --- | --: |\n\
+                   | a record counts as having no copy | {/0/runs_with_no_copy} |\n\
+                   | a reassignment dropped the last good copy of a batch \
+                   | {/0/runs_with_batches_at_risk} |\n\
+                   | a record came after a batch without a good copy \
+                   | {/0/runs_with_records_after_a_destroyed_batch} |\n\
+                   | a forced election gave up records that had a copy \
+                   | {/0/runs_with_records_given_up} |\n\n\
+                   | smaller allowance | runs |\n\
+                   | --- | --: |\n\
+                   | deleted records reappeared | {/0/runs_with_lowered_log_start} |\n\
+                   | a leader lacked only deleted records | {/0/runs_with_lowered_log_end} |\n\
+                   | a failure finished an allowed deletion \
+                   | {/0/runs_with_finished_deletion} |\n\
+                   | a leader claimed records that no disk had | {/0/runs_with_claimed_tail} |\n\
+                   | logs that may be outdated waited for the operator \
+                   | {/0/runs_with_outdated_logs} |\n\
+                   | an altered log had the gaps of another compacted log \
+                   | {/0/runs_with_inherited_compaction} |\n\
+                   | an altered log regained its first records \
+                   | {/0/runs_with_regained_front} |\n\
+                   | most voters lost the metadata, so the model did not judge the run \
+                   | {/0/runs_with_lost_majority} |",
         total: "In {/0/runs_with_records_given_up} runs a forced election gave up records that \
                 had a copy.",
         ..COUNT

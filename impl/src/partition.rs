@@ -217,7 +217,7 @@ impl<D: Disk> Partition<D> {
         if !self.log.defers_flushes() {
             let entries = self.producers.snapshot(to);
             if !entries.is_empty() {
-                self.log.store_snapshot(to, &entries)?;
+                return self.log.advance_start_with_snapshot(to, &entries);
             }
         }
         self.log.advance_start(to)

@@ -1,8 +1,40 @@
 //! The real code recovers from a crash at any point of any stored trace.
 
 use klog_harness::crash_points::{CrashPointCounts, check};
+use klog_protocol::Protocol;
+use klog_search::system::System;
+use klog_terms::bounds::Bounds;
+use klog_terms::{Acks, Action, Connection};
 
+use crate::reassignment::replayed;
 use crate::support::{committed, is_conform};
+
+/// The second deletion replaces the producer snapshot. A power loss can then leave a log that ends
+/// before the new snapshot, so the former one must still be there.
+#[test]
+fn a_crash_during_a_deletion_keeps_the_producer_state_of_an_earlier_one() {
+    let bounds = Bounds {
+        records: 2,
+        acks: vec![Acks::All],
+        sends: 1,
+        lag_checks: 1,
+        deletions: 2,
+        ..Bounds::NOTHING
+    };
+    let path = [
+        Action::LagCheck { broker: 1 },
+        Action::DeliverAlterPartition { from: 1, connection: Connection::Open },
+        Action::ApplyMetadata { broker: 1, records: 1 },
+        Action::Send { broker: 1, value: 1 },
+        Action::Verdict { broker: 1 },
+        Action::DeleteRecords { broker: 1, to: 1 },
+        Action::Produce { broker: 1, acks: Acks::All },
+        Action::Verdict { broker: 1 },
+        Action::DeleteRecords { broker: 1, to: 2 },
+    ];
+    let trace = replayed(&System::new(Protocol::plain(), bounds), &path);
+    check(&trace).unwrap_or_else(|error| panic!("{error}"));
+}
 
 #[test]
 #[ignore = "slow"]

@@ -13,7 +13,14 @@ use super::broker::Process;
 use super::{AdapterError, Cluster, PARTITION, Storage, TOPIC, observe};
 
 impl<D: Storage> Cluster<D> {
+    /// Backs up the disk of a running broker. As in the model, the backup first flushes the disk.
     pub(super) fn take_snapshot(&mut self, id: Id) -> Result<(), AdapterError> {
+        let disk = self.node(id)?.disk_mut();
+        for name in disk.list()? {
+            disk.sync_file(&name)?;
+        }
+        disk.sync_dir()?;
+
         let files = self.running(id)?.log().disk().in_memory()?;
         let shown = Snapshot::of(&self.observe(id)?);
         self.broker(id).flushed = shown.log.len() as u8;

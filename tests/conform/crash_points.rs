@@ -20,7 +20,7 @@ use klog_search::system::scope::Scope;
 use klog_search::system::state::{State, StateExt as _};
 use klog_terms::action::Node as Id;
 use klog_terms::bounds::{Bounds, Flush};
-use klog_terms::{Action, BrokerView, EpochStart, ProcessState, Trace};
+use klog_terms::{Action, BrokerView, ProcessState, Trace};
 
 /// The numbers of crash points and recoveries that [`check`] tested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,20 +82,22 @@ impl fmt::Display for CrashPointError {
 pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
     let scope = Scope::from(trace).rebounded(with_one_more_crash(&trace.header.bounds));
     let system = System::new(Protocol::klog_for(trace), scope);
-    let at = |step| move |error| CrashPointError::Fault(step, error);
-    let cluster = Cluster::for_trace(trace).map_err(at(0))?;
+    let cluster = Cluster::for_trace(trace).map_err(|error| CrashPointError::Fault(0, error))?;
     let mut run =
         Run { system: &system, cluster, flushed: Vec::new(), counts: CrashPointCounts::default() };
+
     let mut before = system.initial();
     run.check_step(0, &before, &before)?;
     for step in &trace.steps {
-        let after = system.step(&before, step.action).row;
-        run.cluster.apply(step, IdleSource::AsTold).map_err(at(step.step))?;
-        run.cluster.discard(&step.discarded).map_err(at(step.step))?;
+        let failed_replay = |error| CrashPointError::Fault(step.step, error);
+        run.cluster.apply(step, IdleSource::AsTold).map_err(failed_replay)?;
+        run.cluster.discard(&step.discarded).map_err(failed_replay)?;
         if let Action::AlterDisk { broker, .. } | Action::RollBack { broker, .. } = step.action {
             // The broker is down, so these writes are not its own and it cannot crash in them.
             run.cluster.take_snapshots(broker);
         }
+
+        let after = system.step(&before, step.action).row;
         run.check_step(step.step, &before, &after)?;
         before = after;
     }
@@ -104,21 +106,26 @@ pub fn check(trace: &Trace) -> Result<CrashPointCounts, CrashPointError> {
 
 /// Allows one more crash, and one more power loss that may lose any suffix of a log.
 fn with_one_more_crash(bounds: &Bounds) -> Bounds {
-    let [crashes, power_losses] = [bounds.crashes, bounds.power_losses].map(|n| n + 1);
-    Bounds { crashes, power_losses, flush: Flush::Any, ..bounds.clone() }
+    Bounds {
+        crashes: bounds.crashes + 1,
+        power_losses: bounds.power_losses + 1,
+        flush: Flush::Any,
+        ..bounds.clone()
+    }
 }
 
 /// A check in progress.
 struct Run<'s> {
     system: &'s System,
     cluster: Cluster<SnapshotDisk>,
-    /// Each broker's flushed offset before the current step.
+    /// Each broker's flushed offset before the current step, or `None` if it was down.
     flushed: Vec<Option<u64>>,
     counts: CrashPointCounts,
 }
 
 impl Run<'_> {
-    /// Crashes every broker at every crash point of this step.
+    /// Crashes every broker at every crash point of the step that the cluster has just taken.
+    /// `before` and `after` are the model's states around that step.
     fn check_step<'a>(
         &mut self,
         step: usize,
@@ -127,28 +134,25 @@ impl Run<'_> {
     ) -> Result<(), CrashPointError> {
         let brokers = 1..=self.system.bounds.brokers;
         for broker in brokers.clone() {
-            let snapshots = self.cluster.take_snapshots(broker);
-            if step > 0 && snapshots.len() < 2 {
+            // The first crash point is the disk as the previous step left it.
+            let crash_points = self.cluster.take_snapshots(broker);
+            let has_written = crash_points.len() > 1;
+            if step > 0 && !has_written {
                 continue;
             }
+
+            let old = before.broker(broker);
+            let new = after.broker(broker);
             let mut allowed = crash_states(self.system, before, broker);
+            allowed.extend(interrupted_truncations(&allowed, old, new));
+            allowed.extend(interrupted_appends(old, new));
             allowed.extend(crash_states(self.system, after, broker));
-            allowed.extend(partial_appends(before.broker(broker), after.broker(broker)));
+
             let flushed = self.flushed.get(usize::from(broker) - 1).copied().flatten();
-            let oracle = RecoveryOracle { broker, before, after, allowed, flushed };
-            let bad = |(at, end, nested, what)| {
-                let moment = (at + 1, snapshots.len());
-                CrashPointError::Wrong(Box::new(BadRecovery {
-                    step,
-                    broker,
-                    moment,
-                    end,
-                    nested,
-                    what,
-                }))
-            };
-            oracle.check_all(&snapshots, &mut self.counts).map_err(bad)?;
+            let oracle = RecoveryOracle { step, broker, before: old, after: new, allowed, flushed };
+            oracle.check_all(&crash_points, &mut self.counts).map_err(CrashPointError::Wrong)?;
         }
+
         self.flushed = brokers.map(|broker| self.cluster.flushed(broker)).collect();
         Ok(())
     }
@@ -170,18 +174,42 @@ fn durable_state(view: &BrokerView) -> DurableState {
 }
 
 /// Returns the broker's durable state after each crash or power loss that the model allows here.
-fn crash_states(system: &System, row: &State<'_>, broker: Id) -> Vec<DurableState> {
+fn crash_states(system: &System, state: &State<'_>, broker: Id) -> Vec<DurableState> {
     let mut actions = Vec::new();
-    system.enabled(row, &mut actions);
-    let kills = |action: &Action| match *action {
-        Action::Crash { broker: dies } | Action::PowerLoss { broker: dies, .. } => dies == broker,
-        _ => false,
-    };
-    let crashes = actions.into_iter().filter(kills);
-    let mut states: Vec<_> =
-        crashes.map(|crash| durable_state(system.step(row, crash).row.broker(broker))).collect();
-    if row.broker(broker).life != ProcessState::Up {
-        states.push(durable_state(row.broker(broker)));
+    system.enabled(state, &mut actions);
+
+    let mut durable = Vec::new();
+    for action in actions {
+        if let Action::Crash { broker: victim } | Action::PowerLoss { broker: victim, .. } = action
+            && victim == broker
+        {
+            durable.push(durable_state(system.step(state, action).row.broker(broker)));
+        }
+    }
+
+    // A broker that is down cannot crash, so its disk may also be found as it is.
+    if state.broker(broker).life != ProcessState::Up {
+        durable.push(durable_state(state.broker(broker)));
+    }
+    durable
+}
+
+/// Returns the states in which a truncation has lowered the checkpointed HW, but has not yet cut
+/// the log (rule D8). The model does both atomically, but the implementation can crash in between.
+/// `uncut` is what a crash can leave before the truncation.
+fn interrupted_truncations(
+    uncut: &[DurableState],
+    before: &BrokerView,
+    after: &BrokerView,
+) -> Vec<DurableState> {
+    let is_truncated = after.log.len() < before.log.len();
+    if !is_truncated || after.hw_checkpoint >= before.hw_checkpoint {
+        return Vec::new();
+    }
+
+    let mut states = uncut.to_vec();
+    for state in &mut states {
+        state.hw_checkpoint = state.hw_checkpoint.min(after.hw_checkpoint);
     }
     states
 }
@@ -189,63 +217,83 @@ fn crash_states(system: &System, row: &State<'_>, broker: Id) -> Vec<DurableStat
 /// Returns the states in which a follower has appended some or all of the fetched records, but has
 /// not yet advanced its log start (rule Q4). The model does both atomically, but the implementation
 /// can crash in between.
-fn partial_appends(before: &BrokerView, after: &BrokerView) -> Vec<DurableState> {
-    if after.log_start <= before.log_start || after.log.len() <= before.log.len() {
+fn interrupted_appends(before: &BrokerView, after: &BrokerView) -> Vec<DurableState> {
+    if after.log_start <= before.log_start {
         return Vec::new();
     }
-    let old = before.log.len();
-    let with = |end: usize| {
-        let log = [&before.log, &after.log[old..end]].concat();
-        let new = after.epochs.iter().filter(|e| (old..end).contains(&usize::from(e.offset)));
-        let is_new = |e: &&EpochStart| before.epochs.iter().all(|old| old.epoch != e.epoch);
-        let epochs = before.epochs.iter().chain(new.filter(is_new)).copied().collect();
-        let mut partial = durable_state(before);
-        (partial.log, partial.epochs) = (log, epochs);
-        partial
-    };
-    (old + 1..=after.log.len()).map(with).collect()
+
+    let mut states = Vec::new();
+    let mut state = durable_state(before);
+    for offset in before.log.len()..after.log.len() {
+        state.log.push(after.log[offset]);
+        for entry in &after.epochs {
+            let is_new = before.epochs.iter().all(|known| known.epoch != entry.epoch);
+            if is_new && usize::from(entry.offset) == offset {
+                state.epochs.push(*entry);
+            }
+        }
+        states.push(state.clone());
+    }
+    states
 }
 
 /// What a recovery may yield for one broker and step.
-struct RecoveryOracle<'j, 'a> {
+struct RecoveryOracle<'a> {
+    step: usize,
     broker: Id,
-    before: &'j State<'a>,
-    after: &'j State<'a>,
+    /// The broker in the model, before the step.
+    before: &'a BrokerView,
+    after: &'a BrokerView,
     allowed: Vec<DurableState>,
-    /// The flushed offset before the step.
+    /// The real log's flushed offset before the step, or `None` if the broker was down.
     flushed: Option<u64>,
 }
 
-impl RecoveryOracle<'_, '_> {
-    /// Checks every kind of crash on every snapshot, and again during each recovery.
+impl RecoveryOracle<'_> {
+    /// Checks every kind of crash at every crash point, and again during each recovery.
     fn check_all(
         &self,
-        snapshots: &[MemDisk],
+        crash_points: &[MemDisk],
         counts: &mut CrashPointCounts,
-    ) -> Result<(), (usize, CrashKind, bool, String)> {
+    ) -> Result<(), Box<BadRecovery>> {
+        // Many crashes leave the same disk. A process crash must keep more records than a power
+        // loss, so a disk is checked once for each of the two.
         let mut visited = BTreeSet::new();
-        let fingerprint = |crash: CrashKind, disk: &MemDisk| {
+        let mut is_new = |crash: CrashKind, disk: &MemDisk| {
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
-            hasher.hash_one((crash == CrashKind::Process, disk))
+            visited.insert(hasher.hash_one((crash == CrashKind::Process, disk)))
         };
-        counts.moments += snapshots.len() as u64;
-        for (at, snapshot) in snapshots.iter().enumerate() {
+
+        counts.moments += crash_points.len() as u64;
+        for (number, crash_point) in (1..).zip(crash_points) {
+            let bad_recovery = |end, what| BadRecovery {
+                step: self.step,
+                broker: self.broker,
+                moment: (number, crash_points.len()),
+                end,
+                nested: false,
+                what,
+            };
             for crash in CrashKind::ALL {
-                let disk = crash.apply(snapshot);
-                if !visited.insert(fingerprint(crash, &disk)) {
+                let disk = crash.apply(crash_point);
+                if !is_new(crash, &disk) {
                     continue;
                 }
                 counts.recoveries += 1;
                 let recovery =
-                    self.check_recovery(crash, disk).map_err(|what| (at, crash, false, what))?;
-                for nested in &recovery.moments {
-                    for crash in CrashKind::ALL {
-                        let disk = crash.apply(nested);
-                        if visited.insert(fingerprint(crash, &disk)) {
-                            counts.recoveries += 1;
-                            counts.nested += 1;
-                            self.check_recovery(crash, disk)
-                                .map_err(|what| (at, crash, true, what))?;
+                    self.check_recovery(crash, disk).map_err(|what| bad_recovery(crash, what))?;
+
+                for during_recovery in &recovery.moments {
+                    for second_crash in CrashKind::ALL {
+                        let disk = second_crash.apply(during_recovery);
+                        if !is_new(second_crash, &disk) {
+                            continue;
+                        }
+                        counts.recoveries += 1;
+                        counts.nested += 1;
+                        if let Err(what) = self.check_recovery(second_crash, disk) {
+                            let bad = bad_recovery(second_crash, what);
+                            return Err(Box::new(BadRecovery { nested: true, ..bad }));
                         }
                     }
                 }
@@ -257,24 +305,28 @@ impl RecoveryOracle<'_, '_> {
     fn check_recovery(&self, crash: CrashKind, disk: MemDisk) -> Result<Recovery, String> {
         let recovery =
             recover(disk, self.broker).map_err(|error| format!("recovery fails: {error}"))?;
-        let log = &recovery.view.log;
         if !self.allowed.contains(&durable_state(&recovery.view)) {
             return Err(format!("no crash in the model leaves {:?}", recovery.view));
         }
-        let (old, new) =
-            (&self.before.broker(self.broker).log, &self.after.broker(self.broker).log);
-        let kept = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-        let required = match (crash, self.flushed) {
-            (CrashKind::Process, _) => kept,
-            (CrashKind::Power(..), Some(flushed)) => kept.min(flushed as usize),
-            (CrashKind::Power(..), None) => 0,
-        };
+
+        let log = &recovery.view.log;
+        let required = self.records_that_must_survive(crash);
         if log.len() < required {
             return Err(format!("{} records survive, but at least {required} must", log.len()));
         }
-        if recovery.clean && log != new {
+        if recovery.clean && *log != self.after.log {
             return Err(format!("the shutdown is marked clean, but the log is {log:?}"));
         }
         Ok(recovery)
+    }
+
+    fn records_that_must_survive(&self, crash: CrashKind) -> usize {
+        let pairs = self.before.log.iter().zip(&self.after.log);
+        let unchanged = pairs.take_while(|(old, new)| old == new).count();
+        match (crash, self.flushed) {
+            (CrashKind::Process, _) => unchanged,
+            (CrashKind::Power(..), Some(flushed)) => unchanged.min(flushed as usize),
+            (CrashKind::Power(..), None) => 0,
+        }
     }
 }

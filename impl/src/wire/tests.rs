@@ -2,12 +2,9 @@
 
 pub mod every;
 mod hostile;
-mod oracle;
 mod released;
 mod samples;
 mod versions;
-
-use proptest::prelude::*;
 
 use super::*;
 use crate::types::{BrokerEpoch, BrokerId, ErrorCode, Offset};
@@ -27,119 +24,6 @@ fn response_frame<'a, M: ResponseCodec<'a>>(message: &M) -> Vec<u8> {
     encode_response(&mut frame, ID, message);
     frame
 }
-
-/// Asserts that klog and the oracle encode a message to the same bytes, and that each decodes the
-/// other's output. Unknown tagged fields in every struct must not change the decoded message.
-macro_rules! agree {
-    ($name:ident, $sample:path, $frame:ident, $read:expr, $oracle:ident) => {
-        proptest! {
-            #[test]
-            fn $name(ours in $sample()) {
-                let frame = $frame(&ours);
-                let theirs = oracle::$oracle(&ours, oracle::Tags::None);
-                prop_assert_eq!(&frame, &theirs.frame);
-                theirs.assert_reads(&frame);
-                prop_assert_eq!($read(&frame), Ok(ours.clone()));
-                let tagged = oracle::$oracle(&ours, oracle::Tags::Unknown).frame;
-                prop_assert_ne!(&tagged, &frame);
-                prop_assert_eq!($read(&tagged), Ok(ours.clone()));
-            }
-        }
-    };
-}
-
-macro_rules! read_request {
-    ($api:ident) => {
-        |frame| match RequestBody::decode(frame)? {
-            (Header { api: ApiId::$api, correlation_id: ID, client_id: CLIENT, .. }, request) => {
-                let RequestBody::$api(request) = request else { panic!("{request:?}") };
-                Ok::<_, DecodeError>(request)
-            }
-            (header, _) => panic!("{header:?}"),
-        }
-    };
-}
-
-macro_rules! read_response {
-    ($message:ident) => {
-        |frame| {
-            let response = decode_response(frame)?;
-            assert_eq!(response.correlation_id, ID);
-            response.body::<$message>()
-        }
-    };
-}
-
-agree!(
-    fetch_requests_agree,
-    samples::fetch_request,
-    request_frame,
-    read_request!(Fetch),
-    fetch_request
-);
-agree!(
-    fetch_responses_agree,
-    samples::fetch_response,
-    response_frame,
-    read_response!(FetchResponse),
-    fetch_response
-);
-agree!(
-    produce_requests_agree,
-    samples::produce_request,
-    request_frame,
-    read_request!(Produce),
-    produce_request
-);
-agree!(
-    produce_responses_agree,
-    samples::produce_response,
-    response_frame,
-    read_response!(ProduceResponse),
-    produce_response
-);
-agree!(
-    list_offsets_requests_agree,
-    samples::list_offsets_request,
-    request_frame,
-    read_request!(ListOffsets),
-    list_offsets_request
-);
-agree!(
-    list_offsets_responses_agree,
-    samples::list_offsets_response,
-    response_frame,
-    read_response!(ListOffsetsResponse),
-    list_offsets_response
-);
-agree!(
-    epoch_end_requests_agree,
-    samples::epoch_end_request,
-    request_frame,
-    read_request!(OffsetForLeaderEpoch),
-    epoch_end_request
-);
-agree!(
-    epoch_end_responses_agree,
-    samples::epoch_end_response,
-    response_frame,
-    read_response!(OffsetForLeaderEpochResponse),
-    epoch_end_response
-);
-agree!(
-    alter_partition_requests_agree,
-    samples::alter_partition_request,
-    request_frame,
-    read_request!(AlterPartition),
-    alter_partition_request
-);
-agree!(
-    alter_partition_responses_agree,
-    samples::alter_partition_response,
-    response_frame,
-    read_response!(AlterPartitionResponse),
-    alter_partition_response
-);
 
 fn check<'a, T: Codec<'a>>(smallest: &T) {
     let mut out = Vec::new();

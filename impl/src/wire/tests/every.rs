@@ -1,30 +1,76 @@
-//! Compares every message in every version with the oracle. The bytes must be equal, and each value
-//! must be in the field of the same name. The samples are derived from the message descriptions, so
-//! no message is left out.
+//! Compares every message in every version with the oracle, which is the crate `kafka-protocol`.
+//! The bytes must be equal, and each value must be in the field of the same name. The samples are
+//! derived from the message descriptions, so no message is left out.
 
 use std::collections::BTreeSet;
 use std::convert::identity;
 use std::fmt::Debug;
+use std::sync::LazyLock;
 
 use kafka_protocol::messages as kp;
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
+use proptest::prelude::Rng as _;
+use proptest::test_runner::{RngAlgorithm, TestRng};
 
 use super::hostile::{self, Decode};
-use super::{CLIENT, ID};
+use super::{CLIENT, ID, LATEST};
 use crate::types::{BrokerEpoch, BrokerId, Epoch, ErrorCode, Offset, PartitionEpoch};
 use crate::wire::*;
 
-/// A counter that gives each field of a sample a different value.
-pub struct Source {
-    count: u16,
-    /// Whether every nullable field is null.
-    is_sparse: bool,
+/// Where the values of a sample come from.
+pub enum Source {
+    /// A counter gives each field a different small value. If the sample is sparse, every nullable
+    /// field is null.
+    Counter { count: u16, is_sparse: bool },
+    /// Values, lengths and nulls are random.
+    Random(Box<TestRng>),
 }
 
 impl Source {
-    fn next(&mut self) -> u16 {
-        self.count += 1;
-        self.count
+    fn random(seed: u8) -> Self {
+        Self::Random(Box::new(TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32])))
+    }
+
+    /// Returns 64 bits, of which a narrower field takes the lowest.
+    fn bits(&mut self) -> u64 {
+        match self {
+            Self::Counter { count, .. } => {
+                *count += 1;
+                u64::from(*count)
+            }
+            Self::Random(random) => random.next_u64(),
+        }
+    }
+
+    fn is_null(&mut self) -> bool {
+        match self {
+            Self::Counter { is_sparse, .. } => *is_sparse,
+            Self::Random(random) => random.next_u32() % 3 == 0,
+        }
+    }
+
+    fn array_length(&mut self) -> u32 {
+        match self {
+            Self::Counter { .. } => 2,
+            Self::Random(random) => random.next_u32() % 3,
+        }
+    }
+
+    /// The varint of a random text's length takes one, two or three bytes.
+    fn text(&mut self) -> &'static str {
+        const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
+        static LONG: LazyLock<String> = LazyLock::new(|| "klog-жß".repeat(2000));
+
+        let number = self.bits() as usize;
+        if matches!(self, Self::Counter { .. }) {
+            return &LETTERS[number % 23..][..=number % 4];
+        }
+        let least = match self.bits() % 20 {
+            0 => 16_380,
+            1..5 => 124,
+            _ => 0,
+        };
+        &LONG[..LONG.floor_char_boundary(least + number % 8)]
     }
 }
 
@@ -34,15 +80,21 @@ pub type Leaves = BTreeSet<(String, String)>;
 /// A field type for which sample values can be generated. `structs!` implements this trait for each
 /// struct.
 pub trait Sample {
+    /// Whether Kafka writes -1 in place of a missing value.
+    const IS_NULL_AT_MINUS_ONE: bool = false;
+
     fn sample(source: &mut Source) -> Self;
     fn leaves(&self, _field: &str, _leaves: &mut Leaves) {}
 }
 
 macro_rules! leaves {
-    ($($ty:ty: $make:expr $(, $show:expr)?;)*) => {$(
+    ($($ty:ty: $make:expr $(, $show:expr $(, null $is_null:literal)?)?;)*) => {$(
         impl Sample for $ty {
+            $($(const IS_NULL_AT_MINUS_ONE: bool = $is_null;)?)?
+
             fn sample(source: &mut Source) -> Self {
-                $make(source.next())
+                let make: fn(&mut Source) -> Self = $make;
+                make(source)
             }
 
             $(fn leaves(&self, field: &str, leaves: &mut Leaves) {
@@ -52,45 +104,55 @@ macro_rules! leaves {
     )*};
 }
 
-const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
-
-// Each row makes a sample from the counter, and shows it as the oracle would.
+// Each row makes a sample, and shows it as the oracle would.
 leaves! {
-    bool: |n| n % 2 == 0, identity;
-    i8: |n| (n % 100) as i8 + 10, identity;
-    i16: |n| n as i16, identity;
-    u16: identity, identity;
-    i32: i32::from, identity;
-    i64: i64::from, identity;
-    Offset: |n| Offset(u64::from(n)), |Offset(n)| n;
-    Epoch: |n| Epoch(i32::from(n)), |Epoch(n)| n;
-    BrokerId: |n| BrokerId(i32::from(n)), |BrokerId(n)| n;
-    BrokerEpoch: |n| BrokerEpoch(i64::from(n)), |BrokerEpoch(n)| n;
-    PartitionEpoch: |n| PartitionEpoch(i32::from(n)), |PartitionEpoch(n)| n;
-    ErrorCode: |n| ErrorCode::from_code(n as i16 % 100 + 1).unwrap(), ErrorCode::code;
+    bool: |source| source.bits() % 2 == 0, identity;
+    i8: |source| (source.bits() % 100) as i8 + 10, identity;
+    i16: |source| source.bits() as i16, identity;
+    u16: |source| source.bits() as u16, identity;
+    i32: |source| source.bits() as i32, identity;
+    i64: |source| source.bits() as i64 & i64::MAX, identity;
+    Offset: |source| Offset(i64::sample(source) as u64), |Offset(n)| n, null true;
+    Epoch: |source| Epoch(i32::sample(source) & i32::MAX), |Epoch(n)| n, null true;
+    BrokerId: |source| BrokerId(i32::sample(source) & i32::MAX), |BrokerId(n)| n, null true;
+    BrokerEpoch: |source| BrokerEpoch(i64::sample(source)), |BrokerEpoch(n)| n, null true;
+    PartitionEpoch: |source| PartitionEpoch(i32::sample(source) & i32::MAX), |PartitionEpoch(n)| n;
+    ErrorCode: |source| Self::from_code((source.bits() % 100) as i16 + 1).unwrap(), Self::code;
     IsolationLevel: |_| Self::ReadCommitted, |level| level as i8;
     LeaderRecoveryState: |_| Self::Recovering, |state| state as i8;
-    &str: |n| &LETTERS[usize::from(n % 23)..][..usize::from(1 + n % 4)], identity;
-    &[u8]: |_| b"records";
-    TopicId: |n| TopicId([n as u8; 16]);
-    EpochEnd: |n| EpochEnd { epoch: Epoch(i32::from(n)), end_offset: Offset(9) };
+    &str: Source::text, identity;
+    &[u8]: |source| source.text().as_bytes();
+    TopicId: |source| TopicId(u128::from(source.bits()).to_be_bytes());
+}
+
+impl Sample for EpochEnd {
+    fn sample(source: &mut Source) -> Self {
+        Self { epoch: Epoch::sample(source), end_offset: Offset::sample(source) }
+    }
+
+    /// Kafka's name for the epoch depends on the message.
+    fn leaves(&self, _field: &str, leaves: &mut Leaves) {
+        self.end_offset.leaves("end_offset", leaves);
+    }
 }
 
 impl<T: Sample> Sample for Option<T> {
     fn sample(source: &mut Source) -> Self {
-        (!source.is_sparse).then(|| T::sample(source))
+        if source.is_null() { None } else { Some(T::sample(source)) }
     }
 
     fn leaves(&self, field: &str, leaves: &mut Leaves) {
-        if let Some(value) = self {
-            value.leaves(field, leaves);
+        match self {
+            Some(value) => value.leaves(field, leaves),
+            None if T::IS_NULL_AT_MINUS_ONE => (-1).leaves(field, leaves),
+            None => {}
         }
     }
 }
 
 impl<T: Sample> Sample for Vec<T> {
     fn sample(source: &mut Source) -> Self {
-        vec![T::sample(source), T::sample(source)]
+        (0..source.array_length()).map(|_| T::sample(source)).collect()
     }
 
     fn leaves(&self, field: &str, leaves: &mut Leaves) {
@@ -110,10 +172,10 @@ fn common_leaves(one: &impl Sample, other: &impl Sample) -> Leaves {
 
 /// Extracts the leaves from the oracle's `Debug` output. A line without a field name belongs to the
 /// field before it.
-fn oracle_leaves(message: &dyn Debug) -> Leaves {
+fn oracle_leaves(shown: &str) -> Leaves {
     let mut leaves = Leaves::new();
     let mut field = "";
-    for line in format!("{message:#?}").lines().map(str::trim) {
+    for line in shown.lines().map(str::trim) {
         let value;
         (field, value) = line.split_once(": ").unwrap_or((field, line));
         leaves.insert((field.to_owned(), value.trim_end_matches(',').to_owned()));
@@ -121,25 +183,21 @@ fn oracle_leaves(message: &dyn Debug) -> Leaves {
     leaves
 }
 
-/// Decodes a frame with the oracle, and asserts that the oracle encodes it back to the same bytes.
-fn by_oracle<H, M>(frame: &[u8], version: i16) -> Option<Leaves>
+/// Decodes a frame with the oracle, and returns its `Debug` output. The result is `None` unless the
+/// oracle encodes that message back to the same bytes.
+fn by_oracle<H, M>(frame: &[u8], version: i16) -> Option<String>
 where
-    H: Encodable + Decodable,
-    M: Encodable + Decodable + HeaderVersion + Message + Debug,
+    H: Encodable + Decodable + Debug,
+    M: Encodable + Decodable + HeaderVersion + Debug,
 {
-    if version > M::VERSIONS.max {
-        return None;
-    }
-
     let mut bytes = &frame[4..];
-    let header = H::decode(&mut bytes, M::header_version(version)).unwrap();
-    let message = M::decode(&mut bytes, version).unwrap();
+    let header = H::decode(&mut bytes, M::header_version(version)).ok()?;
+    let message = M::decode(&mut bytes, version).ok()?;
 
     let mut again = Vec::new();
-    header.encode(&mut again, M::header_version(version)).unwrap();
-    message.encode(&mut again, version).unwrap();
-    assert_eq!(again, frame[4..], "version {version} of {message:?}");
-    Some(oracle_leaves(&message))
+    header.encode(&mut again, M::header_version(version)).ok()?;
+    message.encode(&mut again, version).ok()?;
+    (again == frame[4..]).then(|| format!("{header:?}\n{message:#?}"))
 }
 
 /// One sample in one version.
@@ -150,51 +208,76 @@ pub struct Case {
     pub decode: Decode,
     /// The sample's values as we decode them, limited to the fields of this version.
     read: Leaves,
-    /// The frame that we get by encoding the decoded message again.
-    again: Vec<u8>,
-    oracle: fn(&[u8], i16) -> Option<Leaves>,
+    /// Decodes a frame of this message with our codec, and encodes the result again.
+    round_trip: fn(&[u8], i16) -> Vec<u8>,
+    oracle: fn(&[u8], i16) -> Option<String>,
+}
+
+impl Case {
+    /// Kafka 4.2 added ListOffsets version 11, with the fields of version 10.
+    fn is_unknown_to_oracle(&self) -> bool {
+        (self.api, self.version) == (ApiId::ListOffsets, 11)
+    }
 }
 
 macro_rules! cases {
     ($(
         $api:ident: $request:ident, $response:ident $(as $kp_request:ident, $kp_response:ident)?;
     )*) => {
-        /// The request and the response of each API in each version.
-        pub fn cases(count: u16, is_sparse: bool) -> Vec<Case> {
+        /// The request and the response of each API in each version. `new_source` gives the values
+        /// for one such pair.
+        fn cases_from(new_source: &dyn Fn() -> Source) -> Vec<Case> {
             let mut cases = Vec::new();
             $(for version in ApiId::$api.versions() {
                 let api = ApiId::$api;
-                let source = &mut Source { count, is_sparse };
+                let source = &mut new_source();
 
                 let sent = $request::sample(source);
                 let mut frame = Vec::new();
-                let mut again = Vec::new();
                 encode_versioned_request(&mut frame, version, ID, CLIENT, &sent);
-                let (_, decoded) = RequestBody::decode(&frame).unwrap();
-                let RequestBody::$api(read) = decoded else { panic!() };
-                encode_versioned_request(&mut again, version, ID, CLIENT, &read);
+                let Ok((_, RequestBody::$api(read))) = RequestBody::decode(&frame) else {
+                    panic!("version {version} of {sent:?}")
+                };
                 let read = common_leaves(&sent, &read);
+                let round_trip = |frame: &[u8], version| {
+                    let (header, request) = RequestBody::decode(frame).unwrap();
+                    let Header { correlation_id: id, client_id, .. } = header;
+                    let RequestBody::$api(request) = request else { panic!("{request:?}") };
+                    let mut out = Vec::new();
+                    encode_versioned_request(&mut out, version, id, client_id, &request);
+                    out
+                };
                 let decode = Decode(hostile::read_request, version);
                 let oracle = by_oracle::<kp::RequestHeader, kp!($($kp_request)? $request)>;
-                cases.push(Case { api, version, frame, decode, read, again, oracle });
+                cases.push(Case { api, version, frame, decode, read, round_trip, oracle });
 
                 let sent = $response::sample(source);
                 let mut frame = Vec::new();
-                let mut again = Vec::new();
                 encode_versioned_response(&mut frame, version, ID, &sent);
                 let (_, read) = decode_versioned_response::<$response>(&frame, version).unwrap();
-                encode_versioned_response(&mut again, version, ID, &read);
                 let read = common_leaves(&sent, &read);
+                let round_trip = |frame: &[u8], version| {
+                    let (id, response) =
+                        decode_versioned_response::<$response>(frame, version).unwrap();
+                    let mut out = Vec::new();
+                    encode_versioned_response(&mut out, version, id, &response);
+                    out
+                };
                 let decode = Decode(
                     |frame, version| hostile::read_response::<$response>(frame, version),
                     version,
                 );
                 let oracle = by_oracle::<kp::ResponseHeader, kp!($($kp_response)? $response)>;
-                cases.push(Case { api, version, frame, decode, read, again, oracle });
+                cases.push(Case { api, version, frame, decode, read, round_trip, oracle });
             })*
             cases
         }
     };
+}
+
+/// Every message in every version, with values that count up from `count`.
+pub fn cases(count: u16, is_sparse: bool) -> Vec<Case> {
+    cases_from(&|| Source::Counter { count, is_sparse })
 }
 
 /// Expands to the oracle's message type for the first of the given names.
@@ -252,31 +335,88 @@ cases! {
 
 #[test]
 fn every_message_agrees_with_the_oracle_in_every_version() {
-    let mut apis = BTreeSet::new();
-    let mut unknown_to_oracle = BTreeSet::new();
-    let mut compared = 0;
-
     // Start the counter at an even and at an odd number, so that each boolean field is tested as
     // both true and false.
-    for case in [cases(100, false), cases(101, false), cases(100, true)].into_iter().flatten() {
+    let counted = [cases(100, false), cases(101, false), cases(100, true)];
+    let random = (0..32).map(|seed| cases_from(&|| Source::random(seed)));
+
+    let mut apis = BTreeSet::new();
+    let mut compared = 0;
+    for case in counted.into_iter().chain(random).flatten() {
         let Case { api, version, .. } = case;
         apis.insert(api);
         let name = if api == ApiId::FetchByName { "Fetch" } else { api.name() };
         assert_eq!(format!("{:?}", kp::ApiKey::try_from(api.key()).unwrap()), name);
-        assert_eq!(case.frame, case.again, "{api:?} {version}");
+        assert_eq!((case.round_trip)(&case.frame, version), case.frame, "{api:?} {version}");
 
-        let Some(theirs) = (case.oracle)(&case.frame, version) else {
-            unknown_to_oracle.insert((api, version));
-            continue;
-        };
-        assert_eq!(&case.read - &theirs, Leaves::new(), "{api:?} {version}: {theirs:?}");
+        let theirs = (case.oracle)(&case.frame, version);
+        assert_eq!(theirs.is_none(), case.is_unknown_to_oracle(), "{api:?} {version}");
+        let Some(theirs) = theirs else { continue };
+        let mut differing = &case.read - &oracle_leaves(&theirs);
+        if version < *api.versions().end() || api == ApiId::FindCoordinator {
+            // For a field that a version lacks, the oracle may have another default than null.
+            // FindCoordinator has lost such a field in its latest version.
+            differing.retain(|(_, value)| value != "-1");
+        }
+        assert_eq!(differing, Leaves::new(), "{api:?} {version}: {theirs}");
         compared += case.read.len();
     }
 
     assert!(apis.iter().eq(ApiId::ALL), "add the missing one to `cases!`");
-    // Kafka 4.2 added ListOffsets version 11, with the fields of version 10.
-    assert_eq!(unknown_to_oracle, BTreeSet::from([(ApiId::ListOffsets, 11)]));
-    assert!(compared > 5000, "{compared}");
+    assert!(compared > 40_000, "{compared}");
+}
+
+/// A flexible struct ends with the number of its tagged fields. So the test tries a tagged field in
+/// place of each zero byte, and the oracle tells which of those places are such numbers.
+#[test]
+fn an_unknown_tagged_field_is_skipped_in_every_struct() {
+    const ONE_FIELD_WITH_TAG_77: &[u8] = b"\x01\x4d\x03new";
+
+    let mut tagged_structs = 0;
+    for case in cases(100, false) {
+        let Case { api, version, ref frame, .. } = case;
+        for position in (4..frame.len()).filter(|position| frame[*position] == 0) {
+            let mut tagged = frame.clone();
+            tagged.splice(position..=position, ONE_FIELD_WITH_TAG_77.iter().copied());
+            hostile::reframe(&mut tagged);
+
+            // Most other places give a malformed frame, for which the oracle may reserve gigabytes.
+            let (result, _) = case.decode.0(&tagged, version);
+            if result.is_err() {
+                continue;
+            }
+            let theirs = (case.oracle)(&tagged, version);
+            if theirs.is_some_and(|shown| shown.contains(r#"77: b"new""#)) {
+                assert_eq!((case.round_trip)(&tagged, version), *frame, "{api:?} {version}");
+                tagged_structs += 1;
+            }
+        }
+    }
+    // A struct in which we rejected the field would be missing here. A new message adds more.
+    assert!(tagged_structs >= 1_148, "{tagged_structs}");
+}
+
+/// The test above does not reach a struct that is itself a tagged field.
+#[test]
+fn an_unknown_tagged_field_is_skipped_beside_and_within_a_known_one() {
+    let unknown = || [(77, b"new"[..].into())].into();
+    let diverging = kp::fetch_response::EpochEndOffset::default()
+        .with_epoch(3)
+        .with_end_offset(9)
+        .with_unknown_tagged_fields(unknown());
+    let leader = kp::fetch_response::LeaderIdAndEpoch::default()
+        .with_leader_epoch(4)
+        .with_unknown_tagged_fields(unknown());
+    let partition = kp::fetch_response::PartitionData::default()
+        .with_diverging_epoch(diverging)
+        .with_current_leader(leader)
+        .with_unknown_tagged_fields(unknown());
+    let mut bytes = Vec::new();
+    partition.encode(&mut bytes, LATEST.number).unwrap();
+
+    let read: FetchedPartition<'_> = Reader::new(&bytes, "test").message("test", LATEST).unwrap();
+    assert_eq!(read.diverging_epoch, Some(EpochEnd { epoch: Epoch(3), end_offset: Offset(9) }));
+    assert_eq!(read.current_leader.leader_epoch, Some(Epoch(4)));
 }
 
 #[test]

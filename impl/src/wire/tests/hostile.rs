@@ -54,7 +54,7 @@ fn frames() -> Vec<(Vec<u8>, Decode)> {
 }
 
 /// Corrects the length prefix of `frame`.
-fn reframe(frame: &mut [u8]) {
+pub fn reframe(frame: &mut [u8]) {
     let length = (frame.len() - 4) as u32;
     frame[..4].copy_from_slice(&length.to_be_bytes());
 }

@@ -38,7 +38,6 @@ mod judge;
 mod kafka;
 mod klog_cli;
 mod layout;
-mod lineage;
 mod log_validation;
 mod losses;
 mod mutated;

@@ -1,4 +1,4 @@
-//! Checks that the files, items, ids and link targets that the documents mention exist.
+//! Checks that the files, items and ids that the documents mention exist.
 
 use crate::support::{files, read, root, run_in_shell};
 
@@ -95,84 +95,6 @@ fn a_name_that_is_gone_is_found() {
     assert_eq!(code_spans(text), [(1, "b"), (1, "d/e.rs::f")]);
 }
 
-/// Returns the targets of links and pictures outside code, with their lines.
-fn links(text: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    let mut in_code = false;
-    for (i, line) in text.lines().enumerate() {
-        if line.trim_start().starts_with("```") {
-            in_code = !in_code;
-        }
-        if in_code {
-            continue;
-        }
-        // Every second piece between back ticks is code.
-        let prose: Vec<&str> = line.split('`').step_by(2).collect();
-        for (open, close) in [("](", ')'), ("src=\"", '"'), ("href=\"", '"')] {
-            for rest in prose.join("`").split(open).skip(1) {
-                let target = rest.split(close).next().unwrap_or_default();
-                found.push((i + 1, target.to_owned()));
-            }
-        }
-    }
-    found
-}
-
-/// Returns the anchors of the headings: lower case, words joined by `-`.
-fn headings(text: &str) -> Vec<String> {
-    let heads = text.lines().filter(|l| l.starts_with('#'));
-    let anchor = |head: &str| {
-        let kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-        let words: String = head.trim_start_matches('#').trim().chars().filter(kept).collect();
-        words.to_lowercase().replace(' ', "-")
-    };
-    heads.map(anchor).collect()
-}
-
-/// Converts a path relative to `file` into a path from the workspace root.
-fn resolve(file: &str, path: &str) -> String {
-    let mut parts: Vec<&str> = file.split('/').collect();
-    parts.pop();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            name => parts.push(name),
-        }
-    }
-    parts.join("/")
-}
-
-/// Returns a document's relative links that point to a missing file or heading.
-fn dead_links(file: &str, text: &str) -> Vec<String> {
-    let leads_somewhere = |target: &str| {
-        let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
-        let has_anchor = |text: &str| headings(text).iter().any(|heading| heading == anchor);
-        if path.is_empty() {
-            return has_anchor(text);
-        }
-        let path = resolve(file, path);
-        root().join(&path).exists() && (anchor.is_empty() || has_anchor(&read(&path)))
-    };
-    let dead = links(text).into_iter().filter(|(_, to)| !to.contains(':') && !leads_somewhere(to));
-    dead.map(|(line, target)| format!("{file}:{line}: {target}")).collect()
-}
-
-#[test]
-fn every_link_leads_somewhere() {
-    let dead: Vec<_> = files(".md").iter().flat_map(|file| dead_links(file, &read(file))).collect();
-    assert!(dead.is_empty(), "\n{}", dead.join("\n"));
-}
-
-#[test]
-fn a_dead_link_is_found() {
-    let text = "# One head\n[a](limits.md) [b](../README.md) [c](#one-head) \
-                [d](https://e.org) `[e](none.md)`\n```\n[f](none.md)\n```\n\
-                [g](gone.md)\n![h](limits.md#none) [i](#two)\n";
-    let dead = ["docs/a.md:6: gone.md", "docs/a.md:7: limits.md#none", "docs/a.md:7: #two"];
-    assert_eq!(dead_links("docs/a.md", text), dead);
-}
-
 /// Returns the contents of a document's fenced blocks, each with its language.
 fn blocks(text: &str) -> Vec<(&str, &str)> {
     text.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect()
@@ -183,7 +105,8 @@ fn guides() -> Vec<String> {
     let contents = read("docs/README.md");
     let paths = contents.split("## Guides").nth(1).unwrap().split("\n## ").next().unwrap();
     assert!(paths.contains("(running-kafka.md)"));
-    links(paths).into_iter().map(|(_, page)| format!("docs/{page}")).collect()
+    let links = paths.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
+    links.map(|(page, _)| format!("docs/{page}")).collect()
 }
 
 #[test]

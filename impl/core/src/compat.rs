@@ -1,4 +1,7 @@
 //! The closed inputs and effects that were released, as a facade over [`Replica::handle`].
+//!
+//! A *closed* enum is frozen as release 0.2 had it, so that programs which match on it still
+//! compile. The *open* enums, [`ReplicaInput`] and [`ReplicaEffect`], can gain variants and fields.
 
 use serde::{Deserialize, Serialize};
 

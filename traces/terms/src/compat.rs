@@ -1,6 +1,8 @@
 //! The paths of the releases up to 0.2: their closed types, and the former names of items.
 //!
-//! A closed type converts to the open type of the same name, which documents it and does the work.
+//! A *closed* type is frozen as release 0.2 had it. It converts to the *open* type of the same
+//! name, which can grow, and which documents it and does the work.
+//!
 //! This module uses the rest of the crate, and never the other way around.
 
 #![allow(deprecated, missing_docs, reason = "the open items have the documentation")]

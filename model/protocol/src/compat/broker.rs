@@ -1,4 +1,8 @@
 //! The broker's functions for a closed actor and a closed state.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `to_open` and `released`
+//! convert between the two. `today` is the module with the open items.
 
 use klog_terms::compat::action::Node;
 use klog_terms::compat::{BrokerView, Released as _, released};

@@ -1,4 +1,10 @@
 //! The closed faults. Those of recovery are in [`super::recovery`].
+//!
+//! A *fault* is a known bug, which replaces some rules of the protocol. A *closed* type is frozen
+//! as release 0.2 had it, so that programs written for that release still compile. The *open* type
+//! of the same name can grow, and does the work. `today` is the module with the open items. A
+//! closed rule is a function pointer, and `of::RULE::<FAULT>` is one that calls the open rule with
+//! that fault.
 
 use klog_terms::compat::{Released as _, released};
 

@@ -1,4 +1,10 @@
 //! The closed goals.
+//!
+//! A *goal* is something that a search looks for, and a *row* is its id and kind in a report. A
+//! *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items. `closed!` defines a type together with its conversions, and `as open` marks
+//! a field that is converted.
 
 use klog_terms::compat::Released as _;
 use klog_terms::compat::progress::{PROGRESS, Progress};

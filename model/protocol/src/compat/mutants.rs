@@ -1,4 +1,9 @@
 //! The mutants of the closed rules.
+//!
+//! A *mutant* is a rule of the protocol with one small change to an argument or to its result. A
+//! *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items.
 
 use klog_terms::EpochStart;
 

@@ -1,4 +1,7 @@
 //! How release 0.4 asked for the parts of a [`RuleSet`](klog_terms::RuleSet).
+//!
+//! A rule set is a metadata version of klog, and whether its *safeguards* are on. These are the
+//! recorded epoch starts and the replicas' objections.
 
 use klog_terms::bounds::Bounds;
 use klog_terms::{MetadataVersion, Safeguards};

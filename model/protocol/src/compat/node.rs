@@ -1,5 +1,9 @@
 //! The closed actors. They recover as Kafka does, because the release kept klog's recovery outside
 //! the actors.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `to_open` and `released`
+//! convert between the two. `today` is the module with the open items.
 
 use std::borrow::Cow;
 use std::hint::black_box;

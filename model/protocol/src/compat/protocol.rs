@@ -1,6 +1,11 @@
 //! The closed protocol. Its custom rules also hold the faults of recovery, and a name that starts
 //! with `kafka` implies two of those. It always has the former rules, since no closed state can
 //! show a flush for a reassignment.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items. A *fault* is a known bug, which replaces some rules. The *former rules* are
+//! those of klog below metadata version 3.
 
 use std::fmt;
 use std::hint::black_box;
@@ -50,8 +55,9 @@ impl fmt::Debug for CustomRules {
 
 pub type Version = (&'static str, &'static str, &'static [Fault]);
 
-const fn version(at: usize, faults: &'static [Fault]) -> Version {
-    (today::LADDER[at].0, today::LADDER[at].1, faults)
+const fn version(index: usize, faults: &'static [Fault]) -> Version {
+    let (name, about, _) = today::LADDER[index];
+    (name, about, faults)
 }
 
 pub const LADDER: [Version; 8] = [
@@ -109,13 +115,15 @@ impl Released for Protocol {
         protocol = protocol.with_faults(&all_open(&self.recovery_faults()));
         protocol = protocol.with_former_rules();
 
-        // A closed rule may call the one that it replaces, so they are all applied here.
+        // A closed rule may call the one that it replaces, so they are all applied here. The last
+        // change installs the result, and the earlier ones contribute only their names.
         let before = self.with_faults(black_box(Rules::correct()));
         let after = self.with_custom_rules(before);
-        let last = self.own.iter().rposition(|own| matches!(own.change, Change::Rules(_)));
-        for (at, own) in self.own.iter().enumerate() {
+        let last_closed_change =
+            self.own.iter().rposition(|own| matches!(own.change, Change::Rules(_)));
+        for (index, own) in self.own.iter().enumerate() {
             protocol = match own.change {
-                Change::Rules(_) if Some(at) == last => protocol
+                Change::Rules(_) if Some(index) == last_closed_change => protocol
                     .with_custom(own.name.clone(), move |rules| after.install(&before, rules)),
                 Change::Rules(_) => protocol.with_custom(own.name.clone(), |_| ()),
                 Change::Fix(fix) => protocol.with_proposed_fix(fix),
@@ -138,7 +146,7 @@ impl Released for Protocol {
 impl Protocol {
     #[inline]
     pub fn by_name(name: &str) -> Option<Self> {
-        LADDER.iter().find(|version| version.0 == name)?;
+        LADDER.iter().find(|(version, ..)| *version == name)?;
         let faults = today::Protocol::by_name(name)?.faults.into_iter().filter_map(Fault::of);
         Some(Self { name: name.into(), faults: faults.collect(), own: Vec::new() })
     }

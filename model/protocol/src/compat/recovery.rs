@@ -1,4 +1,9 @@
 //! The rules and faults of recovery, which the release kept apart from the others.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. A closed rule is a
+//! function pointer, which cannot capture a fault. So it gets the fault as a constant, and `source`
+//! looks up the open rules with that fault.
 
 use klog_terms::action::Node;
 use klog_terms::bounds::{Elr, Unclean};
@@ -17,7 +22,8 @@ pub fn last_known_elr(
     before: &Image,
     after: &Image,
 ) -> impl Iterator<Item = Node> {
-    let (before, after) = (before.to_open(), after.to_open());
+    let before = before.to_open();
+    let after = after.to_open();
     recovery::last_known_elr(known, &before, &after).collect::<Vec<_>>().into_iter()
 }
 

@@ -1,4 +1,9 @@
 //! The closed rules, which are function pointers and see no further facts.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items. An open rule is a closure, and also receives *facts*, the state of the node
+//! that decides.
 
 use std::collections::BTreeMap;
 use std::ptr::fn_addr_eq;
@@ -100,17 +105,19 @@ pub(super) fn source(number: usize, rule: &'static str) -> &'static today::Rules
         Fault::ALL.iter().map(|fault| Protocol::klog_with(&[*fault]).rules()).collect()
     });
     static MUTATED: OnceLock<BTreeMap<(&str, usize), today::Rules>> = OnceLock::new();
+
     let Some(mutation) = number.checked_sub(FIRST_MUTATION) else { return &FAULTY[number] };
     let entry = |mutant: Mutant| ((mutant.rule, mutant.mutation), mutant.rules());
     &MUTATED.get_or_init(|| Mutant::all().into_iter().map(entry).collect())[&(rule, mutation)]
 }
 
+/// Finds an open rule by its name, at compile time.
 const fn info(name: &str) -> &'static today::RuleInfo {
-    let mut at = 0;
-    while !today::Rules::TABLE[at].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
-        at += 1;
+    let mut index = 0;
+    while !today::Rules::TABLE[index].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
+        index += 1;
     }
-    &today::Rules::TABLE[at]
+    &today::Rules::TABLE[index]
 }
 
 /// Converts one argument of a rule. Only a [`LeaderLog`] differs.
@@ -135,6 +142,7 @@ macro_rules! argument {
     };
 }
 
+/// Lists a rule's function pointers, one for each number of a mutation.
 macro_rules! each_mutation {
     ($rule:ident) => {
         each_mutation!($rule 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25
@@ -233,10 +241,8 @@ rules! {
     in_sequence in_sequence: fn(sequence: u8, next: u8; at) -> bool = leader::in_sequence,
     fence fence: fn(asked: u8, mine: Option<u8>) -> Option<i16> = leader::fence,
     diverging diverging:
-        fn(
-        leader: LeaderLog<'_> as log, offset: u8, last_epoch: u8
-    ; at) -> Result<Option<EpochStart>, i16>
-        = leader::diverging,
+        fn(leader: LeaderLog<'_> as log, offset: u8, last_epoch: u8; at)
+        -> Result<Option<EpochStart>, i16> = leader::diverging,
     epoch_end epoch_end: fn(cache: &[EpochStart], leo: u8, asked: u8) -> Option<EpochStart>
         = leader::epoch_end,
     from_older_life is_stale_broker_epoch: fn(fetched: u8, known: u8; at) -> bool
@@ -277,9 +283,7 @@ rules! {
     on_diverging on_diverging: fn(own: u8, answered: u8, leo: u8; at) -> DivergenceAction
         = follower::on_diverging,
     cut_on_diverging truncation_on_diverging:
-        fn(
-        cache: &[EpochStart], leo: u8, leader: EpochStart
-    ; at) -> u8
+        fn(cache: &[EpochStart], leo: u8, leader: EpochStart; at) -> u8
         = follower::truncation_on_diverging,
     cut_is_durable truncation_is_durable: fn() -> bool = follower::truncation_is_durable,
     flushed flushed: fn(upto: u8, uncut: u8; at) -> u8 = follower::flushed,
@@ -296,9 +300,7 @@ rules! {
     recent_after_setback recent_after_setback: fn(was: bool; at) -> bool
         = isr::recent_after_setback,
     joins_at leo_for_expansion:
-        fn(
-        before: Option<u8>, now: Option<u8>, is_same_life: bool
-    ; at) -> Option<u8>
+        fn(before: Option<u8>, now: Option<u8>, is_same_life: bool; at) -> Option<u8>
         = isr::leo_for_expansion,
     joins joins: fn(join: Join; at) -> bool = isr::joins,
     has_forgotten reached_log_start: fn(follower_start: u8, leader_start: u8; at) -> bool
@@ -343,9 +345,7 @@ rules! {
     last_leader_may may_elect_last_leader: fn(state: Session; at) -> bool
         = controller::may_elect_last_leader,
     begins_epoch bumps_leader_epoch:
-        fn(
-        was: Option<Node>, last: Option<Node>, now: Option<Node>
-    ; at) -> bool
+        fn(was: Option<Node>, last: Option<Node>, now: Option<Node>; at) -> bool
         = controller::bumps_leader_epoch,
     elr_after_min_isr elr_after_min_isr: fn(elr: Vec<Node>; at) -> Vec<Node>
         = controller::elr_after_min_isr,
@@ -354,9 +354,7 @@ rules! {
         = controller::min_isr_change_bumps_epoch,
     keeps_added keeps_adding_replicas: fn() -> bool = controller::keeps_adding_replicas,
     completes reassignment_completes:
-        fn(
-        has_target: bool, has_added: bool, shrinks: bool
-    ; at) -> bool
+        fn(has_target: bool, has_added: bool, shrinks: bool; at) -> bool
         = controller::reassignment_completes,
     removal_bumps_epoch removal_bumps_epoch: fn() -> bool = controller::removal_bumps_epoch,
 }

@@ -1,4 +1,9 @@
 //! The replay of a closed trace.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items. `delegate!` defines functions that call the open ones. A mark such as `as
+//! open` converts an argument or a result.
 
 use klog_terms::compat::{Action, Trace};
 

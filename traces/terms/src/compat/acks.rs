@@ -1,4 +1,8 @@
 //! The properties that the release kept apart from the invariants, and the tracking of losses.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items. `Opened` presents a closed cluster state (a `World`) as an open one.
 
 use super::property::Kind;
 use super::view::Opened;

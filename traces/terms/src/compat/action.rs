@@ -1,4 +1,9 @@
 //! The closed actions, in which the election by logs is a tick of the controller.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `closed!` defines a type
+//! together with its conversions. After `else`, it pairs a closed value with an open variant of
+//! another name.
 
 use std::fmt;
 

@@ -1,4 +1,7 @@
 //! Conversion between the closed types of a release and the open ones.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

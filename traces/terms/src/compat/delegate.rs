@@ -1,4 +1,7 @@
 //! Macros by which a facade passes its calls on.
+//!
+//! The facade is the API of release 0.2, whose *closed* types are frozen. It converts them to the
+//! *open* types of the same name, which can grow and do the work.
 
 /// Defines functions that call those of the same name in a module or a type.
 ///

@@ -1,4 +1,9 @@
 //! The closed ghost state, in which `read` also tells whether a copy of a record survives.
+//!
+//! The *ghost* state holds the history variables, and its lists are indexed by offset. A *closed*
+//! type is frozen as release 0.2 had it, so that programs written for that release still compile.
+//! The *open* type of the same name can grow, and does the work. The open one keeps `read` and
+//! `surviving` apart. `Opened` presents a closed cluster state (a `World`) as an open one.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,9 +42,13 @@ impl Released for Ghost {
 
     fn to_open(&self) -> crate::Ghost {
         let committed = |offset: usize| self.committed.get(offset).copied().flatten();
-        let slots = || self.read.iter().enumerate();
-        let mut surviving: Vec<_> = slots().map(|(at, read)| committed(at).and(*read)).collect();
+        let reads = || self.read.iter().enumerate();
+
+        // A committed value survives as long as the closed `read` still has it.
+        let mut surviving: Vec<_> =
+            reads().map(|(offset, read)| committed(offset).and(*read)).collect();
         surviving.truncate(self.committed.len());
+
         let mut open = crate::Ghost {
             committed: self.committed.clone(),
             latest: Vec::new(),
@@ -47,7 +56,7 @@ impl Released for Ghost {
             unclean_epoch: 0,
             exemptions: 0,
             floors: self.floors.clone(),
-            read: slots().map(|(at, read)| read.or(committed(at))).collect(),
+            read: reads().map(|(offset, read)| read.or(committed(offset))).collect(),
             surviving,
             acknowledged: None,
             lost: self.lost.clone(),
@@ -63,6 +72,7 @@ impl Released for Ghost {
             disks: crate::ghost::Disks::default(),
             choice: None,
         };
+
         // In the release, a partition's first loss excused every record.
         if open.outside_claim() {
             open.excuse_before(u8::MAX);

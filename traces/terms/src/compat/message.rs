@@ -1,4 +1,9 @@
 //! The closed metadata image, which does not say whether there was an unclean election.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `closed!` defines the
+//! type with its conversions, and after `else` gives values to the fields that only the open one
+//! has. `same_methods!` forwards methods to the open type.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

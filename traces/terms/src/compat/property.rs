@@ -1,4 +1,10 @@
 //! The closed invariants. The other properties of the release are in [`super::acks`].
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `today` is the module
+//! with the open items. `closed_table!` defines such an enum, and a table of its variants with
+//! their ids and descriptions. `Opened` presents a closed cluster state (a `World`) as an open one.
+//! A run is outside the *claim* once it has had more failures than min ISR tolerates.
 
 use std::fmt;
 

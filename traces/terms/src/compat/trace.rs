@@ -1,5 +1,10 @@
 //! The closed trace, which has formats 1 and 2. A trace of format 3 loses its last known ELR, and
 //! one of format 4 is refused.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `to_open` and `released`
+//! convert between the two. `today` is the module with the open items. `closed!` defines a type
+//! together with its conversions, and `as open` marks a field that is converted.
 
 use std::collections::BTreeMap;
 
@@ -104,6 +109,8 @@ impl Released for Trace {
         if open.header.version <= RECOVERY_VERSION {
             return trace;
         }
+
+        // The closed trace has dropped the newer fields, so its version and fingerprint change.
         trace.header.version = trace.needed_version();
         // A trace that was edited keeps its wrong fingerprint.
         if open.header.fingerprint == open.fingerprint() {

@@ -1,4 +1,9 @@
 //! The closed states of a broker and of the controller, and the worlds that hold them.
+//!
+//! A *closed* type is frozen as release 0.2 had it, so that programs written for that release still
+//! compile. The *open* type of the same name can grow, and does the work. `to_open` and `released`
+//! convert between the two. A *world* is the state of the whole cluster, and its *ghost* state
+//! holds the history variables.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

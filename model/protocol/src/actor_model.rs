@@ -3,6 +3,10 @@
 //! The protocol's brokers and controller run in a stateright `ActorModel`, on its network, crashes,
 //! storage, timers and checker. Nothing of our own engine is used.
 //! Plain `check` runs it, and the example `actor_model` opens it in stateright's Explorer.
+//!
+//! Actor 0 is the controller, the brokers follow, and the last actor is the link. A [`Host`] wraps
+//! the protocol's own actor, and adds what its environment does. Clients and failures are timers,
+//! which may fire at any time. A *budget* limits how often a kind of failure happens in one run.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -78,11 +82,14 @@ impl Host {
         local.node = node.into_owned();
         let acknowledged = sent.iter().filter_map(acknowledged_end).max();
         self.send(me, local, sent, msg.incarnation, out);
+
+        // Remember what a leader has committed, for the property `committed-survives`.
         let Some(broker) = local.node.broker() else { return };
         let end = usize::from(broker.hw.max(acknowledged.unwrap_or(0))).min(broker.log.len());
         if broker.leads().is_some() && end > local.committed.len() {
             local.committed = broker.log[..end].to_vec();
         }
+
         // Under one fault, a follower truncates in a step of its own.
         if broker.diverged.is_some() {
             out.set_timer(Event::Truncate, model_timeout());
@@ -90,10 +97,13 @@ impl Host {
         out.save(Arc::new(local.clone()));
     }
 
+    /// Passes the protocol an event that arises at this process, and not on the network.
     fn act(&self, me: Id, local: &mut Local, event: Event, out: &mut Out<Self>) {
         self.react(me, local, me, Msg { event, incarnation: 0, broker: me }, out);
     }
 
+    /// Puts the protocol's output on the network. `asked_by` is the incarnation of the broker whose
+    /// request is being handled. A broker's incarnation is the number of its crashes.
     fn send(&self, me: Id, local: &Local, sent: Outbox, asked_by: u8, out: &mut Out<Self>) {
         for command in sent {
             let Command::Send(to, event) = command else { continue };
@@ -136,6 +146,8 @@ impl Host {
         if is_response(&msg.event) && msg.incarnation != local.count(Budget::Crashes) {
             return;
         }
+
+        // A registered broker that sees itself fenced asks the controller to unfence it.
         let mut heartbeat = None;
         match &msg.event {
             Event::Registered { .. } => local.is_registered = true,
@@ -175,6 +187,8 @@ impl Actor for Host {
 
     fn on_start(&self, me: Id, stored: &Option<Arc<Local>>, out: &mut Out<Self>) -> Local {
         self.set_timers(me, out);
+
+        // There is a stored state only after a crash.
         if let Some(mut local) = stored.as_deref().cloned() {
             local.is_registered = false;
             local.failures[Budget::Crashes as usize] += 1;
@@ -182,6 +196,7 @@ impl Actor for Host {
             self.act(me, &mut local, Event::Restart, out);
             return local;
         }
+
         let mut sent = Outbox::new();
         let local = Local {
             node: self.protocol.on_start(me, &None, &mut sent),
@@ -206,22 +221,27 @@ impl Actor for Host {
     }
 
     fn on_timeout(&self, me: Id, state: &mut Cow<Local>, timer: &Event, out: &mut Out<Self>) {
+        // Every timer repeats, except that `react` sets the one for a truncation when it is due.
         if *timer != Event::Truncate {
             out.set_timer(timer.clone(), model_timeout());
         }
+
         let is_spent = |budget| state.count(budget) == self.bounds.budget(budget);
         if budget_of(timer).is_some_and(is_spent) || !is_enabled(state, timer) {
             return;
         }
+
         let mut local = Local::clone(state);
         let mut event = timer.clone();
         if let Event::Produce { to, value, .. } = &mut event {
             local.produced += 1;
+            // The broker's id keeps the values of different leaders apart.
             *value = *to * 10 + local.produced;
         }
         if let Some(budget) = budget_of(timer) {
             local.failures[budget as usize] += 1;
         }
+
         let mut effects = Out::new();
         self.act(me, &mut local, event, &mut effects);
         // A rejected produce, or a lag check that finds no lag, does not count.
@@ -288,8 +308,12 @@ fn is_within(bounds: &Bounds, state: &ActorModelState<Host>) -> bool {
     let spent = |budget| locals().map(|local| local.count(budget)).sum::<u8>();
     let down = state.crashed.iter().filter(|crashed| **crashed).count() as u8;
     let timed = [Budget::Fences, Budget::Moves, Budget::LagChecks];
-    !state.crashed[0]
-        && state.crashed.last() == Some(&false)
+    let is_controller_up = !state.crashed[0];
+    let is_link_up = state.crashed.last() == Some(&false);
+
+    // A crash is counted at the restart, so the brokers that are down come on top.
+    is_controller_up
+        && is_link_up
         && spent(Budget::Crashes) + down <= bounds.crashes
         && timed.into_iter().all(|budget| spent(budget) <= bounds.budget(budget))
         && locals().map(|local| local.produced).sum::<u8>() <= bounds.records

@@ -1,6 +1,12 @@
 //! A broker's log and epoch cache, and the dispatch of events to its leader or follower role.
+//!
+//! A [`BrokerView`] is a broker's whole state. Its log is indexed by offset, with a placeholder for
+//! each deleted record. An [`Image`] is the controller's metadata at one point of the metadata log.
+//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
+//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
+//! such a replacement may read. Codes such as M6 name the rules in docs/protocol.md.
 
-use klog_terms::action::Node;
+use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::checks::Grounds;
 use klog_terms::view::{PendingFlush, ProcessState, Role};
 use klog_terms::{BrokerView, EpochStart, Image, Message, Record};
@@ -25,7 +31,8 @@ pub use reports::{log_report, report};
 pub fn initial(actor: &NodeActor, me: Node, out: &mut Outbox) -> BrokerView {
     let mut broker = BrokerView::new(me);
     let correct = NodeActor { rules: Rules::correct(), ..actor.clone() };
-    apply_metadata(&correct, me, &mut broker, &controller::initial(actor).image, None, out);
+    let image = controller::initial(actor).image;
+    apply_metadata(&correct, me, &mut broker, &image, Update::WholeImage, out);
     broker
 }
 
@@ -41,7 +48,9 @@ pub fn on_event(
     let actor = &*actor.at_broker(me);
     match event {
         Event::Peer(message) => on_message(actor, me, broker, src, &message, out),
-        Event::Metadata(image) => apply_metadata(actor, me, broker, &image, None, out),
+        Event::Metadata(image) => {
+            apply_metadata(actor, me, broker, &image, Update::WholeImage, out);
+        }
         Event::Delta(before, image) => apply_delta(actor, me, broker, before, &image, out),
         Event::Produce { acks, value, .. } => {
             leader::produce(actor, me, broker, acks, value, out);
@@ -56,8 +65,8 @@ pub fn on_event(
         }
         Event::ClockJump => isr::age(broker, |_| false),
         Event::ClockSetback => {
-            let at = actor.facts(broker);
-            isr::age(broker, |was| actor.rules.recent_after_setback(was, at));
+            let facts = actor.facts(broker);
+            isr::age(broker, |was| actor.rules.recent_after_setback(was, facts));
         }
         Event::Resend => isr::resend(actor, me, broker, out),
         Event::Crash => die(actor, broker, ProcessState::Crashed, leo(broker)),
@@ -70,9 +79,9 @@ pub fn on_event(
         Event::Stop => {
             // Rule D3: the log and the checkpoint are both on disk.
             broker.hw_checkpoint = broker.hw;
-            let left_out = not_flushed(actor, broker);
+            let incomplete_flush = not_flushed(actor, broker);
             die(actor, broker, ProcessState::Stopped, leo(broker));
-            broker.flushing = left_out;
+            broker.flushing = incomplete_flush;
         }
         Event::Flush => {
             broker.flushing = Some(PendingFlush { upto: leo(broker), uncut: leo(broker) });
@@ -99,21 +108,24 @@ fn restart(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
     };
     // The broker reads and removes its clean shutdown marker before it registers.
     let marker = is_clean.then_some(broker.broker_epoch);
+
     broker.life = ProcessState::Up;
     // Its registration voids what its last incarnation has reported.
     broker.late_report = None;
     broker.flushing = None;
+
     let hw = actor.rules.hw_at_restart(broker.hw_checkpoint, leo(broker), actor.facts(broker));
     // Records may have been deleted since the checkpoint was written.
     broker.hw = hw.max(broker.log_start);
     lower_checkpoint(actor, broker);
-    out.send(id(0), Event::Register { marker });
+
+    out.send(id(CONTROLLER), Event::Register { marker });
 }
 
 /// Handles broken connections to a node. A follower retries its fetch immediately, and a leader
 /// retries its proposal in a later step (rule R4).
 fn disconnected(actor: &NodeActor, broker: &mut BrokerView, from: Node, out: &mut Outbox) {
-    if from == 0 {
+    if from == CONTROLLER {
         isr::lose_proposal(actor, broker);
     } else if matches!(broker.role, Role::Follower { leader: Some(leader), .. } if leader == from) {
         follower::send_request(actor, broker, LastResponse::None, out);
@@ -155,11 +167,30 @@ fn on_message(
         } => {
             // Rule J7: a leader must not use the ISR of a newer leader epoch.
             let error = if leader_epoch > of_leader_epoch { NEW_LEADER_ELECTED } else { error };
-            let of = (of_leader_epoch, of_partition_epoch);
-            isr::on_alter_partition_response(actor, me, broker, of, error, partition_epoch, isr);
+            let proposed_at = (of_leader_epoch, of_partition_epoch);
+            isr::on_alter_partition_response(
+                actor,
+                me,
+                broker,
+                proposed_at,
+                error,
+                partition_epoch,
+                isr,
+            );
         }
         Message::AlterPartition { .. } => unreachable!("only the controller receives it"),
     }
+}
+
+/// How a broker reads a batch of metadata records (rule M6).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Update {
+    /// It applies the resulting image in full, whatever the batch has changed.
+    WholeImage,
+    /// It applies only the changes, as Kafka does, and the partition is among them.
+    DeltaWithPartition,
+    /// It applies only the changes, and the partition is not among them.
+    DeltaWithoutPartition,
 }
 
 /// Applies an image as a delta to the previous one: the partition first, then the min ISR.
@@ -172,32 +203,44 @@ fn apply_delta(
     out: &mut Outbox,
 ) {
     let rules = &actor.rules;
-    let falls = image.min_isr < before.min_isr;
-    let applies_now =
-        if falls { rules.applies_lower_min_isr() } else { rules.applies_higher_min_isr() };
+    let applies_min_isr_at_once = if image.min_isr < before.min_isr {
+        rules.applies_lower_min_isr()
+    } else {
+        rules.applies_higher_min_isr()
+    };
     // A restarted broker loads its log with the configuration of its first image.
-    let min_isr =
-        if applies_now || broker.role == Role::None { image.min_isr } else { before.min_isr };
-    let changed = image.partition_epoch != before.partition_epoch;
-    let changed = (!rules.reads_whole_image()).then_some(changed);
-    let mut first = image.clone();
-    first.min_isr = min_isr;
-    apply_metadata(actor, me, broker, &first, changed, out);
+    let min_isr = if applies_min_isr_at_once || broker.role == Role::None {
+        image.min_isr
+    } else {
+        before.min_isr
+    };
+
+    let update = if rules.reads_whole_image() {
+        Update::WholeImage
+    } else if image.partition_epoch == before.partition_epoch {
+        Update::DeltaWithoutPartition
+    } else {
+        Update::DeltaWithPartition
+    };
+    let mut partition_change = image.clone();
+    partition_change.min_isr = min_isr;
+    apply_metadata(actor, me, broker, &partition_change, update, out);
+
     // Finish the partition change and its delayed produces before applying the new min ISR.
-    if changed.is_some() && min_isr != image.min_isr {
+    if update != Update::WholeImage && min_isr != image.min_isr {
         leader::complete_delayed_produces(actor, broker, out);
     }
     leader::apply_broker_states(broker, image);
 }
 
-/// Applies the image that results from a batch of metadata records (rule M6). `changed` says
-/// whether the batch changes the partition, and is `None` if no rule needs to know.
+/// Applies the image that results from a batch of metadata records (rule M6). The broker takes the
+/// role that the image gives it, and a leader then tries to advance its high watermark.
 fn apply_metadata(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
     image: &Image,
-    changed: Option<bool>,
+    update: Update,
     out: &mut Outbox,
 ) {
     // Rule EP1: an elected broker enters its epoch again with each image, until it may lead.
@@ -209,58 +252,78 @@ fn apply_metadata(
     }
     broker.checks = checks_of(image, me);
     if is_new_epoch {
-        broker.objection = None;
-        broker.doubts_log_start = false;
-        let start = broker.checks.and_then(|checks| checks.epoch_start);
-        if let Some(start) = start.filter(|start| *start < leo(broker)) {
-            truncate(actor, broker, start); // Rule EP2
-        }
+        enter_epoch(actor, broker);
     }
 
-    let at = actor.facts(broker);
-    let overwrites = actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, at)
-        && changed != Some(false);
+    let facts = actor.facts(broker);
+    let overwrites_isr =
+        actor.rules.overwrites_isr(image.partition_epoch, broker.partition_epoch, facts)
+            && update != Update::DeltaWithoutPartition;
+    let follows_nobody = matches!(broker.role, Role::Follower { leader: None, .. });
     let mut brokers_changed = false;
-    let is_idle = matches!(broker.role, Role::Follower { leader: None, .. });
     if !image.is_replica(me) {
         stop_replica(actor, broker, image, out);
     } else if is_named_leader && checks::refuses_to_lead(actor, broker) && is_new_epoch {
-        broker.role = Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false };
+        // Rule W3: the broker has lost its whole log, so it objects to its own election.
+        broker.role = idle_role(image);
         broker.objection = Some(Grounds::EmptyLog);
     } else if broker.objection == Some(Grounds::EmptyLog) {
         // The broker has no role until the next leader epoch.
     } else if awaits_start(broker) {
         leader::resign(actor, broker, out);
-        broker.role = Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false };
+        broker.role = idle_role(image);
     } else if is_named_leader {
         if is_new_epoch {
             leader::become_leader(actor, me, broker, image);
-        } else if overwrites {
+        } else if overwrites_isr {
             leader::apply_isr(broker, image);
             leader::apply_replicas(actor, me, broker, image);
         }
         brokers_changed = leader::apply_broker_states(broker, image);
-    } else if is_new_epoch || (is_idle && is_added(me, image)) {
+    } else if is_new_epoch || (follows_nobody && is_added(me, image)) {
         follower::doubt_log_start(actor, me, broker, image);
         follower::follow(actor, broker, image, out);
     }
 
+    // Rule J11: the replicas that remain after a reassignment flush before the others are dropped.
     if image.partition_epoch >= broker.partition_epoch {
         broker.flushes_appends = reassignment::relied_on(actor, image).contains(&me);
         flush_if_relied_on(broker);
     }
-    let is_new_registration = is_new_epoch || image.partition_epoch > broker.partition_epoch;
+
+    let is_new_partition_state = is_new_epoch || image.partition_epoch > broker.partition_epoch;
     // Rule L1: the leader may know a newer partition epoch from an AlterPartition response. It
     // keeps that epoch, but still applies this record's broker states.
     broker.partition_epoch = broker.partition_epoch.max(image.partition_epoch);
 
-    if is_new_registration || (overwrites && changed == Some(true)) {
+    if is_new_partition_state || (overwrites_isr && update == Update::DeltaWithPartition) {
         isr::maybe_advance_hw(actor, me, broker, Trigger::Registration);
     } else if brokers_changed {
         isr::maybe_advance_hw(actor, me, broker, Trigger::Brokers);
     }
 }
 
+/// Forgets the objection and the doubt of the previous leader epoch. An elected broker truncates
+/// its log to the offset that the controller has recorded as the start of its epoch (rule EP2).
+fn enter_epoch(actor: &NodeActor, broker: &mut BrokerView) {
+    broker.objection = None;
+    broker.doubts_log_start = false;
+
+    let recorded_start = broker.checks.and_then(|checks| checks.epoch_start);
+    if let Some(start) = recorded_start
+        && start < leo(broker)
+    {
+        truncate(actor, broker, start);
+    }
+}
+
+/// The role of a broker that knows the image's leader epoch, but neither leads nor fetches.
+fn idle_role(image: &Image) -> Role {
+    Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false }
+}
+
+/// Whether the broker is elected, but may not lead until the controller has recorded the offset at
+/// which its epoch starts (rule EP1).
 fn awaits_start(broker: &BrokerView) -> bool {
     broker.objection.is_none() && broker.checks.is_some_and(|checks| checks.awaits_start)
 }
@@ -274,7 +337,7 @@ fn is_added(me: Node, image: &Image) -> bool {
 /// Stops leading and fetching, and deletes the log, when the broker is not assigned (rule J9).
 fn stop_replica(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &mut Outbox) {
     leader::resign(actor, broker, out);
-    broker.role = Role::Follower { epoch: image.leader_epoch, leader: None, truncating: false };
+    broker.role = idle_role(image);
     broker.diverged = None;
     broker.doubts_log_start = false;
     truncate_fully(actor, broker, 0);
@@ -305,8 +368,8 @@ pub(crate) fn assign(cache: &mut Vec<EpochStart>, epoch: u8, offset: u8) {
 /// Appends records, caching each new epoch (rule G2). They overwrite any truncated records that are
 /// still on disk.
 fn append(broker: &mut BrokerView, records: &[Record]) {
-    let over = records.len().min(broker.cut_off.len());
-    broker.cut_off.drain(..over);
+    let overwritten = records.len().min(broker.cut_off.len());
+    broker.cut_off.drain(..overwritten);
     for record in records {
         let offset = leo(broker);
         assign(&mut broker.epochs, record.epoch, offset);
@@ -344,12 +407,12 @@ fn lower_checkpoint(actor: &NodeActor, broker: &mut BrokerView) {
 /// Shortens the log and the epoch cache to `to`, and caps the high watermark and the log start
 /// (rule T6).
 fn shorten_log(actor: &NodeActor, broker: &mut BrokerView, to: u8) {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let end = leo(broker);
     let to = to.min(end);
     broker.log.truncate(usize::from(to));
     cap_flush(broker, to);
-    broker.epochs = actor.rules.truncate_cache(std::mem::take(&mut broker.epochs), to, end, at);
+    broker.epochs = actor.rules.truncate_cache(std::mem::take(&mut broker.epochs), to, end, facts);
     broker.hw = broker.hw.min(to);
     broker.log_start = broker.log_start.min(to);
 }
@@ -366,8 +429,10 @@ fn cap_flush(broker: &mut BrokerView, to: u8) {
 fn delete(broker: &mut BrokerView, start: u8) {
     broker.log[usize::from(broker.log_start)..usize::from(start)].fill(Record::DELETED);
     broker.log_start = start;
-    let gone = broker.epochs.iter().take_while(|entry| entry.offset <= start).count();
-    if let Some(covering) = gone.checked_sub(1) {
+
+    // The last entry at or below the new start covers it, so that entry moves up.
+    let reached = broker.epochs.iter().take_while(|entry| entry.offset <= start).count();
+    if let Some(covering) = reached.checked_sub(1) {
         broker.epochs.drain(..covering);
         broker.epochs[0].offset = start;
     }
@@ -405,17 +470,20 @@ fn die(actor: &NodeActor, broker: &mut BrokerView, life: ProcessState, keep: u8)
     if actor.delays_reports {
         broker.late_report = report(broker).map(Box::new);
     }
+
     broker.flushes_appends = false;
     broker.doubts_log_start = false;
     broker.checks = None;
     broker.objection = None;
-    let left = std::mem::take(&mut broker.cut_off);
-    let is_whole = keep == leo(broker);
+
+    let truncated_on_disk = std::mem::take(&mut broker.cut_off);
+    let keeps_whole_log = keep == leo(broker);
     shorten_log(actor, broker, keep);
     broker.epochs.retain(|entry| entry.offset < keep);
-    if is_whole {
-        append(broker, &left);
+    if keeps_whole_log {
+        append(broker, &truncated_on_disk);
     }
+
     broker.life = life;
     broker.role = Role::None;
     broker.partition_epoch = 0;
@@ -554,8 +622,8 @@ mod tests {
     #[test]
     fn two_reads_use_the_stale_leo_only_across_a_restart() {
         let rules = Protocol::klog_with(&[Fault::EligibilityInTwoReads]).rules();
-        let at = BrokerFacts::default();
-        assert_eq!(rules.leo_for_expansion(Some(5), Some(1), false, at), Some(5));
-        assert_eq!(rules.leo_for_expansion(Some(5), Some(1), true, at), Some(1));
+        let facts = BrokerFacts::default();
+        assert_eq!(rules.leo_for_expansion(Some(5), Some(1), false, facts), Some(5));
+        assert_eq!(rules.leo_for_expansion(Some(5), Some(1), true, facts), Some(1));
     }
 }

@@ -1,4 +1,13 @@
 //! The controller of one partition: broker registrations, elections and ISR changes.
+//!
+//! The controller's metadata is an [`Image`], which it publishes whole after each change. `actor`
+//! holds the cluster's settings and the protocol's rules. Each decision is a call of `actor.rules`,
+//! so that a *fault* (a known bug) can replace it, and `facts` is the state that such a replacement
+//! may read. Codes such as K1 name the rules in docs/protocol.md.
+//!
+//! A *proposal* is an AlterPartition request. An *election by logs* compares the replicas' logs,
+//! once ISR and ELR are empty. A *dispute* lasts from a replica's objection, which deposes the
+//! leader, until the next election. An *epoch start* is the offset at which a leader epoch begins.
 
 pub mod checks;
 pub mod reassignment;
@@ -7,7 +16,7 @@ pub mod starts;
 
 use std::sync::Arc;
 
-use klog_terms::action::Node;
+use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::assignment::{Assignment, BrokerSet};
 use klog_terms::bounds::{Elr, Unclean};
 use klog_terms::checks::History;
@@ -159,6 +168,8 @@ fn winner_by_logs(
     reports: &[LogReport],
 ) -> Option<Node> {
     let image = &controller.image;
+
+    // A record that a later leader has lacked counts for nothing (rule EP2).
     let mut valid_parts = reports.to_vec();
     for report in &mut valid_parts {
         report.epochs.truncate(starts::count(actor, image, report).end.into());
@@ -232,7 +243,7 @@ fn preferred_replicas(actor: &NodeActor, image: &Image) -> Vec<Node> {
 }
 
 fn publish(controller: &ControllerView, out: &mut Outbox) {
-    out.send(id(0), Event::Metadata(Arc::new(controller.image.clone())));
+    out.send(id(CONTROLLER), Event::Metadata(Arc::new(controller.image.clone())));
 }
 
 fn state_of(controller: &mut ControllerView, broker: Node) -> &mut BrokerState {
@@ -250,8 +261,9 @@ enum Election {
     Forced(Node),
 }
 
-/// Changes the ISR and the ELR, and elects a leader if one is needed (rules K1, O1 to O5, BR7, Z1
-/// to Z3). The partition epoch is bumped only if something changes.
+/// Sets the ISR to `target`, updates the ELR, and elects a leader if one is needed (rules K1, O1 to
+/// O5, BR7, Z1 to Z3). The brokers in `unclean` have shut down uncleanly, so they do not stay in
+/// the ELR. The partition epoch is bumped only if something changes.
 fn change(
     actor: &NodeActor,
     controller: &mut ControllerView,
@@ -272,18 +284,19 @@ fn change_to(
     elect: Election,
 ) {
     let before = controller.image.clone();
-    let at = ControllerFacts::of(&before);
-    if reassignment::completes_at_once(actor, &assignment, &target, at) {
+    let facts = ControllerFacts::of(&before);
+    if reassignment::completes_at_once(actor, &assignment, &target, facts) {
         target = minus(&target, &assignment.removing);
         assignment = Assignment::of(assignment.target());
     }
     let dropped = minus(&before.assigned().replicas, &assignment.replicas);
     controller.image.assignment = assignment.unless_all(actor.brokers);
+
     let min_isr = before.min_isr.min(controller.image.replica_count());
     let isr_change =
         IsrChange { isr: &before.isr, elr: &before.elr, target: &target, unclean, min_isr };
     let new_elr = match actor.policy.elr {
-        Elr::On => actor.rules.eligible_after(isr_change, at),
+        Elr::On => actor.rules.eligible_after(isr_change, facts),
         Elr::Off => None,
     };
     match new_elr {
@@ -295,43 +308,61 @@ fn change_to(
         None if target.is_empty() && !actor.rules.may_be_empty() => {}
         None => controller.image.isr = target,
     }
+
     let leader = match elect {
         Election::This(broker) | Election::Forced(broker) => Some(broker),
         Election::IfNeeded if controller.dispute.is_some() => None,
         Election::IfNeeded => choose_leader(actor, &controller.image),
     };
     if let Some(leader) = leader.filter(|leader| !controller.image.isr.contains(leader)) {
-        // Rules O4, O5: a leader elected from outside the ISR becomes its only member. After an
-        // unclean election no replica is known to be complete, so the ELR is cleared.
-        let clean = controller.image.elr.contains(&leader);
-        let is_unclean = !clean && elect != Election::This(leader);
-        controller.image.had_unclean_election |=
-            is_unclean && actor.rules.announces_unclean_election();
-        if is_unclean {
-            checks::note_unclean_election(actor, &mut controller.image);
-        }
-        controller.image.isr = vec![leader];
-        controller.image.elr.retain(|member| clean && *member != leader && min_isr > 1);
+        elect_outside_isr(actor, &mut controller.image, leader, elect, min_isr);
     }
     checks::note_full_isr(&mut controller.image);
+
     if leader != before.leader {
-        let last = before.leader.or(before.last_leader);
-        if actor.rules.bumps_leader_epoch(before.leader, last, leader, at) {
+        let last_leader = before.leader.or(before.last_leader);
+        if actor.rules.bumps_leader_epoch(before.leader, last_leader, leader, facts) {
             bump(&mut controller.image.leader_epoch);
         }
-        let remembers = leader.is_none() && actor.policy.elr == Elr::On;
-        controller.image.last_leader = last.filter(|_| remembers);
+        // Rule Z3: the last known leader is kept only while there is no leader.
+        let keeps_last_leader = leader.is_none() && actor.policy.elr == Elr::On;
+        controller.image.last_leader = if keeps_last_leader { last_leader } else { None };
         controller.image.leader = leader;
     } else if !dropped.is_empty() && actor.rules.removal_bumps_epoch() {
         bump(&mut controller.image.leader_epoch);
     }
+
     if controller.image.leader_epoch != before.leader_epoch {
         starts::await_start(actor, &mut controller.image);
     }
     starts::forget_needless(actor, &mut controller.image);
+
     if controller.image != before {
         bump(&mut controller.image.partition_epoch);
     }
+}
+
+/// Makes a leader that is elected from outside the ISR its only member (rules O4, O5).
+fn elect_outside_isr(
+    actor: &NodeActor,
+    image: &mut Image,
+    leader: Node,
+    election: Election,
+    min_isr: u8,
+) {
+    let is_from_elr = image.elr.contains(&leader);
+    let is_unclean = !is_from_elr && election != Election::This(leader);
+    if is_unclean {
+        if actor.rules.announces_unclean_election() {
+            image.had_unclean_election = true;
+        }
+        checks::note_unclean_election(actor, image);
+    }
+
+    image.isr = vec![leader];
+    // The other members stay eligible only if the leader was one of them, and only while the new
+    // ISR of one is under the min ISR.
+    image.elr.retain(|member| is_from_elr && *member != leader && min_isr > 1);
 }
 
 /// Chooses the leader (rule O2), in this order of preference:
@@ -371,15 +402,15 @@ pub fn may_lead(actor: &NodeActor, image: &Image, logs: &[LogEnd], broker: Node)
         isr_is_empty: image.isr.is_empty(),
         is_active: image.is_active(broker),
     };
-    let at = ControllerFacts::of(image);
+    let facts = ControllerFacts::of(image);
     if !actor.rules.reads(Knowledge::Logs) {
-        return actor.rules.may_lead(candidate, at);
+        return actor.rules.may_lead(candidate, facts);
     }
     // Logs are compared to choose a new leader, and never depose the present one.
     if image.leader == Some(broker) {
         return rules::controller::may_lead(candidate);
     }
-    actor.rules.may_lead(candidate, at.with_logs(image, logs, broker))
+    actor.rules.may_lead(candidate, facts.with_logs(image, logs, broker))
 }
 
 /// Removes a broker that is fenced or shutting down from the ISR and the leadership (rules BR3,
@@ -431,16 +462,20 @@ fn register(
 /// ISR is empty (rules Z4, Z7, gap X3).
 fn change_min_isr(actor: &NodeActor, controller: &mut ControllerView, to: u8) {
     controller.image.min_isr = to;
-    let had_either = !controller.image.elr.is_empty() || controller.image.last_leader.is_some();
-    let clears = had_either && actor.rules.clears_last_leader();
-    if clears {
+
+    let has_elr_or_last_leader =
+        !controller.image.elr.is_empty() || controller.image.last_leader.is_some();
+    let clears_last_leader = has_elr_or_last_leader && actor.rules.clears_last_leader();
+    if clears_last_leader {
         controller.image.last_leader = None;
     }
-    let at = ControllerFacts::of(&controller.image);
-    if at.isr > 0 || !actor.rules.keeps_elr_without_leader() {
-        controller.image.elr = actor.rules.elr_after_min_isr(controller.image.elr.clone(), at);
+
+    let facts = ControllerFacts::of(&controller.image);
+    if facts.isr > 0 || !actor.rules.keeps_elr_without_leader() {
+        controller.image.elr = actor.rules.elr_after_min_isr(controller.image.elr.clone(), facts);
     }
-    if actor.rules.min_isr_change_bumps_epoch() || clears {
+
+    if actor.rules.min_isr_change_bumps_epoch() || clears_last_leader {
         bump(&mut controller.image.partition_epoch);
     }
 }
@@ -491,16 +526,16 @@ fn alter_partition(
     src: Node,
     proposal: &Proposal<'_>,
 ) -> Message {
-    let at = ControllerFacts::of(&controller.image);
-    let checks = facts(actor, controller, src, proposal);
-    let error = actor.rules.validate_proposal(checks, proposal.isr.len(), at);
+    let facts = ControllerFacts::of(&controller.image);
+    let checks = proposal_facts(actor, controller, src, proposal);
+    let error = actor.rules.validate_proposal(checks, proposal.isr.len(), facts);
     if error == 0 {
         let target: Vec<Node> = proposal.isr.iter().map(|(member, _)| *member).collect();
         change(actor, controller, target, &[], Election::IfNeeded);
         if !controller.image.is_replica(src) {
             return proposal.response(NEW_LEADER_ELECTED, &controller.image);
         }
-    } else if actor.rules.rejection_bumps_epoch(error, at) {
+    } else if actor.rules.rejection_bumps_epoch(error, facts) {
         bump(&mut controller.image.partition_epoch);
     }
     proposal.response(error, &controller.image)
@@ -515,21 +550,24 @@ fn alter_partition_at_deposed(
     src: Node,
     proposal: &Proposal<'_>,
 ) -> Message {
-    let known = controller.old.take().expect("there is an old controller");
-    let mut old = ControllerView::new(known.clone(), controller.last_broker_epoch);
-    let response = alter_partition(actor, &mut old, src, proposal);
+    let stale_image = controller.old.take().expect("there is an old controller");
+    let mut deposed = ControllerView::new(stale_image.clone(), controller.last_broker_epoch);
+    let response = alter_partition(actor, &mut deposed, src, proposal);
     let Message::AlterPartitionAnswer { error, .. } = response else {
         unreachable!("`alter_partition` returns a response")
     };
-    if old.image == known {
-        controller.old = Some(known);
-    } else if !actor.rules.responds_before_commit(error, ControllerFacts::of(&known)) {
-        return proposal.response(NOT_CONTROLLER, &known);
+
+    // A deposed controller that has to write a record finds out that it is deposed, and is gone.
+    if deposed.image == stale_image {
+        controller.old = Some(stale_image);
+    } else if !actor.rules.responds_before_commit(error, ControllerFacts::of(&stale_image)) {
+        return proposal.response(NOT_CONTROLLER, &stale_image);
     }
     response
 }
 
-fn facts(
+/// Makes each check that the validation of a proposal needs.
+fn proposal_facts(
     actor: &NodeActor,
     controller: &ControllerView,
     src: Node,
@@ -537,12 +575,12 @@ fn facts(
 ) -> ProposalFacts {
     let rules = &actor.rules;
     let image = &controller.image;
-    let at = ControllerFacts::of(image);
+    let facts = ControllerFacts::of(image);
     let epoch_matches = |&(member, claimed): &Member| {
-        rules.member_epoch_is_current(claimed, image.registered(member).epoch, at)
+        rules.member_epoch_is_current(claimed, image.registered(member).epoch, facts)
     };
     let is_active =
-        |&(member, _): &Member| rules.member_is_active(image.registered(member).state, at);
+        |&(member, _): &Member| rules.member_is_active(image.registered(member).state, facts);
     ProposalFacts {
         sender_lives: image.registered(src).epoch == proposal.broker_epoch,
         epochs_are_known: proposal.leader_epoch <= image.leader_epoch
@@ -552,7 +590,7 @@ fn facts(
         version_is_current: rules.version_is_current(
             proposal.partition_epoch,
             image.partition_epoch,
-            at,
+            facts,
         ),
         // This field also requires every proposed member to be a replica, because both checks fail
         // with INVALID_REQUEST.

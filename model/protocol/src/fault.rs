@@ -126,6 +126,7 @@ macro_rules! faults {
                         replace: |rules| { $(rules.$replaced = Arc::new($decision);)+ },
                         caught: $caught,
                         lines: &[$((stringify!($replaced), $line)),+],
+                        // The first element is the entry's flag if it has one.
                         is_unbounded: [$(stringify!($flag),)? ""][0] == "is_unbounded",
                     },)*
                 }
@@ -666,8 +667,8 @@ impl Fault {
     /// Whether a trace can show the fault. Traces do not record what a broker serves to consumers.
     #[doc(hidden)]
     pub fn shows_in_traces(self) -> bool {
-        let of_consumers = ["readable", "reported_end_offset", "loaded_offset"];
-        self.info().lines.iter().any(|(rule, _)| !of_consumers.contains(rule))
+        let consumer_rules = ["readable", "reported_end_offset", "loaded_offset"];
+        self.info().lines.iter().any(|(rule, _)| !consumer_rules.contains(rule))
     }
 
     /// Whether the fault breaks a rule about replicas that may have lost records.
@@ -685,7 +686,7 @@ fn epoch_end_exact(cache: &[EpochStart], leo: u8, requested: u8) -> Option<Epoch
     if requested >= latest {
         return (requested == latest).then_some(EpochStart { epoch: requested, offset: leo });
     }
-    let next = cache.iter().find(|e| e.epoch > requested)?;
+    let next = cache.iter().find(|entry| entry.epoch > requested)?;
     Some(EpochStart { epoch: requested, offset: next.offset })
 }
 
@@ -717,14 +718,14 @@ fn admits_after_append(isr: usize, min_isr: u8) -> Admission {
 /// Uses the proposed ISR in place of the committed one, if the proposal is a shrink.
 fn proposed_isr(isr: &[Node], pending: Option<&Proposal>) -> Vec<Node> {
     let Some(proposal) = pending else { return isr.to_vec() };
-    let proposed: Vec<Node> = proposal.isr.iter().map(|member| member.0).collect();
+    let proposed: Vec<Node> = proposal.isr.iter().map(|(id, _)| *id).collect();
     if proposed.len() < isr.len() { proposed } else { isr::maximal_isr(isr, pending) }
 }
 
 fn unknown_is_void(error: i16) -> ProposalStatus {
     match isr::status_after_error(error) {
         ProposalStatus::Unknown => ProposalStatus::Void,
-        fate => fate,
+        status => status,
     }
 }
 

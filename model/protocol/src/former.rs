@@ -1,4 +1,10 @@
 //! klog's former metadata versions, as faults, and the protocol that a trace was recorded under.
+//!
+//! The model has only the newest rules, and a *fault* replaces one of them by a broken one. So an
+//! older version of klog is the newest plus one fault for each later improvement. The versions `V1`
+//! to `V5` are those of klog's metadata. A protocol *inherits* the faults that its name stands for.
+//! The *safeguards* are the recorded epoch starts and the replicas' objections, which are switched
+//! on and off apart from the version.
 
 use klog_terms::MetadataVersion::{self, V1, V2, V3, V4, V5};
 use klog_terms::{RuleSet, Trace};
@@ -114,18 +120,20 @@ impl Protocol {
 
     /// Returns the protocol that a trace was recorded under, or `None` if a fault in it is unknown.
     pub fn of_trace(trace: &Trace) -> Option<Self> {
+        // Start from the protocol that the header names, as it was when the trace was recorded.
         let name = trace.header.protocol_name();
-        let version = Self::former_model_of(trace).or_else(|| Self::by_name(name));
-        let version = version.unwrap_or_else(Self::plain).named(name);
-        let is_former = version.rule_set().metadata < V3 || trace.lacks_latest_rules();
+        let named = Self::former_model_of(trace).or_else(|| Self::by_name(name));
+        let named = named.unwrap_or_else(Self::plain).named(name);
+        let is_before_v3 = named.rule_set().metadata < V3 || trace.lacks_latest_rules();
 
         let listed = trace.header.faults.iter().map(|fault| Fault::by_name(fault));
         let faults = listed.collect::<Option<_>>()?;
-        let protocol = Self { faults, ..version }.with_faults(Self::implied_by(trace));
+        let protocol = Self { faults, ..named }.with_faults(Self::implied_by(trace));
 
+        // Add the faults of the metadata version, which a header does not list.
         let recorded = RuleSet::of(trace);
         let protocol = match recorded.metadata {
-            _ if is_former => protocol.with_former_rules(),
+            _ if is_before_v3 => protocol.with_former_rules(),
             V3 => protocol.based_on(V3, VERSION_3_RULES),
             V4 => protocol.based_on(V4, VERSION_4_RULES),
             _ => protocol,

@@ -29,7 +29,10 @@ pub enum Checks {
 impl Goal {
     /// Whether the search must keep the state graph.
     pub fn needs_graph(goal: Option<Self>, checks: Checks) -> bool {
-        goal.map_or(checks == Checks::Progress, |goal| matches!(goal, Self::Lose(_)))
+        match goal {
+            Some(goal) => matches!(goal, Self::Lose(_)),
+            None => checks == Checks::Progress,
+        }
     }
 
     /// Every goal, in the order of a report: the invariants, the witnesses, the progress
@@ -41,13 +44,13 @@ impl Goal {
 
     /// Returns a goal for every invariant, then one for every witness.
     pub fn every_row() -> impl Iterator<Item = Self> {
-        let witnesses = Witness::table().iter().map(|row| Self::Witness(row.0));
+        let witnesses = Witness::table().iter().map(|(witness, ..)| Self::Witness(*witness));
         Property::invariants().map(Self::Violate).chain(witnesses)
     }
 
     /// The goals of all progress properties.
     pub fn every_progress() -> impl Iterator<Item = Self> {
-        PROGRESS.iter().map(|row| Self::Lose(row.0))
+        PROGRESS.iter().map(|(progress, ..)| Self::Lose(*progress))
     }
 
     /// The goals that these checks include, whatever the bounds are.

@@ -2,6 +2,11 @@
 //!
 //! Released programs and traces replace that rule alone, and mean both halves of gap X7 by it. The
 //! actors, the faults and the proof's specification know nothing of this.
+//!
+//! Gap X7 is Kafka's bug that lets a follower join the ISR with divergent records below the
+//! leader's log start. Its fix has two halves. The leader admits a follower only once that has
+//! reached its log start (`reached_log_start`), and a follower drops a log that its leader cannot
+//! compare (`drops_uncomparable_log`).
 
 use std::sync::Arc;
 
@@ -13,11 +18,13 @@ pub(crate) fn apply(rules: &mut Rules, change: impl FnOnce(&mut Rules)) {
     let old_reached = Arc::clone(&rules.reached_log_start);
     let old_drops = Arc::clone(&rules.drops_uncomparable_log);
     change(rules);
+
     let reached = Arc::clone(&rules.reached_log_start);
     if Arc::ptr_eq(&reached, &old_reached) {
         return;
     }
     if Arc::ptr_eq(&rules.drops_uncomparable_log, &old_drops) {
-        rules.drops_uncomparable_log = Arc::new(move |at| !reached(0, 1, at));
+        // Ask the new rule about a follower whose log starts at 0, and a leader's that starts at 1.
+        rules.drops_uncomparable_log = Arc::new(move |facts| !reached(0, 1, facts));
     }
 }

@@ -1,5 +1,9 @@
 //! The *ladder*: the models of Kafka that release 0.4 had, and that its traces were recorded under.
 //! The same names now stand for the corrected models of [`crate::releases`].
+//!
+//! Each step of the ladder is a version of Kafka, with the *faults* (known bugs) that the next step
+//! fixes. A trace lists its faults in its header, so the models here must keep their faults and the
+//! order of those.
 
 use klog_terms::Trace;
 
@@ -99,28 +103,29 @@ impl Protocol {
     /// that model, under a name that [`Self::by_name`] knows.
     #[doc(hidden)]
     pub fn former_model_of(trace: &Trace) -> Option<Self> {
-        let is_recorded = |model: &Self| {
+        let matches_header = |model: &Self| {
             let listed = model.without_former_rules().keeping(|fault| !fault.is_of_recovery());
             listed.fault_names().iter().all(|name| trace.header.faults.contains(name))
         };
 
         let name = trace.header.protocol_name();
-        if is_recorded(&Self::by_name(name)?) {
+        if matches_header(&Self::by_name(name)?) {
             return None;
         }
-        Self::by_name(&format!("{FORMER}{name}")).filter(is_recorded)
+        Self::by_name(&format!("{FORMER}{name}")).filter(matches_header)
     }
 
     /// The model that release 0.4 had of a version that has been corrected since.
     fn former(name: &str) -> Option<Self> {
-        let mut corrected = LADDER.iter().take_while(|version| version.0 != KAFKA);
-        let at = corrected.position(|version| version.0 == name)?;
+        let mut corrected = LADDER.iter().take_while(|(version, ..)| *version != KAFKA);
+        let step = corrected.position(|(version, ..)| *version == name)?;
         let mut faults: Vec<_> =
-            LADDER[at..].iter().flat_map(|version| version.2).copied().collect();
+            LADDER[step..].iter().flat_map(|(_, _, faults)| *faults).copied().collect();
 
-        if at == 0 {
-            let of_lookups = [Fault::TruncationBeforeFetch, Fault::NoEpochEntryWithoutRecords];
-            faults.retain(|fault| !of_lookups.contains(fault));
+        // The oldest version has no leader epochs, so it lacks these faults in their use.
+        if step == 0 {
+            let of_epochs = [Fault::TruncationBeforeFetch, Fault::NoEpochEntryWithoutRecords];
+            faults.retain(|fault| !of_epochs.contains(fault));
         }
         // The header of a trace keeps this order, and released traces list this fault later.
         if let Some(place) = faults.iter().position(|fault| *fault == Fault::HwUnderMinIsr) {

@@ -1,4 +1,8 @@
 //! Each rule with one argument, or its result, mutated by one of the [`operators`].
+//!
+//! A *rule* is a function that makes one decision of the protocol. A *mutant* is that function with
+//! one small change, such as an argument that is one too large. Searching with it shows whether the
+//! scenarios and properties would notice that mistake.
 
 pub mod operators;
 

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::num::NonZero;
 use std::sync::Arc;
 
-use klog_terms::action::{Acks, Node};
+use klog_terms::action::{Acks, CONTROLLER, Node};
 use klog_terms::assignment::BrokerSet;
 use klog_terms::bounds::{Bounds, Clock, Elr, Unclean};
 use klog_terms::checks::{Grounds, Report};
@@ -278,8 +278,8 @@ impl Actor for NodeActor {
 
     fn on_start(&self, me: Id, _: &Option<()>, out: &mut Outbox) -> NodeState {
         match node(me) {
-            0 => NodeState::Controller(controller::initial(self)),
-            n if n <= self.brokers => NodeState::Broker(broker::initial(self, n, out)),
+            CONTROLLER => NodeState::Controller(controller::initial(self)),
+            me if me <= self.brokers => NodeState::Broker(broker::initial(self, me, out)),
             _ => NodeState::Client(Client::default()),
         }
     }
@@ -293,6 +293,8 @@ impl Actor for NodeActor {
         out: &mut Outbox,
     ) {
         let src = node(src);
+
+        // `batches` is set only if a plain producer writes beside the idempotent one.
         match (state.to_mut(), self.batches) {
             (NodeState::Controller(view), _) => controller::on_event(self, view, src, event, out),
             (NodeState::Broker(view), None) => {

@@ -37,6 +37,7 @@ const PLACES: [[Node; NODES]; ORDERS] = {
 pub struct Order(pub u8);
 
 impl Order {
+    /// The node's position in this order. The controller is always at 0.
     #[inline]
     pub fn place(self, node: Node) -> Node {
         PLACES[usize::from(self.0)][usize::from(node)]
@@ -44,7 +45,7 @@ impl Order {
 
     pub fn sorted(self, mut brokers: Vec<Node>) -> Vec<Node> {
         if self != Self::default() {
-            brokers.sort_by_key(|n| self.place(*n));
+            brokers.sort_by_key(|broker| self.place(*broker));
         }
         brokers
     }
@@ -60,21 +61,25 @@ impl Order {
 pub struct Orders(pub u32);
 
 impl Orders {
+    /// Every order of a cluster of this size.
     pub fn all(brokers: Node) -> Self {
-        Self((1 << (1..brokers).product::<u8>()) - 1)
+        let count: u8 = (1..brokers).product();
+        Self((1 << count) - 1)
     }
 
     pub fn iter(self) -> impl Iterator<Item = Order> {
-        (0..ORDERS as u8).filter(move |n| self.0 >> n & 1 != 0).map(Order)
+        (0..ORDERS as u8).filter(move |order| self.0 >> order & 1 != 0).map(Order)
     }
 
     /// Returns the same orders after each broker is renamed to its position in `by`.
     #[must_use]
     pub fn renamed(self, by: Order) -> Self {
-        let was_in = |new: &Order| {
+        // An order of the new names belongs to the result if it ranks the brokers as one of these
+        // orders does under their old names.
+        let has_counterpart = |new: &Order| {
             let old = array::from_fn(|node| new.place(by.place(node as Node)));
             self.iter().any(|order| PLACES[usize::from(order.0)] == old)
         };
-        Self(Self::all(MAX_BROKERS).iter().filter(was_in).map(|order| 1 << order.0).sum())
+        Self(Self::all(MAX_BROKERS).iter().filter(has_counterpart).map(|order| 1 << order.0).sum())
     }
 }

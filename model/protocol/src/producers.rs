@@ -30,6 +30,8 @@ impl TwoProducers<'_> {
         }
     }
 
+    /// Handles an event at a broker. The plain producer's values are shifted above those of the
+    /// idempotent one. A follower that discards its whole log loses its producer snapshot too.
     pub fn at_broker(
         &self,
         me: Node,
@@ -72,6 +74,6 @@ impl TwoProducers<'_> {
 /// no state for the producer, and lacks the start of the log, may accept any sequence. Such a
 /// leader is sent only the first batch.
 pub fn last_to_send(leader: &BrokerView, batches: u8) -> u8 {
-    let knows = leader.log.iter().any(|record| (1..=batches).contains(&record.value));
-    if knows || leader.log_start == 0 { batches } else { batches.min(1) }
+    let knows_producer = leader.log.iter().any(|record| (1..=batches).contains(&record.value));
+    if knows_producer || leader.log_start == 0 { batches } else { batches.min(1) }
 }

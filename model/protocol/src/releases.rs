@@ -3,6 +3,10 @@
 //! The faults of a release follow from one table, which says when each appeared in Kafka's source
 //! and when it was fixed. Releases before 3.3 are modelled with ZooKeeper, and later ones with
 //! KRaft. docs/limits.md says what the models leave out.
+//!
+//! A *fault* is a known bug: it replaces one rule of the protocol. `plain-isr` is the correct
+//! protocol without klog's own safeguards. *Kafka's recovery* is the two faults by which a crash
+//! counts as a power loss, and the last known leader is elected without a look at its log.
 
 mod history;
 
@@ -132,9 +136,10 @@ impl Release {
 
     /// The rows of the table that cover this release, in the order in which their faults apply.
     pub fn spans(self) -> impl Iterator<Item = &'static Span> {
-        let own = self.numbers();
+        let release = self.numbers();
         HISTORY.iter().filter(move |span| {
-            numbers(span.since) <= own && span.fixed.is_none_or(|fixed| own < numbers(fixed))
+            numbers(span.since) <= release
+                && span.fixed.is_none_or(|fixed| release < numbers(fixed))
         })
     }
 
@@ -145,14 +150,15 @@ impl Release {
 
     /// The rules of this release.
     pub fn protocol(self) -> Protocol {
-        let own = self.faults();
+        let faults = self.faults();
 
         // The format of a trace implies Kafka's recovery, which does nothing without an ELR. A
         // search for a cause drops faults from the front, so there it cannot get the blame.
-        let lacks_elr = own.contains(&Fault::LastReplicaStanding);
-        let idle = if lacks_elr { KAFKA_RECOVERY } else { &[] };
+        let lacks_elr = faults.contains(&Fault::LastReplicaStanding);
+        let without_effect = if lacks_elr { KAFKA_RECOVERY } else { &[] };
 
-        let protocol = Protocol::klog_with(idle).with_faults(&own).with_faults(KAFKA_RECOVERY);
+        let protocol =
+            Protocol::klog_with(without_effect).with_faults(&faults).with_faults(KAFKA_RECOVERY);
         protocol.with_former_rules().named(self.name)
     }
 }

@@ -4,6 +4,11 @@
 //! Together the correct functions *are* the specification. Each cites its rule code in
 //! docs/protocol.md, or the KIP that it comes from. A [fault](super::fault) replaces a whole
 //! function. A rule without arguments is a switch between two branches of its caller.
+//!
+//! In the table below, a row has the rule's name, an optional second name, its signature and its
+//! correct function. The argument `at` is the state of the node that decides. A *gap* (X1 to X8) is
+//! a bug that this project has found in Kafka, and a *bug* (such as B70) is a publicly reported
+//! one.
 
 pub mod controller;
 pub mod dispute;
@@ -110,6 +115,7 @@ macro_rules! rules {
         impl Rules {
             const LIVE: &'static [RuleInfo] = &[$(RuleInfo {
                 name: stringify!($name),
+                // The first element is the alias if the row has one.
                 alias: [$(stringify!($alias),)? stringify!($name)][0],
                 doc: concat!($($doc),+).trim_ascii(),
                 function: stringify!($correct),

@@ -1,4 +1,8 @@
 //! Which changed rules allow the reduction of `model/search/src/system/symmetry.rs`.
+//!
+//! Symmetry reduction explores only one of several states that differ in broker ids. It also clears
+//! values that no correct rule reads, so a fault or a custom rule that replaces a rule can make it
+//! unsound.
 
 use crate::Protocol;
 use crate::rules::Knowledge;

@@ -1,4 +1,9 @@
 //! How a replica checks its leader (rules W1 to W3).
+//!
+//! A leader's disk may be wrong without the leader knowing it. A follower that sees signs of this
+//! *objects*: it ignores the response, and reports its *grounds* to the controller. `broker.checks`
+//! is what the metadata says about the legitimate reasons for missing records, which are deletions
+//! and unclean elections.
 
 use klog_terms::checks::Grounds;
 use klog_terms::{BrokerView, EpochStart};
@@ -16,19 +21,23 @@ pub(super) fn grounds_against(
     response: &FetchResponse<'_>,
 ) -> Option<Grounds> {
     let checks = broker.checks.filter(|_| are_heard(actor))?;
+
     // Rule W2: a follower does not adopt a log start that no deletion explains.
-    let tells_start = [0, OFFSET_OUT_OF_RANGE].contains(&response.error);
+    let has_log_start = [0, OFFSET_OUT_OF_RANGE].contains(&response.error);
     let is_unexplained = checks.deletable.is_some_and(|below| below < response.log_start);
-    if tells_start && is_unexplained && broker.log_start < response.log_start {
+    if has_log_start && is_unexplained && broker.log_start < response.log_start {
         return Some(Grounds::LogStart(response.log_start));
     }
+
     // Rule W1: it keeps its committed records, unless an unclean election came after them.
-    let end = response.diverging.filter(|_| response.error == 0)?;
-    let last = broker.hw.checked_sub(1).filter(|last| *last >= broker.log_start)?;
-    let epoch = broker.epochs.iter().rfind(|entry| entry.offset <= last)?.epoch;
-    let is_threatened = divergence_offset(actor, broker, end) <= last;
-    (is_threatened && checks.defends_from? <= epoch)
-        .then_some(Grounds::Committed(EpochStart { epoch, offset: broker.hw }))
+    let diverging = response.diverging.filter(|_| response.error == 0)?;
+    let last_committed = broker.hw.checked_sub(1).filter(|last| *last >= broker.log_start)?;
+    let epoch = broker.epochs.iter().rfind(|entry| entry.offset <= last_committed)?.epoch;
+    let loses_committed = divergence_offset(actor, broker, diverging) <= last_committed;
+    if loses_committed && checks.defends_from? <= epoch {
+        return Some(Grounds::Committed(EpochStart { epoch, offset: broker.hw }));
+    }
+    None
 }
 
 /// Rule W3: whether a broker refuses to lead, because it has lost its whole log.

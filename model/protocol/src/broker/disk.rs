@@ -1,4 +1,8 @@
 //! The ways in which the disk of a broker that is down goes wrong.
+//!
+//! A disk can *go back* to an earlier snapshot, or be replaced by an empty one. The broker can
+//! notice that when it restarts. A disk can also be *altered*: its log loses records, and nothing
+//! shows that to the broker.
 
 use klog_terms::checks::Snapshot;
 use klog_terms::{BrokerView, ProcessState};
@@ -17,28 +21,31 @@ pub fn rollbacks(broker: &BrokerView) -> impl Iterator<Item = u8> + use<> {
         Some(snapshot) => snapshot.log_start..snapshot.log.len() as u8 + 1,
         None => broker.log_start..leo(broker),
     };
-    (ends.start > 0).then_some(0).into_iter().chain(ends)
+    let new_disk = (ends.start > 0).then_some(0);
+    new_disk.into_iter().chain(ends)
 }
 
 /// Restores the snapshot, if there is one, and cuts the log to `end`. The disk then has no current
 /// clean shutdown marker, and differs from what the broker has noted in memory (rule Y1).
 pub(super) fn roll_back(actor: &NodeActor, broker: &mut BrokerView, end: u8) {
     if let Some(snapshot) = broker.snapshot.take() {
-        Snapshot {
-            log: broker.log,
-            log_start: broker.log_start,
-            hw_checkpoint: broker.hw_checkpoint,
-            ..
-        } = *snapshot;
+        broker.log = snapshot.log;
+        broker.log_start = snapshot.log_start;
+        broker.hw_checkpoint = snapshot.hw_checkpoint;
+
+        // A snapshot has no epoch cache, so the cache is rebuilt from the records.
         let mut epochs = Vec::new();
-        broker
-            .records()
-            .for_each(|(offset, record)| assign(&mut epochs, record.epoch, offset as u8));
+        for (offset, record) in broker.records() {
+            assign(&mut epochs, record.epoch, offset as u8);
+        }
         broker.epochs = epochs;
     }
+
     alter_disk(actor, broker, 0, end);
     broker.flushed = 0;
     broker.flushing = None;
+
+    // A broker that notices the loss registers as it does after a power loss.
     if broker.life == ProcessState::Stopped || actor.rules.notices_rollback() {
         broker.life = ProcessState::PowerLost;
     }

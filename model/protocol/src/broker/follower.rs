@@ -1,4 +1,13 @@
 //! How a broker becomes a follower, sends fetches, and handles their responses.
+//!
+//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
+//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
+//! such a replacement may read. An `EpochStart` is a pair of a leader epoch and an offset. In a
+//! response, that offset is where the epoch ends in the leader's log.
+//!
+//! A follower usually repairs a divergence by truncating. If its log cannot be compared with the
+//! leader's, because one of them has deleted the records in question, it *restarts* the log: it
+//! discards all of it, and continues with an empty log at some offset.
 
 use klog_terms::action::Node;
 use klog_terms::view::Role;
@@ -71,14 +80,16 @@ pub fn follow(actor: &NodeActor, broker: &mut BrokerView, image: &Image, out: &m
     broker.role =
         Role::Follower { epoch: image.leader_epoch, leader: image.leader, truncating: false };
     broker.diverged = None;
-    let at = actor.facts(broker);
+
+    let facts = actor.facts(broker);
     let to = match image.leader {
-        Some(_) => rules.truncation_on_following(leo(broker), broker.hw, at),
-        None => rules.truncation_without_leader(leo(broker), broker.hw, at),
+        Some(_) => rules.truncation_on_following(leo(broker), broker.hw, facts),
+        None => rules.truncation_without_leader(leo(broker), broker.hw, facts),
     };
     if to < leo(broker) {
         truncate(actor, broker, to);
     }
+
     set_truncating(broker, image.leader.is_some() && rules.truncates_before_fetch());
     send_request(actor, broker, LastResponse::None, out);
 }
@@ -102,12 +113,15 @@ pub fn on_fetch_response(
     let Role::Follower { epoch, leader, truncating: false } = broker.role else {
         return;
     };
-    let mine = EpochStart { epoch, offset: leo(broker) };
+    let current_fetch = EpochStart { epoch, offset: leo(broker) };
     let rules = &actor.rules;
     let diverging = response.diverging.filter(|_| response.error == 0);
     let is_current =
         if diverging.is_some() { Rules::diverging_is_current } else { Rules::response_is_current };
-    if leader != Some(src) || broker.diverged.is_some() || !is_current(rules, response.of, mine) {
+    if leader != Some(src)
+        || broker.diverged.is_some()
+        || !is_current(rules, response.of, current_fetch)
+    {
         return;
     }
 
@@ -116,7 +130,7 @@ pub fn on_fetch_response(
         return send_request(actor, broker, LastResponse::None, out);
     }
 
-    let mut taken = LastResponse::None;
+    let mut outcome = LastResponse::None;
     if let Some(end) = diverging {
         match rules.on_diverging(broker.hw, response.hw, leo(broker), actor.facts(broker)) {
             DivergenceAction::CutAtOnce => match restart_offset(actor, broker, response) {
@@ -129,21 +143,21 @@ pub fn on_fetch_response(
                 return;
             }
         }
-        taken = LastResponse::Changed;
+        outcome = LastResponse::Changed;
     } else if response.error == 0 {
         let has_records = !response.records.is_empty();
         append_fetched(actor, broker, epoch, response);
         broker.doubts_log_start = false;
-        taken = if has_records { LastResponse::Changed } else { LastResponse::Empty };
+        outcome = if has_records { LastResponse::Changed } else { LastResponse::Empty };
     } else if response.error == OFFSET_OUT_OF_RANGE
         && let Some(start) = restart_out_of_range(actor, broker, response.log_start)
     {
         truncate_fully(actor, broker, start);
-        taken = LastResponse::Changed;
+        outcome = LastResponse::Changed;
     } else if response.error == FENCED_LEADER_EPOCH && !rules.fetches_when_fenced() {
         return;
     }
-    send_request(actor, broker, taken, out);
+    send_request(actor, broker, outcome, out);
 }
 
 /// If `event` makes a follower discard its log and producer state, returns the offset at which the
@@ -154,12 +168,14 @@ pub fn restarts_at(actor: &NodeActor, broker: &BrokerView, event: &Event) -> Opt
     restart_offset(actor, broker, &FetchResponse::in_message(message)?)
 }
 
+/// Returns the offset at which a successful response makes the follower restart its log, or `None`
+/// if the follower keeps its log (rules T9 to T11).
 fn restart_offset(
     actor: &NodeActor,
     broker: &BrokerView,
     response: &FetchResponse<'_>,
 ) -> Option<u8> {
-    let last = broker.epochs.last().filter(|_| response.error == 0)?;
+    let last_epoch = broker.epochs.last().filter(|_| response.error == 0)?;
 
     // Rule T11: no record is left to confirm the log start.
     let empties_log = |end| divergence_offset(actor, broker, end) <= broker.log_start;
@@ -170,6 +186,8 @@ fn restart_offset(
     if !actor.rules.drops_uncomparable_log(actor.facts(broker)) {
         return None;
     }
+
+    // Where the follower's last epoch ends in the leader's log.
     let end = if let Some(end) = response.diverging {
         let to = divergence_offset(actor, broker, end);
         // Rule T10: even an empty log can diverge, because its cached epoch may come from records
@@ -181,21 +199,28 @@ fn restart_offset(
         end.offset
     } else {
         // The follower's last epoch ends at its LEO if the leader's log continues in a newer epoch.
-        let next = response.records.first().map_or(u8::MAX, |record| record.epoch);
-        (last.epoch < next.min(response.of.epoch)).then_some(leo(broker))?
+        let next_epoch = response.records.first().map_or(u8::MAX, |record| record.epoch);
+        if last_epoch.epoch >= next_epoch.min(response.of.epoch) {
+            return None;
+        }
+        leo(broker)
     };
-    (end > broker.log_start && doubts(end, response.log_start, broker.hw)).then_some(end)
+
+    // Rule T9: if that is the leader's log start, the leader has deleted the records to compare.
+    // The logs are then known to agree only if the follower's high watermark is there too.
+    let keeps_records = end > broker.log_start;
+    (keeps_records && doubts(end, response.log_start, broker.hw)).then_some(end)
 }
 
 /// If a follower discards its log after OFFSET_OUT_OF_RANGE, returns the new log start offset
 /// (rule OOR). An empty log has nothing to lose, so it may also move to a lower offset (rule T10).
 fn restart_out_of_range(actor: &NodeActor, broker: &BrokerView, leader_start: u8) -> Option<u8> {
-    let at = actor.facts(broker);
-    if let Some(start) = actor.rules.full_truncation_offset(leo(broker), leader_start, at) {
+    let facts = actor.facts(broker);
+    if let Some(start) = actor.rules.full_truncation_offset(leo(broker), leader_start, facts) {
         return Some(start);
     }
     let is_ahead = is_empty(broker) && leader_start < leo(broker);
-    (is_ahead && actor.rules.drops_uncomparable_log(at)).then_some(leader_start)
+    (is_ahead && actor.rules.drops_uncomparable_log(facts)).then_some(leader_start)
 }
 
 fn is_empty(broker: &BrokerView) -> bool {
@@ -222,11 +247,11 @@ pub fn on_epoch_end_response(
         // An error changes nothing.
         _ if error != 0 => {}
         Some(end) => {
-            let own = actor.rules.epoch_end(&broker.epochs, leo(broker), end.epoch);
+            let own_end = actor.rules.epoch_end(&broker.epochs, leo(broker), end.epoch);
             truncate_divergent(actor, broker, end);
             // Rule T5 (KIP-279): if the follower's log lacks the epoch that the leader returned,
             // the follower asks again about its own next lower epoch.
-            set_truncating(broker, own.is_some_and(|own| own.epoch != end.epoch));
+            set_truncating(broker, own_end.is_some_and(|found| found.epoch != end.epoch));
         }
         // Rule T1: fall back to the high watermark, as before KIP-101.
         None => {
@@ -269,11 +294,14 @@ fn append_fetched(
         // Keep the follower's last epoch in the cache, at the new log start, as a deletion would.
         assign(&mut broker.epochs, last.epoch, start);
     }
-    let taken = actor.rules.records_to_append(response.records, epoch, actor.facts(broker));
-    append(broker, &response.records[..taken]);
+
+    let accepted = actor.rules.records_to_append(response.records, epoch, actor.facts(broker));
+    append(broker, &response.records[..accepted]);
+
     // A new leader's high watermark may be below the log start that its predecessor set.
     let leader_hw = response.hw.max(broker.log_start);
     broker.hw = actor.rules.follower_hw(broker.hw, leader_hw, leo(broker), actor.facts(broker));
+
     let start = response.log_start.min(broker.hw);
     if start > broker.log_start {
         delete(broker, start);

@@ -1,7 +1,15 @@
 //! How the leader changes its ISR and advances its high watermark. A *proposal* is an ISR change
 //! that the leader requests with AlterPartition.
+//!
+//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
+//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
+//! such a replacement may read.
+//!
+//! The leader's `pending` is its undecided proposal, and `proposed_at` marks the request in flight.
+//! In `known` it has each broker's registration, broker 1 first. A follower's `heard` stands in for
+//! the timestamps of its fetches: it says only what has happened within `replica.lag.time.max.ms`.
 
-use klog_terms::action::Node;
+use klog_terms::action::{CONTROLLER, Node};
 use klog_terms::message::Member;
 use klog_terms::view::{FetchRecency, FollowerState, Outcome, Proposal, Role};
 use klog_terms::{BrokerView, Message};
@@ -24,6 +32,7 @@ pub fn maybe_expand(
     if isr.contains(&follower.broker) || !may_propose(actor, broker, isr.len() + 1) {
         return;
     }
+
     let heard = FetchRecency {
         caught_up: is_caught_up(actor, broker, follower),
         previous: follower.heard.and_then(|heard| heard.previous),
@@ -136,7 +145,7 @@ fn send_proposal(broker: &mut BrokerView, out: &mut Outbox) {
         isr: proposal.isr.clone(),
     };
     broker.proposed_at = Some((*epoch, broker.partition_epoch));
-    out.send(id(0), Event::Peer(message.into()));
+    out.send(id(CONTROLLER), Event::Peer(message.into()));
 }
 
 /// Handles a broken connection to the controller: no response to the proposal will arrive.
@@ -177,42 +186,45 @@ pub fn resend(actor: &NodeActor, me: Node, broker: &mut BrokerView, out: &mut Ou
     let Role::Leader { pending: Some(proposal), .. } = &broker.role else {
         return;
     };
-    let made = proposal.isr.clone();
-    let target: Vec<Node> = made.iter().map(|member| member.0).collect();
-    let now = members(me, broker, &target);
-    let retried = actor.rules.retried_members(made, now, actor.facts(broker));
+
+    let original = proposal.isr.clone();
+    let target: Vec<Node> = original.iter().map(|(id, _)| *id).collect();
+    let current = members(me, broker, &target);
+    let retried = actor.rules.retried_members(original, current, actor.facts(broker));
     if let Role::Leader { pending: Some(proposal), .. } = &mut broker.role {
         proposal.isr = retried;
     }
     send_proposal(broker, out);
 }
 
-/// Handles the controller's response to a proposal (rules R0 to R4). `of` is the (leader epoch,
-/// partition epoch) at which the proposal was made.
+/// Handles the controller's response to a proposal (rules R0 to R4). `proposed_at` is the (leader
+/// epoch, partition epoch) at which the proposal was made.
 pub fn on_alter_partition_response(
     actor: &NodeActor,
     me: Node,
     broker: &mut BrokerView,
-    of: (u8, u8),
+    proposed_at: (u8, u8),
     error: i16,
     new_partition_epoch: u8,
     new_isr: &[Node],
 ) {
-    if broker.proposed_at == Some(of) {
+    if broker.proposed_at == Some(proposed_at) {
         end_request(actor, broker, Some(error));
     }
-    let at = actor.facts(broker);
+
+    let facts = actor.facts(broker);
     let Role::Leader { epoch, isr, pending, .. } = &mut broker.role else {
         return;
     };
     let Some(proposal) = pending else {
         return;
     };
-    if !actor.rules.response_matches_proposal(of, (*epoch, broker.partition_epoch), at) {
+    if !actor.rules.response_matches_proposal(proposed_at, (*epoch, broker.partition_epoch), facts)
+    {
         return;
     }
 
-    let trigger = match (error, actor.rules.status_after_error(error, at)) {
+    let trigger = match (error, actor.rules.status_after_error(error, facts)) {
         (0, _) => {
             *isr = new_isr.to_vec();
             *pending = None;
@@ -239,34 +251,34 @@ pub fn maybe_advance_hw(actor: &NodeActor, me: Node, broker: &mut BrokerView, tr
     let rules = &actor.rules;
     let Role::Leader { isr, pending, followers, known, .. } = &broker.role else { return };
     let Some(min_isr) = broker.known_min_isr(actor.brokers) else { return };
-    let at = actor.facts(broker);
-    let maximal = rules.maximal_isr(isr, pending.as_ref(), at);
+    let facts = actor.facts(broker);
+    let maximal = rules.maximal_isr(isr, pending.as_ref(), facts);
 
-    let tries = match trigger {
+    let recomputes = match trigger {
         Trigger::Append | Trigger::Progress | Trigger::Registration => true,
         Trigger::Accepted => rules.recomputes_hw_on_accept(),
         Trigger::Refused => rules.recomputes_hw_on_reject(),
         Trigger::Brokers => rules.recomputes_hw_on_brokers(),
         Trigger::Tick => rules.recomputes_hw_on_tick(),
     };
-    if !tries || !rules.hw_may_move(isr.len(), maximal.len(), min_isr, at) {
+    if !recomputes || !rules.hw_may_move(isr.len(), maximal.len(), min_isr, facts) {
         return;
     }
 
     // A rule that counts a quorum decides for itself whether to wait for a silent follower.
     let counts_quorum = rules.readers(Knowledge::Progress).any(|rule| rule == "advanced_hw");
-    let if_unknown = counts_quorum.then_some(broker.hw);
+    let leo_if_unknown = counts_quorum.then_some(broker.hw);
     let mut candidate = leo(broker);
     for &follower in followers.iter().filter(|follower| follower.broker != me) {
         let index = usize::from(follower.broker).checked_sub(1);
         let known = index.and_then(|index| known.get(index)).copied();
         let caught_up = is_caught_up(actor, broker, follower);
-        if !rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }, at) {
+        if !rules.counts_for_hw(HwFacts { follower, maximal: &maximal, known, caught_up }, facts) {
             continue;
         }
         // Rule H4: the high watermark waits until this follower has fetched in this epoch.
-        let Some(leo) = follower.leo.or(if_unknown) else { return };
+        let Some(leo) = follower.leo.or(leo_if_unknown) else { return };
         candidate = candidate.min(leo);
     }
-    broker.hw = rules.advanced_hw(broker.hw, candidate, at);
+    broker.hw = rules.advanced_hw(broker.hw, candidate, facts);
 }

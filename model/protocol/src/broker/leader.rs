@@ -1,4 +1,13 @@
 //! How a broker becomes the leader, handles produce requests, and serves fetches.
+//!
+//! `actor` holds the cluster's settings and the protocol's rules. Each decision is a call of
+//! `actor.rules`, so that a *fault* (a known bug) can replace it, and `facts` is the state that
+//! such a replacement may read. A *delayed produce* is an acks=all request that waits for the high
+//! watermark, as in Kafka's purgatory.
+//!
+//! A batch has one record, which is identified by its `value`. The idempotent producer numbers its
+//! values from 1, so the batch with value `v` has sequence `v - 1`. The client is the node after
+//! the last broker.
 
 use klog_terms::action::{Acks, Node};
 use klog_terms::bounds::Clock;
@@ -36,13 +45,13 @@ pub(super) fn continues(actor: &NodeActor, broker: &BrokerView) -> bool {
 /// Makes the broker the leader of a new epoch. The epoch starts at the log end, and is cached
 /// before its first record (rules L3 to L5).
 pub fn become_leader(actor: &NodeActor, me: Node, broker: &mut BrokerView, image: &Image) {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let start = leo(broker);
     let others = (1..=image.brokers.len() as Node).filter(|id| *id != me && image.is_replica(*id));
     let followers = others.map(|id| progress_at_start(actor, broker, image, id)).collect();
     let epochs = std::mem::take(&mut broker.epochs);
-    broker.epochs = actor.rules.begin_epoch(epochs, image.leader_epoch, start, at);
-    broker.hw = actor.rules.hw_at_start(broker.hw, start, at);
+    broker.epochs = actor.rules.begin_epoch(epochs, image.leader_epoch, start, facts);
+    broker.hw = actor.rules.hw_at_start(broker.hw, start, facts);
     broker.diverged = None;
     broker.role = Role::Leader {
         epoch: image.leader_epoch,
@@ -64,13 +73,16 @@ fn progress_at_start(
 ) -> FollowerState {
     let in_isr = image.isr.contains(&id);
     let mut progress = FollowerState { broker: id, leo: None, broker_epoch: None, heard: None };
+
+    // A re-elected leader may keep some of what it knew in its previous epoch.
     if let Role::Leader { epoch, followers, .. } = &broker.role
         && let Some(before) = followers.iter().find(|follower| follower.broker == id)
     {
         let skipped_epochs = image.leader_epoch.saturating_sub(*epoch).saturating_sub(1);
-        let at = actor.facts(broker);
-        progress = actor.rules.progress_at_start(*before, in_isr, skipped_epochs, at);
+        let facts = actor.facts(broker);
+        progress = actor.rules.progress_at_start(*before, in_isr, skipped_epochs, facts);
     }
+
     // An ISR member starts as caught up, which gives it the full `replica.lag.time.max.ms` to send
     // its first fetch.
     let previous = (in_isr && continues(actor, broker)).then_some(leo(broker));
@@ -111,9 +123,9 @@ pub fn apply_broker_states(broker: &mut BrokerView, image: &Image) -> bool {
 
 /// Fails the delayed produces, because their leader epoch has ended (rule V1).
 pub fn resign(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let at = actor.facts(broker);
-    let ends = |produce: &DelayedProduce| actor.rules.fails_with_leader_epoch(*produce, at);
-    respond_to_delayed(actor, broker, ends, NOT_LEADER_OR_FOLLOWER, out);
+    let facts = actor.facts(broker);
+    let fails = |produce: &DelayedProduce| actor.rules.fails_with_leader_epoch(*produce, facts);
+    respond_to_delayed(actor, broker, fails, NOT_LEADER_OR_FOLLOWER, out);
 }
 
 /// Rejects or appends a produce, and responds now or delays the response (rules A2 to A7).
@@ -125,7 +137,7 @@ pub fn produce(
     value: u8,
     out: &mut Outbox,
 ) {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let offset = leo(broker);
     let client = id(actor.brokers + 1);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
@@ -136,7 +148,7 @@ pub fn produce(
     };
 
     let admission = match acks {
-        Acks::All => actor.rules.admits(isr.len(), min_isr, at),
+        Acks::All => actor.rules.admits(isr.len(), min_isr, facts),
         Acks::None | Acks::Leader => Admission::Append,
     };
     if let Admission::Refuse(error) = admission {
@@ -149,7 +161,7 @@ pub fn produce(
     match (admission, acks) {
         (Admission::AppendAndRefuse(error), _) => out.send(client, response(error, Some(offset))),
         (_, Acks::None) => {}
-        (_, acks) if actor.rules.waits(acks, at) => {
+        (_, acks) if actor.rules.waits(acks, facts) => {
             broker.waiting.push(DelayedProduce { offset, value, epoch });
         }
         _ => out.send(client, response(0, Some(offset))),
@@ -172,29 +184,35 @@ pub(crate) fn send_among(
     out: &mut Outbox,
 ) {
     let rules = &actor.rules;
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
+
+    // A batch's value is also the sequence of the batch that follows it.
     let values = broker.log.iter().map(|record| record.value);
-    let own = values.filter(|value| (1..=batches).contains(value));
-    let next = own.clone().next_back().unwrap_or(0);
-    let highest = own.max().unwrap_or(0);
-    let admitted = match (&broker.role, broker.known_min_isr(actor.brokers)) {
+    let producers_values = values.filter(|value| (1..=batches).contains(value));
+    let next_sequence = producers_values.clone().next_back().unwrap_or(0);
+    let highest_value = producers_values.max().unwrap_or(0);
+
+    // The leader epoch, if the broker leads and its ISR is large enough for acks=all.
+    let admitting_epoch = match (&broker.role, broker.known_min_isr(actor.brokers)) {
         (Role::Leader { epoch, isr, .. }, Some(min_isr)) => {
-            (rules.admits(isr.len(), min_isr, at) == Admission::Append).then_some(*epoch)
+            (rules.admits(isr.len(), min_isr, facts) == Admission::Append).then_some(*epoch)
         }
         _ => None,
     };
-    let first_copy = broker.log.iter().rposition(|record| record.value == value);
-    let retried = first_copy.filter(|_| rules.is_retry(value - 1, highest, at));
+    let earlier_copy = broker.log.iter().rposition(|record| record.value == value);
+    let retried_offset = earlier_copy.filter(|_| rules.is_retry(value - 1, highest_value, facts));
+
     let client = id(actor.brokers + 1);
     let response = |error, offset| Event::Answer(ClientResponse { value, error, offset });
-    match (admitted, retried.map(|offset| offset as u8)) {
+    match (admitting_epoch, retried_offset.map(|offset| offset as u8)) {
         (Some(epoch), Some(offset)) if rules.retry_waits() => {
             broker.waiting.push(DelayedProduce { offset, value, epoch });
         }
         (Some(_), Some(offset)) => out.send(client, response(0, Some(offset))),
-        (Some(_), None) if !rules.in_sequence(value - 1, next, at) => {
+        (Some(_), None) if !rules.in_sequence(value - 1, next_sequence, facts) => {
             out.send(client, response(OUT_OF_ORDER_SEQUENCE_NUMBER, None));
         }
+        // `produce` appends a new batch, or rejects one that is not admitted.
         _ => produce(actor, me, broker, Acks::All, value, out),
     }
 }
@@ -205,18 +223,18 @@ pub fn readiness<'a>(
     actor: &'a NodeActor,
     broker: &BrokerView,
 ) -> impl Fn(&DelayedProduce) -> bool + use<'a> {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let leads = broker.leads();
-    move |produce| actor.rules.can_complete(*produce, leads, at.hw, at)
+    move |produce| actor.rules.can_complete(*produce, leads, facts.hw, facts)
 }
 
 /// Completes the delayed produces that are ready (rules V1 to V3).
 pub fn complete_delayed_produces(actor: &NodeActor, broker: &mut BrokerView, out: &mut Outbox) {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let error = match (&broker.role, broker.known_min_isr(actor.brokers)) {
         (Role::Leader { isr, pending, .. }, Some(min_isr)) => {
-            let maximal = actor.rules.maximal_isr(isr, pending.as_ref(), at);
-            actor.rules.completion_error(maximal.len(), min_isr, at)
+            let maximal = actor.rules.maximal_isr(isr, pending.as_ref(), facts);
+            actor.rules.completion_error(maximal.len(), min_isr, facts)
         }
         _ => 0,
     };
@@ -273,7 +291,7 @@ pub fn fetch(
     }
 
     let hw = if actor.rules.responds_with_new_hw() { broker.hw } else { old_hw };
-    let good = checked == FetchCheck::Good;
+    let is_served = checked == FetchCheck::Good;
     let (error, diverging) = match checked {
         FetchCheck::Good => (0, None),
         FetchCheck::Diverging(end) => (0, Some(end)),
@@ -286,7 +304,11 @@ pub fn fetch(
         error,
         hw: if error == 0 { hw } else { 0 },
         log_start: if matches!(error, 0 | OFFSET_OUT_OF_RANGE) { broker.log_start } else { 0 },
-        records: if good { broker.log[usize::from(fetch.offset)..].to_vec() } else { Vec::new() },
+        records: if is_served {
+            broker.log[usize::from(fetch.offset)..].to_vec()
+        } else {
+            Vec::new()
+        },
         diverging,
     }
 }
@@ -303,7 +325,7 @@ pub fn epoch_end(actor: &NodeActor, broker: &BrokerView, epoch: u8, requested: u
 /// Validates a fetch against rules F1, F2, F3, F5, F7 and U1.
 fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) -> FetchCheck {
     let rules = &actor.rules;
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     if let Some(error) = rules.fence(fetch.epoch, broker.role.epoch()) {
         return FetchCheck::Refused(error);
     }
@@ -320,7 +342,7 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
     }
     if let Some(last_epoch) = fetch.last_epoch {
         let log = LeaderLog::new(&broker.epochs, leo(broker), &*rules.epoch_end);
-        match rules.diverging(log, fetch.offset, last_epoch, at) {
+        match rules.diverging(log, fetch.offset, last_epoch, facts) {
             Ok(None) => {}
             Ok(Some(end)) => return FetchCheck::Diverging(end),
             Err(OFFSET_OUT_OF_RANGE) => return FetchCheck::OutOfRange,
@@ -332,8 +354,8 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
     }
 
     let known = known[usize::from(src) - 1];
-    if rules.is_stale_broker_epoch(fetch.broker_epoch, known.epoch, at)
-        && rules.checks_broker_epoch(known.state, at)
+    if rules.is_stale_broker_epoch(fetch.broker_epoch, known.epoch, facts)
+        && rules.checks_broker_epoch(known.state, facts)
     {
         return FetchCheck::Refused(NOT_LEADER_OR_FOLLOWER);
     }
@@ -342,10 +364,10 @@ fn check_fetch(actor: &NodeActor, broker: &BrokerView, src: Node, fetch: Fetch) 
 
 /// Decides what the leader remembers of a follower's LEO after a failed fetch (rule F6).
 fn on_failed_fetch(actor: &NodeActor, broker: &mut BrokerView, src: Node) {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let Role::Leader { followers, .. } = &mut broker.role else { return };
     for follower in followers.iter_mut().filter(|follower| follower.broker == src) {
-        follower.leo = actor.rules.after_failed_fetch(follower.leo, at);
+        follower.leo = actor.rules.after_failed_fetch(follower.leo, facts);
     }
 }
 
@@ -359,7 +381,7 @@ fn update_progress(
     fetch: Fetch,
     out: &mut Outbox,
 ) {
-    let at = actor.facts(broker);
+    let facts = actor.facts(broker);
     let Role::Leader { followers, .. } = &mut broker.role else {
         return;
     };
@@ -372,16 +394,16 @@ fn update_progress(
     follower.leo = Some(fetch.offset);
     follower.broker_epoch = Some(fetch.broker_epoch);
     if let Some(heard) = &mut follower.heard {
-        if actor.rules.shows_caught_up(fetch.offset, at.log_end, heard.previous, at) {
+        if actor.rules.shows_caught_up(fetch.offset, facts.log_end, heard.previous, facts) {
             heard.caught_up = true;
         }
-        heard.previous = Some(at.log_end);
+        heard.previous = Some(facts.log_end);
     }
 
     let same_incarnation = before.broker_epoch == follower.broker_epoch;
-    let leo = actor.rules.leo_for_expansion(before.leo, follower.leo, same_incarnation, at);
+    let leo = actor.rules.leo_for_expansion(before.leo, follower.leo, same_incarnation, facts);
     let candidate = FollowerState { leo, ..*follower };
-    if actor.rules.reached_log_start(fetch.log_start, broker.log_start, at) {
+    if actor.rules.reached_log_start(fetch.log_start, broker.log_start, facts) {
         maybe_expand(actor, me, broker, candidate, out);
     }
     if has_new_leo {

@@ -1,4 +1,12 @@
 //! What a broker tells the controller. It repeats a report until the metadata shows its effect.
+//!
+//! So a report is no message in the network, but follows from the broker's state. In order of
+//! precedence, a broker reports:
+//!
+//! 1. its objection to its leader or to its own election (rules W1 to W3);
+//! 2. its log end, if it is elected and waits for the start of its epoch (rule EP1);
+//! 3. its whole log, if it knows that there is no leader (rule Y4);
+//! 4. that the partition has committed records, if it leads (rule W3).
 
 use klog_terms::BrokerView;
 use klog_terms::action::Node;
@@ -10,9 +18,12 @@ use crate::node::LogReport;
 /// Returns the report that is on its way from this broker, if there is one.
 #[doc(hidden)]
 pub fn report(broker: &BrokerView) -> Option<Report> {
+    // A broker without a role sends nothing, but a report from before its death may still arrive.
     let Some(epoch) = broker.role.epoch() else { return broker.late_report.as_deref().cloned() };
+
     let hw = broker.hw;
     let epochs = || broker.records().map(|(_, record)| record.epoch);
+
     if let Some(grounds) = broker.objection {
         return Some(Report::Objection { epoch, grounds });
     }
@@ -24,8 +35,9 @@ pub fn report(broker: &BrokerView) -> Option<Report> {
         log.extend(epochs().map(Some));
         return Some(Report::Log { epoch, log, hw });
     }
-    let is_news = hw > 0 && !broker.checks?.had_records;
-    (is_news && broker.leads().is_some()).then_some(Report::Records { epoch })
+
+    let has_unreported_records = hw > 0 && !broker.checks?.had_records;
+    (has_unreported_records && broker.leads().is_some()).then_some(Report::Records { epoch })
 }
 
 /// Describes the log for an election, once the broker knows that there is no leader (rule Y4).

@@ -1,5 +1,12 @@
 //! What the controller keeps so that replicas can check each other, and how it handles an objection
 //! (rules W1 to W7).
+//!
+//! A replica *objects* if its leader seems to have lost records. The controller then opens a
+//! *dispute*: it deposes the leader, and the next election compares the replicas' logs. The image's
+//! `history` says what legitimately explains missing records: the offset below which a deletion was
+//! allowed, and the latest unclean election. A protocol without these rules has no history. The
+//! *starts* are the offsets at which the leader epochs began, and the *horizon* says how far back
+//! they are known.
 
 use klog_terms::action::Node;
 use klog_terms::bounds::Elr;
@@ -69,10 +76,13 @@ pub(super) fn open_dispute(controller: &mut ControllerView, grounds: Grounds) {
     let lacks = if let Grounds::Committed(record) = grounds { Some(record) } else { None };
     depose_leader(controller, lacks);
     controller.image.epoch_starts.clear();
-    controller.image.history.iter_mut().for_each(|history| history.horizon = Horizon::default());
+    if let Some(history) = &mut controller.image.history {
+        history.horizon = Horizon::default();
+    }
 }
 
-/// Deposes the leader, and leaves no replica eligible.
+/// Deposes the leader, and leaves no replica eligible. `lacks` is the epoch and the end offset of
+/// the committed record that the leader is said to lack.
 pub(super) fn depose_leader(controller: &mut ControllerView, lacks: Option<EpochStart>) {
     let image = &mut controller.image;
     let deposed = image.leader.take().expect("a report of its epoch counts");
@@ -80,7 +90,9 @@ pub(super) fn depose_leader(controller: &mut ControllerView, lacks: Option<Epoch
     image.last_leader = Some(deposed);
     image.isr.clear();
     image.elr.clear();
-    image.history.iter_mut().for_each(|history| history.awaits_start = false);
+    if let Some(history) = &mut image.history {
+        history.awaits_start = false;
+    }
     bump(&mut image.leader_epoch);
     bump(&mut image.partition_epoch);
 }
@@ -93,7 +105,9 @@ pub(super) fn winner(
     logs: &[Holding],
     reports: &[LogReport],
 ) -> Option<Node> {
+    // Rule EP6: nobody is elected until the winner of an unclean election has its start recorded.
     let history = controller.image.history.filter(|history| !history.is_choice_pending)?;
+
     let mut election = Election {
         deletable: history.deletable.map(usize::from),
         unclean_epoch: history.unclean_epoch.into(),
@@ -106,9 +120,11 @@ pub(super) fn winner(
     election.horizon.chosen = history.horizon.chosen.map(i32::from);
     if let Some(dispute) = controller.dispute {
         election.accused = dispute.accused;
+        // Rule W6: after a restart, the deposed leader no longer knows what it has committed.
         election.epoch = (!dispute.has_restarted).then_some(dispute.epoch.into());
         election.lacks = dispute.lacks.map(|record| (record.epoch.into(), record.offset.into()));
     }
+
     let reported = |log: &Holding| {
         let report = report_of(reports, log.replica());
         let needs_operator = super::starts::count(actor, &controller.image, report).needs_operator;

@@ -1,4 +1,9 @@
 //! How the controller starts, cancels and completes a reassignment (rules J1 to J4, J11, J12).
+//!
+//! An assignment lists every replica, and marks some as `adding` or `removing`. Its *target* is the
+//! replicas that are not being removed. Under klog's rules, a replica is dropped only once the
+//! remaining ISR members have flushed their logs (`drops_after_flush`). A cancellation is then a
+//! reassignment that removes what was being added. `minus` is the difference of two sets.
 
 use klog_terms::action::Node;
 use klog_terms::assignment::{Assignment, BrokerSet};
@@ -13,14 +18,15 @@ use crate::rules::ControllerFacts;
 #[doc(hidden)]
 pub fn targets(actor: &NodeActor, image: &Image) -> impl Iterator<Item = BrokerSet> + use<> {
     let assigned = image.assigned();
-    let is_cancelled = actor.rules.drops_after_flush() && is_cancellation(&assigned);
-    let has_original = !minus(&image.isr, &assigned.adding).is_empty();
-    let cancels = assigned.is_changing() && has_original && !is_cancelled;
+    let is_being_cancelled = actor.rules.drops_after_flush() && is_cancellation(&assigned);
+    let has_original_in_isr = !minus(&image.isr, &assigned.adding).is_empty();
+    let may_cancel = assigned.is_changing() && has_original_in_isr && !is_being_cancelled;
+
     let target = assigned.target();
     let is_new = move |to: &BrokerSet| !to.nodes().eq(target.iter().copied());
     BrokerSet::subsets(image.brokers.len() as Node)
         .filter(is_new)
-        .chain(cancels.then_some(BrokerSet::EMPTY))
+        .chain(may_cancel.then_some(BrokerSet::EMPTY))
 }
 
 /// Starts a reassignment to `replicas`, replacing any that is in progress (rules J1, J2).
@@ -32,11 +38,14 @@ pub(super) fn reassign(
     let old = controller.image.assigned();
     let original = minus(&old.replicas, &old.adding);
     let kept = if actor.rules.keeps_adding_replicas() { &old.replicas } else { &original };
+
     let mut removing = minus(kept, &replicas);
     removing.sort_unstable();
     replicas.extend(&removing);
+
     let mut adding = minus(&replicas, &original);
     adding.sort_unstable();
+
     let assignment = Assignment { replicas, adding, removing };
     let isr = controller.image.isr.clone();
     change_to(actor, controller, assignment, isr, &[], Election::IfNeeded);
@@ -62,16 +71,17 @@ fn is_in_sync(
     actor: &NodeActor,
     assignment: &Assignment,
     isr: &[Node],
-    at: ControllerFacts,
+    facts: ControllerFacts,
 ) -> bool {
     let Assignment { adding, removing, .. } = assignment;
     if !assignment.is_changing() || minus(isr, removing).is_empty() {
         return false;
     }
+
     let missing = minus(&assignment.target(), isr);
-    let has_added = !missing.iter().any(|n| adding.contains(n));
+    let has_added = !missing.iter().any(|replica| adding.contains(replica));
     let shrinks = adding.len() < removing.len();
-    actor.rules.reassignment_completes(missing.is_empty(), has_added, shrinks, at)
+    actor.rules.reassignment_completes(missing.is_empty(), has_added, shrinks, facts)
 }
 
 /// Whether the change that leads to this ISR completes the reassignment, with no wait for a flush.
@@ -79,10 +89,10 @@ pub(super) fn completes_at_once(
     actor: &NodeActor,
     assignment: &Assignment,
     isr: &[Node],
-    at: ControllerFacts,
+    facts: ControllerFacts,
 ) -> bool {
     let awaits_flush = actor.rules.drops_after_flush() && !assignment.removing.is_empty();
-    !awaits_flush && is_in_sync(actor, assignment, isr, at)
+    !awaits_flush && is_in_sync(actor, assignment, isr, facts)
 }
 
 /// Returns the ISR members that remain, if the reassignment waits only for them to flush
@@ -92,8 +102,8 @@ pub fn relied_on(actor: &NodeActor, image: &Image) -> Vec<Node> {
     if assignment.removing.is_empty() || !actor.rules.drops_after_flush() {
         return Vec::new();
     }
-    let at = ControllerFacts::of(image);
-    if !is_cancellation(assignment) && !is_in_sync(actor, assignment, &image.isr, at) {
+    let facts = ControllerFacts::of(image);
+    if !is_cancellation(assignment) && !is_in_sync(actor, assignment, &image.isr, facts) {
         return Vec::new();
     }
     minus(&image.isr, &assignment.removing)

@@ -1,4 +1,10 @@
 //! How the controller records the start of each leader epoch, and uses it (rules EP1 to EP6).
+//!
+//! An elected broker reports where its log ends, and leads only once the controller has recorded
+//! the *start* of its epoch: the offset of the epoch's first record. An election by logs then
+//! ignores the records that a later leader has lacked. Old starts are forgotten, and the *horizon*
+//! says how far back they reach. A log is *outdated* if its last record is older than that. This
+//! file keeps the starts in the image, and `rules::starts` computes with them.
 
 use klog_terms::bounds::Elr;
 use klog_terms::{ControllerView, EpochStart, Image};
@@ -38,18 +44,26 @@ pub(super) fn record(
     if epoch != image.leader_epoch || !history.awaits_start {
         return false;
     }
+
+    // Rule EP5: an outdated log may not lead, unless an unclean or forced election has chosen it.
     if starts.is_outdated(log) && !history.is_choice_pending {
-        checks::depose_leader(controller, None); // Rule EP5
+        checks::depose_leader(controller, None);
         return true;
     }
 
     let beginning = starts.begin(epoch, log);
     history.awaits_start = false;
     history.is_choice_pending = false;
-    let is_reused = |below: &u8| beginning.start < *below || beginning.rewrites_history;
-    history.reused = history.deletable.filter(is_reused).unwrap_or(history.reused);
+
+    // Rule EP3: the new leader may write other records at offsets that were deleted.
+    if let Some(deletable) = history.deletable
+        && (beginning.start < deletable || beginning.rewrites_history)
+    {
+        history.reused = deletable;
+    }
+    // Rule T11: an absent replica's log start may then date from the former records.
     if history.reused > 0 {
-        image.had_unclean_election = true; // Rule T11
+        image.had_unclean_election = true;
     }
 
     store(image, starts);

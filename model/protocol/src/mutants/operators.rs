@@ -1,4 +1,9 @@
 //! The mutation operators, for each type that a rule takes or returns.
+//!
+//! A *rule* is a function that makes one decision of the protocol, and a *mutation* is a small
+//! change to one of its arguments or to its result. Each type numbers its mutations from 0, and a
+//! compound type has those of its parts, one after the other. A type also lists some *small*
+//! values, on which a mutated rule is compared with the correct one.
 
 use std::any::Any;
 use std::sync::LazyLock;
@@ -11,8 +16,11 @@ use klog_terms::{EpochStart, Record};
 
 use crate::rules::leader::{EpochEnd, epoch_end};
 use crate::rules::{
-    Admission, Candidate, DivergenceAction, FetchCheck, Holding, HwFacts, IsrChange, Join,
-    LastResponse, LeaderLog, ProposalFacts, ProposalStatus, Standing,
+    Admission, Candidate, DivergenceAction, FENCED_LEADER_EPOCH, FetchCheck, Holding, HwFacts,
+    INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION, IsrChange, Join, LastResponse,
+    LeaderLog, NOT_CONTROLLER, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+    NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE, ProposalFacts, ProposalStatus, STALE_BROKER_EPOCH,
+    Standing, UNKNOWN_LEADER_EPOCH,
 };
 
 /// A type with a fixed, numbered set of mutations.
@@ -142,15 +150,15 @@ impl Mutate for i16 {
 
     fn changed(self, mutation: usize) -> Self {
         let other = match self {
-            1 => 6,
-            6 => 1,
-            19 => 20,
-            20 => 19,
-            42 => 95,
-            41 | 75 => 74,
-            77 => 107,
-            95 => 77,
-            107 => 42,
+            OFFSET_OUT_OF_RANGE => NOT_LEADER_OR_FOLLOWER,
+            NOT_LEADER_OR_FOLLOWER => OFFSET_OUT_OF_RANGE,
+            NOT_ENOUGH_REPLICAS => NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+            NOT_ENOUGH_REPLICAS_AFTER_APPEND => NOT_ENOUGH_REPLICAS,
+            INVALID_REQUEST => INVALID_UPDATE_VERSION,
+            NOT_CONTROLLER | UNKNOWN_LEADER_EPOCH => FENCED_LEADER_EPOCH,
+            STALE_BROKER_EPOCH => INELIGIBLE_REPLICA,
+            INVALID_UPDATE_VERSION => STALE_BROKER_EPOCH,
+            INELIGIBLE_REPLICA => INVALID_REQUEST,
             same => same,
         };
         [0, other][mutation]
@@ -213,8 +221,8 @@ impl<A: Mutate, B: Mutate> Mutate for (A, B) {
     }
 
     fn small() -> Vec<Self> {
-        let second = |a: A| B::small().into_iter().map(move |b| (a.clone(), b));
-        A::small().into_iter().flat_map(second).collect()
+        let pairs_with = |a: A| B::small().into_iter().map(move |b| (a.clone(), b));
+        A::small().into_iter().flat_map(pairs_with).collect()
     }
 }
 
@@ -291,8 +299,9 @@ impl<T: SmallLists> Mutate for &[T] {
 }
 
 fn shortened<T>(list: &[T], mutation: usize) -> &[T] {
-    let but_one = list.len().saturating_sub(1);
-    [&[][..], &list[list.len().min(1)..], &list[..but_one]][mutation]
+    let without_first = &list[list.len().min(1)..];
+    let without_last = &list[..list.len().saturating_sub(1)];
+    [&[][..], without_first, without_last][mutation]
 }
 
 impl<T: SmallLists> Mutate for Vec<T> {
@@ -509,8 +518,8 @@ impl Mutate for &[Holding] {
 }
 
 static PROPOSALS: LazyLock<Vec<Proposal>> = LazyLock::new(|| {
-    let of = |isr| Proposal { isr, outcome: Outcome::Open };
-    Vec::small().into_iter().map(of).collect()
+    let open_proposal = |isr| Proposal { isr, outcome: Outcome::Open };
+    Vec::small().into_iter().map(open_proposal).collect()
 });
 
 // `epoch_end` is a separate rule, and is mutated separately.

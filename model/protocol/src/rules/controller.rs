@@ -1,4 +1,7 @@
 //! The controller's decisions: broker registrations, ISR proposals, elections.
+//!
+//! Each function is the correct version of one rule, whose code is in docs/protocol.md. A known bug
+//! replaces the function, which is why some ignore an argument or return a constant.
 
 use klog_terms::action::Node;
 use klog_terms::view::Session;

@@ -1,4 +1,10 @@
 //! The election by logs, after an outage or an objection. Any one log may be wrong.
+//!
+//! With ISR and ELR empty, every replica reports its log, as the leader epoch at each offset (a
+//! `Holding`). An *objection* is a replica's report that its leader lacks a committed record, and
+//! deposes that leader. A log *continues* another if the other can be a prefix of it. The *starts*
+//! are the offsets at which the leader epochs began, as far as the controller remembers them. A log
+//! is *outdated* if its last record is older than a start that is forgotten.
 
 use std::cmp::Reverse;
 
@@ -87,31 +93,39 @@ impl Election {
         ReportedLog { holding, ..log.clone() }
     }
 
-    /// Rule W7: whether electing `log` loses nothing of `other` that must be kept.
+    /// Rule W7: whether electing `log` loses nothing of `other` that must be kept. That is so if
+    /// `log` continues `other`, or if what only `other` has is known to be given up.
     fn spares(&self, log: &ReportedLog, other: &ReportedLog) -> bool {
+        // `log` starts above the offset that deletions explain, and `other` has records in between.
         let mut unexplained = self.deletable.unwrap_or(usize::MAX)..log.start;
         if unexplained.any(|offset| (other.start..other.holding.end()).contains(&offset)) {
             return false;
         }
 
-        let own = log.holding.last_epoch();
-        let theirs = other.holding.last_epoch();
+        let last_epoch = log.holding.last_epoch();
+        let other_epoch = other.holding.last_epoch();
         // A log without records may end where the history before an unclean election did.
         let is_reuse_unknown = self.reused.and(self.deletable).is_none();
-        if self.has_forked && is_reuse_unknown && own.is_none() && theirs.is_some() {
+        if self.has_forked && is_reuse_unknown && last_epoch.is_none() && other_epoch.is_some() {
             return false;
         }
 
-        let is_superseded = match theirs {
+        let is_superseded = match other_epoch {
             None => false,
             // Rule EP5: a log that the starts cover has all that remains of earlier epochs.
-            Some(_) if is_outdated(theirs, self.horizon) && theirs < own => true,
+            Some(_) if is_outdated(other_epoch, self.horizon) && other_epoch < last_epoch => true,
+            // An unclean election has given up the rest of `other`. If starts are recorded, `log`
+            // must date from that election or later, and from a known start (rule EP3).
             Some(epoch) if epoch < self.unclean_epoch => {
-                let is_current = Some(self.unclean_epoch) <= own && self.first_started <= own;
-                theirs < own && (self.reused.is_none() || is_current)
+                let is_current =
+                    Some(self.unclean_epoch) <= last_epoch && self.first_started <= last_epoch;
+                other_epoch < last_epoch && (self.reused.is_none() || is_current)
             }
+            // A later epoch has committed records, and `log` has all that `other` knows to be
+            // committed. The rest of `other` is an uncommitted tail.
             Some(_) => {
-                theirs < log.committed().last_epoch() && log.holding.continues(&other.committed())
+                other_epoch < log.committed().last_epoch()
+                    && log.holding.continues(&other.committed())
             }
         };
         is_superseded || log.holding.continues(&other.holding)
@@ -126,6 +140,7 @@ impl Election {
             // Rule EP3: a log without records does not show which use of an offset it has deleted.
             logs.retain(|log| has_records(log) || Some(log.holding.end()) > self.reused);
         }
+
         logs.iter()
             .filter(|log| !log.needs_operator)
             .filter(|log| self.lacks.is_none_or(|record| log.has(record)))

@@ -1,10 +1,22 @@
 //! A leader's decisions on its ISR and its high watermark.
+//!
+//! Each function is the correct version of one rule, whose code is in docs/protocol.md. A known bug
+//! replaces the function, which is why some ignore an argument or return a constant. A *proposal*
+//! is an AlterPartition request, and a *gap* is a bug that this project has found in Kafka.
 
 use klog_terms::action::Node;
 use klog_terms::message::Member;
 use klog_terms::view::{BrokerState, FetchRecency, FollowerState, Proposal, Session};
 
-use super::INELIGIBLE_REPLICA;
+use super::{
+    FENCED_LEADER_EPOCH, INELIGIBLE_REPLICA, INVALID_REQUEST, INVALID_UPDATE_VERSION,
+    NEW_LEADER_ELECTED,
+};
+
+// Kafka's error codes that the model's controller never sends.
+const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+const OPERATION_NOT_ATTEMPTED: i16 = 55;
+const UNKNOWN_TOPIC_ID: i16 = 100;
 
 /// The input of [`super::Rules::joins()`].
 #[derive(Clone, Copy, Debug)]
@@ -148,8 +160,13 @@ pub fn response_matches_proposal(of: (u8, u8), mine: (u8, u8)) -> bool {
 /// that nothing was applied. Other errors leave the outcome unknown, or are retriable.
 pub fn status_after_error(error: i16) -> ProposalStatus {
     match error {
-        55 | INELIGIBLE_REPLICA => ProposalStatus::Void,
-        3 | 42 | 74 | 95 | 100 | 108 => ProposalStatus::Unknown,
+        OPERATION_NOT_ATTEMPTED | INELIGIBLE_REPLICA => ProposalStatus::Void,
+        UNKNOWN_TOPIC_OR_PARTITION
+        | INVALID_REQUEST
+        | FENCED_LEADER_EPOCH
+        | INVALID_UPDATE_VERSION
+        | UNKNOWN_TOPIC_ID
+        | NEW_LEADER_ELECTED => ProposalStatus::Unknown,
         _ => ProposalStatus::Again,
     }
 }

@@ -1,4 +1,9 @@
 //! The facts that a rule gets only if it declares them, because they break a reduction.
+//!
+//! *Facts* are the state of the deciding node that a custom rule may read. A *reduction* shrinks
+//! the search by treating states as equal, for example if they differ only in broker ids, or in the
+//! progress of a follower outside the ISR. That is unsound once a rule reads those values, so the
+//! search must know which rules do.
 
 use klog_terms::action::Node;
 use klog_terms::view::Role;
@@ -67,6 +72,9 @@ impl BrokerFacts {
     /// Adds [`Knowledge::Progress`], if the broker leads.
     pub(crate) fn with_progress(self, broker: &BrokerView) -> Self {
         let Role::Leader { isr, followers, .. } = &broker.role else { return self };
+
+        // The highest log end that `copies` replicas have reached, among the leader and the
+        // followers that `counts` selects.
         let reached_by = |copies: usize, counts: &dyn Fn(Node) -> bool| {
             let counted = || followers.iter().filter(|follower| counts(follower.broker));
             let holders = |end| 1 + counted().filter(|follower| follower.leo >= Some(end)).count();
@@ -87,13 +95,13 @@ impl ControllerFacts {
         let is_voter = |log: &&LogEnd| image.is_replica(log.broker) && image.is_active(log.broker);
         let voters = || logs.iter().filter(is_voter);
         let members = voters().filter(|log| image.isr.contains(&log.broker));
-        let own = voters().find(|log| log.broker == candidate);
+        let candidates_log = voters().find(|log| log.broker == candidate);
         Self {
-            leo: own.map(|own| own.leo),
+            leo: candidates_log.map(|log| log.leo),
             max_leo: voters().map(|log| log.leo).max(),
             max_isr_leo: Some(members.map(|log| log.leo).max().unwrap_or(0)),
             voters: Some(voters().count()),
-            votes: own.map(|own| voters().filter(|log| log.votes_for(*own)).count()),
+            votes: candidates_log.map(|log| voters().filter(|voter| voter.votes_for(*log)).count()),
             ..self
         }
     }

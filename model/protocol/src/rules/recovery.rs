@@ -1,5 +1,8 @@
 //! Recovery after replicas may have lost records: which of them stay eligible, and how the
 //! controller elects a leader by comparing their logs.
+//!
+//! A [`Holding`] is a log as its replica reports it: the leader epoch at each offset. The *last
+//! known ELR* has the replicas that received every committed record, but may have lost some since.
 
 use std::cmp::Reverse;
 
@@ -30,9 +33,10 @@ pub fn last_known_elr(
     after: &Image,
 ) -> impl Iterator<Item = Node> {
     let is_under_min = after.isr.len() < after.min_isr.min(after.replica_count()).into();
-    let all = known.into_iter().chain(before.isr.iter().chain(&before.elr).copied());
-    let has_left = |n: &Node| !after.isr.contains(n) && !after.elr.contains(n);
-    all.filter(move |n| is_under_min && after.is_replica(*n) && has_left(n))
+    let former_candidates = known.into_iter().chain(before.isr.iter().chain(&before.elr).copied());
+    let has_left = |replica: &Node| !after.isr.contains(replica) && !after.elr.contains(replica);
+    former_candidates
+        .filter(move |replica| is_under_min && after.is_replica(*replica) && has_left(replica))
 }
 
 /// Whether a replica is the last known leader, in the last known ELR, or neither.
@@ -107,8 +111,10 @@ impl Holding {
     /// Whether `other` can be a prefix of this log, or equal to it.
     pub(super) fn continues(&self, other: &Self) -> bool {
         let Some(appended) = self.epochs.get(other.epochs.len()..) else { return false };
-        let mut both = self.epochs.iter().zip(&other.epochs).filter_map(|(a, b)| a.zip(*b));
-        both.all(|(one, other)| one == other)
+
+        // An offset that either log has deleted cannot be compared, and counts as equal.
+        let mut comparable = self.epochs.iter().zip(&other.epochs).filter_map(|(a, b)| a.zip(*b));
+        comparable.all(|(one, other)| one == other)
             && appended.iter().flatten().all(|epoch| Some(*epoch) >= other.last_epoch())
     }
 
@@ -158,10 +164,11 @@ pub fn may_diverge_unseen(logs: &[Holding], leader: Node) -> bool {
     extending(logs, base).any(|log| log.end() > base.end() && elected.may_diverge_from(log))
 }
 
+/// Rule Y5: the longest log of the last known ELR that continues the last leader's log.
 fn base(logs: &[Holding]) -> Option<&Holding> {
-    let with = |standing| logs.iter().filter(move |log| log.standing == standing);
-    let last = with(Standing::LastLeader).next()?;
-    Some(longest(last, with(Standing::LastKnownElr).filter(|log| log.continues(last))))
+    let logs_with = |standing| logs.iter().filter(move |log| log.standing == standing);
+    let last = logs_with(Standing::LastLeader).next()?;
+    Some(longest(last, logs_with(Standing::LastKnownElr).filter(|log| log.continues(last))))
 }
 
 /// Returns the logs outside the last known ELR that continue the base.

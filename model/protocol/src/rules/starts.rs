@@ -1,5 +1,14 @@
 //! The controller's record of where each leader epoch starts. The functions take any numbers, so
 //! that they also judge the logs of real brokers.
+//!
+//! A *start* is a leader epoch with the offset of its first record. The leader of that epoch had no
+//! older record at or above that offset, so such a record in another log counts for nothing. A
+//! log's *reach* is the offset at which the starts cut it in this way.
+//!
+//! Old starts are forgotten, and the *horizon* says how far back they are known. A log whose last
+//! epoch is below `horizon.oldest` is *outdated*. The exception is `horizon.chosen`, the last epoch
+//! of the log with which the starts were reset. The starts up to the epoch `horizon.forgettable`
+//! are dropped once every replica is in the ISR.
 
 use klog_terms::Elections;
 use klog_terms::checks::Horizon;
@@ -45,9 +54,9 @@ impl<E: Ord + Copy, O: Ord + Copy> Tail<E, O> {
     /// returns it.
     pub fn begin(self, epoch: E, starts: &mut Vec<(E, O)>) -> O {
         let kept = Elections::USUAL.kept_starts.get().into();
-        let mut all = Starts { entries: std::mem::take(starts), kept, horizon: None };
-        let start = all.begin(epoch, self).start;
-        *starts = all.entries;
+        let mut record = Starts { entries: std::mem::take(starts), kept, horizon: None };
+        let start = record.begin(epoch, self).start;
+        *starts = record.entries;
         start
     }
 }
@@ -56,6 +65,7 @@ impl<E: Ord + Copy, O: Ord + Copy> Tail<E, O> {
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Starts<E, O> {
+    /// Each leader epoch with its start, oldest first.
     pub entries: Vec<(E, O)>,
     /// How many of the newest are never forgotten.
     pub kept: usize,
@@ -101,14 +111,17 @@ impl<E: Ord + Copy, O: Ord + Copy> Starts<E, O> {
         self.entries.retain(|(_, earlier)| is_described && *earlier < start);
         self.entries.push((epoch, start));
 
+        // Without a horizon, only the newest starts are kept, whether or not a replica needs more.
         let surplus = self.entries.len().saturating_sub(self.kept);
         let Some(horizon) = &mut self.horizon else {
             self.entries.drain(..surplus);
             return Beginning { start, rewrites_history: false };
         };
         if !is_described {
-            (horizon.oldest, horizon.chosen) = (epoch, log.last_epoch);
+            horizon.oldest = epoch;
+            horizon.chosen = log.last_epoch;
         }
+
         // Rule EP4: the record at such a start is committed, so every member of the ISR has it.
         let below_hw = self.entries.iter().take(surplus).filter(|(_, start)| *start < log.hw);
         horizon.forgettable = below_hw.map(|(epoch, _)| *epoch).max();
@@ -120,7 +133,8 @@ impl<E: Ord + Copy, O: Ord + Copy> Starts<E, O> {
         let Some(horizon) = &mut self.horizon else { return };
         if let Some(forgotten) = horizon.forgettable.take() {
             self.entries.retain(|(epoch, _)| forgotten < *epoch);
-            (horizon.oldest, horizon.chosen) = (forgotten.max(horizon.oldest), None);
+            horizon.oldest = forgotten.max(horizon.oldest);
+            horizon.chosen = None;
         }
     }
 

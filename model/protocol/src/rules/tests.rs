@@ -39,31 +39,40 @@ impl NaiveLog {
 fn caches() -> Vec<(Vec<EpochStart>, u8)> {
     let entries: Vec<EpochStart> =
         (0..5).flat_map(|epoch| (0..4).map(move |offset| EpochStart { epoch, offset })).collect();
-    let mut all: Vec<Vec<EpochStart>> = vec![vec![]];
+    let mut caches_so_far: Vec<Vec<EpochStart>> = vec![vec![]];
     for length in 0..3 {
-        let longer: Vec<Vec<EpochStart>> = all
+        let longer: Vec<Vec<EpochStart>> = caches_so_far
             .iter()
-            .filter(|c| c.len() == length)
+            .filter(|cache| cache.len() == length)
             .flat_map(|cache| {
-                let after = |e: &&EpochStart| {
-                    cache.last().is_none_or(|l| l.epoch < e.epoch && l.offset < e.offset)
+                let after = |entry: &&EpochStart| {
+                    cache
+                        .last()
+                        .is_none_or(|last| last.epoch < entry.epoch && last.offset < entry.offset)
                 };
-                entries.iter().filter(after).map(|e| [cache.clone(), vec![*e]].concat())
+                entries.iter().filter(after).map(|entry| [cache.clone(), vec![*entry]].concat())
             })
             .collect();
-        all.extend(longer);
+        caches_so_far.extend(longer);
     }
-    all.into_iter()
+    caches_so_far
+        .into_iter()
         .flat_map(|cache| {
-            let from = cache.last().map_or(0, |e| e.offset);
+            let from = cache.last().map_or(0, |entry| entry.offset);
             (from..=4).map(move |leo| (cache.clone(), leo))
         })
         .collect()
 }
 
 fn naive(cache: &[EpochStart], leo: u8) -> NaiveLog {
-    let ends = cache.iter().skip(1).map(|e| e.offset).chain([leo]);
-    NaiveLog { ranges: cache.iter().zip(ends).map(|(e, end)| (e.epoch, e.offset, end)).collect() }
+    let ends = cache.iter().skip(1).map(|entry| entry.offset).chain([leo]);
+    NaiveLog {
+        ranges: cache
+            .iter()
+            .zip(ends)
+            .map(|(entry, end)| (entry.epoch, entry.offset, end))
+            .collect(),
+    }
 }
 
 #[test]
@@ -85,7 +94,8 @@ fn epoch_lookup_matches_a_linear_scan() {
 #[test]
 fn the_published_example_of_the_epoch_table() {
     let cache: Vec<EpochStart> = vec![(2, 0).into(), (4, 6).into(), (7, 10).into()];
-    let look_up = |q| epoch_end(&cache, 12, q).map(|e| (e.epoch, e.offset));
+    let look_up =
+        |requested| epoch_end(&cache, 12, requested).map(|entry| (entry.epoch, entry.offset));
     let results: Vec<_> = (1..=8).map(look_up).collect();
     let expected = [(1, 0), (2, 6), (2, 6), (4, 10), (4, 10), (4, 10), (7, 12)];
     let expected: Vec<_> = expected.into_iter().map(Some).chain([None]).collect();
@@ -97,32 +107,38 @@ fn truncation_removes_exactly_the_divergent_suffix() {
     let logs = logs_of_two();
     assert!(logs.len() > 300, "only {} pairs", logs.len());
     for (leader, follower) in logs {
-        let mut mine = follower.clone();
-        let common = leader.iter().zip(&mine).take_while(|(a, b)| a == b).count();
+        let mut follower_log = follower.clone();
+        let common = leader.iter().zip(&follower_log).take_while(|(a, b)| a == b).count();
         for round in 0.. {
             assert!(round <= follower.len(), "{leader:?} {follower:?}: no end of rounds");
             // A leader has an entry for its own epoch, with or without a record (rule L3).
             let current = EpochStart { epoch: 9, offset: leader.len() as u8 };
-            let lead = [cache_of(&leader), vec![current]].concat();
-            let own = cache_of(&mine);
-            let Some(last) = last_epoch(&own, LastResponse::None) else { break };
-            let log = LeaderLog { cache: &lead, leo: leader.len() as u8, epoch_end: &epoch_end };
-            let Ok(Some(end)) = diverging(log, mine.len() as u8, last) else { break };
-            let truncated = truncation_on_diverging(&own, mine.len() as u8, end);
+            let leader_cache = [cache_of(&leader), vec![current]].concat();
+
+            let follower_cache = cache_of(&follower_log);
+            let Some(last) = last_epoch(&follower_cache, LastResponse::None) else { break };
+            let log =
+                LeaderLog { cache: &leader_cache, leo: leader.len() as u8, epoch_end: &epoch_end };
+            let Ok(Some(end)) = diverging(log, follower_log.len() as u8, last) else { break };
+
+            let truncated = truncation_on_diverging(&follower_cache, follower_log.len() as u8, end);
             assert!(
                 usize::from(truncated) >= common,
                 "{leader:?} {follower:?}: truncated to {truncated}"
             );
-            mine.truncate(usize::from(truncated));
+            follower_log.truncate(usize::from(truncated));
         }
-        assert!(leader.starts_with(&mine), "{leader:?} {follower:?}: left {mine:?}");
+        assert!(
+            leader.starts_with(&follower_log),
+            "{leader:?} {follower:?}: left {follower_log:?}"
+        );
     }
 }
 
 fn cache_of(log: &[u8]) -> Vec<EpochStart> {
     let mut cache: Vec<EpochStart> = Vec::new();
     for (offset, &epoch) in log.iter().enumerate() {
-        if cache.last().is_none_or(|e| e.epoch != epoch) {
+        if cache.last().is_none_or(|entry| entry.epoch != epoch) {
             cache.push(EpochStart { epoch, offset: offset as u8 });
         }
     }
@@ -134,16 +150,16 @@ fn cache_of(log: &[u8]) -> Vec<EpochStart> {
 fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut logs: Vec<Vec<u8>> = vec![vec![]];
     for length in 0..4 {
-        let longer = logs.iter().filter(|l| l.len() == length).flat_map(|log| {
+        let longer = logs.iter().filter(|log| log.len() == length).flat_map(|log| {
             let from = log.last().copied().unwrap_or(0);
-            (from..4).map(|e| [log.clone(), vec![e]].concat())
+            (from..4).map(|epoch| [log.clone(), vec![epoch]].concat())
         });
         let longer: Vec<Vec<u8>> = longer.collect();
         logs.extend(longer);
     }
-    let start = |log: &[u8], e: u8| log.iter().position(|x| *x == e);
+    let start = |log: &[u8], epoch: u8| log.iter().position(|found| *found == epoch);
     let one_writer = |a: &[u8], b: &[u8]| {
-        (0..4).all(|e| match (start(a, e), start(b, e)) {
+        (0..4).all(|epoch| match (start(a, epoch), start(b, epoch)) {
             // Two logs that contain the same epoch are equal up to its start, because both match
             // the log of that epoch's leader.
             (Some(i), Some(j)) => i == j && a[..i] == b[..j],
@@ -158,20 +174,21 @@ fn logs_of_two() -> Vec<(Vec<u8>, Vec<u8>)> {
 
 #[test]
 fn the_elr_holds_replicas_that_left_cleanly_below_the_min_isr() {
-    let sets: Vec<Vec<Node>> =
-        (0..8_u8).map(|m| (1..=3).filter(|b| m & 1 << (b - 1) != 0).collect()).collect();
+    let sets: Vec<Vec<Node>> = (0..8_u8)
+        .map(|mask| (1..=3).filter(|broker| mask & 1 << (broker - 1) != 0).collect())
+        .collect();
     for isr in &sets {
-        for elr in sets.iter().filter(|e| e.iter().all(|b| !isr.contains(b))) {
+        for elr in sets.iter().filter(|elr| elr.iter().all(|broker| !isr.contains(broker))) {
             for target in &sets {
                 for unclean in &sets {
                     for min_isr in 1..=3 {
                         let change = IsrChange { isr, elr, target, unclean, min_isr };
                         let new = eligible_after(change).expect("this protocol has an ELR");
-                        for b in 1..=3 {
-                            let was = isr.contains(&b) || elr.contains(&b);
+                        for broker in 1..=3 {
+                            let was = isr.contains(&broker) || elr.contains(&broker);
                             let under = target.len() < usize::from(min_isr);
-                            let stays = was && under && !target.contains(&b);
-                            assert_eq!(new.contains(&b), stays && !unclean.contains(&b));
+                            let stays = was && under && !target.contains(&broker);
+                            assert_eq!(new.contains(&broker), stays && !unclean.contains(&broker));
                         }
                     }
                 }
@@ -209,12 +226,14 @@ fn the_small_rules_at_every_small_value() {
         assert!((0..4).all(|maximal| hw_may_move(usize::from(a), maximal, b) == (a >= b)));
         assert_eq!((advanced_hw(a, b), hw_at_start(a, b), readable(a, b)), (a.max(b), a, a));
         assert_eq!((overwrites_isr(a, b), is_stale_broker_epoch(a, b)), (a > b, a < b));
+
         let waiting = DelayedProduce { offset: a, value: 1, epoch: 2 };
         assert_eq!(can_complete(waiting, Some(2), b), a < b);
         assert!(!can_complete(waiting, Some(1), b) && !can_complete(waiting, None, b));
         assert_eq!(is_clean(Some(a), b), a == b);
         assert_eq!(completion_error(usize::from(a), b), if a >= b { 0 } else { 20 });
         assert_eq!((truncation_on_following(a, b), hw_at_restart(a, b)), (a, a.min(b)));
+
         assert_eq!(shows_caught_up(a, b, None), a >= b);
         assert!((0..4).all(|then| shows_caught_up(a, b, Some(then)) == (a >= b || a >= then)));
         let heard = |caught_up| Some(FetchRecency { caught_up, previous: None });
@@ -227,6 +246,7 @@ fn the_small_rules_at_every_small_value() {
             assert!(hw >= a && (hw == a || hw <= leo && hw <= b));
         }
     }
+
     let records: Vec<Record> = vec![(1, 1).into(), (3, 2).into(), (2, 3).into()];
     assert_eq!([0, 1, 2, 3].map(|epoch| records_to_append(&records, epoch)), [0, 1, 1, 3]);
     assert!(!is_clean(None, 1));
@@ -236,18 +256,22 @@ fn the_small_rules_at_every_small_value() {
             && member_epoch_is_current(Some(1), 1)
             && !member_epoch_is_current(Some(0), 1)
     );
+
     let states = [Session::Active, Session::ShuttingDown, Session::Fenced];
     assert_eq!(states.map(may_register), [false, false, true]);
     assert_eq!(states.map(may_elect_last_leader), [true, false, false]);
     assert_eq!(states.map(member_is_active), [true, false, false]);
+
     let statuses = [3, 42, 55, 74, 77, 95, 100, 107, 108, 41].map(status_after_error);
     let [void, unknown, again] =
         [ProposalStatus::Void, ProposalStatus::Unknown, ProposalStatus::Again];
     let expected = [unknown, unknown, void, unknown, again, unknown, unknown, void, unknown, again];
     assert_eq!(statuses, expected);
+
     let of = |epoch, offset| EpochStart { epoch, offset };
     assert!(response_is_current(of(1, 2), of(1, 2)));
     assert!(!response_is_current(of(0, 2), of(1, 2)) && !response_is_current(of(1, 1), of(1, 2)));
+
     let proposal = |isr: &[Node]| Proposal {
         isr: isr.iter().map(|n| (*n, None)).collect(),
         outcome: Outcome::Open,
@@ -293,7 +317,7 @@ fn truncation_drops_every_cache_entry_at_or_past_its_offset() {
     for (cache, leo) in caches() {
         for to in 0..=leo {
             let truncated = truncate_cache(cache.clone(), to, leo);
-            let kept: Vec<_> = cache.iter().copied().filter(|e| e.offset < to).collect();
+            let kept: Vec<_> = cache.iter().copied().filter(|entry| entry.offset < to).collect();
             assert_eq!(truncated, kept);
         }
     }

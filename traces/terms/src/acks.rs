@@ -1,4 +1,8 @@
 //! The detection of lost records, whatever `acks` setting they were produced with.
+//!
+//! A record is identified by its value, which is unique in a run. The *ghost* state holds the
+//! history variables, such as what was committed. A *current* leader is one that leads in the
+//! controller's newest leader epoch.
 
 use std::fmt;
 
@@ -13,17 +17,28 @@ use crate::view::{ClusterView, World};
 /// its last copy.
 pub fn given_up<W: World>(world: &W) -> Option<(u8, u8)> {
     let ghost = world.ghost();
-    let may_elect_any = ghost.unclean && world.policy().unclean == Unclean::Allowed;
+    let image = &world.controller().image;
+
+    // An unclean election that was allowed or forced may give up records. Only the others count.
+    let had_allowed_unclean_election = ghost.unclean && world.policy().unclean == Unclean::Allowed;
     let mut promised = ghost.surviving().filter(|record| match ghost.choice {
         Some(_) => ghost.is_kept_by_choice(*record),
-        None => !may_elect_any || ghost.covers(*record),
+        None => !had_allowed_unclean_election || ghost.covers(*record),
     });
+
     promised.find(|&record| {
-        let has = |n: Node| ghost.has_copy(world.broker(n), record);
-        let is_settled = |n: Node| world.controller().image.is_settled_replica(n);
-        let is_kept = |n: Node| has(n) && (flushes_outlast_a_drop(world) || is_settled(n));
-        let leader_lacks = || world.nodes().any(|n| world.leads_now(n) && !has(n));
-        !world.nodes().any(has) || (leader_lacks() && world.nodes().any(is_kept))
+        let has_copy = |node: Node| ghost.has_copy(world.broker(node), record);
+        if !world.nodes().any(has_copy) {
+            return true;
+        }
+
+        // A copy on a replica that is being added, or was dropped, counts only if reassignments
+        // wait for a flush (rule J11).
+        let has_usable_copy = |node: Node| {
+            has_copy(node) && (flushes_outlast_a_drop(world) || image.is_settled_replica(node))
+        };
+        let leader_lacks = world.nodes().any(|node| world.leads_now(node) && !has_copy(node));
+        leader_lacks && world.nodes().any(has_usable_copy)
     })
 }
 
@@ -88,14 +103,14 @@ impl Appended {
 
         for record in &mut self.0 {
             let Loss { value, offset, .. } = *record;
-            let has = |node| {
+            let has_record = |node| {
                 let stored = after.log(node).get(usize::from(offset));
                 stored.is_some_and(|stored| stored.value == value)
             };
             if step.answers.iter().any(|response| response.value == value && response.error == 0) {
                 record.acknowledged = true;
             }
-            if after.nodes().any(|node| has(node) && offset < after.hw(node)) {
+            if after.nodes().any(|node| has_record(node) && offset < after.hw(node)) {
                 record.readable = true;
             }
 
@@ -104,7 +119,7 @@ impl Appended {
             let is_deleted = record.readable && offset < deleted_below;
             let is_relied_on = record.acknowledged || record.readable || record.acks == Acks::None;
             // Step 0 means that the record is not missing.
-            if has(leader) || is_deleted {
+            if has_record(leader) || is_deleted {
                 record.step = 0;
             } else if is_relied_on && record.step == 0 {
                 record.leader = leader;

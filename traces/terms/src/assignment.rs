@@ -1,4 +1,6 @@
 //! The replica assignment of the partition, and its reassignment by an operator (KIP-455).
+//!
+//! A [`BrokerSet`] is a bit mask, in which broker `n` has bit `n - 1`.
 
 use std::fmt;
 
@@ -37,7 +39,7 @@ impl Assignment {
     /// The replicas that are not being removed.
     #[inline]
     pub fn target(&self) -> Vec<Node> {
-        self.replicas.iter().copied().filter(|n| !self.removing.contains(n)).collect()
+        self.replicas.iter().copied().filter(|replica| !self.removing.contains(replica)).collect()
     }
 
     /// Returns the form that a metadata image stores: `None` if the replicas are brokers 1 to

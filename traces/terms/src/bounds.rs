@@ -163,7 +163,11 @@ impl Bounds {
     /// How many records come from producers that are not idempotent.
     #[inline]
     pub fn plain_records(&self) -> u8 {
-        if self.sends == 0 { self.records } else { self.has_two_producers().into() }
+        match self.sends {
+            0 => self.records,
+            _ if self.has_two_producers() => 1,
+            _ => 0,
+        }
     }
 
     /// The controller's election settings.
@@ -184,14 +188,16 @@ impl Bounds {
     /// second producer](Self::has_two_producers).
     #[inline]
     pub fn never_spent(&self) -> impl Iterator<Item = Budget> {
-        let never: &[Budget] = match self.clock {
+        let of_other_clock: &[Budget] = match self.clock {
             Clock::Slow => &[Budget::ClockJumps, Budget::ClockSetbacks],
             Clock::Exact => &[Budget::LagChecks],
         };
-        never
+        let lacks_second_producer = self.sends > 0 && !self.has_two_producers();
+
+        of_other_clock
             .iter()
             .copied()
-            .chain((self.sends > 0 && !self.has_two_producers()).then_some(Budget::Deletions))
+            .chain(lacks_second_producer.then_some(Budget::Deletions))
             .filter(|budget| self.budget(*budget) > 0)
     }
 

@@ -1,5 +1,10 @@
 //! The state by which replicas check each other (rules W1 to W7). The protocol `plain-isr` and
 //! Kafka's releases do not keep it.
+//!
+//! A leader's disk may be wrong without the leader knowing it. A replica that sees signs of this
+//! *objects*, and the controller then deposes the leader, which opens a [`Dispute`]. The
+//! [`History`] in the metadata says which missing records are legitimate. An *epoch start* is the
+//! offset at which a leader epoch began, which the controller records before the leader may lead.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -21,33 +21,33 @@ pub struct Difference {
 ///
 /// Two lists of different lengths count as one difference, and their elements are not compared.
 pub fn diff<T: Serialize>(left: &T, right: &T) -> Vec<Difference> {
-    let mut rows = Vec::new();
+    let mut differences = Vec::new();
     let as_value = |v: &T| serde_json::to_value(v).expect("observations are plain data");
-    walk("", &as_value(left), &as_value(right), &mut rows);
-    rows
+    walk("", &as_value(left), &as_value(right), &mut differences);
+    differences
 }
 
-fn walk(path: &str, left: &Value, right: &Value, rows: &mut Vec<Difference>) {
+fn walk(path: &str, left: &Value, right: &Value, differences: &mut Vec<Difference>) {
     match (left, right) {
         _ if left == right => {}
-        (Value::Object(l), Value::Object(r)) => {
-            let keys: BTreeSet<_> = l.keys().chain(r.keys()).collect();
+        (Value::Object(left_fields), Value::Object(right_fields)) => {
+            let keys: BTreeSet<_> = left_fields.keys().chain(right_fields.keys()).collect();
             for key in keys {
-                let here = join(path, key);
-                match (l.get(key), r.get(key)) {
-                    (Some(left), Some(right)) => walk(&here, left, right, rows),
-                    (left, right) => push(&here, &text(left), &text(right), rows),
+                let field = join(path, key);
+                match (left_fields.get(key), right_fields.get(key)) {
+                    (Some(left), Some(right)) => walk(&field, left, right, differences),
+                    (left, right) => push(&field, &text(left), &text(right), differences),
                 }
             }
         }
-        (Value::Array(l), Value::Array(r))
-            if l.len() == r.len() && l.iter().all(Value::is_object) =>
+        (Value::Array(left_items), Value::Array(right_items))
+            if left_items.len() == right_items.len() && left_items.iter().all(Value::is_object) =>
         {
-            for (i, (a, b)) in l.iter().zip(r).enumerate() {
-                walk(&format!("{path}[{i}]"), a, b, rows);
+            for (index, (left, right)) in left_items.iter().zip(right_items).enumerate() {
+                walk(&format!("{path}[{index}]"), left, right, differences);
             }
         }
-        _ => push(path, &left.to_string(), &right.to_string(), rows),
+        _ => push(path, &left.to_string(), &right.to_string(), differences),
     }
 }
 
@@ -62,8 +62,8 @@ fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }
 
-fn push(field: &str, left: &str, right: &str, rows: &mut Vec<Difference>) {
-    rows.push(Difference { field: field.into(), left: left.into(), right: right.into() });
+fn push(field: &str, left: &str, right: &str, differences: &mut Vec<Difference>) {
+    differences.push(Difference { field: field.into(), left: left.into(), right: right.into() });
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! A small cluster state for the tests of properties and ghost state.
+//!
+//! A record is written `(epoch, value)`, and an entry of the epoch cache `(epoch, offset)`. The
+//! ghost state has the committed value at each offset, and as its *floor* the min ISR at that
+//! commit.
 
 use crate::action::{Action, Node};
 use crate::bounds::{Elr, Unclean};

@@ -3,6 +3,12 @@
 //! Properties, witnesses and searches read the ghost state, but brokers and the controller never
 //! do. The model and a replay use the same code to update it from the observable effects of each
 //! step.
+//!
+//! A [`World`] is the state of the whole cluster. A record is identified by its *value*, which
+//! counts from 1. *The guarantee* says that a committed record survives unless min ISR brokers lose
+//! their copy of it, or an unclean election gives it up. It *covers* a record until one of these
+//! happens, and the record is then *excused*. An [`Exemption`] names the reason why a property
+//! leaves a record out.
 
 mod choice;
 mod disks;
@@ -151,9 +157,10 @@ impl Ghost {
     /// The records committed since `before`.
     #[inline]
     pub fn committed_since(&self, before: &Self) -> Vec<CommittedRecord> {
-        let at = |ghost: &Self, offset: usize| ghost.committed.get(offset).copied().flatten();
-        let new = (0..self.committed.len()).filter(|offset| at(before, *offset).is_none());
-        new.filter_map(|offset| Some((offset as u8, at(self, offset)?))).collect()
+        let value_at = |ghost: &Self, offset: usize| ghost.committed.get(offset).copied().flatten();
+        let new_offsets =
+            (0..self.committed.len()).filter(|offset| value_at(before, *offset).is_none());
+        new_offsets.filter_map(|offset| Some((offset as u8, value_at(self, offset)?))).collect()
     }
 
     /// Whether a step can change the ghost state. The result does not depend on nodes that the step
@@ -195,10 +202,11 @@ impl Ghost {
             return None;
         }
 
-        let old = &before.controller().image;
-        let new = &after.controller().image;
+        let old_image = &before.controller().image;
+        let new_image = &after.controller().image;
         let mut ghost = self.clone();
 
+        // What the action itself destroys, deletes or appends.
         if let Action::PowerLoss { broker, keep } = action
             && !after.elects_only_intact_logs()
         {
@@ -214,13 +222,16 @@ impl Ghost {
             ghost.sequences.note_append(before.broker(broker), value);
         }
 
-        if shares_epoch(old, new) {
+        // What the controller has decided.
+        if shares_epoch(old_image, new_image) {
             ghost.epoch_shared = true;
         }
         if self.elects_uncleanly(before, after, action) {
             ghost.note_unclean_election(after, action);
         }
 
+        // What producers and consumers can now see. A broker that the step has not touched is often
+        // the same object in both states.
         ghost.record_responses(before, after, action, responses);
         for node in after.nodes() {
             let old_view = before.broker(node);
@@ -230,7 +241,9 @@ impl Ghost {
             }
         }
         ghost.track_holders(after);
-        if new.history.is_some() {
+
+        // The metadata has a history in every run in which a disk may be wrong.
+        if new_image.history.is_some() {
             ghost.follow_disks(before, after, action);
         }
         (ghost != *self).then_some(ghost)
@@ -247,6 +260,7 @@ impl Ghost {
 
         match action {
             Action::ForceElection { .. } => true,
+            // The election that ends a dispute is judged by `dispute-loses-nothing`.
             _ if before.controller().dispute.is_some() => false,
             Action::ElectByLogs => {
                 // A former leader that a reassignment has removed may still commit records, but the
@@ -315,54 +329,64 @@ impl Ghost {
         }
     }
 
-    /// Records a successful acks=all produce, which commits `value` at `offset`.
+    /// Records a successful acks=all produce, which commits `value` at `offset`. `acker` is the
+    /// acknowledging broker's state before and after the step.
     fn acknowledge(&mut self, brokers: Node, acker: [&BrokerView; 2], offset: u8, value: u8) {
         let min_isr = acker.iter().find_map(|view| view.known_min_isr(brokers)).unwrap_or(1);
         let epoch = acker.iter().find_map(|view| view.leads()).unwrap_or(0);
-        let mut in_logs = acker.iter().filter_map(|view| view.log.get(usize::from(offset)));
-        let record = in_logs.find(|record| record.value == value).copied();
-        let record = record.unwrap_or(Record { epoch, value });
+        let mut at_offset = acker.iter().filter_map(|view| view.log.get(usize::from(offset)));
+        let in_log = at_offset.find(|record| record.value == value).copied();
+        let record = in_log.unwrap_or(Record { epoch, value });
+        let [acker_before, _] = acker;
+        let is_deleted = offset < acker_before.log_start;
+
         // The placeholder of a deleted record commits nothing.
-        if offset >= acker[0].log_start || self.committed_at(offset).is_none() {
+        if !is_deleted || self.committed_at(offset).is_none() {
             self.commit(offset, record, Commit { epoch, min_isr, is_news: false });
         }
         if let Some(mut acknowledged) = self.acknowledged.take() {
             self.show(&mut acknowledged, offset, record);
             self.acknowledged = Some(acknowledged);
         }
-        let held = self.held.get(usize::from(value) - 1).copied().unwrap_or(0);
-        let own = |view: &&BrokerView| {
-            view.log.get(usize::from(offset)).is_some_and(|record| record.value == value)
-        };
+
         // Nobody can copy a deleted record, so a min ISR that rose after its commit does not apply.
-        let floor = self.floors.get(usize::from(offset)).filter(|_| offset < acker[0].log_start);
-        let needed = floor.map_or(min_isr, |floor| min_isr.min(*floor));
+        let needed_copies = match self.floors.get(usize::from(offset)) {
+            Some(&min_isr_at_commit) if is_deleted => min_isr.min(min_isr_at_commit),
+            _ => min_isr,
+        };
+        let holders = self.held.get(usize::from(value) - 1).copied().unwrap_or(0);
         // A follower whose log start was altered vouches for offsets that it never had.
-        let replicated = held.count_ones() >= u32::from(needed) || self.disks.is_altered;
+        let is_replicated =
+            holders.count_ones() >= u32::from(needed_copies) || self.disks.is_altered;
+
         // A deleted record is not in the log, so compare the response with the committed value.
-        let is_deleted = offset < acker[0].log_start && self.covers((offset, value));
-        let is_other =
-            is_deleted && self.committed_at(offset).is_none_or(|known| known.value != value);
-        self.dishonest |= !replicated || !acker.iter().any(own) || is_other;
+        let is_other_committed = is_deleted
+            && self.covers((offset, value))
+            && self.committed_at(offset).is_none_or(|committed| committed.value != value);
+        if !is_replicated || in_log.is_none() || is_other_committed {
+            self.dishonest = true;
+        }
     }
 
     /// Forgets each committed record whose last copy this step destroyed, if that is exempt.
     fn forget_destroyed<W: World>(&mut self, before: &W, after: &W, action: Action) {
         for record in self.surviving().collect::<Vec<_>>() {
-            let has_copy = |world: &W, n: Node| self.has_copy(world.broker(n), record);
-            if after.nodes().any(|n| has_copy(after, n)) {
+            let has_copy = |world: &W, node: Node| self.has_copy(world.broker(node), record);
+            if after.nodes().any(|node| has_copy(after, node)) {
                 continue;
             }
-            let mut holders = before.nodes().filter(|n| has_copy(before, *n));
+
+            let (offset, _) = record;
+            let mut holders = before.nodes().filter(|node| has_copy(before, *node));
             // The elected log may bring back a record that a leader before the election has told a
             // follower to truncate. No rule can stop a response that is on its way.
             let is_response = matches!(action, Action::DeliverFetchAnswer { .. });
-            let by_choice = (is_response && self.predates_choice(record.0))
-                .then_some(Exemption::UncleanElection);
+            let by_choice =
+                (is_response && self.predates_choice(offset)).then_some(Exemption::UncleanElection);
             if let Some(reason) =
                 holders.find_map(|holder| excuse(after, action, holder).or(by_choice))
             {
-                self.surviving[usize::from(record.0)] = None;
+                self.surviving[usize::from(offset)] = None;
                 self.exempt(reason);
             }
         }
@@ -371,9 +395,9 @@ impl Ghost {
     /// Whether this broker has every committed record that it has not deleted.
     #[inline]
     fn is_complete(&self, broker: &BrokerView) -> bool {
-        self.latest_values().all(|record| {
-            let is_deleted = broker.log.get(usize::from(record.0)) == Some(&Record::DELETED);
-            is_deleted || self.has_copy(broker, record)
+        self.latest_values().all(|(offset, value)| {
+            let is_deleted = broker.log.get(usize::from(offset)) == Some(&Record::DELETED);
+            is_deleted || self.has_copy(broker, (offset, value))
         })
     }
 
@@ -390,13 +414,17 @@ impl Ghost {
             self.leader_hw_fell = true;
         }
 
-        let upto = |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
+        let records_below =
+            |end: u8| view.records().take_while(move |(offset, _)| *offset < end.into());
         if let Some((epoch, min_isr)) = leads.zip(view.known_min_isr(world.brokers())) {
+            // After an unclean election, the records that the new leader has are covered again.
             if leads != old.leads() && epoch >= self.unclean_epoch {
                 self.inherit(view);
             }
             self.commit_choice(epoch, view);
-            for (offset, record) in upto(view.hw) {
+
+            // Everything below a leader's high watermark is committed.
+            for (offset, record) in records_below(view.hw) {
                 let is_news = offset >= old.hw.into();
                 self.commit(offset as u8, *record, Commit { epoch, min_isr, is_news });
                 if world.policy().unclean == Unclean::Allowed || self.choice.is_some() {
@@ -407,7 +435,7 @@ impl Ghost {
         }
 
         let mut read = std::mem::take(&mut self.read);
-        for (offset, record) in upto(world.readable(broker)) {
+        for (offset, record) in records_below(world.readable(broker)) {
             let is_consistent = self.show(&mut read, offset as u8, *record);
             if !is_consistent {
                 self.read_differs = true;
@@ -575,8 +603,13 @@ fn affects_ghost(old: &BrokerView, new: &BrokerView) -> bool {
 /// Whether the leader changed without a leader epoch bump.
 #[inline]
 fn shares_epoch(old: &Image, new: &Image) -> bool {
-    let changes = old.leader != new.leader && old.leader_epoch == new.leader_epoch;
-    changes && old.leader.or(old.last_leader).is_some_and(|l| new.leader.is_some_and(|n| n != l))
+    if old.leader == new.leader || old.leader_epoch != new.leader_epoch {
+        return false;
+    }
+    match (old.leader.or(old.last_leader), new.leader) {
+        (Some(former), Some(leader)) => former != leader,
+        _ => false,
+    }
 }
 
 /// Returns the broker that registers in this step after an unclean shutdown. It may have lost the
@@ -591,27 +624,29 @@ fn unclean_registration<W: World>(before: &W, action: Action) -> Option<Node> {
 /// Whether the election was unclean and permitted: no remaining member of ISR or ELR could lead,
 /// and the policy allows the choice (rules O2, O6).
 #[inline]
-fn is_unclean(old: &Image, new: &Image, gone: Option<Node>, policy: Policy) -> bool {
-    let members = || old.isr.iter().chain(&old.elr).filter(|member| Some(**member) != gone);
+fn is_unclean(old: &Image, new: &Image, unclean_broker: Option<Node>, policy: Policy) -> bool {
+    let members =
+        || old.isr.iter().chain(&old.elr).filter(|member| Some(**member) != unclean_broker);
     let Some(leader) = new.leader.filter(|leader| !members().any(|member| member == leader)) else {
         return false;
     };
-    let is_active = |n: &Node| new.is_active(*n);
+    let is_active = |member: &Node| new.is_active(*member);
     if members().any(is_active) {
         return false;
     }
-    let last = policy.elr == Elr::On && old.last_leader == Some(leader);
-    policy.unclean == Unclean::Allowed || last && members().next().is_none()
+
+    let is_last_known_leader = policy.elr == Elr::On && old.last_leader == Some(leader);
+    policy.unclean == Unclean::Allowed || (is_last_known_leader && members().next().is_none())
 }
 
 /// Stores `value` at `offset` unless the slot is taken; returns the slot's value.
 #[inline]
 fn first_value(values: &mut Vec<Option<u8>>, offset: u8, value: u8) -> u8 {
-    let at = usize::from(offset);
-    if values.len() <= at {
-        values.resize(at + 1, None);
+    let index = usize::from(offset);
+    if values.len() <= index {
+        values.resize(index + 1, None);
     }
-    *values[at].get_or_insert(value)
+    *values[index].get_or_insert(value)
 }
 
 #[cfg(test)]

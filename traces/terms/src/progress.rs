@@ -4,6 +4,10 @@
 //! ([`Progress::is_done`]) and a set of actions. A reachability property requires that those
 //! actions can reach a goal from every state. A liveness property requires that every run that is
 //! fair to those actions visits a goal.
+//!
+//! The partition is *settled* if every replica is up, in the ISR and equal to the leader. The
+//! *ghost* state holds the history variables, such as which failures have happened. A run is
+//! outside the *claim*, or guarantee, once it has had more failures than Kafka's min ISR tolerates.
 
 use std::sync::LazyLock;
 
@@ -140,7 +144,7 @@ impl Progress {
 
     /// The inverse of [`Progress::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        PROGRESS.iter().map(|row| row.0).find(|progress| progress.id() == id)
+        PROGRESS.iter().map(|(progress, ..)| *progress).find(|progress| progress.id() == id)
     }
 
     /// Returns whether this is a reachability or a liveness property.
@@ -180,24 +184,32 @@ impl Progress {
 /// one while its logs may be outdated (rule EP5), or an operator has chosen before (rule EP6).
 fn must_settle<W: World>(world: &W) -> bool {
     let image = &world.controller().image;
+
+    // After a wrong disk, the logs may not determine a leader.
     if world.ghost().disks.is_any_wrong() {
         return !image.has_no_candidate();
     }
+
+    // Rule W3: no empty log is elected once the partition has had records.
     let had_records = image.history.is_some_and(|history| history.had_records);
     if had_records
         && image.has_no_candidate()
-        && world.nodes().all(|n| has_no_valid_record(world, n))
+        && world.nodes().all(|node| has_no_valid_record(world, node))
     {
         return false;
     }
+
+    // Rules EP5, EP6: only an operator may elect a log that is older than the controller's epoch
+    // starts, or than the last forced election.
     let has_forgotten = image.history.is_some_and(|history| history.horizon.oldest > 0);
     let may_be_outdated = has_forgotten && world.ghost().has_exempted(Exemption::LastCopyLostPower);
     if image.has_no_candidate() && (may_be_outdated || world.ghost().choice.is_some()) {
         return false;
     }
+
     let mut members = image.isr.iter().chain(&image.elr);
     world.always_recovers()
-        || !world.ghost().outside_claim() && members.any(|member| world.is_intact(*member))
+        || (!world.ghost().outside_claim() && members.any(|member| world.is_intact(*member)))
 }
 
 /// Whether a broker has no replica, an empty log, or a log that a later leader has wholly lacked.
@@ -216,14 +228,17 @@ fn is_settled<W: World>(world: &W) -> bool {
     world.leads_now(leader)
         && image.isr.len() == usize::from(image.replica_count())
         && !image.is_reassigning()
-        && world.nodes().all(|n| {
-            let view = world.broker(n);
+        && world.nodes().all(|node| {
+            let view = world.broker(node);
             // Log start offsets may differ: a former leader may have deleted records without its
             // followers learning of it.
-            let same = view.log.len() == leader_view.log.len()
+            let has_leaders_log = view.log.len() == leader_view.log.len()
                 && view.first_difference(leader_view, end).is_none();
-            let caught_up =
-                if image.is_replica(n) { same && view.hw == end } else { view.log.is_empty() };
+            let caught_up = if image.is_replica(node) {
+                has_leaders_log && view.hw == end
+            } else {
+                view.log.is_empty()
+            };
             view.life == ProcessState::Up && caught_up && view.waiting.is_empty()
         })
 }
@@ -244,24 +259,27 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
     let leader = image.leader?;
     let view = world.broker(leader);
 
-    let current = |n: Node| match world.broker(n).role {
-        Role::Leader { epoch, .. } => n == leader && epoch == image.leader_epoch,
+    let knows_leader = |node: Node| match world.broker(node).role {
+        Role::Leader { epoch, .. } => node == leader && epoch == image.leader_epoch,
         Role::Follower { epoch, leader: followed, .. } => {
-            let deletable = world.broker(n).checks.and_then(|checks| checks.deletable);
+            let deletable = world.broker(node).checks.and_then(|checks| checks.deletable);
             let knows_deletion = deletable.is_none_or(|below| view.log_start <= below);
             followed == Some(leader) && epoch == image.leader_epoch && knows_deletion
         }
         Role::None => false,
     };
-    let serves = |n: Node| {
-        let registered = image.registered(n);
-        let same_incarnation = world.broker(n).broker_epoch == registered.epoch;
-        world.is_up(n) && same_incarnation && registered.state == Session::Active && current(n)
+    let serves = |node: Node| {
+        let registered = image.registered(node);
+        let same_incarnation = world.broker(node).broker_epoch == registered.epoch;
+        world.is_up(node)
+            && same_incarnation
+            && registered.state == Session::Active
+            && knows_leader(node)
     };
 
-    let agrees = view.partition_epoch == image.partition_epoch
+    let has_current_metadata = view.partition_epoch == image.partition_epoch
         && view.known_min_isr(world.brokers()) == Some(world.min_isr());
-    let enough = image.isr.len() >= usize::from(world.min_isr());
+    let has_min_isr = image.isr.len() >= usize::from(world.min_isr());
 
     // The high watermark also waits for eligible followers outside the ISR that were caught up
     // recently (rule H2), so these followers must be able to fetch too.
@@ -274,8 +292,8 @@ fn agreed_leader<W: World>(world: &W) -> Option<Node> {
         is_known && (!follower.is_eligible(registered) || serves(follower.broker))
     });
 
-    let isr_serves = image.isr.iter().all(|n| serves(*n));
-    (agrees && enough && isr_serves && joiners_serve).then_some(leader)
+    let isr_serves = image.isr.iter().all(|node| serves(*node));
+    (has_current_metadata && has_min_isr && isr_serves && joiners_serve).then_some(leader)
 }
 
 #[cfg(test)]

@@ -2,6 +2,12 @@
 //!
 //! To add one, append an entry to the `properties!` table, and a test at the end of this file.
 //! Searches, replays, the Explorer and `check list properties` all read that table.
+//!
+//! A [`World`] is the state of the whole cluster. Its *ghost* state holds the history variables,
+//! such as what was committed, and its *image* is the controller's metadata. A committed record is
+//! a pair of its offset and its value. *The guarantee*, or claim, covers a committed record until
+//! min ISR brokers lose their copy of it, or an unclean election gives it up. The record is then
+//! *excused*.
 
 use std::fmt;
 
@@ -28,7 +34,8 @@ pub enum Checked {
 ///
 /// `check` takes a [`World`] and returns `Some(reason)` on a violation. `reasons` declares the
 /// variants of [`Reason`] that it returns, each with a message that formats all of its fields. The
-/// default for `kind` is `Always`, and for `checked` it is `Everywhere`.
+/// default for `kind` is `Always`, and for `checked` it is `Everywhere`. The macro selects these as
+/// `[given, default][0]`, where the first element is there only if the entry gives it.
 macro_rules! properties {
     ($($name:ident {
         id: $id:literal,
@@ -230,8 +237,8 @@ properties! {
                     && cache.last().is_none_or(|last| usize::from(last.offset) <= log.len());
                 // The entry that covers an offset is the last one that starts at or before it.
                 let agree = view.records().all(|(offset, record)| {
-                    let entry = cache.iter().rev().find(|e| usize::from(e.offset) <= offset);
-                    entry.is_some_and(|e| e.epoch == record.epoch)
+                    let entry = cache.iter().rfind(|entry| usize::from(entry.offset) <= offset);
+                    entry.is_some_and(|entry| entry.epoch == record.epoch)
                 });
                 (!in_order || !agree).then_some(Reason::EpochsDisorder { broker })
             })
@@ -284,12 +291,13 @@ properties! {
         sentence: "at most one broker leads in an epoch",
         within_claim_only: false,
         check: |world| {
-            let led = |n: Node| world.leads(n).filter(|_| world.is_up(n));
-            let twice = |one: Node| {
+            let led_epoch = |node: Node| world.leads(node).filter(|_| world.is_up(node));
+            let shares_epoch = |one: Node| {
                 let mut others = one + 1..=world.brokers();
-                others.any(|other| led(one).is_some() && led(one) == led(other))
+                others.any(|other| led_epoch(one).is_some() && led_epoch(one) == led_epoch(other))
             };
-            (world.ghost().epoch_shared || world.nodes().any(twice)).then_some(Reason::TwoLeaders)
+            let is_shared = world.ghost().epoch_shared || world.nodes().any(shares_epoch);
+            is_shared.then_some(Reason::TwoLeaders)
         },
         reasons: {
             TwoLeaders => "two brokers were leaders of one epoch",
@@ -310,31 +318,35 @@ properties! {
             }
             if image.assignment.is_some() {
                 let mut named = image.isr.iter().chain(&image.elr).chain(&image.last_leader);
-                if let Some(&member) = named.find(|n| !image.is_replica(**n)) {
+                if let Some(&member) = named.find(|node| !image.is_replica(**node)) {
                     return Some(Reason::NotReplica { member });
                 }
             }
+
             // Without ELR the last member stays in the ISR, even with no leader (rule BR7).
             if world.policy().elr == Elr::Off && image.isr.is_empty() {
                 return Some(Reason::EmptyIsr);
             }
-            let last =
+            let keeps_last_member =
                 world.policy().elr == Elr::Off && image.isr.len() == 1 && image.leader.is_none();
-            let inactive = |member: &Node| !image.is_active(*member) && !last;
+            let inactive = |member: &Node| !image.is_active(*member) && !keeps_last_member;
             if let Some(member) = image.isr.iter().copied().find(inactive) {
                 return Some(Reason::InactiveMember { member });
             }
+
             let has_min_isr = image.isr.len() >= usize::from(world.min_isr());
             if image.elr.iter().any(|member| has_min_isr || image.isr.contains(member)) {
                 return Some(Reason::ElrBesideIsr);
             }
+
             world.current_leaders().find_map(|leader| {
                 let Role::Leader { isr, pending, .. } = &world.broker(leader).role else {
                     return None;
                 };
                 let proposed = || pending.iter().flat_map(|proposal| &proposal.isr);
-                let in_maximal = |n: &Node| isr.contains(n) || proposed().any(|(id, _)| id == n);
-                let member = image.isr.iter().copied().find(|n| !in_maximal(n))?;
+                let in_maximal =
+                    |node: &Node| isr.contains(node) || proposed().any(|(id, _)| id == node);
+                let member = image.isr.iter().copied().find(|node| !in_maximal(node))?;
                 Some(Reason::NotMaximal { leader, member })
             })
         },
@@ -479,13 +491,13 @@ properties! {
         check: |world| {
             let epoch = world.controller().image.leader_epoch;
             let leader = world.current_leaders().find(|&leader| {
-                let own = world.broker(leader);
-                let mut copies = world.nodes().flat_map(|n| world.broker(n).records());
+                let view = world.broker(leader);
+                let mut copies = world.nodes().flat_map(|node| world.broker(node).records());
                 let lacks_a_copy = copies.any(|(offset, record)| {
-                    let is_due = record.epoch == epoch && offset >= own.log_start.into();
-                    is_due && own.log.get(offset) != Some(record)
+                    let is_due = record.epoch == epoch && offset >= view.log_start.into();
+                    is_due && view.log.get(offset) != Some(record)
                 });
-                lacks_a_copy || epoch == 0 && lacks_an_appended_record(world, leader)
+                lacks_a_copy || (epoch == 0 && lacks_an_appended_record(world, leader))
             })?;
             Some(Reason::OwnMissing { leader })
         },
@@ -581,9 +593,10 @@ properties! {
         within_claim_only: false,
         check: |world| {
             let ghost = world.ghost();
-            let has_copy = |record| world.nodes().any(|n| ghost.has_copy(world.broker(n), record));
+            let has_copy =
+                |record| world.nodes().any(|node| ghost.has_copy(world.broker(node), record));
             let is_gone = ghost.has_exempted(Exemption::StaleTruncation)
-                || !world.names_stale_truncation() && !ghost.surviving().all(has_copy);
+                || (!world.names_stale_truncation() && !ghost.surviving().all(has_copy));
             is_gone.then_some(Reason::LastCopyTruncated)
         },
         reasons: {
@@ -613,7 +626,7 @@ properties! {
         within_claim_only: false,
         check: |world| {
             let deletable = world.controller().image.history?.deletable;
-            let alarms = |n: &Node| match world.broker(*n).objection {
+            let alarms = |node: &Node| match world.broker(*node).objection {
                 Some(Grounds::LogStart(start)) => deletable < Some(start),
                 objection => objection.is_some(),
             };
@@ -691,7 +704,8 @@ fn first_missing_of<W: World>(
 /// leader have deleted by advancing the log start offset.
 fn lacks<W: World>(world: &W, broker: Node, record: (u8, u8)) -> bool {
     let view = world.broker(broker);
-    record.0 >= view.log_start.min(world.ghost().deleted) && !view.has(record)
+    let (offset, _) = record;
+    offset >= view.log_start.min(world.ghost().deleted) && !view.has(record)
 }
 
 #[inline]
@@ -753,9 +767,11 @@ impl Property {
 /// Returns the id of each invariant that a state violates, with the reason. In a run with a budget
 /// of wrong disks, the invariants are those that [apply](Property::applies_with) so far.
 pub fn violations<W: World>(world: &W) -> impl Iterator<Item = (&'static str, Reason)> {
-    let wrong_disks = world.controller().image.history.map(|_| world.ghost().disks.is_any_wrong());
+    // The metadata has a history in every run in which a disk may be wrong.
+    let has_history = world.controller().image.history.is_some();
+    let wrong_disks_so_far = has_history.then(|| u8::from(world.ghost().disks.is_any_wrong()));
     let applies = move |property: &Property| {
-        let decided = wrong_disks.and_then(|is_wrong| property.applies_with(is_wrong.into()));
+        let decided = wrong_disks_so_far.and_then(|count| property.applies_with(count));
         // Without a forced election, that property holds trivially.
         *property == Property::ForcedChoiceStands || decided.unwrap_or(property.is_invariant())
     };

@@ -1,5 +1,10 @@
 //! The trace file and its validation: JSON Lines with a header, the initial state, then one step
 //! per line.
+//!
+//! A trace is one run of the model: each step has an action and everything that it changed. A
+//! *view* is a node's complete state, and an *image* is the controller's metadata. Each format
+//! version has added rules to klog. A trace is written in the oldest format whose rules explain its
+//! steps, so a trace *meets* some rules if they can make a difference in it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,6 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::action::{Action, CONTROLLER, Connection, Node};
+use crate::assignment::Assignment;
 use crate::bounds::Bounds;
 use crate::elections::Elections;
 use crate::json;
@@ -307,6 +313,7 @@ impl Trace {
             let what = format!("{} steps, but the header says {}", steps.len(), header.steps);
             return Err(fail(steps.len() + 2, what, truncated));
         }
+
         let mut trace = Self { header, start, steps };
         if trace.header.version < LAST_KNOWN_ELR_VERSION {
             trace.replace_action(FORMER_ELECTION, Action::ElectByLogs);
@@ -328,7 +335,7 @@ impl Trace {
         if self.header.version >= STARTS_VERSION && self.header.has_safeguards() {
             return STARTS_VERSION;
         }
-        if self.header.version >= SAFEGUARDS_VERSION && self.meets_latest_rules() {
+        if self.header.version >= SAFEGUARDS_VERSION && self.meets_format_4_rules() {
             return SAFEGUARDS_VERSION;
         }
         if self.has_last_known_elr() {
@@ -341,13 +348,15 @@ impl Trace {
     fn meets_recovery_rules(&self) -> bool {
         // The controller's image and the state of each process, before the step.
         let mut image = &self.start.controller.image;
-        let mut lives = BTreeMap::new();
+        let mut process_states = BTreeMap::new();
 
         for step in &self.steps {
             let restarts = |node: &Node| step.action == Action::Restart { broker: *node };
-            let was = |node: &Node, life| lives.get(node) == Some(&life);
-            let leaves_elr = |node: &Node| restarts(node) && !was(node, ProcessState::Stopped);
-            let ends_crash = |node: &Node| restarts(node) && was(node, ProcessState::Crashed);
+            let was_in_state = |node: &Node, life| process_states.get(node) == Some(&life);
+            let leaves_elr =
+                |node: &Node| restarts(node) && !was_in_state(node, ProcessState::Stopped);
+            let ends_crash =
+                |node: &Node| restarts(node) && was_in_state(node, ProcessState::Crashed);
 
             let has_no_candidate = image.isr.is_empty() && image.elr.iter().all(leaves_elr);
             if has_no_candidate || image.elr.iter().any(ends_crash) {
@@ -357,7 +366,7 @@ impl Trace {
             if let Some(controller) = &step.controller {
                 image = &controller.image;
             }
-            lives.extend(step.brokers.iter().map(|(node, view)| (*node, view.life)));
+            process_states.extend(step.brokers.iter().map(|(node, view)| (*node, view.life)));
         }
         false
     }
@@ -365,29 +374,35 @@ impl Trace {
     /// Whether rules EP4 to EP6 can make a difference: after an unclean election, or when the
     /// controller forgets a start or could.
     pub(crate) fn meets_the_horizon(&self) -> bool {
-        let mut before: &[EpochStart] = &[];
-        let mut controllers = self.steps.iter().filter_map(|step| step.controller.as_ref());
-        let meets = controllers.any(|ControllerView { image, .. }| {
+        let mut earlier_starts: &[EpochStart] = &[];
+        for controller in self.steps.iter().filter_map(|step| step.controller.as_ref()) {
+            let image = &controller.image;
             let starts = &image.epoch_starts[..];
+
+            // A start at or above the newest one was replaced by it, and not forgotten.
             let newest = starts.last().map_or(0, |start| start.offset);
             let is_forgotten = |old: &EpochStart| old.offset < newest && !starts.contains(old);
-            let forgets = std::mem::replace(&mut before, starts).iter().any(is_forgotten);
-
+            let forgets = earlier_starts.iter().any(is_forgotten);
             let has_surplus = starts.len() > Elections::USUAL.kept_starts.get().into();
             let was_unclean = image.history.is_some_and(|history| history.unclean_epoch > 0);
-            forgets || has_surplus || was_unclean
-        });
-        meets || !self.header.elections.are_usual()
+            if forgets || has_surplus || was_unclean {
+                return true;
+            }
+            earlier_starts = starts;
+        }
+        !self.header.elections.are_usual()
     }
 
-    fn meets_latest_rules(&self) -> bool {
-        let has = |is_it: fn(&Action) -> bool| self.steps.iter().any(|step| is_it(&step.action));
-        let deletes = has(|action| matches!(action, Action::DeleteRecords { .. }));
+    /// Whether the rules of [`SAFEGUARDS_VERSION`] can make a difference.
+    fn meets_format_4_rules(&self) -> bool {
+        let actions = || self.steps.iter().map(|step| step.action);
+        let deletes = actions().any(|action| matches!(action, Action::DeleteRecords { .. }));
+
         self.header.has_safeguards()
             || self.reassigns_or_elects_uncleanly()
             || self.changes_min_isr_without_leader()
             || self.ends_a_log_below_its_checkpoint()
-            || deletes && has(|action| *action == Action::ElectByLogs)
+            || (deletes && actions().any(|action| action == Action::ElectByLogs))
     }
 
     fn changes_min_isr_without_leader(&self) -> bool {
@@ -414,14 +429,14 @@ impl Trace {
             let is_outside = after.leader.is_some_and(|leader| !before.is_candidate(leader));
             before = after;
             matches!(step.action, Action::Reassign { .. })
-                || is_outside && step.action != Action::ElectByLogs
+                || (is_outside && step.action != Action::ElectByLogs)
         })
     }
 
     /// Whether the trace would depend on the rules of format 4, but was recorded without
     /// them. It then shows klog at a metadata version below 3.
     pub fn lacks_latest_rules(&self) -> bool {
-        self.header.version < SAFEGUARDS_VERSION && self.meets_latest_rules()
+        self.header.version < SAFEGUARDS_VERSION && self.meets_format_4_rules()
     }
 
     fn has_last_known_elr(&self) -> bool {
@@ -463,17 +478,7 @@ impl Trace {
             return fail(2, "the trace has no steps".to_owned());
         }
         for (line, step) in (3..).zip(&self.steps) {
-            let of_step = step.published_to.iter().chain(step.brokers.keys()).copied();
-            if let Action::Reassign { to } = step.action {
-                check_ids(&self.header.bounds, to.nodes()).or_else(|what| fail(line, what))?;
-            }
-            if let Action::Send { value, .. } = step.action {
-                check_values(&self.header.bounds, [value]).or_else(|what| fail(line, what))?;
-            }
-            let reset = matches!(step.action, Action::Reset { .. });
-            let named = step.action.nodes().into_iter().flatten();
-            let named = named.filter(|id| !reset || *id != CONTROLLER).chain(of_step);
-            check_ids(&self.header.bounds, named).or_else(|what| fail(line, what))?;
+            check_step_shape(&self.header.bounds, step).or_else(|what| fail(line, what))?;
         }
         Ok(())
     }
@@ -482,21 +487,11 @@ impl Trace {
     /// bounds, so that properties can index by them. [`Trace::check_shape`] covers the actions.
     pub fn check_names(&self) -> Result<(), TraceError> {
         let bounds = &self.header.bounds;
-        let at = |line| move |what| TraceError { line, column: 0, what, remedy: FIX_LINE };
-        let start = &self.start;
-        let brokers = start.brokers.values().try_for_each(|view| check_broker(bounds, view));
-        brokers
-            .and_then(|()| check_controller(bounds, &start.controller))
-            .and_then(|()| start.in_flight.iter().try_for_each(|sent| check_message(bounds, sent)))
-            .map_err(at(2))?;
+        let error_in = |line, what| TraceError { line, column: 0, what, remedy: FIX_LINE };
+
+        check_start_names(bounds, &self.start).map_err(|what| error_in(2, what))?;
         for (line, step) in (3..).zip(&self.steps) {
-            let values = step.answers.iter().map(|response| response.value);
-            let brokers = step.brokers.values().try_for_each(|view| check_broker(bounds, view));
-            brokers
-                .and_then(|()| step.controller.iter().try_for_each(|k| check_controller(bounds, k)))
-                .and_then(|()| step.sent.iter().try_for_each(|sent| check_message(bounds, sent)))
-                .and_then(|()| check_values(bounds, values))
-                .map_err(at(line))?;
+            check_step_names(bounds, step).map_err(|what| error_in(line, what))?;
         }
         Ok(())
     }
@@ -521,6 +516,7 @@ impl Trace {
         text
     }
 
+    /// The trace with its actions spelled as its format spells them.
     fn as_written(&self) -> Cow<'_, Self> {
         let mut actions = self.steps.iter().map(|step| &step.action).chain(&self.header.skipped);
         let is_former = self.header.version < LAST_KNOWN_ELR_VERSION;
@@ -579,23 +575,69 @@ fn parse_line<T: for<'a> Deserialize<'a>>(number: usize, line: &str) -> Result<T
     })
 }
 
+/// Checks the brokers and the value that a step's action names, and the brokers that it changes.
+fn check_step_shape(bounds: &Bounds, step: &Step) -> Result<(), String> {
+    if let Action::Reassign { to } = step.action {
+        check_ids(bounds, to.nodes())?;
+    }
+    if let Action::Send { value, .. } = step.action {
+        check_values(bounds, [value])?;
+    }
+
+    // Only a reset may name the controller.
+    let is_reset = matches!(step.action, Action::Reset { .. });
+    let in_action = step.action.nodes().into_iter().flatten();
+    check_ids(bounds, in_action.filter(|id| !is_reset || *id != CONTROLLER))?;
+    check_ids(bounds, step.published_to.iter().chain(step.brokers.keys()).copied())
+}
+
+fn check_start_names(bounds: &Bounds, start: &Start) -> Result<(), String> {
+    for view in start.brokers.values() {
+        check_broker(bounds, view)?;
+    }
+    check_controller(bounds, &start.controller)?;
+    for message in &start.in_flight {
+        check_message(bounds, message)?;
+    }
+    Ok(())
+}
+
+fn check_step_names(bounds: &Bounds, step: &Step) -> Result<(), String> {
+    for view in step.brokers.values() {
+        check_broker(bounds, view)?;
+    }
+    if let Some(controller) = &step.controller {
+        check_controller(bounds, controller)?;
+    }
+    for message in &step.sent {
+        check_message(bounds, message)?;
+    }
+    check_values(bounds, step.answers.iter().map(|response| response.value))
+}
+
 fn check_ids(bounds: &Bounds, named: impl IntoIterator<Item = Node>) -> Result<(), String> {
     let brokers = bounds.brokers;
-    let unknown_id = named.into_iter().find(|id| !(1..=brokers).contains(id));
-    unknown_id.map_or(Ok(()), |id| Err(format!("b{id} is not one of the {brokers} brokers")))
+    match named.into_iter().find(|id| !(1..=brokers).contains(id)) {
+        Some(id) => Err(format!("b{id} is not one of the {brokers} brokers")),
+        None => Ok(()),
+    }
 }
 
 fn check_registrations(bounds: &Bounds, registered: usize) -> Result<(), String> {
     let brokers = bounds.brokers;
-    let wrong = || format!("{registered} brokers are registered, but the bounds have {brokers}");
-    (registered == usize::from(brokers)).then_some(()).ok_or_else(wrong)
+    if registered != usize::from(brokers) {
+        return Err(format!("{registered} brokers are registered, but the bounds have {brokers}"));
+    }
+    Ok(())
 }
 
 fn check_values(bounds: &Bounds, named: impl IntoIterator<Item = u8>) -> Result<(), String> {
-    let records = bounds.records + u8::from(bounds.has_two_producers());
-    let unknown = named.into_iter().find(|value| !(1..=records).contains(value));
-    let error = |value| format!("value {value} is not one of the {records} produced");
-    unknown.map_or(Ok(()), |value| Err(error(value)))
+    // A second producer writes one more value.
+    let records = if bounds.has_two_producers() { bounds.records + 1 } else { bounds.records };
+    match named.into_iter().find(|value| !(1..=records).contains(value)) {
+        Some(value) => Err(format!("value {value} is not one of the {records} produced")),
+        None => Ok(()),
+    }
 }
 
 fn check_broker(bounds: &Bounds, view: &BrokerView) -> Result<(), String> {
@@ -604,7 +646,7 @@ fn check_broker(bounds: &Bounds, view: &BrokerView) -> Result<(), String> {
         Role::None => Ok(()),
         Role::Follower { leader, .. } => check_ids(bounds, *leader),
         Role::Leader { isr, pending, followers, known, .. } => {
-            let proposed = pending.iter().flat_map(|p| &p.isr).map(|member| member.0);
+            let proposed = pending.iter().flat_map(|proposal| &proposal.isr).map(|(id, _)| *id);
             let followers = followers.iter().map(|follower| follower.broker);
             check_ids(bounds, isr.iter().copied().chain(proposed).chain(followers))?;
             check_registrations(bounds, known.len())
@@ -617,8 +659,8 @@ fn check_controller(bounds: &Bounds, view: &ControllerView) -> Result<(), String
     std::iter::once(&view.image).chain(&view.old).try_for_each(|image| {
         let Image { leader, last_leader, isr, elr, brokers, .. } = image;
         check_ids(bounds, leader.iter().chain(last_leader).chain(isr).chain(elr).copied())?;
-        if let Some(it) = &image.assignment {
-            check_ids(bounds, it.replicas.iter().chain(&it.adding).chain(&it.removing).copied())?;
+        if let Some(Assignment { replicas, adding, removing }) = &image.assignment {
+            check_ids(bounds, replicas.iter().chain(adding).chain(removing).copied())?;
         }
         check_registrations(bounds, brokers.len())
     })
@@ -627,7 +669,7 @@ fn check_controller(bounds: &Bounds, view: &ControllerView) -> Result<(), String
 fn check_message(bounds: &Bounds, sent: &Envelope) -> Result<(), String> {
     match &*sent.message {
         Message::AlterPartition { isr, .. } => {
-            check_ids(bounds, isr.iter().map(|member| member.0).chain([sent.from]))
+            check_ids(bounds, isr.iter().map(|(id, _)| *id).chain([sent.from]))
         }
         Message::AlterPartitionAnswer { isr, .. } => {
             check_ids(bounds, isr.iter().copied().chain([sent.to]))
@@ -643,16 +685,19 @@ fn check_message(bounds: &Bounds, sent: &Envelope) -> Result<(), String> {
 pub fn check_header(trace: &Trace) -> Result<(), TraceError> {
     let fail = |what| Err(TraceError { line: 1, column: 0, what, remedy: RECORD_AGAIN });
     let header = &trace.header;
+
     let fingerprint = trace.fingerprint();
     if header.fingerprint != fingerprint {
         return fail(format!(
             "the fingerprint of this text is {fingerprint}, so it was changed after it was recorded"
         ));
     }
+
     let needed = trace.needed_version();
     if header.version > needed {
         return fail(format!("these steps need version {needed}, not {}", header.version));
     }
+
     let id = header.property.as_str();
     let verdict = match (Property::by_id(id), Witness::by_id(id)) {
         (Some(property), _) => verdict(trace, property),

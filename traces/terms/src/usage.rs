@@ -11,19 +11,22 @@ pub fn spelled<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
 
 /// Normalizes a name for comparison. A leading dash is kept, because acks -1 is not acks 1.
 fn letters(name: &str) -> impl Iterator<Item = char> {
-    let counts = |&(at, c): &(usize, char)| at == 0 || !(c.is_whitespace() || "-_–".contains(c));
+    let counts =
+        |&(index, c): &(usize, char)| index == 0 || !(c.is_whitespace() || "-_–".contains(c));
     name.trim().char_indices().filter(counts).map(|(_, c)| c.to_ascii_lowercase())
 }
 
 /// Decodes a UTF-8 or UTF-16 file. Removes the byte order mark and trailing white space, and ends
 /// each line with `\n`. The error is the number of the first line that is not valid text.
 pub fn plain_text(bytes: &[u8]) -> Result<String, usize> {
+    // UTF-16 shows by its byte order mark, or by the zero byte of a first letter in ASCII.
     let text = match bytes {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => &utf16(bytes, u16::from_le_bytes)?,
         [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => &utf16(bytes, u16::from_be_bytes)?,
         _ => str::from_utf8(bytes)
             .map_err(|e| bytes[..e.valid_up_to()].split(|byte| *byte == b'\n').count())?,
     };
+
     let text = text.trim_start_matches('\u{feff}').trim_end();
     let lines = text.split_terminator(if text.contains('\n') { '\n' } else { '\r' });
     let mut plain = String::with_capacity(text.len() + 1);
@@ -33,6 +36,8 @@ pub fn plain_text(bytes: &[u8]) -> Result<String, usize> {
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, usize> {
     const LONE_SURROGATE: u16 = 0xd800;
+
+    // An odd byte at the end becomes a unit that cannot be decoded.
     let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(LONE_SURROGATE, unit));
     let mut text = String::new();
     for decoded in char::decode_utf16(units) {

@@ -2,6 +2,12 @@
 //!
 //! A header has no field for that. Its format implies the metadata version, and a budget of wrong
 //! disks, even of 0, stands for the safeguards. Only this file reads a header in that way.
+//!
+//! Two numberings meet here. Each [`MetadataVersion`] of klog has added rules. A trace's *format
+//! version* says which of them it was recorded with: formats 2 and 3 have those of `V2`, and
+//! formats 4, 5 and 6 those of `V3`, `V4` and `V5`. A trace is written in the oldest format whose
+//! rules explain its steps, so an old format means an old version only if the later rules could
+//! have made a difference.
 
 use crate::bounds::{Bounds, Elr};
 use crate::trace::{
@@ -120,6 +126,7 @@ impl MetadataVersion {
         if trace.header.version < STARTS_VERSION && trace.header.has_safeguards() {
             return Self::V3;
         }
+        // The horizon, which limits how far back epoch starts reach, is the subject of `V5`.
         let is_older = trace.header.version < LATEST_VERSION;
         if is_older && trace.meets_the_horizon() { Self::V4 } else { Self::V5 }
     }

@@ -1,5 +1,9 @@
 //! The observable state of the brokers, the controller and the cluster. The model and the
 //! implementation must agree on this state.
+//!
+//! A *view* is the complete state of one node, in small numbers. An *image* is the controller's
+//! metadata at one point of the metadata log. The *ghost* state holds the history variables that
+//! properties read. Codes such as S3 name the rules in docs/protocol.md.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -128,7 +132,7 @@ impl BrokerView {
     pub fn first_difference(&self, other: &Self, upto: u8) -> Option<usize> {
         let start = usize::from(self.log_start.max(other.log_start));
         let mut pairs = self.log.iter().zip(&other.log).take(upto.into()).enumerate();
-        pairs.find_map(|(at, (one, other))| (one != other && at >= start).then_some(at))
+        pairs.find_map(|(offset, (one, other))| (one != other && offset >= start).then_some(offset))
     }
 
     /// Returns the min ISR in this leader's metadata, or `None` if the broker is not a leader. The
@@ -341,8 +345,8 @@ impl From<(u8, u8)> for Record {
 }
 
 impl From<Record> for (u8, u8) {
-    fn from(r: Record) -> Self {
-        (r.epoch, r.value)
+    fn from(record: Record) -> Self {
+        (record.epoch, record.value)
     }
 }
 
@@ -366,8 +370,8 @@ impl From<(u8, u8)> for EpochStart {
 }
 
 impl From<EpochStart> for (u8, u8) {
-    fn from(e: EpochStart) -> Self {
-        (e.epoch, e.offset)
+    fn from(start: EpochStart) -> Self {
+        (start.epoch, start.offset)
     }
 }
 

@@ -2,6 +2,10 @@
 //!
 //! To add one, append an entry to the `witnesses!` table. Each scenario lists the witnesses that it
 //! expects.
+//!
+//! A [`World`] is the state of the whole cluster, and its *image* is the controller's metadata.
+//! What a leader has `heard` of a follower says whether that was caught up within
+//! `replica.lag.time.max.ms`.
 
 use crate::action::{Action, Node};
 use crate::message::{ClientResponse, Envelope, Image, Message};
@@ -82,6 +86,7 @@ macro_rules! witnesses {
             #[inline]
             pub const fn is_of_state(self) -> bool {
                 match self {
+                    // This is `true`. The arm must mention `$world` to exist only for `reaches`.
                     $($(Self::$name => !stringify!($world).is_empty(),)?)+
                     _ => false,
                 }
@@ -109,10 +114,11 @@ witnesses! {
             committed",
         reaches: |world| {
             let committed = &world.ghost().committed;
-            world.nodes().filter(|&b| world.is_up(b) && world.leads(b).is_none()).any(|b| {
-                let log = world.log(b).iter().enumerate();
-                log.skip(usize::from(world.hw(b)))
-                    .any(|(o, r)| committed.get(o).copied().flatten() == Some(r.value))
+            let is_follower = |node: &Node| world.is_up(*node) && world.leads(*node).is_none();
+            world.nodes().filter(is_follower).any(|follower| {
+                let mut above_hw =
+                    world.log(follower).iter().enumerate().skip(world.hw(follower).into());
+                above_hw.any(|(offset, record)| committed.get(offset) == Some(&Some(record.value)))
             })
         },
     }
@@ -215,7 +221,7 @@ witnesses! {
                 let Role::Leader { isr, .. } = &view.role else { return false };
                 let min_isr = view.known_min_isr(world.brokers());
                 let under = min_isr.is_some_and(|min| isr.len() < min.into());
-                under && all_past_hw(view, |n| isr.contains(&n))
+                under && all_past_hw(view, |node| isr.contains(&node))
             })
         },
     }
@@ -227,7 +233,7 @@ witnesses! {
         occurs: |step| {
             fetch_response(step, |to, _, diverging| {
                 let epochs = &step.after.broker(to).epochs;
-                diverging.is_some_and(|end| epochs.iter().all(|own| own.epoch != end))
+                diverging.is_some_and(|end| epochs.iter().all(|entry| entry.epoch != end))
             })
         },
     }
@@ -290,9 +296,10 @@ witnesses! {
             let Some(leader) = image.leader.filter(|_| image.leader_epoch > 0) else {
                 return false;
             };
-            let dead = |n: Node| n == leader || world.broker(n).life != ProcessState::Up;
+            let is_leader_or_dead =
+                |node: Node| node == leader || world.broker(node).life != ProcessState::Up;
             let has_committed = || world.ghost().committed.iter().any(Option::is_some);
-            world.nodes().all(dead) && has_committed() && world.leads_now(leader)
+            world.nodes().all(is_leader_or_dead) && has_committed() && world.leads_now(leader)
         },
     }
 
@@ -309,13 +316,13 @@ witnesses! {
         sentence: "consumers can read the leader's whole log, and it reports its log end as the \
             latest offset",
         reaches: |world| {
-            world.nodes().any(|b| {
-                if !world.leads_now(b) {
+            world.nodes().any(|broker| {
+                if !world.leads_now(broker) {
                     return false;
                 }
-                let end = world.log(b).len();
-                let reported = world.told_end(b).is_some_and(|at| usize::from(at) == end);
-                let read = usize::from(world.readable(b)) == end;
+                let end = world.log(broker).len();
+                let reported = world.told_end(broker).map(usize::from) == Some(end);
+                let read = usize::from(world.readable(broker)) == end;
                 end > 0 && read && reported
             })
         },
@@ -335,17 +342,20 @@ witnesses! {
             the leader's log end as of its previous fetch (bug B40)",
         occurs: |step| {
             let Action::DeliverFetch { from, to, .. } = *step.action else { return false };
-            let known = |world: &W| match &world.broker(to).role {
+            let progress_in = |world: &W| match &world.broker(to).role {
                 Role::Leader { followers, .. } => {
-                    followers.iter().find(|p| p.broker == from).copied()
+                    followers.iter().find(|follower| follower.broker == from).copied()
                 }
                 _ => None,
             };
-            let caught_up = |p: &FollowerState| p.heard.is_some_and(|heard| heard.caught_up);
+            let (Some(before), Some(after)) = (progress_in(step.before), progress_in(step.after))
+            else {
+                return false;
+            };
+
             let end = step.after.log(to).len();
-            let behind = |p: &FollowerState| p.leo.is_some_and(|leo| usize::from(leo) < end);
-            let was_behind = known(step.before).is_some_and(|p| !caught_up(&p));
-            was_behind && known(step.after).is_some_and(|p| caught_up(&p) && behind(&p))
+            let is_behind = after.leo.is_some_and(|leo| usize::from(leo) < end);
+            !was_recently_caught_up(before) && was_recently_caught_up(after) && is_behind
         },
     }
 
@@ -359,21 +369,25 @@ witnesses! {
             let Role::Leader { isr, pending, followers, known, .. } = &view.role else {
                 return false;
             };
-            let min = view.known_min_isr(step.after.brokers());
-            let enough = min.is_some_and(|min| isr.len() >= min.into());
-            let proposed = |n: Node| pending.iter().any(|p| p.isr.iter().any(|(id, _)| *id == n));
-            let is_member = |n: Node| isr.contains(&n) || proposed(n);
-            let may_join = |p: &FollowerState| {
-                let registered = known.get(usize::from(p.broker) - 1);
-                registered.is_some_and(|registered| p.is_eligible(*registered))
+            let min_isr = view.known_min_isr(step.after.brokers());
+            let has_min_isr = min_isr.is_some_and(|min_isr| isr.len() >= min_isr.into());
+
+            let proposed = || pending.iter().flat_map(|proposal| &proposal.isr);
+            let in_maximal_isr =
+                |node: Node| isr.contains(&node) || proposed().any(|(id, _)| *id == node);
+            let is_waited_for = |follower: &FollowerState| {
+                let registered = || known.get(usize::from(follower.broker) - 1);
+                !in_maximal_isr(follower.broker)
+                    && follower.leo.is_some_and(|leo| leo <= view.hw)
+                    && was_recently_caught_up(*follower)
+                    && registered().is_some_and(|registered| follower.is_eligible(*registered))
             };
-            let is_waited_for = |p: &FollowerState| {
-                let behind = p.leo.is_some_and(|leo| leo <= view.hw);
-                let caught_up = p.heard.is_some_and(|heard| heard.caught_up);
-                !is_member(p.broker) && behind && caught_up && may_join(p)
-            };
-            let changed = step.before.broker(to) != view;
-            enough && changed && all_past_hw(view, is_member) && followers.iter().any(is_waited_for)
+
+            let has_changed = step.before.broker(to) != view;
+            has_min_isr
+                && has_changed
+                && all_past_hw(view, in_maximal_isr)
+                && followers.iter().any(is_waited_for)
         },
     }
 
@@ -403,7 +417,8 @@ witnesses! {
             let Action::Stop { broker } = *step.action else { return false };
             let view = step.before.broker(broker);
             let leo = view.log.len();
-            view.flushing.is_some_and(|f| usize::from(f.uncut) < leo && leo <= f.upto.into())
+            let Some(flush) = view.flushing else { return false };
+            usize::from(flush.uncut) < leo && leo <= flush.upto.into()
         },
     }
 
@@ -453,7 +468,7 @@ impl Witness {
 
     /// The inverse of [`Witness::id`].
     pub fn by_id(id: &str) -> Option<Self> {
-        LIVE.iter().map(|row| row.0).find(|witness| witness.id() == id)
+        LIVE.iter().map(|(witness, ..)| *witness).find(|witness| witness.id() == id)
     }
 
     /// The situation, in one sentence.
@@ -464,6 +479,11 @@ impl Witness {
 
 fn image<W: World>(world: &W) -> &Image {
     &world.controller().image
+}
+
+#[inline]
+fn was_recently_caught_up(follower: FollowerState) -> bool {
+    follower.heard.is_some_and(|heard| heard.caught_up)
 }
 
 /// Whether a producer gets a response with this error code.
@@ -520,6 +540,6 @@ fn applies_metadata<W: World>(
 fn all_past_hw(view: &BrokerView, selected: impl Fn(Node) -> bool) -> bool {
     let Role::Leader { followers, .. } = &view.role else { return false };
     let past_hw = |leo: u8| leo > view.hw;
-    let mut followers = followers.iter().filter(|p| selected(p.broker));
-    past_hw(view.log.len() as u8) && followers.all(|p| p.leo.is_some_and(past_hw))
+    let mut followers = followers.iter().filter(|follower| selected(follower.broker));
+    past_hw(view.log.len() as u8) && followers.all(|follower| follower.leo.is_some_and(past_hw))
 }

@@ -1,4 +1,9 @@
 //! The history of an operator's forced election.
+//!
+//! An operator can force the election of a log that may lack committed records. The ghost state
+//! (the history variables) then keeps that log as the [`Choice`]. The older records that it lacks
+//! are *given up*, and must not come back. Its own records are guaranteed to survive once a leader
+//! has committed them again.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -71,8 +76,8 @@ impl Ghost {
         // A record that an earlier election gave up comes back. It may have only this one copy.
         for (offset, record) in chosen {
             if self.committed_at(offset as u8) != Some(*record) {
-                let by = super::Commit { epoch, min_isr: 1, is_news: true };
-                self.commit(offset as u8, *record, by);
+                let commit = super::Commit { epoch, min_isr: 1, is_news: true };
+                self.commit(offset as u8, *record, commit);
             }
         }
     }
@@ -80,7 +85,9 @@ impl Ghost {
     /// Whether the committed record at this offset is older than the forced election.
     #[inline]
     pub(super) fn predates_choice(&self, offset: u8) -> bool {
-        let both = self.choice.as_ref().zip(self.committed_at(offset));
-        both.is_some_and(|(choice, record)| record.epoch < choice.epoch)
+        match (&self.choice, self.committed_at(offset)) {
+            (Some(choice), Some(record)) => record.epoch < choice.epoch,
+            _ => false,
+        }
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! A wrong disk can make a leader commit a second record at an offset, so this history keeps every
 //! committed record, and not one for each offset.
+//!
+//! A disk is *altered* if its log loses records and nothing shows that. It *goes back* if it
+//! returns to an earlier snapshot. A *dispute* lasts from a replica's objection to its leader until
+//! the election that compares the logs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -64,25 +68,29 @@ impl Ghost {
             _ => {}
         }
 
-        for leader in after.nodes().filter(|n| after.leads(*n).is_some()) {
+        for leader in after.nodes().filter(|node| after.leads(*node).is_some()) {
             for committed in known_committed(after.broker(leader)) {
-                if let Err(at) = self.disks.committed.binary_search(&committed) {
-                    self.disks.committed.insert(at, committed);
+                if let Err(index) = self.disks.committed.binary_search(&committed) {
+                    self.disks.committed.insert(index, committed);
                 }
             }
         }
     }
 
+    /// Whether the step takes a record from this broker that was below its high watermark.
     fn gives_up<W: World>(&self, before: &W, after: &W, broker: Node) -> bool {
         known_committed(before.broker(broker))
             .filter(|committed| self.must_be_kept(after, *committed))
             .any(|committed| !holds(after.broker(broker), committed))
     }
 
+    /// Whether the leader lacks a committed record that another replica still has.
     fn lacks_a_copy<W: World>(&self, world: &W, leader: Node) -> bool {
         let image = &world.controller().image;
         let survives = |committed: &(u8, Record)| {
-            world.nodes().any(|n| image.is_replica(n) && holds(world.broker(n), *committed))
+            world
+                .nodes()
+                .any(|node| image.is_replica(node) && holds(world.broker(node), *committed))
         };
         let committed = self.disks.committed.iter().copied();
         committed

@@ -9,6 +9,12 @@
 //!
 //! A record for which either fails is *excused*. That excuses no other record, and none that is
 //! committed later.
+//!
+//! The fields of [`Ghost`] that matter here are indexed by offset. `committed` has the first value
+//! that was committed there, and `latest` the record that counts now. `floors` has the min ISR at
+//! that commit, and `lost` a bit for each broker that has lost its copy since. `surviving` has the
+//! value while a copy of it exists. `unclean_epoch` is the leader epoch of the latest unclean
+//! election.
 
 use super::{Ghost, first_value};
 use crate::action::Node;
@@ -52,12 +58,14 @@ impl Exemption {
 
     /// The name in reports.
     pub fn id(self) -> &'static str {
-        self.words().0
+        let (id, _) = self.words();
+        id
     }
 
     /// What happened, as a noun phrase.
     pub fn cause(self) -> &'static str {
-        self.words().1
+        let (_, cause) = self.words();
+        cause
     }
 
     fn words(self) -> (&'static str, &'static str) {
@@ -102,7 +110,7 @@ impl Ghost {
     pub fn covers(&self, (offset, value): CommittedRecord) -> bool {
         match self.committed_at(offset).filter(|record| record.value == value) {
             Some(record) => !self.excused.contains(&(offset, record)),
-            None => !self.excused.iter().any(|(at, record)| (*at, record.value) == (offset, value)),
+            None => !self.excused.iter().any(|(at, record)| *at == offset && record.value == value),
         }
     }
 
@@ -125,10 +133,10 @@ impl Ghost {
     /// epoch is no copy: it is an attempt that the producer has retried.
     #[inline]
     pub fn has_copy(&self, broker: &BrokerView, (offset, value): CommittedRecord) -> bool {
-        let at = usize::from(offset);
-        let latest = self.latest.get(at).copied().flatten();
+        let index = usize::from(offset);
+        let latest = self.latest.get(index).copied().flatten();
         let epoch = latest.filter(|record| record.value == value).map(|record| record.epoch);
-        broker.log.get(at).is_some_and(|record| {
+        broker.log.get(index).is_some_and(|record| {
             record.value == value && epoch.is_none_or(|epoch| epoch == record.epoch)
         })
     }
@@ -155,8 +163,10 @@ impl Ghost {
 
     #[inline]
     fn has_too_few_copies(&self, offset: usize) -> bool {
-        let both = self.lost.get(offset).zip(self.floors.get(offset));
-        both.is_some_and(|(lost, floor)| lost.count_ones() >= u32::from((*floor).max(1)))
+        match (self.lost.get(offset), self.floors.get(offset)) {
+            (Some(losers), Some(&min_isr)) => losers.count_ones() >= u32::from(min_isr.max(1)),
+            _ => false,
+        }
     }
 
     #[inline]
@@ -167,8 +177,8 @@ impl Ghost {
     #[inline]
     fn excuse(&mut self, offset: u8) {
         let Some(record) = self.committed_at(offset) else { return };
-        if let Err(at) = self.excused.binary_search(&(offset, record)) {
-            self.excused.insert(at, (offset, record));
+        if let Err(index) = self.excused.binary_search(&(offset, record)) {
+            self.excused.insert(index, (offset, record));
         }
     }
 
@@ -199,10 +209,10 @@ impl Ghost {
             if !committed.is_some_and(|record| self.has_copy(view, (offset, record.value))) {
                 continue;
             }
-            let at = usize::from(offset);
-            self.lost.resize(self.lost.len().max(at + 1), 0);
-            self.lost[at] |= 1 << (broker - 1);
-            if self.has_too_few_copies(at) {
+            let index = usize::from(offset);
+            self.lost.resize(self.lost.len().max(index + 1), 0);
+            self.lost[index] |= 1 << (broker - 1);
+            if self.has_too_few_copies(index) {
                 self.excuse(offset);
                 self.exempt(Exemption::MinIsrCopiesLostPower);
             }
@@ -213,27 +223,35 @@ impl Ghost {
     /// other.
     #[inline]
     pub(super) fn commit(&mut self, offset: u8, record: Record, by: Commit) {
-        let at = usize::from(offset);
+        let index = usize::from(offset);
+        // A leader from before the latest unclean election may still commit, but promises nothing.
         let is_superseded = by.epoch < self.unclean_epoch;
+
         if let Some(former) = self.committed_at(offset) {
+            // An excused record that merely stays below a high watermark is not committed again.
             let is_old_news = !by.is_news && self.is_excused(offset, record);
             if is_superseded || is_old_news || self.is_covered_at(offset) {
                 return;
             }
+
             if former != record && offset < self.deleted {
                 // The deletion concerned the former records at these offsets, not the new ones.
-                let deleted = self.surviving.iter_mut().take(self.deleted.into()).skip(at);
+                let deleted = self.surviving.iter_mut().take(self.deleted.into()).skip(index);
                 deleted.for_each(|value| *value = None);
                 self.deleted = offset;
             }
-            self.lost.get_mut(at).map(std::mem::take);
+            // Losses count from the commit on.
+            if let Some(losers) = self.lost.get_mut(index) {
+                *losers = 0;
+            }
             self.excused.retain(|excused| *excused != (offset, record));
         }
+
         first_value(&mut self.committed, offset, record.value);
         self.latest.resize(self.committed.len(), None);
-        self.latest[at] = Some(record);
+        self.latest[index] = Some(record);
         self.floors.resize(self.committed.len(), 0);
-        self.floors[at] = by.min_isr;
+        self.floors[index] = by.min_isr;
         if is_superseded {
             self.excuse(offset);
         }

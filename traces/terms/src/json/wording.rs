@@ -100,6 +100,7 @@ impl<'a> Place<'a> {
     }
 }
 
+/// Rewords a syntax error. Common slips are recognised by the word at which the parser stopped.
 fn of_syntax(message: &str, place: Place<'_>) -> String {
     let word = place.word();
     if word.starts_with("```") {
@@ -112,6 +113,7 @@ fn of_syntax(message: &str, place: Place<'_>) -> String {
         return "JSON needs straight double quotes".to_owned();
     }
 
+    // An unquoted release such as 3.6.1 fails at its second dot, where no comma is missing.
     let is_release = word.split('.').count() > 1 && word.starts_with(char::is_numeric);
     let known = SYNTAX.iter().find(|(start, _)| message.starts_with(start));
     match known {
@@ -128,6 +130,7 @@ fn of_syntax(message: &str, place: Place<'_>) -> String {
     }
 }
 
+/// Rewords an error in valid JSON. Most of serde's messages have the form `FOUND, expected WANTED`.
 fn of_content(message: &str, place: Place<'_>) -> String {
     let field = place.field();
     let subject = match &field {
@@ -180,7 +183,7 @@ fn wanted(expected: &str) -> String {
         return format!("a list of {length} values");
     }
 
-    let has = |word| expected.split(' ').any(|own| own == word);
+    let has = |word| expected.split(' ').any(|part| part == word);
     let plain = match expected {
         "u8" => "a whole number from 0 to 255",
         "a nonzero u8" => "a whole number from 1 to 255",

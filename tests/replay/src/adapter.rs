@@ -14,6 +14,10 @@
 //! 5. `reduction` checks that the messages which the model discards have no effect.
 //!
 //! `storage` has the disks. `sharing` makes a cluster cheap to clone and to fingerprint.
+//!
+//! A *trace* is one run of the model, and its *bounds* give a *budget* for each kind of failure. A
+//! *frame* is an encoded Kafka request or response. An *image* is the controller's metadata, and a
+//! *notice* is what a broker is told beside it. A *view* is a node's state in the trace format.
 
 mod broker;
 mod clients;
@@ -52,8 +56,8 @@ use broker::{Broker, BrokerCache, BrokerInput, Process};
 use clients::Clients;
 pub use clients::PollResult;
 use environment::{Alive, Budget, Time};
+use network::{Channel, Network, SharedMessage};
 pub use network::{FrameId, InFlightMessage};
-use network::{Network, SharedMessage};
 use sharing::{ControllerCache, Shared};
 pub use sharing::{FingerprintScope, Memo};
 #[doc(hidden)]
@@ -214,7 +218,10 @@ impl<D: Storage> Cluster<D> {
     /// Executes one step of a trace; see `Cluster::step`. Afterwards the caller must pass the
     /// step's stale messages to [`Cluster::discard`].
     pub fn apply(&mut self, step: &Step, idle: IdleSource) -> Result<StepOutput, AdapterError> {
-        let is_idle = (idle == IdleSource::AsTold).then_some(step.idle.is_some());
+        let is_idle = match idle {
+            IdleSource::AsTold => Some(step.idle.is_some()),
+            IdleSource::AsFound => None,
+        };
         self.step(step.action, is_idle)
     }
 
@@ -229,6 +236,7 @@ impl<D: Storage> Cluster<D> {
         self.budget.spend(action)?;
         let mut output = StepOutput::default();
         self.act(action, &mut output)?;
+
         let is_idle = match is_idle {
             Some(is_idle) => is_idle,
             None => self.interleaving == Interleaving::Merged && self.is_idle(action)?,
@@ -236,6 +244,7 @@ impl<D: Storage> Cluster<D> {
         if is_idle {
             self.deliver_idle_response(action, &mut output)?;
         }
+
         self.publish(&mut output)?;
         Ok(output)
     }
@@ -245,10 +254,10 @@ impl<D: Storage> Cluster<D> {
             Known::Produce { broker, acks } => self.produce(broker, acks, output),
             Known::Send { broker, value } => self.send_idempotent(broker, value, output),
             Known::DeliverFetch { from, to, connection } => {
-                self.deliver((from, to, connection, Kind::Fetch), output)
+                self.deliver(Channel { from, to, connection, kind: Kind::Fetch }, output)
             }
             Known::DeliverFetchAnswer { from, to } => {
-                self.deliver((from, to, Connection::Open, Kind::FetchAnswer), output)
+                self.deliver(Channel::open(from, to, Kind::FetchAnswer), output)
             }
             Known::Verdict { broker } => {
                 self.dispatch(broker, BrokerInput::CompleteProduces, output)
@@ -256,20 +265,20 @@ impl<D: Storage> Cluster<D> {
             Known::ApplyMetadata { broker, records } => {
                 self.apply_metadata(broker, records, output)
             }
-            Known::ElectByLogs => self.recover(),
+            Known::ElectByLogs => self.elect_by_logs(),
             Known::ForceElection { to } => self.force_election(to),
             Known::LagCheck { broker } | Known::Tick { broker } => {
-                self.time.check(action)?;
+                self.time.check_enabled(action)?;
                 self.dispatch(broker, BrokerInput::CheckLag, output)
             }
             Known::Resend { broker } => self.dispatch(broker, BrokerInput::ResendProposal, output),
             Known::TimeOut { broker } => self.dispatch(broker, BrokerInput::ExpireProduces, output),
             Known::DeliverAlterPartition { from, connection } => {
-                self.deliver((from, CONTROLLER, connection, Kind::AlterPartition), output)
+                let kind = Kind::AlterPartition;
+                self.deliver(Channel { from, to: CONTROLLER, connection, kind }, output)
             }
             Known::DeliverAlterPartitionAnswer { to } => {
-                let kind = Kind::AlterPartitionAnswer;
-                self.deliver((CONTROLLER, to, Connection::Open, kind), output)
+                self.deliver(Channel::open(CONTROLLER, to, Kind::AlterPartitionAnswer), output)
             }
             Known::Crash { broker } => self.crash(broker, None),
             Known::PowerLoss { broker, keep } => self.crash(broker, Some(keep)),
@@ -304,7 +313,7 @@ impl<D: Storage> Cluster<D> {
             Known::RollBack { broker, end } => self.roll_back(broker, end),
             Known::BeginEpoch { broker }
             | Known::Object { broker }
-            | Known::ReportRecords { broker } => self.check(broker),
+            | Known::ReportRecords { broker } => self.deliver_report(broker),
         }
     }
 
@@ -320,7 +329,7 @@ impl<D: Storage> Cluster<D> {
 
     /// Whether the last step may have changed this broker's view.
     pub fn may_have_changed(&self, id: Id) -> bool {
-        self.touched & 1 << id != 0
+        self.touched & (1 << id) != 0
     }
 }
 
@@ -331,10 +340,13 @@ fn open_node<D: Disk>(
     metadata_version: MetadataVersion,
 ) -> Result<Node<D>, AdapterError> {
     if metadata_version >= MetadataVersion::V3 {
-        return Ok(Node::open(disk, config)?.0);
+        let (node, _) = Node::open(disk, config)?;
+        return Ok(node);
     }
+
     let hw = Offset(observe::hw_checkpoint(&disk)?.into());
-    Ok(Node::with_log(Log::open(disk, config.log)?.0, config, Some(hw)))
+    let (log, _) = Log::open(disk, config.log)?;
+    Ok(Node::with_log(log, config, Some(hw)))
 }
 
 fn config(broker: Id, replica: Config) -> NodeConfig {

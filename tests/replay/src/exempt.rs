@@ -3,6 +3,10 @@
 //! The macro that builds the table also destructures each struct without `..`, so a new field
 //! breaks the build until it is listed here. The table is released and cannot grow, so it lacks the
 //! controller's horizon, which is compared as `image.history.horizon`.
+//!
+//! A *view* is a node's state in the format of the model's traces. An entry of the table reads
+//! `TYPE as PATTERN { field: Treatment("text") }`, where the pattern names the struct, or one
+//! variant of the enum.
 
 use klog::controller::{EpochStarts, WholeController};
 use klog::replica::io::{AlterPartitionRequest, BrokerImage};
@@ -43,6 +47,7 @@ macro_rules! treatments {
             fate: Treatment::$treatment($why),
         }),*),*];
 
+        // These functions are never called. They fail to compile if the table lacks a field.
         $(const _: fn(&$of) = |value| match value {
             $pattern { $($field: _),* } => {}
             #[allow(unreachable_patterns, reason = "a struct has one pattern, an enum more")]

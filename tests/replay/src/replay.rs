@@ -3,6 +3,11 @@
 //! After each step the complete state of every node is compared, including those that should not
 //! have changed, then the messages sent and the client responses. The ghost state (TLA+'s history
 //! variables) is updated from the observed state, and then every property is evaluated.
+//!
+//! A trace of a faulty protocol predicts in its header the step at which correct code must
+//! *diverge* from it, and the replay ends there. A *view* is a node's state in the trace format. A
+//! *stale* message is one that the model drops because no node would act on it, and the replay
+//! checks that the real node ignores it too.
 
 mod report;
 
@@ -86,6 +91,7 @@ pub fn replay_with_differences<D: Storage>(
             run.stale_rechecks += checked.map_err(|error| Run::<D>::failure(step, error))?;
         }
     }
+
     match &trace.header.expect {
         Expect::Conform => Ok((run.summary(None), Vec::new())),
         Expect::Diverge(predicted) => Err(missing_divergence(trace, trace.steps.len(), predicted)),
@@ -147,6 +153,8 @@ pub fn follow<D: Storage>(
 fn check_shape(trace: &Trace) -> Result<(), Box<Failure>> {
     trace.check_shape().map_err(|error| {
         let TraceError { line, what, remedy, .. } = error;
+
+        // Step 1 is on line 3, after the header and the initial state.
         let mut failure =
             Failure::at(line.saturating_sub(2), None, FailureKind::Invalid { what, remedy });
         failure.line = line;
@@ -183,11 +191,11 @@ struct Run<'t, D: Storage> {
 impl<'t, D: Storage> Run<'t, D> {
     fn start(trace: &'t Trace) -> Result<Self, Box<Failure>> {
         let bounds = &trace.header.bounds;
-        let error = |error| Failure::at(0, None, FailureKind::from_error(error));
-        let cluster = Cluster::for_trace(trace).map_err(error)?;
-        let controller = cluster.observe_controller().map_err(error)?;
+        let fails_at_start = |error| Failure::at(0, None, FailureKind::from_error(error));
+        let cluster = Cluster::for_trace(trace).map_err(fails_at_start)?;
+        let controller = cluster.observe_controller().map_err(fails_at_start)?;
         let brokers = (1..=cluster.brokers()).map(|id| cluster.observe(id));
-        let brokers = brokers.collect::<Result<_, _>>().map_err(error)?;
+        let brokers = brokers.collect::<Result<_, _>>().map_err(fails_at_start)?;
 
         let run = Self {
             trace,
@@ -219,6 +227,8 @@ impl<'t, D: Storage> Run<'t, D> {
 
     /// Executes the step on the implementation and updates the observed and expected states.
     fn step(&mut self, step: &'t Step) -> Result<StepOutput, Box<Failure>> {
+        // Where the code diverges, the trace cannot say whether a fetch response is idle, which
+        // means that it only makes the follower fetch again, and is delivered in the same step.
         let diverges_here = predicted_at(self.trace, step).is_some();
         let idle = if diverges_here { IdleSource::AsFound } else { IdleSource::AsTold };
         let output = self.cluster.apply(step, idle).and_then(|output| {
@@ -228,12 +238,14 @@ impl<'t, D: Storage> Run<'t, D> {
             Ok(output)
         });
         let output = output.map_err(|error| Self::failure(step, error))?;
+
         for (&id, view) in &step.brokers {
             self.expected[usize::from(id) - 1] = view;
         }
         if let Some(view) = &step.controller {
             self.expect_controller(view);
         }
+
         // A mutant need not keep a last known ELR, so none can be derived for it.
         if self.is_mutated && !self.shows_last_known_elr {
             self.expected_controller.last_known_elr.clear();
@@ -298,9 +310,16 @@ impl<'t, D: Storage> Run<'t, D> {
     /// record or a budget.
     fn did_nothing(&self, step: &Step, before: &[BrokerView]) -> bool {
         use Action::{Checkpoint, LagCheck, Resend, Restart, TimeOut, Verdict};
-        let needs_effect =
-            matches!(step.action, Verdict { .. } | LagCheck { .. } | Checkpoint { .. });
-        (needs_effect || matches!(step.action, Resend { .. } | TimeOut { .. } | Restart { .. }))
+        let needs_effect = matches!(
+            step.action,
+            Verdict { .. }
+                | LagCheck { .. }
+                | Checkpoint { .. }
+                | Resend { .. }
+                | TimeOut { .. }
+                | Restart { .. }
+        );
+        needs_effect
             && step.sent.is_empty()
             && step.answers.is_empty()
             && before == self.observed.brokers
@@ -315,11 +334,11 @@ impl<'t, D: Storage> Run<'t, D> {
         before: &ClusterView,
     ) -> Vec<CommittedRecord> {
         let world = &mut self.observed;
-        let known = world.ghost.committed.clone();
+        let committed_before = world.ghost.committed.clone();
         world.update_ghost(step.action, before, &output.answers);
-        let committed = (0..).zip(&world.ghost.committed).filter_map(|(at, value)| {
-            let is_new = known.get(usize::from(at)).copied().flatten().is_none();
-            value.filter(|_| is_new).map(|value| (at, value))
+        let committed = (0..).zip(&world.ghost.committed).filter_map(|(offset, value)| {
+            let is_new = committed_before.get(usize::from(offset)).copied().flatten().is_none();
+            value.filter(|_| is_new).map(|value| (offset, value))
         });
         committed.collect()
     }
@@ -327,12 +346,13 @@ impl<'t, D: Storage> Run<'t, D> {
     /// The properties that the observed state violates. A trace of the stale truncation expects the
     /// code to give up a last copy too.
     fn violations(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let is_claimed = || {
+        let is_one_copy_promised = || {
             self.observed.policy.elr == Elr::On
                 && MetadataVersion::of(self.trace) > MetadataVersion::V1
                 && self.trace.header.property != Property::NoStaleTruncation.id()
         };
-        let last_copy = Property::OneCopySuffices.check(&self.observed).filter(|_| is_claimed());
+        let last_copy =
+            Property::OneCopySuffices.check(&self.observed).filter(|_| is_one_copy_promised());
         let last_copy = last_copy.map(|reason| (Property::OneCopySuffices.id(), reason));
         violations(&self.observed).chain(last_copy).map(|(id, reason)| (id, reason.to_string()))
     }
@@ -411,6 +431,6 @@ fn check_divergence(
 
 fn missing_divergence(trace: &Trace, step: usize, predicted: &Divergence) -> Box<Failure> {
     let predicted = predicted.clone();
-    let action = step.checked_sub(1).and_then(|at| trace.steps.get(at));
-    Failure::at(step, action.map(|s| s.action), FailureKind::NotParted { predicted })
+    let last_step = step.checked_sub(1).and_then(|index| trace.steps.get(index));
+    Failure::at(step, last_step.map(|step| step.action), FailureKind::NotParted { predicted })
 }

@@ -1,5 +1,10 @@
 //! One broker of the cluster: passes inputs to the real node, and caches the node's view (its state
 //! in the trace format).
+//!
+//! An *image* is the controller's metadata, and a *notice* is what a broker is told beside it. A
+//! *frame* is an encoded Kafka request or response. The *transition cache* (`memo`) remembers the
+//! result of each input in each state of a broker, so that a search runs the real code only once
+//! for it.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -188,6 +193,8 @@ impl<D: Storage> Broker<D> {
         out: &mut Vec<Outgoing>,
     ) -> Result<Vec<Outbound>, AdapterError> {
         let Some(Process::Up(node)) = &mut self.process else { return Err(down_error(id)) };
+
+        // The message being handled, to which a response in the output belongs.
         let mut context = None;
         match input {
             BrokerInput::Produce(frame) => {
@@ -215,12 +222,15 @@ impl<D: Storage> Broker<D> {
             BrokerInput::ExpireProduces => node.expire_produces(i64::MAX, out),
             BrokerInput::DeleteRecords(to) => node.delete_records(Offset(to.into()), out),
         }
+
+        // Only a flush for a reassignment counts, and a truncation takes it back (rule J11).
         let log = node.log();
         self.flushed = if node.replica().is_relied_on() {
             observe::offset(log.flushed().max(log.start()))?
         } else {
             self.flushed.min(observe::offset(log.leo())?)
         };
+
         decode_output(id, out, context)
     }
 
@@ -288,20 +298,25 @@ impl<D: Storage> Shared<Broker<D>, BrokerCache> {
                 ));
             }
         };
+
         let cached = &self.cache().view;
         if let Some((_, view)) = cached.get().filter(|(cached_at, _)| *cached_at == now_ms) {
             return Ok(Cow::Borrowed(view));
         }
+
         let mut view = observe::broker_view(node, self.applied.as_deref(), now_ms)?;
         view.flushing = observe::flushing(node, self.flush)?;
         view.flushed = self.flushed;
         view.snapshot = self.snapshot_view();
+
         if caching == Caching::Off || cached.get().is_some() {
             return Ok(Cow::Owned(view));
         }
-        Ok(Cow::Borrowed(&cached.get_or_init(|| (now_ms, view)).1))
+        let (_, view) = cached.get_or_init(|| (now_ms, view));
+        Ok(Cow::Borrowed(view))
     }
 
+    /// The offsets that the broker exposes to consumers, if it is a running leader.
     pub fn consumers(&self) -> Result<Option<ConsumerView>, AdapterError> {
         let Some(Process::Up(node)) = &self.process else { return Ok(None) };
         let cached = &self.cache().consumers;

@@ -1,4 +1,8 @@
 //! The producers and consumers, which send real requests to the brokers.
+//!
+//! A record's *value* is one byte that identifies it, and a *frame* is an encoded request or
+//! response. An `AdapterError::Hidden` reports a wrong behaviour of the real code that the fields
+//! of a trace would not show.
 
 use std::collections::BTreeMap;
 
@@ -117,16 +121,20 @@ impl<D: Storage> Cluster<D> {
     /// Sends a Fetch and a ListOffsets request to each leader that the last step may have changed.
     pub fn check_consumers(&self, model: &impl World) -> Result<(), AdapterError> {
         for (id, broker) in (1..).zip(&self.brokers).filter(|(id, _)| self.may_have_changed(*id)) {
-            if let Some(ConsumerView { start, upto, end, loaded }) = broker.consumers()? {
-                let readable = model.readable(id);
-                let upto = upto.unwrap_or(start.min(readable));
-                compare_offsets(id, (upto, end), (readable, model.told_end(id)))?;
-                let expected = model.loaded(id);
-                if loaded != expected {
-                    return Err(AdapterError::hidden(format!(
-                        "the coordinator b{id} loads up to {loaded:?}; it should be {expected:?}"
-                    )));
-                }
+            let Some(ConsumerView { start, upto, end, loaded }) = broker.consumers()? else {
+                continue;
+            };
+
+            // A fetch without records shows only that nothing above the log start is readable.
+            let readable = model.readable(id);
+            let upto = upto.unwrap_or(start.min(readable));
+            compare_offsets(id, (upto, end), (readable, model.told_end(id)))?;
+
+            let expected = model.loaded(id);
+            if loaded != expected {
+                return Err(AdapterError::hidden(format!(
+                    "the coordinator b{id} loads up to {loaded:?}; it should be {expected:?}"
+                )));
             }
         }
         Ok(())

@@ -1,4 +1,8 @@
 //! Disks that go wrong while their brokers are down.
+//!
+//! A disk can *go back* to a snapshot of its files, which a real broker notices when it restarts.
+//! It can also be *altered*, so that its log loses records and nothing shows that. A *view* is a
+//! broker's state in the trace format.
 
 use std::sync::Arc;
 
@@ -33,10 +37,11 @@ impl<D: Storage> Cluster<D> {
     pub(super) fn roll_back(&mut self, id: Id, end: u8) -> Result<(), AdapterError> {
         let (mut disk, view) = self.spend_disk(id)?;
         if let Some(snapshot) = self.broker(id).snapshot.take() {
-            overwrite(&mut disk, &snapshot.0)?;
+            let (files, _) = &*snapshot;
+            overwrite(&mut disk, files)?;
         }
         klog::node::take_clean_shutdown(&mut disk)?;
-        let disk = cut(disk.reopened()?, 0, end)?;
+        let disk = keep_only(disk.reopened()?, 0, end)?;
         self.broker(id).flushed = 0;
         self.mark_down(id, disk, BrokerEpoch(view.broker_epoch.into()), ProcessState::PowerLost)
     }
@@ -48,7 +53,8 @@ impl<D: Storage> Cluster<D> {
             return Err(AdapterError::not_enabled(format!("b{id} has not crashed")));
         }
         self.broker(id).flushed = view.flushed.min(end);
-        self.mark_down(id, cut(disk, start, end)?, BrokerEpoch(view.broker_epoch.into()), view.life)
+        let disk = keep_only(disk, start, end)?;
+        self.mark_down(id, disk, BrokerEpoch(view.broker_epoch.into()), view.life)
     }
 
     /// Takes the disk of a broker that is down, and charges it to the budget.
@@ -73,7 +79,8 @@ fn overwrite(disk: &mut impl Storage, files: &MemDisk) -> Result<(), AdapterErro
     Ok(())
 }
 
-fn cut<D: Storage>(disk: D, start: u8, end: u8) -> Result<D, AdapterError> {
+/// Leaves only the records from `start` to `end`, and lowers the checkpoint to `end`.
+fn keep_only<D: Storage>(disk: D, start: u8, end: u8) -> Result<D, AdapterError> {
     let hw = observe::hw_checkpoint(&disk)?.min(end);
     let [start, end, hw] = [start, end, hw].map(|offset| Offset(offset.into()));
     let (mut log, _) = Log::open(disk, LogConfig::default())?;

@@ -1,5 +1,10 @@
 //! The actions of the environment, and their budgets: crashes, restarts, connection resets,
 //! fencing, admin operations, controller failover and the clock.
+//!
+//! The trace's *bounds* give a *budget* for each kind of failure, which says how often it may
+//! happen. A *view* is a broker's state in the trace format. A broker that is down is only its disk
+//! and the view that a recovery would find. An `AdapterError::Hidden` reports a wrong behaviour of
+//! the real code that the fields of a trace would not show.
 
 use std::sync::Arc;
 
@@ -12,7 +17,7 @@ use klog_terms::action::{CONTROLLER, Node as Id};
 use klog_terms::assignment::BrokerSet;
 use klog_terms::bounds::{self, Bounds, Clock};
 use klog_terms::message::Kind;
-use klog_terms::{Acks, Action, BrokerView, Connection, MetadataVersion, ProcessState};
+use klog_terms::{Acks, Action, BrokerView, MetadataVersion, ProcessState};
 
 use super::broker::{Broker, BrokerInput, Process};
 use super::network::{Channel, peer};
@@ -36,6 +41,8 @@ impl<D: Storage> Cluster<D> {
         self.delay_report(id);
 
         let kept = keep.map(|keep| Offset(keep.into()));
+
+        // Take the disk from the process, and find out how many bytes of each file survive.
         let (mut disk, epoch, kept_bytes) = match self.broker(id).process.take() {
             Some(Process::Up(node)) => {
                 let epoch = node.replica().config().broker_epoch;
@@ -76,16 +83,19 @@ impl<D: Storage> Cluster<D> {
     /// Completes a controlled shutdown: the process exits cleanly (rules BR5, D3).
     pub(super) fn stop(&mut self, id: Id) -> Result<(), AdapterError> {
         let node = self.node(id)?;
-        let leads = node.replica().leader().is_some();
+        let believes_it_leads = node.replica().leader().is_some();
         let broker = BrokerId(id.into());
-        let leads = leads || self.controller.controller().partition().leader == Some(broker);
+        let leads =
+            believes_it_leads || self.controller.controller().partition().leader == Some(broker);
         if leads || self.session(id) != Some(BrokerState::ShuttingDown) {
             return Err(AdapterError::not_enabled(format!("b{id} may not stop yet")));
         }
+
         self.delay_report(id);
         if self.broker(id).flush.take().is_some() {
             self.node(id)?.end_flush(Ok(()), &mut Vec::new());
         }
+
         let Some(Process::Up(node)) = self.broker(id).process.take() else {
             return Err(AdapterError::Internal(format!("b{id} is gone")));
         };
@@ -109,6 +119,7 @@ impl<D: Storage> Cluster<D> {
         let snapshot = self.broker(id).snapshot.take();
         let late_report = self.broker(id).late_report.take();
         view.late_report = late_report.as_ref().map(SentReport::view).transpose()?;
+
         *self.broker(id) = Broker {
             process: Some(Process::Down(disk, Box::new(view))),
             unread: std::collections::VecDeque::new(),
@@ -118,6 +129,7 @@ impl<D: Storage> Cluster<D> {
             snapshot,
             late_report,
         };
+
         let up: Vec<Id> = (1..=self.brokers()).filter(|id| self.is_up(*id)).collect();
         self.network.on_broker_down(id, |to| to == CONTROLLER || up.contains(&to));
         self.clients.on_broker_down(id);
@@ -145,29 +157,26 @@ impl<D: Storage> Cluster<D> {
         let register = ControllerInput::Register { broker, clean_shutdown };
         self.controller.step(register, &mut self.controller_out);
 
-        let is_rejection = |output: &ControllerOutput| match output {
-            ControllerOutput::RegistrationRefused { broker: to, .. } => *to == broker,
-            _ => false,
-        };
-        if let Some(at) = self.controller_out.iter().position(is_rejection) {
+        let refusal = take_output(&mut self.controller_out, |output| match *output {
+            ControllerOutput::RegistrationRefused { broker: to, .. } if to == broker => Some(()),
+            _ => None,
+        });
+        if refusal.is_some() {
             // The broker stays down and keeps its clean-shutdown marker for the next attempt to
             // register (rule BR1).
-            self.controller_out.remove(at);
             self.broker(id).process = Some(Process::Down(disk, view));
             return Ok(());
         }
 
         let mut disk = disk.reopened()?;
         take_clean_shutdown(&mut disk)?;
-        let assigned_epoch = |output: &ControllerOutput| match *output {
+        let assigned_epoch = take_output(&mut self.controller_out, |output| match *output {
             ControllerOutput::Registered { broker: to, epoch } if to == broker => Some(epoch),
             _ => None,
+        });
+        let Some(epoch) = assigned_epoch else {
+            return Err(AdapterError::hidden(format!("b{id} was not assigned a broker epoch")));
         };
-        let at = self.controller_out.iter().position(|output| assigned_epoch(output).is_some());
-        let output = at.map(|at| self.controller_out.remove(at));
-        let unregistered =
-            || AdapterError::hidden(format!("b{id} was not assigned a broker epoch"));
-        let epoch = output.as_ref().and_then(assigned_epoch).ok_or_else(unregistered)?;
 
         let node = open_node(disk, config(id, self.time.config(epoch)), self.rule_set.metadata)?;
         self.broker(id).process = Some(Process::Up(Box::new(node)));
@@ -183,12 +192,12 @@ impl<D: Storage> Cluster<D> {
     fn check_fetch_retries(&mut self, id: Id) -> Result<(), AdapterError> {
         let others = (1..=self.brokers()).filter(|other| *other != id);
         for other in others.filter(|other| self.is_up(*other)).collect::<Vec<_>>() {
-            let channel = |from, to, kind| Channel { from, to, connection: Connection::Open, kind };
-            let responses = channel(id, other, Kind::FetchAnswer);
+            let responses = Channel::open(id, other, Kind::FetchAnswer);
             if !self.network.is_empty(responses) || self.has_stale_on(responses) {
                 continue;
             }
-            let lost = self.network.take_all(channel(other, id, Kind::Fetch));
+
+            let lost = self.network.take_all(Channel::open(other, id, Kind::Fetch));
             let lost: Vec<_> = lost.into_iter().map(|message| message.envelope.clone()).collect();
             let mut output = StepOutput::default();
             self.dispatch(other, BrokerInput::Disconnected(peer(id)), &mut output)?;
@@ -295,13 +304,12 @@ impl<D: Storage> Cluster<D> {
     pub(super) fn move_leader(&mut self, to: Id) -> Result<(), AdapterError> {
         let broker = BrokerId(to.into());
         self.controller.step(ControllerInput::MoveLeader { to: broker }, &mut self.controller_out);
-        let moved = |output: &ControllerOutput| match *output {
+
+        let outcome = take_output(&mut self.controller_out, |output| match *output {
             ControllerOutput::LeaderMove { outcome, .. } => Some(outcome),
             _ => None,
-        };
-        let at = self.controller_out.iter().position(|o| moved(o).is_some());
-        let output = at.map(|at| self.controller_out.remove(at));
-        match output.as_ref().and_then(moved) {
+        });
+        match outcome {
             Some(MoveOutcome::Moved) => Ok(()),
             Some(MoveOutcome::NotNeeded) => {
                 Err(AdapterError::not_enabled(format!("b{to} leads already")))
@@ -331,7 +339,7 @@ impl<D: Storage> Cluster<D> {
         let asks = self.rule_set.has_safeguards() && below <= replica.hw();
         if asks && let Some(partition) = replica.registration() {
             let leader_epoch = partition.leader_epoch;
-            self.accepts(CheckInput::AllowDeletion { leader_epoch, below });
+            self.tell_controller(CheckInput::AllowDeletion { leader_epoch, below });
             if self.controller.controller().deletable() < Some(below) {
                 return Err(AdapterError::not_enabled(
                     "the controller does not allow the deletion",
@@ -354,15 +362,26 @@ impl<D: Storage> Cluster<D> {
 
     /// The old controller learns of the new one.
     pub(super) fn step_down(&mut self) -> Result<(), AdapterError> {
-        let missing = || AdapterError::not_enabled("there is no old controller");
-        self.old_controller.take().map(drop).ok_or_else(missing)
+        match self.old_controller.take() {
+            Some(_) => Ok(()),
+            None => Err(AdapterError::not_enabled("there is no old controller")),
+        }
     }
 
     /// The broker's registration state at the controller.
     fn session(&self, id: Id) -> Option<BrokerState> {
         let brokers = self.controller.controller().brokers();
-        brokers.get(&BrokerId(id.into())).map(|b| b.state)
+        brokers.get(&BrokerId(id.into())).map(|registered| registered.state)
     }
+}
+
+/// Removes the first output from which `extract` gets a value, and returns that value.
+fn take_output<T>(
+    outputs: &mut Vec<ControllerOutput>,
+    extract: impl Fn(&ControllerOutput) -> Option<T>,
+) -> Option<T> {
+    let index = outputs.iter().position(|output| extract(output).is_some())?;
+    extract(&outputs.remove(index))
 }
 
 /// For each file, how many bytes hold the records below `kept`.
@@ -390,7 +409,8 @@ fn recovered_view<D: Storage>(
         copy.lose_power(&[])?;
     }
     let (_, mut view) = observe::recover(copy, config(id, Config::new(epoch)))?;
-    (view.life, view.hw) = (life, 0);
+    view.life = life;
+    view.hw = 0;
     Ok(view)
 }
 
@@ -436,18 +456,18 @@ impl Time {
 
     /// Executes a clock jump or setback.
     pub fn shift(&mut self, action: Action) -> Result<(), AdapterError> {
-        self.check(action)?;
+        self.check_enabled(action)?;
         self.now_ms += if action == Action::ClockJump { JUMP_MS } else { -SETBACK_MS };
         Ok(())
     }
 
     /// Checks that the action is enabled with this kind of clock.
-    pub fn check(&self, action: Action) -> Result<(), AdapterError> {
-        let slow = matches!(action, Action::LagCheck { .. });
-        if slow == (self.clock == Clock::Slow) {
+    pub fn check_enabled(&self, action: Action) -> Result<(), AdapterError> {
+        let needs_slow_clock = matches!(action, Action::LagCheck { .. });
+        if needs_slow_clock == (self.clock == Clock::Slow) {
             return Ok(());
         }
-        let clock = if slow { "exact" } else { "slow" };
+        let clock = if needs_slow_clock { "exact" } else { "slow" };
         Err(AdapterError::not_enabled(format!("the clock of the header's bounds is {clock}")))
     }
 }
@@ -478,8 +498,10 @@ impl Budget {
 
     /// Checks that this value is one of those that the idempotent producer sends.
     pub fn check_send(&self, value: u8) -> Result<(), AdapterError> {
-        let beyond = || AdapterError::not_enabled("the header's bounds have no such record");
-        (1..=self.bounds.records).contains(&value).then_some(()).ok_or_else(beyond)
+        if !(1..=self.bounds.records).contains(&value) {
+            return Err(AdapterError::not_enabled("the header's bounds have no such record"));
+        }
+        Ok(())
     }
 
     /// Returns how many record values, counted from 1, are reserved for the idempotent producer. It

@@ -1,4 +1,10 @@
 //! The simulated network: delivers a message, routes what the receiver sends, publishes metadata.
+//!
+//! A *frame* is an encoded Kafka request or response, and an *envelope* is the same message in the
+//! trace format. An *image* is the controller's metadata. The *notice* beside it tells one broker
+//! whether a reassignment relies on its flushes, and the *checks* by which it notices that a leader
+//! has lost records. An `AdapterError::Hidden` reports a wrong behaviour of the real code that the
+//! fields of a trace would not show.
 
 use std::sync::Arc;
 
@@ -58,6 +64,11 @@ pub(super) struct Channel {
 }
 
 impl Channel {
+    /// The channel on the current connection.
+    pub fn open(from: Id, to: Id, kind: Kind) -> Self {
+        Self { from, to, connection: Connection::Open, kind }
+    }
+
     pub fn of(envelope: &Envelope, connection: Connection) -> Self {
         Self { from: envelope.from, to: envelope.to, connection, kind: Kind::of(&envelope.message) }
     }
@@ -109,10 +120,10 @@ impl<D: Storage> Cluster<D> {
     /// Delivers the oldest message on a channel.
     pub(super) fn deliver(
         &mut self,
-        (from, to, connection, kind): (Id, Id, Connection, Kind),
+        channel: Channel,
         output: &mut StepOutput,
     ) -> Result<(), AdapterError> {
-        let channel = Channel { from, to, connection, kind };
+        let Channel { from, to, connection, kind } = channel;
         let missing = || {
             let name = kind.name();
             AdapterError::not_enabled(format!("no {name} is in flight from b{from} to b{to}"))
@@ -196,8 +207,8 @@ impl<D: Storage> Cluster<D> {
         output: &mut StepOutput,
     ) -> Result<(), AdapterError> {
         let mut out = std::mem::take(&mut self.controller_out);
-        let at = out.iter().position(|o| matches!(o, ControllerOutput::Send(_)));
-        let sent = at.map(|at| out.remove(at));
+        let index = out.iter().position(|item| matches!(item, ControllerOutput::Send(_)));
+        let sent = index.map(|index| out.remove(index));
         self.controller_out = out;
         let Some(ControllerOutput::Send(Outgoing::Frame { bytes, .. })) = sent else {
             return Err(AdapterError::hidden(
@@ -223,6 +234,7 @@ impl<D: Storage> Cluster<D> {
                 }
             }
         }
+
         let Some(image) = image else {
             return Ok(());
         };
@@ -242,6 +254,8 @@ impl<D: Storage> Cluster<D> {
     /// on it. Skipping the rest saves states (docs/contributing/decisions.md).
     fn can_apply_alone(&self, id: Id, image: &MetadataImage, notice: Notice) -> bool {
         let broker = &self.brokers[usize::from(id) - 1];
+
+        // What the broker will know once it has applied everything that is queued for it.
         let before = broker.unread.back().map(|(image, _)| image).or(broker.applied.as_ref());
         let was_relied_on = match broker.unread.back() {
             Some((_, notice)) => notice.is_relied_on,
@@ -252,7 +266,9 @@ impl<D: Storage> Cluster<D> {
             None => self.running(id).ok().and_then(|node| node.replica().checks()),
         };
 
-        let of_follower = |mut checks: klog::replica::io::Checks| {
+        // Only an elected broker reads `had_records`. From metadata version 4 on, the model
+        // therefore wakes no follower for it.
+        let read_by_follower = |mut checks: klog::replica::io::Checks| {
             if self.rule_set.metadata >= klog_terms::MetadataVersion::V4 {
                 checks.had_records = false;
             }
@@ -267,8 +283,8 @@ impl<D: Storage> Cluster<D> {
         self.interleaving == Interleaving::Full
             || image.partition.leader == Some(me)
             || before.is_none_or(|before| changes_role(before))
-            || self.rule_set.has_safeguards()
-                && checks.map(of_follower) != notice.checks.map(of_follower)
+            || (self.rule_set.has_safeguards()
+                && checks.map(read_by_follower) != notice.checks.map(read_by_follower))
             || was_relied_on
             || notice.is_relied_on
     }
@@ -297,9 +313,9 @@ impl<D: Storage> Cluster<D> {
     /// Every message in flight, channel by channel, oldest first.
     pub fn in_flight_messages(&self) -> impl Iterator<Item = InFlightMessage<'_>> {
         self.network.channels().flat_map(|queue| {
-            queue.iter().enumerate().map(|(at, (channel, message))| InFlightMessage {
+            queue.iter().enumerate().map(|(index, (channel, message))| InFlightMessage {
                 connection: channel.connection,
-                is_next: at == 0,
+                is_next: index == 0,
                 frame: message.frame_id(),
                 envelope: &message.envelope,
             })
@@ -310,18 +326,18 @@ impl<D: Storage> Cluster<D> {
     /// follower that has since learned of a new leader. The implementation decides which.
     pub fn drop_abandoned_fetches(&mut self, id: Id) -> Result<(), AdapterError> {
         for other in (1..=self.brokers()).filter(|other| *other != id) {
-            let channel =
-                Channel { from: other, to: id, connection: Connection::Open, kind: Kind::Fetch };
+            let channel = Channel::open(other, id, Kind::Fetch);
             let Some(Process::Up(node)) = &self.brokers[usize::from(other) - 1].process else {
                 continue;
             };
             if self.network.is_empty(channel) {
                 continue;
             }
+
             let mut retries = self.retries(other, node, id)?;
             for message in self.network.take_all(channel) {
-                if let Some(at) = retries.iter().position(|retry| *retry == message.envelope) {
-                    retries.remove(at);
+                if let Some(index) = retries.iter().position(|retry| *retry == message.envelope) {
+                    retries.remove(index);
                     self.network.push(Connection::Open, message);
                 }
             }
@@ -334,13 +350,14 @@ impl<D: Storage> Cluster<D> {
         let mut copy = node.with_disk(node.log().disk().in_memory()?);
         let mut out = Vec::new();
         copy.disconnected(peer(target), self.time.now_ms(), &mut out);
+
         let mut retries = Vec::new();
         for outgoing in out {
             if let Outgoing::Frame { to, way: Direction::Request, bytes } = outgoing
                 && to == peer(target)
             {
-                let message = observe::request(me, &bytes)?.1.into();
-                retries.push(Envelope { from: me, to: target, message });
+                let (_, message) = observe::request(me, &bytes)?;
+                retries.push(Envelope { from: me, to: target, message: message.into() });
             }
         }
         Ok(retries)
@@ -408,7 +425,7 @@ pub(super) struct Network(Vec<(Channel, SharedMessage)>);
 impl Network {
     pub fn push(&mut self, connection: Connection, message: SharedMessage) {
         let channel = Channel::of(&message.envelope, connection);
-        let end = self.0.partition_point(|(on, _)| *on <= channel);
+        let end = self.0.partition_point(|(queued_on, _)| *queued_on <= channel);
         self.0.insert(end, (channel, message));
     }
 
@@ -422,8 +439,12 @@ impl Network {
         channel: Channel,
         matches: impl Fn(&WireMessage) -> bool,
     ) -> Option<SharedMessage> {
-        let at = self.0.iter().position(|(on, message)| *on == channel && matches(message))?;
-        Some(self.0.remove(at).1)
+        let index = self
+            .0
+            .iter()
+            .position(|(queued_on, message)| *queued_on == channel && matches(message))?;
+        let (_, message) = self.0.remove(index);
+        Some(message)
     }
 
     pub fn messages_mut(&mut self) -> impl Iterator<Item = &mut SharedMessage> {
@@ -432,14 +453,14 @@ impl Network {
 
     /// The message on this channel, if there is exactly one.
     pub fn only(&self, channel: Channel) -> Option<&SharedMessage> {
-        let mut queue = self.0.iter().filter(|(on, _)| *on == channel);
+        let mut queue = self.0.iter().filter(|(queued_on, _)| *queued_on == channel);
         let (_, first) = queue.next()?;
         queue.next().is_none().then_some(first)
     }
 
     /// Removes the oldest message on this channel with the given content.
     pub fn take(&mut self, channel: Channel, message: &Message) -> Option<SharedMessage> {
-        self.remove(channel, |m| *m.envelope.message == *message)
+        self.remove(channel, |queued| *queued.envelope.message == *message)
     }
 
     /// Handles a broker's death. Messages to the broker are dropped, except fetches, which
@@ -450,9 +471,9 @@ impl Network {
             channel.connection == Connection::Open && channel.kind == Kind::Fetch
         };
         self.0.retain(|(channel, _)| {
-            let lost =
+            let was_never_sent =
                 channel.from == broker && is_open_fetch(channel) && !is_reachable(channel.to);
-            (channel.to != broker || is_open_fetch(channel)) && !lost
+            (channel.to != broker || is_open_fetch(channel)) && !was_never_sent
         });
         self.break_connections(|channel| channel.from == broker && channel.kind.is_request());
     }
@@ -483,12 +504,12 @@ impl Network {
     }
 
     pub fn take_all(&mut self, channel: Channel) -> Vec<SharedMessage> {
-        let queue = self.0.extract_if(.., |(on, _)| *on == channel);
+        let queue = self.0.extract_if(.., |(queued_on, _)| *queued_on == channel);
         queue.map(|(_, message)| message).collect()
     }
 
     pub fn is_empty(&self, channel: Channel) -> bool {
-        self.0.iter().all(|(on, _)| *on != channel)
+        self.0.iter().all(|(queued_on, _)| *queued_on != channel)
     }
 
     /// The messages of each non-empty channel.

@@ -4,6 +4,11 @@
 //! Frames go through the real decoders. A field that the trace format lacks must have the only
 //! value possible here; anything else is an [`AdapterError::Hidden`] difference.
 //! [`crate::exempt`] lists how each field of the replica is treated.
+//!
+//! A *view* is a node's state in the trace format, and a *frame* is an encoded request or response.
+//! `Parts` exposes the fields of the real replica, whose *registration* is the partition's state as
+//! it knows it. Most functions are named after what they return. The smallest, such as `offset` and
+//! `epoch`, narrow a real number to the `u8` of a trace, and fail if it does not fit.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -94,12 +99,14 @@ pub(super) fn broker_view<D: Disk>(
     check_against_metadata(&parts, image)?;
     let log = log(node)?;
     check(parts.log.leo.0 == log.len() as u64, "the LEO differs from the number of records")?;
+
     let mut view = BrokerView::new(broker_epoch_of(parts.config.broker_epoch)?);
     view.role = role(&parts, now_ms)?;
     view.partition_epoch = match parts.registration {
         Some(known) => to_u8("partition epoch", known.partition_epoch.0)?,
         None => 0,
     };
+
     let epochs = parts.log.epochs.entries().iter();
     view.epochs =
         epochs.map(|&(epoch, start)| epoch_start(epoch, start)).collect::<Result<_, _>>()?;
@@ -152,9 +159,10 @@ pub(super) fn flushing<D: Disk>(
 fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
     let log = node.log();
     let mut records = vec![Record::DELETED; offset(log.start())?.into()];
-    for (at, sequence) in log.deleted_batches(PRODUCER_ID)? {
-        records[at.0 as usize].value = to_u8("value", sequence + 1)?;
+    for (deleted, sequence) in log.deleted_batches(PRODUCER_ID)? {
+        records[deleted.0 as usize].value = to_u8("value", sequence + 1)?;
     }
+
     let mut first_error = None;
     log.for_each_record(log.start(), log.leo(), |leader_epoch, found| {
         match record(leader_epoch, found) {
@@ -162,7 +170,10 @@ fn log<D: Disk>(node: &Node<D>) -> Result<Vec<Record>, AdapterError> {
             Err(error) => first_error = first_error.take().or(Some(error)),
         }
     })?;
-    first_error.map_or(Ok(records), Err)
+    match first_error {
+        Some(error) => Err(error),
+        None => Ok(records),
+    }
 }
 
 /// The checkpointed high watermark; 0 if there is none.
@@ -199,14 +210,14 @@ fn check_against_metadata(
         *parts.brokers == image.brokers,
         "its broker registrations differ from the applied metadata",
     )?;
-    parts.registration.map_or(Ok(()), |registration| {
-        let Registration { leader: _, leader_epoch: _, partition_epoch: _, replicas, min_isr } =
-            registration;
-        check(
-            *replicas == image.partition.replicas && *min_isr == image.partition.min_isr,
-            "its replicas or min ISR differ from the applied metadata",
-        )
-    })
+
+    let Some(registration) = parts.registration else { return Ok(()) };
+    let Registration { leader: _, leader_epoch: _, partition_epoch: _, replicas, min_isr } =
+        registration;
+    check(
+        *replicas == image.partition.replicas && *min_isr == image.partition.min_isr,
+        "its replicas or min ISR differ from the applied metadata",
+    )
 }
 
 /// The leader epoch and partition epoch of a proposal.
@@ -217,6 +228,7 @@ fn proposed_at(proposal: &AlterPartitionRequest) -> Result<(u8, u8), AdapterErro
 
 fn role(parts: &Parts<'_>, now_ms: Option<i64>) -> Result<Role, AdapterError> {
     match (parts.role, parts.registration) {
+        // A broker without a replica, or one that is elected but does not lead, follows nobody.
         (replica::Role::Idle, Some(known))
             if !known.replicas.contains(&parts.id) || known.leader == Some(parts.id) =>
         {
@@ -273,11 +285,12 @@ fn follower(
         *progress;
     let heard = |now_ms: i64| -> Result<view::FetchRecency, AdapterError> {
         let limit_ms = parts.config.lag_max_ms;
-        let recent =
-            |at: Option<i64>| at.is_some_and(|at| (now_ms - limit_ms..=now_ms).contains(&at));
-        let previous = leader_leo_at_fetch.filter(|_| recent(last_fetch_ms));
+        let is_recent = |time_ms: Option<i64>| {
+            time_ms.is_some_and(|time_ms| (now_ms - limit_ms..=now_ms).contains(&time_ms))
+        };
+        let previous = leader_leo_at_fetch.filter(|_| is_recent(last_fetch_ms));
         Ok(view::FetchRecency {
-            caught_up: recent(last_caught_up_ms),
+            caught_up: is_recent(last_caught_up_ms),
             previous: previous.map(offset).transpose()?,
         })
     };
@@ -305,16 +318,16 @@ fn delayed_produce(
     produce: &DelayedProduce,
     log: &[Record],
 ) -> Result<view::DelayedProduce, AdapterError> {
-    let DelayedProduce { base, required, epoch: of, deadline_ms: _ } = *produce;
+    let DelayedProduce { base, required, epoch: produce_epoch, deadline_ms: _ } = *produce;
     check(
-        required.0 == base.0 + 1 && of == registration.leader_epoch,
+        required.0 == base.0 + 1 && produce_epoch == registration.leader_epoch,
         "a delayed produce of another epoch, or of more than one record",
     )?;
-    let at = offset(base)?;
-    let record = log.get(usize::from(at));
+    let record_offset = offset(base)?;
+    let record = log.get(usize::from(record_offset));
     let lost = || AdapterError::hidden("a produce waits for a record that is not in the log");
     let value = record.ok_or_else(lost)?.value;
-    Ok(view::DelayedProduce { offset: at, value, epoch: epoch(of)? })
+    Ok(view::DelayedProduce { offset: record_offset, value, epoch: epoch(produce_epoch)? })
 }
 
 fn pending(
@@ -338,9 +351,10 @@ fn pending(
                 == (registration.leader_epoch, registration.partition_epoch),
         "a pending proposal with a stale broker, leader or partition epoch",
     )?;
-    let member = |&(id, of): &(BrokerId, Option<BrokerEpoch>)| -> Result<Member, AdapterError> {
-        Ok((broker(id)?, of.map(broker_epoch_of).transpose()?))
-    };
+    let member =
+        |&(id, member_epoch): &(BrokerId, Option<BrokerEpoch>)| -> Result<Member, AdapterError> {
+            Ok((broker(id)?, member_epoch.map(broker_epoch_of).transpose()?))
+        };
     Ok(Some(view::Proposal {
         isr: members.iter().map(member).collect::<Result<_, _>>()?,
         outcome: match outcome {
@@ -498,8 +512,8 @@ fn alter_partition(from: Id, alter: wire::AlterPartitionRequest) -> Result<Messa
         (topic.topic_id, partition.partition) == (TOPIC_ID, PARTITION),
         "an AlterPartition for another partition",
     )?;
-    let member = |m: &wire::IsrMember| -> Result<Member, AdapterError> {
-        Ok((broker(m.broker_id)?, m.broker_epoch.map(broker_epoch_of).transpose()?))
+    let member = |member: &wire::IsrMember| -> Result<Member, AdapterError> {
+        Ok((broker(member.broker_id)?, member.broker_epoch.map(broker_epoch_of).transpose()?))
     };
     Ok(Message::AlterPartition {
         broker_epoch: broker_epoch_of(alter.broker_epoch)?,
@@ -521,8 +535,8 @@ pub(super) fn response(
             fetch_response((epoch, offset), response.body().map_err(undecodable)?)?
         }
         Message::AlterPartition { leader_epoch, partition_epoch, .. } => {
-            let of = (leader_epoch, partition_epoch);
-            alter_partition_response(of, response.body().map_err(undecodable)?)?
+            let proposed_at = (leader_epoch, partition_epoch);
+            alter_partition_response(proposed_at, response.body().map_err(undecodable)?)?
         }
         Message::EpochEnd { .. } => {
             return Err(AdapterError::hidden(
@@ -573,10 +587,10 @@ fn records(first: u8, mut bytes: &[u8]) -> Result<Vec<Record>, AdapterError> {
     let malformed = |e| AdapterError::hidden(format!("records in a fetch response: expected {e}"));
     while !bytes.is_empty() {
         let header = batch::verify(bytes).map_err(malformed)?;
-        let (one, rest) = bytes.split_at(header.bytes as usize);
+        let (batch_bytes, rest) = bytes.split_at(header.bytes as usize);
         let leader_epoch =
             header.leader_epoch.ok_or(AdapterError::hidden("a batch without a leader epoch"))?;
-        for record in batch::records(one).map_err(malformed)? {
+        for record in batch::records(batch_bytes).map_err(malformed)? {
             let record = record.map_err(malformed)?;
             check(
                 record.offset.0 == u64::from(first) + records.len() as u64,
@@ -660,8 +674,8 @@ fn broker_epoch_of(epoch: BrokerEpoch) -> Result<u8, AdapterError> {
     to_u8("broker epoch", epoch.0)
 }
 
-fn epoch_start(of: Epoch, at: Offset) -> Result<EpochStart, AdapterError> {
-    Ok((epoch(of)?, offset(at)?).into())
+fn epoch_start(leader_epoch: Epoch, start: Offset) -> Result<EpochStart, AdapterError> {
+    Ok(EpochStart { epoch: epoch(leader_epoch)?, offset: offset(start)? })
 }
 
 /// Narrows a number of the implementation to the `u8` that traces use.

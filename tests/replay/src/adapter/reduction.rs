@@ -2,6 +2,10 @@
 //!
 //! The model delivers an *idle* fetch response, which only makes the follower fetch again, in the
 //! step that sends it. And it discards *stale* messages, which no node will act on.
+//!
+//! Both save states, and are sound only if the real code behaves the same. A *dry run* tests that:
+//! it delivers the message to a copy of its receiver. An `AdapterError::Hidden` reports a wrong
+//! behaviour of the real code that the fields of a trace would not show.
 
 use klog::node::{ControllerOutput, Outgoing};
 use klog::types::BrokerId;
@@ -20,9 +24,11 @@ impl<D: Storage> Cluster<D> {
         let Some(channel) = response_channel(action) else { return Ok(false) };
         let Some(response) = self.network.only(channel) else { return Ok(false) };
         match self.dry_run_delivery(response).as_deref() {
-            Ok([Outbound::ToNode(_, m)]) => {
-                Ok(Kind::of(&m.envelope.message).is_request() && m.envelope.to == channel.from)
+            Ok([Outbound::ToNode(_, sent)]) => {
+                let Envelope { to, message, .. } = &sent.envelope;
+                Ok(Kind::of(message).is_request() && *to == channel.from)
             }
+            // The dry run fails with `Hidden` if the response changes the follower.
             Ok(_) | Err(AdapterError::Hidden(_)) => Ok(false),
             Err(error) => Err(error.clone()),
         }
@@ -38,9 +44,9 @@ impl<D: Storage> Cluster<D> {
         let channel =
             response_channel(action).filter(|channel| self.network.only(*channel).is_some());
         let missing = || AdapterError::not_enabled("there is no idle fetch response to deliver");
-        let Channel { from, to, connection, kind } = channel.ok_or_else(missing)?;
-        output.idle = Some(to);
-        self.deliver((from, to, connection, kind), output)
+        let channel = channel.ok_or_else(missing)?;
+        output.idle = Some(channel.to);
+        self.deliver(channel, output)
     }
 
     /// Removes the messages that a step discards as stale, and checks that they have no effect.
@@ -173,7 +179,9 @@ impl<D: Storage> Cluster<D> {
 
     /// Whether a message discarded from this channel could still arrive.
     pub(super) fn has_stale_on(&self, channel: Channel) -> bool {
-        self.stale.iter().any(|(on, message)| Channel::of(&message.envelope, *on) == channel)
+        self.stale
+            .iter()
+            .any(|(connection, message)| Channel::of(&message.envelope, *connection) == channel)
     }
 
     /// Drops the stale messages to a dead broker, and breaks the connections of its requests.
@@ -193,8 +201,9 @@ impl<D: Storage> Cluster<D> {
             let ends = (message.envelope.from, message.envelope.to);
             connection == Connection::Open && (ends == (one, other) || ends == (other, one))
         };
-        let request = |m: &WireMessage| Kind::of(&m.envelope.message).is_request();
-        self.stale.retain(|(on, message)| !between(*on, message) || request(message));
+        let is_request = |message: &WireMessage| Kind::of(&message.envelope.message).is_request();
+        self.stale
+            .retain(|(connection, message)| !between(*connection, message) || is_request(message));
         for (connection, message) in &mut self.stale {
             if between(*connection, message) {
                 *connection = Connection::Broken;
@@ -206,10 +215,5 @@ impl<D: Storage> Cluster<D> {
 /// The channel of the response, if the action delivers a fetch.
 fn response_channel(action: Action) -> Option<Channel> {
     let Action::DeliverFetch { from: follower, to: leader, .. } = action else { return None };
-    Some(Channel {
-        from: leader,
-        to: follower,
-        connection: Connection::Open,
-        kind: Kind::FetchAnswer,
-    })
+    Some(Channel::open(leader, follower, Kind::FetchAnswer))
 }

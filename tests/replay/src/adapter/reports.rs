@@ -1,4 +1,10 @@
 //! What the real replicas tell the controller, even after they have died.
+//!
+//! A replica *reports* its log when there is no leader, so that the controller can elect one by
+//! comparing logs. It also reports an *objection* to a leader that lacks committed records, its log
+//! end once it is elected, and its first committed records. The real controller takes these three
+//! as a `CheckInput`. A report is not queued in the network, but is read from the replica when a
+//! step delivers it.
 
 use klog::controller::{CheckInput, LogReport, RecoveryInput};
 use klog::node::ControllerOutput;
@@ -20,6 +26,7 @@ pub(super) enum SentReport {
 }
 
 impl SentReport {
+    /// The report in the trace format.
     pub fn view(&self) -> Result<Box<Report>, AdapterError> {
         Ok(Box::new(match *self {
             Self::Check(CheckInput::Object(objection)) => Report::Objection {
@@ -42,13 +49,16 @@ impl SentReport {
                 committed: Some((_, hw)),
                 ..
             }) => {
+                // The real report has epoch starts, and a trace has the epoch of each record.
                 let mut log = vec![None; offset(leo)?.into()];
-                for &(number, start) in epochs {
-                    log[offset(start)?.into()..].fill(Some(epoch(number)?));
+                for &(record_epoch, start) in epochs {
+                    log[offset(start)?.into()..].fill(Some(epoch(record_epoch)?));
                 }
                 Report::Log { epoch: epoch(leader_epoch)?, log, hw: offset(hw)? }
             }
-            Self::Unassigned(number) => Report::Log { epoch: epoch(number)?, log: vec![], hw: 0 },
+            Self::Unassigned(leader_epoch) => {
+                Report::Log { epoch: epoch(leader_epoch)?, log: vec![], hw: 0 }
+            }
             _ => return Err(AdapterError::hidden(format!("it reports {self:?}"))),
         }))
     }
@@ -81,8 +91,12 @@ impl<D: Storage> Cluster<D> {
 
     /// Sends the controller what a replica has to tell it: an objection, its first records, or
     /// the end of its log.
-    pub(super) fn check(&mut self, id: Id) -> Result<(), AdapterError> {
-        if !matches!(self.report(id), Some(SentReport::Check(input)) if self.accepts(input)) {
+    pub(super) fn deliver_report(&mut self, id: Id) -> Result<(), AdapterError> {
+        let is_news = match self.report(id) {
+            Some(SentReport::Check(input)) => self.tell_controller(input),
+            _ => false,
+        };
+        if !is_news {
             return Err(AdapterError::not_enabled(format!(
                 "the controller has no news from b{id}"
             )));
@@ -90,20 +104,22 @@ impl<D: Storage> Cluster<D> {
         Ok(())
     }
 
-    /// Passes an input to the controller, and publishes the image even if only the notices change.
-    pub(super) fn accepts(&mut self, input: CheckInput) -> bool {
+    /// Passes an input to the controller, and returns whether that changes it. The metadata is then
+    /// published even if only the notices change, which each broker gets beside the image.
+    pub(super) fn tell_controller(&mut self, input: CheckInput) -> bool {
         let before = self.controller.controller().clone();
         self.controller.check(input, &mut self.controller_out);
         let after = self.controller.controller();
-        if *after != before && self.controller_out.is_empty() {
+        let has_changed = *after != before;
+        if has_changed && self.controller_out.is_empty() {
             self.controller_out.push(ControllerOutput::Metadata(after.image()));
         }
-        *after != before
+        has_changed
     }
 
     /// Sends every replica's log report to the controller. The model reports and elects in
     /// one step, so the reports are dropped unless a leader is elected.
-    pub(super) fn recover(&mut self) -> Result<(), AdapterError> {
+    pub(super) fn elect_by_logs(&mut self) -> Result<(), AdapterError> {
         if self.controller.controller().partition().leader.is_some() {
             return Err(AdapterError::not_enabled("the partition has a leader"));
         }

@@ -2,6 +2,11 @@
 //!
 //! The search clones a cluster for every transition, but a step changes only one or two nodes. So
 //! nodes are copy-on-write, equal nodes are stored once, and transitions can be memoized.
+//!
+//! A *fingerprint* is a 64-bit hash by which the search recognises a state that it has seen. A
+//! *view* is a node's state in the trace format, and a *frame* is an encoded request or response.
+//! The real replica exposes its fields as `Whole` and `Parts`. They are destructured here without
+//! `..`, so that a new field cannot escape the fingerprint.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -216,9 +221,11 @@ impl Cluster<MemDisk> {
         let IsrState { leader, membership, followers } = isr;
         (epoch_start, leader, membership, brokers).hash(hasher);
 
-        let recent = |at: &Option<i64>| {
-            let since = self.time.exact_ms().map(|now_ms| now_ms - config.lag_max_ms..=now_ms);
-            since.is_some_and(|since| at.is_some_and(|at| since.contains(&at)))
+        let is_recent = |time_ms: &Option<i64>| {
+            let lag_window = self.time.exact_ms().map(|now_ms| now_ms - config.lag_max_ms..=now_ms);
+            lag_window.is_some_and(|lag_window| {
+                time_ms.is_some_and(|time_ms| lag_window.contains(&time_ms))
+            })
         };
         for (id, progress) in followers {
             let Progress {
@@ -234,8 +241,8 @@ impl Cluster<MemDisk> {
                     (leader_leo_at_fetch, last_fetch_ms, last_caught_up_ms).hash(hasher);
                 }
                 FingerprintScope::Core => {
-                    let previous = leader_leo_at_fetch.filter(|_| recent(last_fetch_ms));
-                    (previous, recent(last_caught_up_ms)).hash(hasher);
+                    let previous = leader_leo_at_fetch.filter(|_| is_recent(last_fetch_ms));
+                    (previous, is_recent(last_caught_up_ms)).hash(hasher);
                 }
             }
         }

@@ -77,10 +77,11 @@ impl Storage for MemDisk {
 
     fn lose_power(&mut self, kept: &[(String, u64)]) -> Result<(), AdapterError> {
         self.power_loss(|file| {
-            let bytes = kept.iter().find(|(name, _)| name == file.name);
-            bytes.map_or(Survival::FLUSHED, |(_, bytes)| {
-                Survival::bytes(bytes.saturating_sub(file.durable))
-            })
+            // A survival counts the bytes after those that were flushed.
+            match kept.iter().find(|(name, _)| name == file.name) {
+                Some((_, bytes)) => Survival::bytes(bytes.saturating_sub(file.durable)),
+                None => Survival::FLUSHED,
+            }
         });
         truncate_all(self, kept)
     }
@@ -235,11 +236,11 @@ impl Disk for SnapshotDisk {
 /// Returns the lengths at which to tear an append. They cover the first byte, several field
 /// boundaries in the batch header, half of the data, and all but the last byte.
 fn torn_lengths(bytes: usize) -> impl Iterator<Item = usize> {
-    let mut at = vec![1, 8, 12, 16, 21, 61, bytes / 2, bytes.saturating_sub(1)];
-    at.retain(|&at| (1..bytes).contains(&at));
-    at.sort_unstable();
-    at.dedup();
-    at.into_iter()
+    let mut lengths = vec![1, 8, 12, 16, 21, 61, bytes / 2, bytes.saturating_sub(1)];
+    lengths.retain(|length| (1..bytes).contains(length));
+    lengths.sort_unstable();
+    lengths.dedup();
+    lengths.into_iter()
 }
 
 impl Storage for SnapshotDisk {
@@ -341,8 +342,8 @@ impl CrashKind {
 
     /// The disk as the next process finds it.
     pub fn apply(self, disk: &MemDisk) -> MemDisk {
-        let mut left = disk.clone();
-        let Self::Power(kept, entry) = self else { return left };
+        let mut after_crash = disk.clone();
+        let Self::Power(kept, entry) = self else { return after_crash };
         let data = |file: &UnflushedFile<'_>| match kept {
             SurvivingBytes::Flushed => DataFate::AsFlushed,
             SurvivingBytes::Nothing => DataFate::Written(0),
@@ -350,8 +351,8 @@ impl CrashKind {
             SurvivingBytes::NotTheLast => DataFate::Written(file.written.saturating_sub(1)),
             SurvivingBytes::HalfAndZeros => DataFate::ZeroFilled(file.written / 2),
         };
-        left.power_loss(|file| Survival { data: data(file), entry });
-        left
+        after_crash.power_loss(|file| Survival { data: data(file), entry });
+        after_crash
     }
 }
 

@@ -25,8 +25,8 @@ impl NodeDifference {
     /// Whether node, field and both values are as predicted.
     pub fn is(&self, predicted: &Divergence) -> bool {
         let Divergence { step: _, node, field, faulty, correct } = predicted;
-        let Difference { field: at, left, right } = &self.difference;
-        (self.node, at, left, right) == (*node, field, faulty, correct)
+        let Difference { field: found_field, left, right } = &self.difference;
+        (self.node, found_field, left, right) == (*node, field, faulty, correct)
     }
 }
 
@@ -67,7 +67,7 @@ impl Mismatch {
         let steps = &trace.steps[upto.saturating_sub(CONTEXT_STEPS)..upto];
         Self {
             differences,
-            last_steps: steps.iter().map(|s| (s.step, s.action.to_string())).collect(),
+            last_steps: steps.iter().map(|step| (step.step, step.action.to_string())).collect(),
             predicted: None,
         }
     }
@@ -165,31 +165,31 @@ impl Failure {
     /// The first line of the report: step, action, problem and remedy.
     pub fn headline(&self) -> String {
         let mut text = format!("line {}: ", self.line);
-        let at = match (self.step, &self.action) {
+        let place = match (self.step, &self.action) {
             (0, _) => "the start".to_owned(),
             (step, Some(action)) => format!("step {step} ({action})"),
             (step, None) => format!("step {step}"),
         };
         let _ = match &self.why {
             FailureKind::Invalid { what, remedy } => write!(text, "{what}; {remedy}"),
-            FailureKind::Differs(mismatch) => write!(text, "{at}: {}", mismatch.first()),
+            FailureKind::Differs(mismatch) => write!(text, "{place}: {}", mismatch.first()),
             FailureKind::Hidden(what) => {
-                write!(text, "{at}: {what}; a trace cannot express this: fix the code")
+                write!(text, "{place}: {what}; a trace cannot express this: fix the code")
             }
             FailureKind::Broken { property, reason } => {
                 write!(
                     text,
-                    "{at}: the code violates {property}: {reason}; fix the code, and the model if \
-                     it does the same"
+                    "{place}: the code violates {property}: {reason}; fix the code, and the model \
+                     if it does the same"
                 )
             }
             FailureKind::NotEnabled(what) => write!(
                 text,
-                "{at} is not enabled: {what}; record the trace again with `check record`"
+                "{place} is not enabled: {what}; record the trace again with `check record`"
             ),
             FailureKind::NotParted { predicted } => write!(
                 text,
-                "{at}: the code agrees, and {} of {} was predicted to diverge from the trace in \
+                "{place}: the code agrees, and {} of {} was predicted to diverge from the trace in \
                  step {}; record the trace again with `check record`",
                 predicted.field,
                 name(predicted.node),
@@ -197,8 +197,8 @@ impl Failure {
             ),
             FailureKind::Internal(what) => write!(
                 text,
-                "{at}: {what}; this is not the trace's fault: set TMPDIR to a folder with room, or \
-                 use --disk memory"
+                "{place}: {what}; this is not the trace's fault: set TMPDIR to a folder with room, \
+                 or use --disk memory"
             ),
         };
         text

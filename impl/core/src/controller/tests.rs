@@ -1,4 +1,8 @@
 //! Tests the controller's rules on every small partition state, and on scripted event sequences.
+//!
+//! Most tests compare the partition's `shape`, which is the tuple (leader, leader epoch, partition
+//! epoch, ISR, ELR). Codes such as Z2 name the rules in docs/protocol.md, and a prefix such as
+//! `b54` names a bug report in `check list cases`.
 
 use super::*;
 
@@ -38,21 +42,27 @@ fn last_leader(controller: &Controller) -> Option<i32> {
 
 /// Returns the leader, the leader epoch, the partition epoch, the ISR and the ELR.
 fn shape(controller: &Controller) -> (Option<i32>, i32, i32, Vec<i32>, Vec<i32>) {
-    let p = controller.partition();
+    let partition = controller.partition();
     let list = |set: &BTreeSet<BrokerId>| set.iter().map(|id| id.0).collect();
-    let leader = p.leader.map(|id| id.0);
-    (leader, p.leader_epoch.0, p.partition_epoch.0, list(&p.isr), list(&p.elr))
+    let leader = partition.leader.map(|id| id.0);
+    (
+        leader,
+        partition.leader_epoch.0,
+        partition.partition_epoch.0,
+        list(&partition.isr),
+        list(&partition.elr),
+    )
 }
 
 fn proposal(controller: &Controller, isr: &[i32]) -> AlterPartitionRequest {
-    let p = controller.partition();
-    let broker = p.leader.expect("a leader");
+    let partition = controller.partition();
+    let broker = partition.leader.expect("a leader");
     let incarnation = |id: BrokerId| controller.brokers().get(&id).map(|b| b.epoch);
     AlterPartitionRequest {
         broker,
         broker_epoch: incarnation(broker).unwrap(),
-        leader_epoch: p.leader_epoch,
-        partition_epoch: p.partition_epoch,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
         isr: isr.iter().map(|&id| (BrokerId(id), incarnation(BrokerId(id)))).collect(),
     }
 }
@@ -73,6 +83,8 @@ fn alter(controller: &mut Controller, request: AlterPartitionRequest) -> AlterPa
 /// the ISR's size allows, any leader or last known leader, any min ISR, and the ELR on or off.
 fn every_registration(mut test: impl FnMut(Controller)) {
     let set = |mask: u32| (0..3).filter(|b| mask >> b & 1 == 1).map(|b| BrokerId(b + 1)).collect();
+
+    // Each of the three sets is a mask of three bits, one for each broker.
     for (isr, elr, active) in (0..512_u32).map(|n| (n & 7, n >> 3 & 7, n >> 6)) {
         for (min_isr, mode) in (1..=4).flat_map(|min| [(min, Elr::On), (min, Elr::Off)]) {
             let allowed = isr & elr == 0 && isr & active == isr;
@@ -105,47 +117,55 @@ fn every_registration(mut test: impl FnMut(Controller)) {
 type Outcome = (Option<i32>, Vec<i32>, Vec<i32>, Option<i32>);
 
 /// Computes the result of changing the ISR to `target`, naively and without the controller's code.
-fn oracle(c: &Controller, target: &[i32], lost: Option<i32>) -> Outcome {
-    let (leader, _, _, old_isr, old_elr) = shape(c);
-    let min = c.partition.min_isr.min(3) as usize;
-    let active = |id: &i32| c.brokers[&BrokerId(*id)].state == BrokerState::Active;
+/// `lost` is a broker that may have lost records.
+fn oracle(controller: &Controller, target: &[i32], lost: Option<i32>) -> Outcome {
+    let (leader, _, _, old_isr, old_elr) = shape(controller);
+    let min = controller.partition.min_isr.min(3) as usize;
+    let active = |id: &i32| controller.brokers[&BrokerId(*id)].state == BrokerState::Active;
+
+    // Under min ISR, whoever had every committed record and has left the ISR stays eligible.
     let mut elr: Vec<i32> = vec![];
     for id in 1..=3 {
         let was_complete = old_isr.contains(&id) || old_elr.contains(&id);
-        let under = c.elr == Elr::On && target.len() < min;
+        let under = controller.elr == Elr::On && target.len() < min;
         if under && was_complete && !target.contains(&id) && lost != Some(id) {
             elr.push(id);
         }
     }
+
+    // A clean election prefers the current leader.
     let candidates = if target.is_empty() { elr.clone() } else { target.to_vec() };
     let complete: Vec<i32> = candidates.iter().copied().filter(active).collect();
     let chosen = match leader {
         Some(leader) if complete.contains(&leader) => Some(leader),
         _ => complete.first().copied(),
     };
+
+    // Failing that, the last known leader or, if that is allowed, anyone is elected uncleanly.
     if chosen.is_none() {
         let mut risky = vec![];
-        if c.elr == Elr::On && candidates.is_empty() {
-            risky.extend(last_leader(c));
+        if controller.elr == Elr::On && candidates.is_empty() {
+            risky.extend(last_leader(controller));
         }
-        if c.unclean == UncleanElection::Allowed {
+        if controller.unclean == UncleanElection::Allowed {
             risky.extend([1, 2, 3]);
         }
         if let Some(id) = risky.into_iter().find(active) {
             return (Some(id), vec![id], vec![], None);
         }
     }
+
     let mut isr = target.to_vec();
     match chosen {
         Some(chosen) if isr.is_empty() => {
             isr = vec![chosen];
             elr.retain(|&id| id != chosen && min > 1);
         }
-        None if isr.is_empty() && c.elr == Elr::Off => isr = old_isr,
+        None if isr.is_empty() && controller.elr == Elr::Off => isr = old_isr,
         _ => {}
     }
-    let remembered = match c.elr {
-        Elr::On if chosen.is_none() => last_leader(c).or(leader),
+    let remembered = match controller.elr {
+        Elr::On if chosen.is_none() => last_leader(controller).or(leader),
         _ => None,
     };
     (chosen, isr, elr, remembered)
@@ -198,52 +218,59 @@ type Corruption = fn(&mut AlterPartitionRequest);
 /// must therefore be rejected too, even if the replica has become eligible again.
 #[test]
 fn a_proposal_rejected_as_ineligible_is_not_accepted_later() {
-    let mut c = three(1, Elr::On);
-    let request = proposal(&c, &[1, 2]);
-    fence(&mut c, 2);
-    let ineligible = proposal(&c, &[1, 2]);
-    let before = c.partition().partition_epoch;
-    let answer = alter(&mut c, ineligible.clone());
+    let mut controller = three(1, Elr::On);
+    let request = proposal(&controller, &[1, 2]);
+    fence(&mut controller, 2);
+    let ineligible = proposal(&controller, &[1, 2]);
+    let before = controller.partition().partition_epoch;
+    let answer = alter(&mut controller, ineligible.clone());
     assert_eq!(answer, AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica));
-    assert_eq!(c.partition().partition_epoch, PartitionEpoch(before.0 + 1), "a new version");
-    let epoch = c.brokers()[&BrokerId(2)].epoch;
-    step(&mut c, ControllerInput::Unfence { broker: BrokerId(2), epoch });
+    assert_eq!(
+        controller.partition().partition_epoch,
+        PartitionEpoch(before.0 + 1),
+        "a new version"
+    );
+    let epoch = controller.brokers()[&BrokerId(2)].epoch;
+    step(&mut controller, ControllerInput::Unfence { broker: BrokerId(2), epoch });
     let stale = AlterPartitionResponse::Refused(ErrorCode::InvalidUpdateVersion);
-    assert_eq!(alter(&mut c, ineligible), stale, "the earlier try");
-    assert_eq!(alter(&mut c, request), stale);
+    assert_eq!(alter(&mut controller, ineligible), stale, "the earlier try");
+    assert_eq!(alter(&mut controller, request), stale);
 }
 
 #[test]
 fn alter_partition_checks_run_in_order() {
-    let mut c = three(1, Elr::On);
-    step(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
-    fence(&mut c, 3);
-    let good = proposal(&c, &[1, 2]);
+    let mut controller = three(1, Elr::On);
+    step(&mut controller, ControllerInput::MoveLeader { to: BrokerId(2) });
+    fence(&mut controller, 3);
+    let good = proposal(&controller, &[1, 2]);
     // Each step adds a defect that the controller checks earlier than the previous defects. The
     // newest defect must therefore decide the error.
     let steps: [(Corruption, ErrorCode); 11] = [
-        (|r| r.isr[0].1 = Some(BrokerEpoch(9)), ErrorCode::IneligibleReplica),
-        (|r| r.isr.retain(|m| m.0 != BrokerId(2)), ErrorCode::InvalidRequest),
-        (|r| r.isr.push((BrokerId(9), None)), ErrorCode::InvalidRequest),
-        (|r| r.isr.push(r.isr[0]), ErrorCode::InvalidRequest),
-        (|r| r.partition_epoch = PartitionEpoch(0), ErrorCode::InvalidUpdateVersion),
-        (|r| (r.broker, r.broker_epoch) = (BrokerId(1), BrokerEpoch(1)), ErrorCode::InvalidRequest),
-        (|r| r.leader_epoch = Epoch(0), ErrorCode::FencedLeaderEpoch),
-        (|r| r.partition_epoch = PartitionEpoch(3), ErrorCode::NotController),
-        (|r| r.leader_epoch = Epoch(2), ErrorCode::NotController),
-        (|r| r.broker_epoch = BrokerEpoch(0), ErrorCode::StaleBrokerEpoch),
-        (|r| r.broker = BrokerId(9), ErrorCode::StaleBrokerEpoch),
+        (|request| request.isr[0].1 = Some(BrokerEpoch(9)), ErrorCode::IneligibleReplica),
+        (|request| request.isr.retain(|m| m.0 != BrokerId(2)), ErrorCode::InvalidRequest),
+        (|request| request.isr.push((BrokerId(9), None)), ErrorCode::InvalidRequest),
+        (|request| request.isr.push(request.isr[0]), ErrorCode::InvalidRequest),
+        (|request| request.partition_epoch = PartitionEpoch(0), ErrorCode::InvalidUpdateVersion),
+        (
+            |request| (request.broker, request.broker_epoch) = (BrokerId(1), BrokerEpoch(1)),
+            ErrorCode::InvalidRequest,
+        ),
+        (|request| request.leader_epoch = Epoch(0), ErrorCode::FencedLeaderEpoch),
+        (|request| request.partition_epoch = PartitionEpoch(3), ErrorCode::NotController),
+        (|request| request.leader_epoch = Epoch(2), ErrorCode::NotController),
+        (|request| request.broker_epoch = BrokerEpoch(0), ErrorCode::StaleBrokerEpoch),
+        (|request| request.broker = BrokerId(9), ErrorCode::StaleBrokerEpoch),
     ];
-    let before = c.clone();
+    let before = controller.clone();
     let mut request = good.clone();
     for (corrupt, error) in steps {
         corrupt(&mut request);
-        let answer = alter(&mut c, request.clone());
+        let answer = alter(&mut controller, request.clone());
         assert_eq!(answer, AlterPartitionResponse::Refused(error), "{request:?}");
         if error == ErrorCode::IneligibleReplica {
-            c = before.clone();
+            controller = before.clone();
         }
-        assert_eq!(c, before, "a rejected proposal changes nothing");
+        assert_eq!(controller, before, "a rejected proposal changes nothing");
     }
     let accepted = AlterPartitionResponse::Accepted {
         leader: Some(BrokerId(2)),
@@ -251,7 +278,7 @@ fn alter_partition_checks_run_in_order() {
         partition_epoch: PartitionEpoch(2),
         isr: ids(&[1, 2]),
     };
-    assert_eq!(alter(&mut c, good), accepted, "nothing to write: the same version");
+    assert_eq!(alter(&mut controller, good), accepted, "nothing to write: the same version");
 }
 
 #[test]
@@ -265,12 +292,12 @@ fn an_inactive_broker_or_a_wrong_broker_epoch_may_not_join() {
         (BrokerState::Fenced, None, false),
         (BrokerState::ShuttingDown, Some(3), false),
     ] {
-        let mut c = three(1, Elr::On);
-        c.partition.isr = ids(&[1, 2]);
-        c.brokers.get_mut(&BrokerId(3)).unwrap().state = state;
-        let mut request = proposal(&c, &[1, 2, 3]);
+        let mut controller = three(1, Elr::On);
+        controller.partition.isr = ids(&[1, 2]);
+        controller.brokers.get_mut(&BrokerId(3)).unwrap().state = state;
+        let mut request = proposal(&controller, &[1, 2, 3]);
         request.isr[2].1 = incarnation.map(BrokerEpoch);
-        let answer = alter(&mut c, request);
+        let answer = alter(&mut controller, request);
         let accepted = matches!(answer, AlterPartitionResponse::Accepted { .. });
         assert_eq!(accepted, may, "{state:?}, broker epoch {incarnation:?}");
     }
@@ -278,94 +305,106 @@ fn an_inactive_broker_or_a_wrong_broker_epoch_may_not_join() {
 
 #[test]
 fn each_record_bumps_the_partition_epoch_and_only_a_leader_change_the_leader_epoch() {
-    let mut c = three(2, Elr::On);
-    assert_eq!(shape(&c), (Some(1), 0, 0, vec![1, 2, 3], vec![]));
-    let request = proposal(&c, &[1, 2]);
-    alter(&mut c, request);
-    assert_eq!(shape(&c), (Some(1), 0, 1, vec![1, 2], vec![]));
-    fence(&mut c, 3);
-    assert_eq!(shape(&c), (Some(1), 0, 1, vec![1, 2], vec![]), "no record for the partition");
-    fence(&mut c, 1);
-    assert_eq!(shape(&c), (Some(2), 1, 2, vec![2], vec![1]), "Z2");
-    fence(&mut c, 2);
-    assert_eq!(shape(&c), (None, 2, 3, vec![], vec![1, 2]), "Z4");
-    assert_eq!(last_leader(&c), Some(2), "Z3");
-    unfence(&mut c, 3);
-    assert_eq!(shape(&c), (None, 2, 3, vec![], vec![1, 2]), "not eligible");
-    unfence(&mut c, 2);
-    assert_eq!(last_leader(&c), None, "Z3");
-    assert_eq!(shape(&c), (Some(2), 3, 4, vec![2], vec![1]), "O4");
-    unfence(&mut c, 1);
-    let request = proposal(&c, &[1, 2]);
-    alter(&mut c, request);
-    assert_eq!(shape(&c), (Some(2), 3, 5, vec![1, 2], vec![]), "Z1");
+    let mut controller = three(2, Elr::On);
+    assert_eq!(shape(&controller), (Some(1), 0, 0, vec![1, 2, 3], vec![]));
+    let request = proposal(&controller, &[1, 2]);
+    alter(&mut controller, request);
+    assert_eq!(shape(&controller), (Some(1), 0, 1, vec![1, 2], vec![]));
+    fence(&mut controller, 3);
+    assert_eq!(
+        shape(&controller),
+        (Some(1), 0, 1, vec![1, 2], vec![]),
+        "no record for the partition"
+    );
+    fence(&mut controller, 1);
+    assert_eq!(shape(&controller), (Some(2), 1, 2, vec![2], vec![1]), "Z2");
+    fence(&mut controller, 2);
+    assert_eq!(shape(&controller), (None, 2, 3, vec![], vec![1, 2]), "Z4");
+    assert_eq!(last_leader(&controller), Some(2), "Z3");
+    unfence(&mut controller, 3);
+    assert_eq!(shape(&controller), (None, 2, 3, vec![], vec![1, 2]), "not eligible");
+    unfence(&mut controller, 2);
+    assert_eq!(last_leader(&controller), None, "Z3");
+    assert_eq!(shape(&controller), (Some(2), 3, 4, vec![2], vec![1]), "O4");
+    unfence(&mut controller, 1);
+    let request = proposal(&controller, &[1, 2]);
+    alter(&mut controller, request);
+    assert_eq!(shape(&controller), (Some(2), 3, 5, vec![1, 2], vec![]), "Z1");
 }
 
 #[test]
 fn only_replicas_that_leave_under_min_isr_join_the_elr() {
-    let mut c = three(2, Elr::On);
-    let request = proposal(&c, &[1]);
-    alter(&mut c, request);
-    assert_eq!(shape(&c), (Some(1), 0, 1, vec![1], vec![2, 3]), "Z2: both at once");
-    let mut c = three(2, Elr::On);
-    let request = proposal(&c, &[1, 2]);
-    alter(&mut c, request);
-    let request = proposal(&c, &[1]);
-    alter(&mut c, request);
-    assert_eq!(shape(&c), (Some(1), 0, 2, vec![1], vec![2]), "3 left before");
-    fence(&mut c, 2);
-    assert_eq!(shape(&c), (Some(1), 0, 2, vec![1], vec![2]), "Z4: fenced it stays");
-    let request = proposal(&c, &[1, 3]);
-    alter(&mut c, request);
-    assert_eq!(shape(&c), (Some(1), 0, 3, vec![1, 3], vec![]), "Z1");
+    let mut controller = three(2, Elr::On);
+    let request = proposal(&controller, &[1]);
+    alter(&mut controller, request);
+    assert_eq!(shape(&controller), (Some(1), 0, 1, vec![1], vec![2, 3]), "Z2: both at once");
+    let mut controller = three(2, Elr::On);
+    let request = proposal(&controller, &[1, 2]);
+    alter(&mut controller, request);
+    let request = proposal(&controller, &[1]);
+    alter(&mut controller, request);
+    assert_eq!(shape(&controller), (Some(1), 0, 2, vec![1], vec![2]), "3 left before");
+    fence(&mut controller, 2);
+    assert_eq!(shape(&controller), (Some(1), 0, 2, vec![1], vec![2]), "Z4: fenced it stays");
+    let request = proposal(&controller, &[1, 3]);
+    alter(&mut controller, request);
+    assert_eq!(shape(&controller), (Some(1), 0, 3, vec![1, 3], vec![]), "Z1");
 }
 
 #[test]
 fn b54_the_last_replica_standing_that_lost_its_log_does_not_lead() {
-    let mut c = three(2, Elr::On);
-    fence(&mut c, 1);
-    fence(&mut c, 2);
-    assert_eq!(shape(&c), (Some(3), 2, 2, vec![3], vec![2]));
-    fence(&mut c, 3);
-    assert_eq!(shape(&c), (None, 3, 3, vec![], vec![2, 3]));
-    register(&mut c, 3, None);
-    assert_eq!(shape(&c), (None, 3, 4, vec![], vec![2]));
-    unfence(&mut c, 3);
-    unfence(&mut c, 1);
-    assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(3)), "2 is eligible, so 3 must wait");
-    unfence(&mut c, 2);
-    assert_eq!(shape(&c), (Some(2), 4, 5, vec![2], vec![]));
+    let mut controller = three(2, Elr::On);
+    fence(&mut controller, 1);
+    fence(&mut controller, 2);
+    assert_eq!(shape(&controller), (Some(3), 2, 2, vec![3], vec![2]));
+    fence(&mut controller, 3);
+    assert_eq!(shape(&controller), (None, 3, 3, vec![], vec![2, 3]));
+    register(&mut controller, 3, None);
+    assert_eq!(shape(&controller), (None, 3, 4, vec![], vec![2]));
+    unfence(&mut controller, 3);
+    unfence(&mut controller, 1);
+    assert_eq!(
+        (shape(&controller).0, last_leader(&controller)),
+        (None, Some(3)),
+        "2 is eligible, so 3 must wait"
+    );
+    unfence(&mut controller, 2);
+    assert_eq!(shape(&controller), (Some(2), 4, 5, vec![2], vec![]));
 }
 
 #[test]
 fn the_last_known_leader_is_elected_when_isr_and_elr_are_empty() {
-    let mut c = three(1, Elr::On);
+    let mut controller = three(1, Elr::On);
     for id in [2, 3, 1] {
-        fence(&mut c, id);
+        fence(&mut controller, id);
     }
-    assert_eq!(shape(&c), (None, 1, 3, vec![], vec![1]));
-    register(&mut c, 1, None);
-    assert_eq!(shape(&c), (None, 1, 4, vec![], vec![]), "fenced it does not lead");
-    unfence(&mut c, 2);
-    assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(1)), "2 never led last");
-    step(&mut c, ControllerInput::ChangeMinIsr { min_isr: 2 });
-    assert_eq!((shape(&c).0, last_leader(&c)), (None, Some(1)), "Z4");
-    unfence(&mut c, 1);
-    assert_eq!(shape(&c), (Some(1), 2, 6, vec![1], vec![]), "O2, O5");
-    assert_eq!(last_leader(&c), None, "Z3");
+    assert_eq!(shape(&controller), (None, 1, 3, vec![], vec![1]));
+    register(&mut controller, 1, None);
+    assert_eq!(shape(&controller), (None, 1, 4, vec![], vec![]), "fenced it does not lead");
+    unfence(&mut controller, 2);
+    assert_eq!(
+        (shape(&controller).0, last_leader(&controller)),
+        (None, Some(1)),
+        "2 never led last"
+    );
+    step(&mut controller, ControllerInput::ChangeMinIsr { min_isr: 2 });
+    assert_eq!((shape(&controller).0, last_leader(&controller)), (None, Some(1)), "Z4");
+    unfence(&mut controller, 1);
+    assert_eq!(shape(&controller), (Some(1), 2, 6, vec![1], vec![]), "O2, O5");
+    assert_eq!(last_leader(&controller), None, "Z3");
 }
 
 #[test]
 fn the_last_known_leader_is_elected_as_soon_as_the_elr_empties() {
-    let mut c = three(2, Elr::On);
+    let mut controller = three(2, Elr::On);
     for id in [1, 2, 3] {
-        fence(&mut c, id);
+        fence(&mut controller, id);
     }
-    register(&mut c, 3, None);
-    unfence(&mut c, 3);
-    assert_eq!(shape(&c), (None, 3, 4, vec![], vec![2]));
-    assert_eq!(register(&mut c, 2, None).len(), 2);
-    assert_eq!(shape(&c), (Some(3), 4, 5, vec![3], vec![]));
+    register(&mut controller, 3, None);
+    unfence(&mut controller, 3);
+    assert_eq!(shape(&controller), (None, 3, 4, vec![], vec![2]));
+    assert_eq!(register(&mut controller, 2, None).len(), 2);
+    assert_eq!(shape(&controller), (Some(3), 4, 5, vec![3], vec![]));
 }
 
 #[test]
@@ -376,95 +415,101 @@ fn an_unclean_election_picks_the_first_active_replica_if_allowed() {
         (UncleanElection::Allowed, Elr::On),
         (UncleanElection::Allowed, Elr::Off),
     ] {
-        let mut c = three(2, elr).with_unclean_election(unclean);
+        let mut controller = three(2, elr).with_unclean_election(unclean);
         for id in [1, 2] {
-            fence(&mut c, id);
+            fence(&mut controller, id);
         }
-        unfence(&mut c, 2);
-        unfence(&mut c, 1);
-        assert_eq!(shape(&c).0, Some(3), "nobody is elected while one leads");
-        let mut by_shutdown = c.clone();
-        let (broker, epoch) = (BrokerId(3), BrokerEpoch(3));
+        unfence(&mut controller, 2);
+        unfence(&mut controller, 1);
+        assert_eq!(shape(&controller).0, Some(3), "nobody is elected while one leads");
+        let mut by_shutdown = controller.clone();
+        let broker = BrokerId(3);
+        let epoch = BrokerEpoch(3);
         step(&mut by_shutdown, ControllerInput::ShutDown { broker, epoch });
-        fence(&mut c, 3);
-        assert_eq!(shape(&c), shape(&by_shutdown), "at each event");
+        fence(&mut controller, 3);
+        assert_eq!(shape(&controller), shape(&by_shutdown), "at each event");
         let expected = match (elr, unclean) {
             // Broker 2 is eligible and active, so no unclean election is needed.
             (Elr::On, _) => (Some(2), 3, 3, vec![2], vec![3]),
             (Elr::Off, UncleanElection::Forbidden) => (None, 3, 3, vec![3], vec![]),
             (Elr::Off, UncleanElection::Allowed) => (Some(1), 3, 3, vec![1], vec![]),
         };
-        assert_eq!(shape(&c), expected, "{unclean:?}");
+        assert_eq!(shape(&controller), expected, "{unclean:?}");
     }
 }
 
 #[test]
 fn fencing_and_unfencing_both_trigger_an_unclean_election() {
     for at_the_fence in [true, false] {
-        let mut c = three(2, Elr::On).with_unclean_election(UncleanElection::Allowed);
-        fence(&mut c, 1);
-        fence(&mut c, 2);
+        let mut controller = three(2, Elr::On).with_unclean_election(UncleanElection::Allowed);
+        fence(&mut controller, 1);
+        fence(&mut controller, 2);
         if at_the_fence {
-            unfence(&mut c, 1);
-            fence(&mut c, 3);
+            unfence(&mut controller, 1);
+            fence(&mut controller, 3);
         } else {
-            fence(&mut c, 3);
-            assert_eq!(shape(&c), (None, 3, 3, vec![], vec![2, 3]));
-            unfence(&mut c, 1);
+            fence(&mut controller, 3);
+            assert_eq!(shape(&controller), (None, 3, 3, vec![], vec![2, 3]));
+            unfence(&mut controller, 1);
         }
         let records = if at_the_fence { 3 } else { 4 };
-        assert_eq!(shape(&c), (Some(1), records, records, vec![1], vec![]), "the ELR is cleared");
-        assert_eq!(last_leader(&c), None);
+        assert_eq!(
+            shape(&controller),
+            (Some(1), records, records, vec![1], vec![]),
+            "the ELR is cleared"
+        );
+        assert_eq!(last_leader(&controller), None);
     }
 }
 
 #[test]
 fn b58_another_minimum_clears_the_elr_in_the_same_record() {
-    let mut c = three(2, Elr::On);
-    fence(&mut c, 1);
-    fence(&mut c, 2);
-    step(&mut c, ControllerInput::ChangeMinIsr { min_isr: 1 });
-    assert_eq!(shape(&c), (Some(3), 2, 3, vec![3], vec![]));
+    let mut controller = three(2, Elr::On);
+    fence(&mut controller, 1);
+    fence(&mut controller, 2);
+    step(&mut controller, ControllerInput::ChangeMinIsr { min_isr: 1 });
+    assert_eq!(shape(&controller), (Some(3), 2, 3, vec![3], vec![]));
     for min_isr in [0, 1] {
-        assert_eq!(step(&mut c, ControllerInput::ChangeMinIsr { min_isr }), []);
+        assert_eq!(step(&mut controller, ControllerInput::ChangeMinIsr { min_isr }), []);
     }
 }
 
 #[test]
 fn b07_without_an_elr_the_last_member_stays_and_leads_again() {
-    let mut c = three(2, Elr::Off);
-    fence(&mut c, 1);
-    fence(&mut c, 2);
-    assert_eq!(shape(&c), (Some(3), 2, 2, vec![3], vec![]));
-    fence(&mut c, 3);
-    assert_eq!(shape(&c), (None, 3, 3, vec![3], vec![]));
-    unfence(&mut c, 1);
-    assert_eq!(shape(&c).0, None);
-    unfence(&mut c, 3);
-    assert_eq!(shape(&c), (Some(3), 4, 4, vec![3], vec![]));
+    let mut controller = three(2, Elr::Off);
+    fence(&mut controller, 1);
+    fence(&mut controller, 2);
+    assert_eq!(shape(&controller), (Some(3), 2, 2, vec![3], vec![]));
+    fence(&mut controller, 3);
+    assert_eq!(shape(&controller), (None, 3, 3, vec![3], vec![]));
+    unfence(&mut controller, 1);
+    assert_eq!(shape(&controller).0, None);
+    unfence(&mut controller, 3);
+    assert_eq!(shape(&controller), (Some(3), 4, 4, vec![3], vec![]));
 }
 
 #[test]
 fn a_registration_is_rejected_while_the_previous_session_lasts() {
-    let mut c = three(2, Elr::On);
-    let (broker, epoch) = (BrokerId(1), BrokerEpoch(1));
+    let mut controller = three(2, Elr::On);
+    let broker = BrokerId(1);
+    let epoch = BrokerEpoch(1);
     let error = ErrorCode::DuplicateBrokerRegistration;
     for state in [BrokerState::Active, BrokerState::ShuttingDown] {
-        assert_eq!(c.brokers()[&broker].state, state);
-        let before = c.clone();
+        assert_eq!(controller.brokers()[&broker].state, state);
+        let before = controller.clone();
         for clean in [None, Some(1), Some(9)] {
-            let effects = register(&mut c, 1, clean);
+            let effects = register(&mut controller, 1, clean);
             assert_eq!(effects, [ControllerEffect::RegistrationRefused { broker, error }]);
-            assert_eq!(c, before, "nothing changes, and no epoch is used up");
+            assert_eq!(controller, before, "nothing changes, and no epoch is used up");
         }
-        step(&mut c, ControllerInput::ShutDown { broker, epoch });
+        step(&mut controller, ControllerInput::ShutDown { broker, epoch });
     }
-    fence(&mut c, 1);
-    let effects = register(&mut c, 1, Some(1));
+    fence(&mut controller, 1);
+    let effects = register(&mut controller, 1, Some(1));
     let epoch = BrokerEpoch(4);
     let registered = ControllerEffect::Registered { broker, epoch };
-    assert_eq!(effects, [registered, ControllerEffect::Metadata(c.image())]);
-    assert_eq!(c.brokers()[&broker], BrokerImage { epoch, state: BrokerState::Fenced });
+    assert_eq!(effects, [registered, ControllerEffect::Metadata(controller.image())]);
+    assert_eq!(controller.brokers()[&broker], BrokerImage { epoch, state: BrokerState::Fenced });
 }
 
 /// Tries every sequence of six registrations and session expiries of two brokers.
@@ -472,25 +517,26 @@ fn a_registration_is_rejected_while_the_previous_session_lasts() {
 fn no_broker_epoch_is_assigned_twice() {
     let mut most = 0;
     for order in 0..4_u32.pow(6) {
-        let mut c = Controller::new([1, 2].map(BrokerId).to_vec(), 1, Elr::On);
-        let mut newest = c.brokers().values().map(|b| b.epoch).max().unwrap();
+        let mut controller = Controller::new([1, 2].map(BrokerId).to_vec(), 1, Elr::On);
+        let mut newest = controller.brokers().values().map(|b| b.epoch).max().unwrap();
         let mut given = 0;
         for turn in 0..6 {
             let choice = order / 4_u32.pow(turn) % 4;
-            let (id, ends) = (choice as i32 / 2 + 1, choice % 2 == 0);
+            let id = choice as i32 / 2 + 1;
+            let ends = choice % 2 == 0;
             if ends {
-                fence(&mut c, id);
+                fence(&mut controller, id);
                 continue;
             }
-            for effect in register(&mut c, id, None) {
+            for effect in register(&mut controller, id, None) {
                 if let ControllerEffect::Registered { epoch, .. } = effect {
                     assert!(epoch > newest, "{epoch:?} after {newest:?} in {order}");
                     (newest, given) = (epoch, given + 1);
                 }
             }
-            unfence(&mut c, id);
+            unfence(&mut controller, id);
         }
-        assert_eq!(c.last_broker_epoch(), newest);
+        assert_eq!(controller.last_broker_epoch(), newest);
         most = most.max(given);
     }
     assert_eq!(most, 3, "half of the turns end a session");
@@ -507,108 +553,112 @@ fn only_a_clean_shutdown_keeps_a_broker_in_the_elr() {
     for (clean, expected) in
         [(Some(2), &kept), (None, &gone), (Some(1), &gone), (Some(3), &gone), (Some(4), &gone)]
     {
-        let mut c = fenced.clone();
-        register(&mut c, 2, clean);
-        assert_eq!(&shape(&c), expected, "{clean:?}");
+        let mut controller = fenced.clone();
+        register(&mut controller, 2, clean);
+        assert_eq!(&shape(&controller), expected, "{clean:?}");
         let incarnation = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
-        assert_eq!(c.brokers()[&BrokerId(2)], incarnation);
+        assert_eq!(controller.brokers()[&BrokerId(2)], incarnation);
     }
     // The same marker is stale when the broker presents it a second time.
-    let mut c = fenced.clone();
-    register(&mut c, 2, Some(2));
-    register(&mut c, 2, Some(2));
-    assert_eq!((shape(&c), c.brokers()[&BrokerId(2)].epoch), (gone, BrokerEpoch(5)));
+    let mut controller = fenced.clone();
+    register(&mut controller, 2, Some(2));
+    register(&mut controller, 2, Some(2));
+    assert_eq!(
+        (shape(&controller), controller.brokers()[&BrokerId(2)].epoch),
+        (gone, BrokerEpoch(5))
+    );
 }
 
 #[test]
 fn after_an_unclean_shutdown_a_broker_must_rejoin_the_isr_to_lead() {
-    let mut c = three(2, Elr::On);
-    fence(&mut c, 1);
-    fence(&mut c, 2);
+    let mut controller = three(2, Elr::On);
+    fence(&mut controller, 1);
+    fence(&mut controller, 2);
     for (id, clean, elr) in [(2, Some(2), vec![2]), (2, None, vec![])] {
-        register(&mut c, id, clean);
-        assert_eq!((shape(&c).3, shape(&c).4), (vec![3], elr));
+        register(&mut controller, id, clean);
+        assert_eq!((shape(&controller).3, shape(&controller).4), (vec![3], elr));
     }
-    unfence(&mut c, 2);
-    fence(&mut c, 3);
-    assert_eq!(shape(&c).0, None, "2 is active and not eligible");
-    register(&mut c, 3, Some(3));
-    unfence(&mut c, 3);
-    assert_eq!(shape(&c).0, Some(3), "3 shut down cleanly");
-    let request = proposal(&c, &[2, 3]);
-    alter(&mut c, request);
-    step(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
-    assert_eq!(shape(&c).0, Some(2));
+    unfence(&mut controller, 2);
+    fence(&mut controller, 3);
+    assert_eq!(shape(&controller).0, None, "2 is active and not eligible");
+    register(&mut controller, 3, Some(3));
+    unfence(&mut controller, 3);
+    assert_eq!(shape(&controller).0, Some(3), "3 shut down cleanly");
+    let request = proposal(&controller, &[2, 3]);
+    alter(&mut controller, request);
+    step(&mut controller, ControllerInput::MoveLeader { to: BrokerId(2) });
+    assert_eq!(shape(&controller).0, Some(2));
 }
 
 #[test]
 fn without_an_elr_clean_and_unclean_shutdowns_have_the_same_effect() {
     for clean in [None, Some(3)] {
-        let mut c = three(2, Elr::Off);
+        let mut controller = three(2, Elr::Off);
         for id in 1..=3 {
-            fence(&mut c, id);
+            fence(&mut controller, id);
         }
-        let before = shape(&c);
+        let before = shape(&controller);
         assert_eq!(before, (None, 3, 3, vec![3], vec![]));
-        register(&mut c, 3, clean);
-        assert_eq!(shape(&c), before, "BR7");
-        unfence(&mut c, 3);
-        assert_eq!(shape(&c).0, Some(3));
+        register(&mut controller, 3, clean);
+        assert_eq!(shape(&controller), before, "BR7");
+        unfence(&mut controller, 3);
+        assert_eq!(shape(&controller).0, Some(3));
     }
 }
 
 #[test]
 fn a_new_broker_registers_fenced_and_outside_isr_and_elr() {
     for clean in [None, Some(1), Some(9)] {
-        let mut c = three(2, Elr::On);
-        let before = shape(&c);
-        register(&mut c, 9, clean);
+        let mut controller = three(2, Elr::On);
+        let before = shape(&controller);
+        register(&mut controller, 9, clean);
         let incarnation = BrokerImage { epoch: BrokerEpoch(4), state: BrokerState::Fenced };
-        assert_eq!((c.brokers()[&BrokerId(9)], shape(&c)), (incarnation, before));
+        assert_eq!((controller.brokers()[&BrokerId(9)], shape(&controller)), (incarnation, before));
         // The broker holds no replica, so it does not lead even after it is unfenced.
-        unfence(&mut c, 9);
+        unfence(&mut controller, 9);
         for id in 1..=3 {
-            fence(&mut c, id);
+            fence(&mut controller, id);
         }
-        assert_eq!(shape(&c).0, None);
+        assert_eq!(shape(&controller).0, None);
     }
 }
 
 #[test]
 fn inputs_with_a_wrong_broker_epoch_are_ignored() {
-    let mut c = three(2, Elr::On);
-    fence(&mut c, 2);
+    let mut controller = three(2, Elr::On);
+    fence(&mut controller, 2);
     let broker = BrokerId(2);
     for epoch in [1, 3].map(BrokerEpoch) {
-        assert_eq!(step(&mut c, ControllerInput::Unfence { broker, epoch }), []);
-        assert_eq!(step(&mut c, ControllerInput::ShutDown { broker, epoch }), []);
-        let before = c.clone();
-        step(&mut c, ControllerInput::Heartbeat { now_ms: 5, broker, epoch });
-        assert_eq!(c, before);
+        assert_eq!(step(&mut controller, ControllerInput::Unfence { broker, epoch }), []);
+        assert_eq!(step(&mut controller, ControllerInput::ShutDown { broker, epoch }), []);
+        let before = controller.clone();
+        step(&mut controller, ControllerInput::Heartbeat { now_ms: 5, broker, epoch });
+        assert_eq!(controller, before);
     }
     let epoch = BrokerEpoch(2);
-    assert_eq!(step(&mut c, ControllerInput::Unfence { broker, epoch }).len(), 1);
+    assert_eq!(step(&mut controller, ControllerInput::Unfence { broker, epoch }).len(), 1);
 }
 
 #[test]
 fn a_broker_in_controlled_shutdown_neither_leads_nor_joins() {
-    let mut c = three(2, Elr::On);
-    let (broker, epoch) = (BrokerId(1), BrokerEpoch(1));
-    step(&mut c, ControllerInput::ShutDown { broker, epoch });
-    assert_eq!(shape(&c), (Some(2), 1, 1, vec![2, 3], vec![]));
-    unfence(&mut c, 1);
-    assert_eq!(c.brokers()[&broker].state, BrokerState::ShuttingDown, "it is not fenced");
-    let request = proposal(&c, &[1, 2, 3]);
+    let mut controller = three(2, Elr::On);
+    let broker = BrokerId(1);
+    let epoch = BrokerEpoch(1);
+    step(&mut controller, ControllerInput::ShutDown { broker, epoch });
+    assert_eq!(shape(&controller), (Some(2), 1, 1, vec![2, 3], vec![]));
+    unfence(&mut controller, 1);
+    assert_eq!(controller.brokers()[&broker].state, BrokerState::ShuttingDown, "it is not fenced");
+    let request = proposal(&controller, &[1, 2, 3]);
     let rejected = AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica);
-    assert_eq!(alter(&mut c, request), rejected);
-    fence(&mut c, 1);
-    assert_eq!(c.brokers()[&broker].state, BrokerState::Fenced);
+    assert_eq!(alter(&mut controller, request), rejected);
+    fence(&mut controller, 1);
+    assert_eq!(controller.brokers()[&broker].state, BrokerState::Fenced);
 }
 
 #[test]
 fn the_leadership_moves_to_active_members_only() {
-    let mut c = three(1, Elr::On);
-    fence(&mut c, 3);
+    let mut controller = three(1, Elr::On);
+    fence(&mut controller, 3);
     for (to, outcome) in [
         (1, MoveOutcome::NotNeeded),
         (3, MoveOutcome::NotAvailable),
@@ -616,61 +666,65 @@ fn the_leadership_moves_to_active_members_only() {
         (2, MoveOutcome::Moved),
     ] {
         let to = BrokerId(to);
-        let effects = step(&mut c, ControllerInput::MoveLeader { to });
+        let effects = step(&mut controller, ControllerInput::MoveLeader { to });
         assert_eq!(effects.last(), Some(&ControllerEffect::AnswerMoveLeader { to, outcome }));
         assert_eq!(effects.len() == 2, outcome == MoveOutcome::Moved);
     }
-    assert_eq!(shape(&c), (Some(2), 1, 2, vec![1, 2], vec![]));
+    assert_eq!(shape(&controller), (Some(2), 1, 2, vec![1, 2], vec![]));
 }
 
 #[test]
 fn a_session_expires_one_millisecond_after_its_timeout() {
-    let mut c = three(2, Elr::On);
-    let tick = |c: &mut Controller, now_ms| step(c, ControllerInput::Tick { now_ms });
-    let beat = |c: &mut Controller, id: i32, now_ms| {
-        let (broker, epoch) = (BrokerId(id), c.brokers()[&BrokerId(id)].epoch);
-        step(c, ControllerInput::Heartbeat { now_ms, broker, epoch })
+    let mut controller = three(2, Elr::On);
+    let tick =
+        |controller: &mut Controller, now_ms| step(controller, ControllerInput::Tick { now_ms });
+    let beat = |controller: &mut Controller, id: i32, now_ms| {
+        let broker = BrokerId(id);
+        let epoch = controller.brokers()[&BrokerId(id)].epoch;
+        step(controller, ControllerInput::Heartbeat { now_ms, broker, epoch })
     };
-    assert_eq!(tick(&mut c, 1_000), [], "from the first tick on");
-    beat(&mut c, 1, 9_000);
-    beat(&mut c, 2, 9_000);
-    assert_eq!(tick(&mut c, 10_000), []);
-    assert_eq!(tick(&mut c, 10_001).len(), 1);
-    assert_eq!(shape(&c), (Some(1), 0, 1, vec![1, 2], vec![]));
+    assert_eq!(tick(&mut controller, 1_000), [], "from the first tick on");
+    beat(&mut controller, 1, 9_000);
+    beat(&mut controller, 2, 9_000);
+    assert_eq!(tick(&mut controller, 10_000), []);
+    assert_eq!(tick(&mut controller, 10_001).len(), 1);
+    assert_eq!(shape(&controller), (Some(1), 0, 1, vec![1, 2], vec![]));
     // Two sessions that expire together produce two change records, but one image.
-    assert_eq!(tick(&mut c, 18_001).len(), 1);
-    assert_eq!(shape(&c), (None, 2, 3, vec![], vec![1, 2]));
-    assert_eq!(tick(&mut c, 99_000), [], "fenced ones have no session");
+    assert_eq!(tick(&mut controller, 18_001).len(), 1);
+    assert_eq!(shape(&controller), (None, 2, 3, vec![], vec![1, 2]));
+    assert_eq!(tick(&mut controller, 99_000), [], "fenced ones have no session");
 }
 
 #[test]
 fn a_new_incarnation_gets_a_new_session() {
-    let mut c = three(2, Elr::On);
-    fence(&mut c, 2);
+    let mut controller = three(2, Elr::On);
+    fence(&mut controller, 2);
     let broker = BrokerId(2);
     // A heartbeat of the fenced incarnation does not start the next incarnation's session.
     let epoch = BrokerEpoch(2);
-    step(&mut c, ControllerInput::Heartbeat { now_ms: 0, broker, epoch });
-    register(&mut c, 2, None);
-    unfence(&mut c, 2);
-    let state = |c: &Controller| c.brokers()[&broker].state;
+    step(&mut controller, ControllerInput::Heartbeat { now_ms: 0, broker, epoch });
+    register(&mut controller, 2, None);
+    unfence(&mut controller, 2);
+    let state = |controller: &Controller| controller.brokers()[&broker].state;
     for (now_ms, expected) in
         [(9_001, BrokerState::Active), (18_001, BrokerState::Active), (18_002, BrokerState::Fenced)]
     {
-        step(&mut c, ControllerInput::Tick { now_ms });
-        assert_eq!(state(&c), expected, "at {now_ms}");
+        step(&mut controller, ControllerInput::Tick { now_ms });
+        assert_eq!(state(&controller), expected, "at {now_ms}");
     }
 }
 
 #[test]
 fn a_clock_that_jumps_back_extends_a_session_by_at_most_one_timeout() {
-    let mut c = three(2, Elr::On);
-    let tick = |c: &mut Controller, now_ms| step(c, ControllerInput::Tick { now_ms }).len();
+    let mut controller = three(2, Elr::On);
+    let tick = |controller: &mut Controller, now_ms| {
+        step(controller, ControllerInput::Tick { now_ms }).len()
+    };
     let back = 3_600_000;
-    assert_eq!(tick(&mut c, back), 0);
-    assert_eq!(tick(&mut c, 0), 0);
-    assert_eq!(tick(&mut c, 9_000), 0);
-    assert_eq!(tick(&mut c, 9_001), 1);
+    assert_eq!(tick(&mut controller, back), 0);
+    assert_eq!(tick(&mut controller, 0), 0);
+    assert_eq!(tick(&mut controller, 9_000), 0);
+    assert_eq!(tick(&mut controller, 9_001), 1);
 }
 
 #[test]
@@ -700,10 +754,10 @@ fn no_sequence_of_events_breaks_a_controller() {
     }
 }
 
-fn events(c: &Controller) -> Vec<ControllerInput> {
+fn events(controller: &Controller) -> Vec<ControllerInput> {
     let mut events = vec![ControllerInput::ChangeMinIsr { min_isr: 1 }];
     for broker in [1, 2].map(BrokerId) {
-        let epoch = c.brokers()[&broker].epoch;
+        let epoch = controller.brokers()[&broker].epoch;
         events.extend([
             ControllerInput::Register { broker, clean_shutdown: Some(epoch) },
             ControllerInput::Register { broker, clean_shutdown: None },
@@ -713,10 +767,12 @@ fn events(c: &Controller) -> Vec<ControllerInput> {
             ControllerInput::MoveLeader { to: broker },
         ]);
     }
-    if let Some(from) = c.partition().leader {
+    if let Some(from) = controller.partition().leader {
         let isrs = [&[1][..], &[2], &[1, 2]];
-        let requests =
-            isrs.map(|isr| ControllerInput::AlterPartition { from, request: proposal(c, isr) });
+        let requests = isrs.map(|isr| ControllerInput::AlterPartition {
+            from,
+            request: proposal(controller, isr),
+        });
         events.extend(requests);
     }
     events
@@ -729,7 +785,8 @@ fn assert_transition(
     effects: &[ControllerEffect],
     input: &ControllerInput,
 ) {
-    let (old, new) = (before.partition(), after.partition());
+    let old = before.partition();
+    let new = after.partition();
     let records = new.partition_epoch.0 - old.partition_epoch.0;
     let elections = new.leader_epoch.0 - old.leader_epoch.0;
     assert!(records == i32::from(old != new), "{input:?} of {before:?}");
@@ -755,12 +812,12 @@ fn assert_transition(
 
 /// A partition with its only replica on broker 1, and two spare brokers, 2 and 3.
 fn with_spares() -> Controller {
-    let mut c = Controller::new(vec![BrokerId(1)], 2, Elr::On);
+    let mut controller = Controller::new(vec![BrokerId(1)], 2, Elr::On);
     for id in [2, 3] {
-        register(&mut c, id, None);
-        unfence(&mut c, id);
+        register(&mut controller, id, None);
+        unfence(&mut controller, id);
     }
-    c
+    controller
 }
 
 fn reassign(controller: &mut Controller, to: &[i32]) -> Result<(), ReassignmentError> {
@@ -770,44 +827,47 @@ fn reassign(controller: &mut Controller, to: &[i32]) -> Result<(), ReassignmentE
 
 #[test]
 fn a_rejected_or_repeated_reassignment_changes_nothing() {
-    let mut c = with_spares();
+    let mut controller = with_spares();
     for target in [&[][..], &[2, 2], &[1, 4], &[-1]] {
-        assert_eq!(reassign(&mut c, target), Err(ReassignmentError::InvalidTarget));
+        assert_eq!(reassign(&mut controller, target), Err(ReassignmentError::InvalidTarget));
     }
-    assert_eq!(c.reassign(None, &mut vec![]), Err(ReassignmentError::NotInProgress));
-    assert_eq!(reassign(&mut c, &[1]), Ok(()));
-    assert_eq!(c, with_spares());
-    reassign(&mut c, &[2]).unwrap();
-    fence(&mut c, 1);
-    let before = c.clone();
-    assert_eq!(c.reassign(None, &mut vec![]), Err(ReassignmentError::NoOriginalInSync));
-    assert_eq!(c, before);
+    assert_eq!(controller.reassign(None, &mut vec![]), Err(ReassignmentError::NotInProgress));
+    assert_eq!(reassign(&mut controller, &[1]), Ok(()));
+    assert_eq!(controller, with_spares());
+    reassign(&mut controller, &[2]).unwrap();
+    fence(&mut controller, 1);
+    let before = controller.clone();
+    assert_eq!(controller.reassign(None, &mut vec![]), Err(ReassignmentError::NoOriginalInSync));
+    assert_eq!(controller, before);
 }
 
 #[test]
 fn the_completion_elects_the_first_of_the_target() {
-    let mut c = with_spares();
-    reassign(&mut c, &[3, 2]).unwrap();
-    let request = proposal(&c, &[1, 2, 3]);
+    let mut controller = with_spares();
+    reassign(&mut controller, &[3, 2]).unwrap();
+    let request = proposal(&controller, &[1, 2, 3]);
     assert_eq!(
-        alter(&mut c, request),
+        alter(&mut controller, request),
         AlterPartitionResponse::Refused(ErrorCode::NewLeaderElected)
     );
-    assert_eq!(shape(&c), (Some(3), 1, 2, vec![2, 3], vec![]));
+    assert_eq!(shape(&controller), (Some(3), 1, 2, vec![2, 3], vec![]));
 }
 
 /// A regression test for bug B112.
 #[test]
 fn an_added_leader_outlasts_a_replacement_but_not_a_cancellation() {
-    let mut c = with_spares();
-    reassign(&mut c, &[2, 3]).unwrap();
-    let request = proposal(&c, &[1, 2]);
-    alter(&mut c, request);
-    step(&mut c, ControllerInput::MoveLeader { to: BrokerId(2) });
-    reassign(&mut c, &[3]).unwrap();
-    assert_eq!(shape(&c), (Some(2), 1, 4, vec![1, 2], vec![]));
-    assert_eq!(*c.reassignment(), Reassignment { adding: ids(&[2, 3]), removing: ids(&[1, 2]) });
-    c.reassign(None, &mut vec![]).unwrap();
-    assert_eq!(shape(&c), (Some(1), 2, 5, vec![1], vec![]));
-    assert_eq!(c.partition().replicas, [BrokerId(1)]);
+    let mut controller = with_spares();
+    reassign(&mut controller, &[2, 3]).unwrap();
+    let request = proposal(&controller, &[1, 2]);
+    alter(&mut controller, request);
+    step(&mut controller, ControllerInput::MoveLeader { to: BrokerId(2) });
+    reassign(&mut controller, &[3]).unwrap();
+    assert_eq!(shape(&controller), (Some(2), 1, 4, vec![1, 2], vec![]));
+    assert_eq!(
+        *controller.reassignment(),
+        Reassignment { adding: ids(&[2, 3]), removing: ids(&[1, 2]) }
+    );
+    controller.reassign(None, &mut vec![]).unwrap();
+    assert_eq!(shape(&controller), (Some(1), 2, 5, vec![1], vec![]));
+    assert_eq!(controller.partition().replicas, [BrokerId(1)]);
 }

@@ -1,5 +1,10 @@
 //! Tests what the model leaves out: refutations, forced elections and metadata that was rolled
 //! back.
+//!
+//! A replica *objects* if its leader lacks a committed record. That opens a *dispute*, in which the
+//! replicas `report` their logs and the controller elects one, or waits for an operator to `force`
+//! an election. An elected broker `begin`s its epoch by having its start offset recorded. A log is
+//! *outdated* if it is older than the starts that the controller still keeps.
 
 use super::*;
 use crate::controller::{ControllerInput, Elr, LogReport, RecoveryInput, UncleanElection};
@@ -22,7 +27,8 @@ fn three() -> Controller {
 }
 
 fn objection(controller: &Controller, id: i32, grounds: Grounds) -> CheckInput {
-    let (broker, leader_epoch) = (BrokerId(id), controller.partition.leader_epoch);
+    let broker = BrokerId(id);
+    let leader_epoch = controller.partition.leader_epoch;
     let broker_epoch = controller.brokers[&broker].epoch;
     CheckInput::Object(Objection { broker, broker_epoch, leader_epoch, grounds })
 }
@@ -77,7 +83,8 @@ fn a_backup_is_not_the_base_of_an_election() {
         for (broker, image) in controller.brokers.clone() {
             controller.step(ControllerInput::Unfence { broker, epoch: image.epoch }, &mut vec![]);
         }
-        let (broker, broker_epoch) = (BrokerId(1), controller.brokers[&BrokerId(1)].epoch);
+        let broker = BrokerId(1);
+        let broker_epoch = controller.brokers[&BrokerId(1)].epoch;
         if is_reported {
             assert!(controller.check(CheckInput::Restored { broker, broker_epoch }, &mut vec![]));
         }
@@ -100,7 +107,8 @@ fn a_leader_that_continues_the_record_is_elected_again_at_once() {
 
 #[test]
 fn a_leader_that_has_restarted_refutes_nothing() {
-    let (mut controller, broker) = (disputed(), BrokerId(1));
+    let mut controller = disputed();
+    let broker = BrokerId(1);
     controller.step(ControllerInput::SessionExpired { broker }, &mut Vec::new());
     controller.step(ControllerInput::Register { broker, clean_shutdown: None }, &mut Vec::new());
     let epoch = controller.brokers[&broker].epoch;
@@ -133,7 +141,8 @@ fn with_unclean_elections_a_dispute_waits_only_for_active_replicas() {
 #[test]
 fn a_deletion_explains_a_log_start() {
     let mut controller = three();
-    let (leader_epoch, below) = (Epoch(2), Offset(10));
+    let leader_epoch = Epoch(2);
+    let below = Offset(10);
     let stale = CheckInput::AllowDeletion { leader_epoch: Epoch(0), below };
     assert!(!controller.check(stale, &mut Vec::new()));
     assert!(controller.check(CheckInput::AllowDeletion { leader_epoch, below }, &mut Vec::new()));
@@ -164,11 +173,13 @@ fn distrusted_metadata_elects_the_log_that_continues_all_others() {
 
 #[test]
 fn a_log_that_is_ahead_of_the_metadata_makes_the_epochs_skip() {
-    let (mut controller, id) = (three(), BrokerId(1));
+    let mut controller = three();
+    let id = BrokerId(1);
     let shape = LogShape { start: Offset(0), leo: Offset(5), epochs: vec![(Epoch(9), Offset(0))] };
     let mut replica = Replica::restore(id, Config::new(BrokerEpoch(1)), shape, None);
     let mut tell = |controller: &Controller| {
-        let (image, notice) = (controller.image(), controller.notice(id));
+        let image = controller.image();
+        let notice = controller.notice(id);
         replica.handle(ReplicaInput::Metadata { now_ms: 0, image, notice }, &mut Vec::new());
         (CheckInput::of(&replica), replica.leader().is_some())
     };
@@ -181,7 +192,8 @@ fn a_log_that_is_ahead_of_the_metadata_makes_the_epochs_skip() {
     assert!(!controller.needs_check(absurd));
 }
 
-/// Moves the leadership to a broker with this log, and returns where its epoch starts.
+/// Moves the leadership to a broker with this log, and returns where its epoch starts. The broker's
+/// request counts only in the current epoch, and only once.
 fn begin(controller: &mut Controller, id: i32, (leo, hw, last_epoch): (u64, u64, i32)) -> u64 {
     controller.step(ControllerInput::MoveLeader { to: BrokerId(id) }, &mut Vec::new());
     let log = LogEnd { last_epoch: Some(Epoch(last_epoch)), leo: Offset(leo), hw: Offset(hw) };

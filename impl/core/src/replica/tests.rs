@@ -102,7 +102,7 @@ impl World {
         };
         for id in brokers {
             world.start(id, &[], 0);
-            world.apply(id);
+            world.apply_metadata(id);
         }
         world
     }
@@ -110,12 +110,13 @@ impl World {
     /// Starts a broker with these records and this high watermark, in its latest broker epoch.
     pub fn start(&mut self, id: i32, records: &[Record], hw: u64) {
         let mut epochs: Vec<(Epoch, Offset)> = vec![];
-        for (&(epoch, _), at) in records.iter().zip(0..) {
-            if epochs.last().is_none_or(|last| last.0 != epoch) {
-                epochs.push((epoch, Offset(at)));
+        for (&(epoch, _), offset) in records.iter().zip(0..) {
+            if epochs.last().is_none_or(|(last, _)| *last != epoch) {
+                epochs.push((epoch, Offset(offset)));
             }
         }
-        let (stored_epochs, leo) = (epochs.clone(), Offset(records.len() as u64));
+        let stored_epochs = epochs.clone();
+        let leo = Offset(records.len() as u64);
         let incarnation = self.controller.brokers()[&BrokerId(id)].epoch;
         let shape = LogShape { start: Offset(0), leo, epochs };
         let replica =
@@ -136,14 +137,16 @@ impl World {
     /// Restarts a broker's process without losing data.
     pub fn restart(&mut self, id: i32) {
         let node = &self.nodes[&id];
-        let (records, hw) = (node.records.clone(), node.replica.hw().0);
+        let records = node.records.clone();
+        let hw = node.replica.hw().0;
         self.start(id, &records, hw);
     }
 
     /// A broker crashes, its session expires, and it registers again, fenced.
     pub fn crash(&mut self, id: i32) {
         self.fence(id);
-        let (broker, clean_shutdown) = (BrokerId(id), None);
+        let broker = BrokerId(id);
+        let clean_shutdown = None;
         self.control(ControllerInput::Register { broker, clean_shutdown });
         self.restart(id);
     }
@@ -163,7 +166,7 @@ impl World {
     }
 
     /// LEO and high watermark.
-    pub fn at(&self, id: i32) -> (u64, u64) {
+    pub fn leo_and_hw(&self, id: i32) -> (u64, u64) {
         let replica = &self.nodes[&id].replica;
         (replica.leo().0, replica.hw().0)
     }
@@ -181,14 +184,16 @@ impl World {
         for effect in &effects {
             self.execute(id, effect, reply.as_ref());
         }
+
+        // What the effects have written must match the replica's own idea of its log.
         let node = &self.nodes[&id];
         let log = node.replica.log();
         let leo = node.start + node.records.len() as u64;
         assert_eq!((log.start.0, log.leo.0), (node.start, leo), "{effects:?}");
         assert_eq!(log.epochs.entries(), node.stored_epochs, "{effects:?}");
         let leads = node.replica.leader().is_some();
-        for (&(epoch, _), at) in node.records.iter().zip(node.start..) {
-            assert_eq!(log.epochs.epoch_for_offset(Offset(at)), Some(epoch), "leads: {leads}");
+        for (&(epoch, _), offset) in node.records.iter().zip(node.start..) {
+            assert_eq!(log.epochs.epoch_for_offset(Offset(offset)), Some(epoch), "leads: {leads}");
         }
         effects
     }
@@ -262,9 +267,17 @@ impl World {
     }
 
     /// A broker applies the newest image, skipping any it has not seen (rule M6).
-    pub fn apply(&mut self, id: i32) -> Vec<ReplicaEffect> {
+    pub fn apply_metadata(&mut self, id: i32) -> Vec<ReplicaEffect> {
         let newest = self.images.len() - 1;
         self.apply_image(id, newest)
+    }
+
+    /// Every broker applies the newest image.
+    pub fn apply_metadata_everywhere(&mut self) {
+        let ids: Vec<i32> = self.nodes.keys().copied().collect();
+        for id in ids {
+            self.apply_metadata(id);
+        }
     }
 
     pub fn apply_image(&mut self, id: i32, nth: usize) -> Vec<ReplicaEffect> {
@@ -275,7 +288,8 @@ impl World {
     /// Produces one record with a two-minute timeout, and returns the request id.
     pub fn produce(&mut self, id: i32, acks: i16) -> u64 {
         self.last_request += 1;
-        let (now_ms, request) = (self.now, RequestId(self.last_request));
+        let now_ms = self.now;
+        let request = RequestId(self.last_request);
         let produce =
             ReplicaInput::Produce { now_ms, request, acks, records: 1, timeout_ms: 120_000 };
         self.step(id, produce);
@@ -287,7 +301,8 @@ impl World {
         self.step(id, ReplicaInput::CompleteProduces { now_ms: self.now });
     }
 
-    pub fn error_of(&mut self, id: i32, request: u64) -> Option<ErrorCode> {
+    /// Completes what is ready, and returns the error code of this produce if it has a response.
+    pub fn produce_result(&mut self, id: i32, request: u64) -> Option<ErrorCode> {
         self.complete(id);
         self.completed.get(&request).map(|answer| answer.0)
     }
@@ -329,16 +344,18 @@ impl World {
     pub fn deliver_fetch(&mut self, follower: i32) -> FetchResult {
         let (to, request) = self.nodes.get_mut(&follower).unwrap().fetch.take().expect("a fetch");
         let result = self.fetch(to, request);
+
         let leader = &self.nodes[&to];
-        let range = result.read.map_or(0..0, |r| r.from.0..r.upto.0);
+        let range = result.read.map_or(0..0, |read| read.from.0..read.upto.0);
         let records: Vec<Record> =
-            range.clone().map(|at| leader.records[(at - leader.start) as usize]).collect();
-        let shape = |(&(epoch, _), at): (&Record, u64)| BatchShape {
-            base: Offset(at),
-            next: Offset(at + 1),
+            range.clone().map(|offset| leader.records[(offset - leader.start) as usize]).collect();
+        let shape = |(&(epoch, _), offset): (&Record, u64)| BatchShape {
+            base: Offset(offset),
+            next: Offset(offset + 1),
             epoch,
         };
         let batches = records.iter().zip(range).map(shape).collect();
+
         let FetchResult { error, hw, log_start, diverging, .. } = result;
         let answer = FetchResponse { error, hw, log_start, diverging, batches };
         let reply = Some(Reply { from: to, request, answer, records });
@@ -350,12 +367,13 @@ impl World {
     pub fn deliver_reply(&mut self, follower: i32) -> Vec<ReplicaEffect> {
         let reply = self.nodes[&follower].reply.clone().expect("a response");
         let Reply { from, request, answer, .. } = reply;
-        let (now_ms, from) = (self.now, BrokerId(from));
+        let now_ms = self.now;
+        let from = BrokerId(from);
         self.step(follower, ReplicaInput::FetchAnswer { now_ms, from, request, answer })
     }
 
     /// One fetch round trip.
-    pub fn round(&mut self, follower: i32) -> FetchResult {
+    pub fn fetch_round(&mut self, follower: i32) -> FetchResult {
         let result = self.deliver_fetch(follower);
         self.deliver_reply(follower);
         result
@@ -385,7 +403,7 @@ impl World {
     }
 
     /// Advances the clock past `replica.lag.time.max.ms`, and completes the resulting ISR shrink.
-    pub fn shrink(&mut self, leader: i32) {
+    pub fn shrink_isr(&mut self, leader: i32) {
         self.now += 30_001;
         self.tick(leader);
         self.deliver_proposal();

@@ -41,9 +41,9 @@ fn following() -> World {
     let mut w = World::new(2, 1);
     for _ in 0..2 {
         w.produce(1, 1);
-        w.round(2);
+        w.fetch_round(2);
     }
-    assert_eq!(w.at(2), (2, 1));
+    assert_eq!(w.leo_and_hw(2), (2, 1));
     w
 }
 
@@ -58,14 +58,14 @@ fn a_follower_fetches_from_a_new_leader_at_once_without_truncating() {
     let mut w = following();
     w.move_leader(2);
     w.move_leader(1);
-    let effects = w.apply(2);
+    let effects = w.apply_metadata(2);
     let [ReplicaEffect::SendFetch { to, fetch }] = effects[..] else { panic!("{effects:?}") };
     assert_eq!((to, fetch.current_epoch), (BrokerId(1), Some(Epoch(2))), "M2: the epoch grew");
     assert_eq!((fetch.offset, fetch.last_fetched_epoch), (Offset(2), Some(Epoch(0))));
     assert_eq!(fetch.broker_epoch, Some(BrokerEpoch(2)));
-    assert_eq!(w.at(2), (2, 1), "M4");
+    assert_eq!(w.leo_and_hw(2), (2, 1), "M4");
     w.control(ControllerInput::ChangeMinIsr { min_isr: 2 });
-    assert_eq!(w.apply(2), [], "the same epoch: the fetch stays in flight");
+    assert_eq!(w.apply_metadata(2), [], "the same epoch: the fetch stays in flight");
     let known = w.node(2).replica.registration().unwrap();
     assert_eq!((known.min_isr, known.partition_epoch), (2, PartitionEpoch(3)));
 }
@@ -182,7 +182,7 @@ fn new_epochs_are_stored_before_their_records() {
     let mut w = following();
     w.move_leader(2);
     w.move_leader(1);
-    w.apply(2);
+    w.apply_metadata(2);
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 6, 2)];
     let (effects, at) = respond(&w, good(0, &sent));
     let entries = vec![(Epoch(0), Offset(0)), (Epoch(1), Offset(3)), (Epoch(2), Offset(4))];
@@ -217,7 +217,7 @@ fn invalid_batches_are_not_appended() {
     let mut w = following();
     w.move_leader(2);
     w.move_leader(1);
-    w.apply(2);
+    w.apply_metadata(2);
     let falling = [batch(2, 3, 1), batch(3, 4, 0)];
     assert_eq!(respond(&w, good(9, &falling)), (vec![], (2, 1)), "falling epochs");
 }
@@ -238,9 +238,9 @@ fn a_log_that_ends_before_the_leaders_begins_starts_over_there() {
 #[test]
 fn the_log_start_follows_the_leaders() {
     let mut w = following();
-    w.round(2);
+    w.fetch_round(2);
     w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(1) });
-    w.round(2);
+    w.fetch_round(2);
     let log = w.node(2).replica.log();
     assert_eq!((log.start, log.epochs.entries()), (Offset(1), &[(Epoch(0), Offset(1))][..]));
     // The log start never passes the high watermark, and never moves back.
@@ -252,7 +252,7 @@ fn the_log_start_follows_the_leaders() {
 #[test]
 fn truncating_below_the_log_start_empties_the_log() {
     let mut w = following();
-    w.round(2);
+    w.fetch_round(2);
     let mut divergent = good(2, &[]);
     divergent.diverging = Some((Epoch(0), Offset(0)));
     for (start, start_at) in [(1, 0), (2, 2)] {
@@ -268,7 +268,7 @@ fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
     let mut w = following();
     w.move_leader(2);
     w.move_leader(1);
-    w.apply(2);
+    w.apply_metadata(2);
     let restart = |w: &World, start, diverges: bool, batches: &[BatchShape]| {
         let diverging = diverges.then_some((Epoch(0), Offset(start)));
         let answer =
@@ -299,7 +299,7 @@ fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
     rejected.log_start = Some(Offset(5));
     let (now_ms, from) = (w.now, BrokerId(1));
     w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: rejected });
-    assert_eq!(w.at(2), (5, 5));
+    assert_eq!(w.leo_and_hw(2), (5, 5));
     let mut whole = good(8, &[batch(3, 8, 0)]);
     whole.log_start = Some(Offset(5));
     let (effects, at) = respond(&w, whole);
@@ -318,7 +318,7 @@ fn a_restarted_broker_resumes_no_epoch() {
     w.unfence(1);
     assert_eq!(w.apply_image(1, old), [], "older than its registration");
     assert_eq!(w.node(1).replica.role(), &Role::Idle);
-    w.apply(1);
+    w.apply_metadata(1);
     assert_eq!(w.node(1).replica.registration().unwrap().leader_epoch, Epoch(2));
     assert!(w.node(1).replica.leader().is_some());
 
@@ -326,7 +326,7 @@ fn a_restarted_broker_resumes_no_epoch() {
     // metadata names it as the leader. Its log already has records of that epoch.
     w.produce(1, 1);
     w.restart(1);
-    assert_eq!(w.apply(1), []);
+    assert_eq!(w.apply_metadata(1), []);
     assert_eq!(w.node(1).replica.role(), &Role::Idle);
 }
 

@@ -44,7 +44,7 @@ fn acks_determines_when_the_response_is_sent_but_not_what_is_written() {
 fn a_rejected_produce_writes_nothing() {
     let mut alone = World::new(2, 2);
     alone.produce(1, 1);
-    alone.shrink(1);
+    alone.shrink_isr(1);
     let under_min = ErrorCode::NotEnoughReplicas;
     for (acks, records, error, appends) in [
         (2, 1, Some(ErrorCode::InvalidRequiredAcks), 0),
@@ -54,11 +54,15 @@ fn a_rejected_produce_writes_nothing() {
         (1, 1, Some(ErrorCode::None), 1),
         (0, 1, None, 1),
     ] {
-        let before = alone.at(1).0;
+        let before = alone.leo_and_hw(1).0;
         alone.completed.clear();
         let effects = alone.step(1, produce(acks, records));
         assert_eq!(outcome(&effects), (error, appends), "acks {acks}, {records} records");
-        assert_eq!(alone.at(1), (before + appends as u64, 0), "the HW does not advance (H1)");
+        assert_eq!(
+            alone.leo_and_hw(1),
+            (before + appends as u64, 0),
+            "the HW does not advance (H1)"
+        );
     }
     for acks in [-1, 0, 1] {
         alone.completed.clear();
@@ -91,11 +95,11 @@ fn a_delayed_produce_times_out_at_its_deadline() {
     // A produce that can already complete does not time out.
     w.completed.clear();
     w.step(1, produce(-1, 1));
-    w.round(2);
-    w.round(2);
+    w.fetch_round(2);
+    w.fetch_round(2);
     w.now = T0 + 2_000;
     assert_eq!(outcome(&w.tick(1)), (None, 0));
-    assert_eq!(w.error_of(1, 900), Some(ErrorCode::None));
+    assert_eq!(w.produce_result(1, 900), Some(ErrorCode::None));
     assert_eq!(w.completed[&900].1, Some(Offset(1)));
 }
 
@@ -103,18 +107,18 @@ fn a_delayed_produce_times_out_at_its_deadline() {
 fn a_shrink_between_hw_advance_and_completion_is_error_20() {
     let mut w = World::new(2, 2);
     let m = w.produce(1, -1);
-    w.round(2);
-    w.round(2);
-    assert_eq!(w.at(1), (1, 1));
+    w.fetch_round(2);
+    w.fetch_round(2);
+    assert_eq!(w.leo_and_hw(1), (1, 1));
     w.produce(1, 1);
-    w.shrink(1);
-    assert_eq!(w.error_of(1, m), Some(ErrorCode::NotEnoughReplicasAfterAppend));
+    w.shrink_isr(1);
+    assert_eq!(w.produce_result(1, m), Some(ErrorCode::NotEnoughReplicasAfterAppend));
 }
 
 #[test]
 fn the_isr_shrinks_one_millisecond_after_the_limit() {
     let mut w = World::new(2, 2);
-    w.round(2);
+    w.fetch_round(2);
     w.produce(1, 1);
     w.now = T0 + 30_000;
     assert_eq!(w.tick(1), []);
@@ -136,7 +140,7 @@ fn the_isr_shrinks_one_millisecond_after_the_limit() {
 #[test]
 fn a_clock_that_jumps_back_keeps_no_one_in_sync() {
     let mut w = World::new(2, 1);
-    w.round(2);
+    w.fetch_round(2);
     w.produce(1, 1);
     w.now = T0 - 3_600_000;
     w.tick(1);
@@ -154,7 +158,7 @@ fn follower_fetch(w: &World, id: i32) -> FetchRequest {
 fn fetch_checks_run_in_order() {
     let mut w = World::new(3, 1);
     w.move_leader(2);
-    (1..=3).for_each(|id| drop(w.apply(id)));
+    w.apply_metadata_everywhere();
     let fetch = follower_fetch(&w, 1);
     let (fenced, unknown) = (ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownLeaderEpoch);
     let not_leader = ErrorCode::NotLeaderOrFollower;
@@ -200,14 +204,14 @@ fn below_the_log_start_is_out_of_range_even_if_the_logs_diverge() {
     let mut w = World::new(2, 1);
     for _ in 0..3 {
         w.produce(1, 1);
-        w.round(2);
+        w.fetch_round(2);
     }
-    w.round(2);
+    w.fetch_round(2);
     w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(2) });
     w.move_leader(2);
     w.move_leader(1);
-    w.apply(1);
-    w.apply(2);
+    w.apply_metadata(1);
+    w.apply_metadata(2);
     let fetch = follower_fetch(&w, 2);
     let before = w.leader(1).clone();
     for (offset, last, error) in [
@@ -236,10 +240,10 @@ fn a_consumer_reads_what_is_committed_and_a_follower_all() {
     assert_eq!(isolation_of(None), Isolation::HighWatermark);
     let mut w = World::new(2, 1);
     w.produce(1, 1);
-    w.round(2);
+    w.fetch_round(2);
     w.produce(1, 1);
     w.deliver_fetch(2);
-    assert_eq!(w.at(1), (2, 1));
+    assert_eq!(w.leo_and_hw(1), (2, 1));
     let read = |from, upto| Some(ReadRange { from: Offset(from), upto: Offset(upto) });
     assert_eq!(w.consume(1, 0).read, read(0, 1));
     for offset in [1, 2] {
@@ -263,7 +267,7 @@ fn a_consumer_that_names_epochs_is_checked_like_a_follower() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.move_leader(2);
-    w.apply(2);
+    w.apply_metadata(2);
     let of_epoch_0 = FetchRequest {
         replica_id: None,
         broker_epoch: None,
@@ -292,7 +296,7 @@ fn a_delayed_fetch_does_not_count_as_progress() {
     );
     assert_eq!(w.leader(1), &before);
     w.move_leader(2);
-    w.apply(1);
+    w.apply_metadata(1);
     let effects = w.step(1, ReplicaInput::Reread { request, fetch });
     assert_eq!(fetch_result(&effects).error, ErrorCode::FencedLeaderEpoch);
 }
@@ -302,7 +306,7 @@ fn only_the_leader_serves_offset_for_leader_epoch() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
     w.move_leader(2);
-    w.apply(2);
+    w.apply_metadata(2);
     let end = |w: &mut World, id, current: Option<i32>, epoch| {
         let (request, current_epoch) = (RequestId(900), current.map(Epoch));
         let input = ReplicaInput::EndOffset { request, current_epoch, epoch: Epoch(epoch) };
@@ -317,7 +321,7 @@ fn only_the_leader_serves_offset_for_leader_epoch() {
     assert_eq!(end(&mut w, 2, None, 2), (ErrorCode::None, None));
     assert_eq!(end(&mut w, 2, Some(0), 1), (ErrorCode::FencedLeaderEpoch, None));
     assert_eq!(end(&mut w, 2, Some(2), 1), (ErrorCode::UnknownLeaderEpoch, None));
-    w.apply(1);
+    w.apply_metadata(1);
     assert_eq!(end(&mut w, 1, Some(1), 1), (ErrorCode::NotLeaderOrFollower, None));
 }
 
@@ -338,11 +342,11 @@ fn list(w: &mut World, id: i32, current: Option<i32>, wanted: OffsetSpec) -> Lis
 fn list_offsets_is_fenced_like_a_fetch() {
     let mut w = World::new(2, 1);
     w.move_leader(2);
-    w.apply(2);
-    w.apply(1);
+    w.apply_metadata(2);
+    w.apply_metadata(1);
     for _ in 0..3 {
         w.produce(2, 1);
-        w.round(1);
+        w.fetch_round(1);
     }
     w.step(2, ReplicaInput::AdvanceLogStart { to: Offset(1) });
     let rejected = |error| (error, None, None);
@@ -373,21 +377,21 @@ fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_s
     let mut w = World::new(2, 1);
     for _ in 0..3 {
         w.produce(1, 1);
-        w.round(2);
+        w.fetch_round(2);
     }
     let latest = |w: &mut World, id| list(w, id, None, OffsetSpec::Latest);
     assert_eq!(latest(&mut w, 1), (ErrorCode::None, Some(2), Some(0)));
-    w.round(2);
+    w.fetch_round(2);
     assert_eq!(latest(&mut w, 1), (ErrorCode::None, Some(3), Some(0)), "seen by a consumer");
     // The new leader has every record but a lower high watermark, which consumers must not see.
     w.produce(1, 1);
-    w.round(2);
+    w.fetch_round(2);
     w.deliver_fetch(2);
     assert_eq!(latest(&mut w, 1), (ErrorCode::None, Some(4), Some(0)));
     w.move_leader(2);
-    w.apply(2);
-    w.apply(1);
-    assert_eq!((w.at(2), w.leader(2).epoch_start), ((4, 3), Offset(4)));
+    w.apply_metadata(2);
+    w.apply_metadata(1);
+    assert_eq!((w.leo_and_hw(2), w.leader(2).epoch_start), ((4, 3), Offset(4)));
     let not_yet = (ErrorCode::OffsetNotAvailable, None, None);
     assert_eq!(latest(&mut w, 2), not_yet);
     w.produce(2, 1);
@@ -395,8 +399,8 @@ fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_s
     let earliest = list(&mut w, 2, None, OffsetSpec::Earliest);
     assert_eq!(earliest, (ErrorCode::None, Some(0), Some(0)), "the start is always available");
     assert_eq!(list(&mut w, 2, Some(0), OffsetSpec::Latest).0, ErrorCode::FencedLeaderEpoch);
-    w.round(1);
-    assert_eq!(w.at(2), (5, 4));
+    w.fetch_round(1);
+    assert_eq!(w.leo_and_hw(2), (5, 4));
     assert_eq!(latest(&mut w, 2), (ErrorCode::None, Some(4), Some(1)), "reached is enough");
 }
 
@@ -404,9 +408,9 @@ fn b66_a_new_leader_withholds_the_latest_offset_until_its_hw_reaches_the_epoch_s
 fn a_lost_proposal_is_resent_unchanged() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
-    w.shrink(1);
-    w.round(2);
-    w.round(2);
+    w.shrink_isr(1);
+    w.fetch_round(2);
+    w.fetch_round(2);
     let sent = w.proposals.remove(0);
     for response in [
         AlterPartitionResponse::Lost,
@@ -417,8 +421,8 @@ fn a_lost_proposal_is_resent_unchanged() {
         // Broker 2 restarts and fetches meanwhile. The proposal keeps its old broker epoch.
         w.crash(2);
         w.unfence(2);
-        w.apply(1);
-        w.apply(2);
+        w.apply_metadata(1);
+        w.apply_metadata(2);
         w.deliver_fetch(2);
         assert_eq!(w.proposals, []);
         let sends = |e: &ReplicaEffect| matches!(e, ReplicaEffect::SendAlterPartition { .. });
@@ -432,7 +436,7 @@ fn a_lost_proposal_is_resent_unchanged() {
 #[test]
 fn each_timer_does_only_its_own_work() {
     let mut w = World::new(2, 1);
-    w.round(2);
+    w.fetch_round(2);
     w.step(1, produce(-1, 1));
     w.now = T0 + 30_001;
     let now_ms = w.now;
@@ -489,7 +493,7 @@ fn an_inconsistent_alter_partition_response_leaves_the_isr_unchanged() {
         };
         w.respond_to_proposal(1, sent.clone(), response);
         assert!(matches!(w.leader(1).isr.membership, Membership::Pending { .. }));
-        assert_eq!(w.at(1), (1, 0));
+        assert_eq!(w.leo_and_hw(1), (1, 0));
     }
 }
 
@@ -503,10 +507,10 @@ fn a_replica_serves_nothing_after_a_failed_write() {
     assert_eq!(w.consume(1, 0).error, ErrorCode::KafkaStorageError);
     w.move_leader(2);
     w.move_leader(1);
-    assert_eq!(w.apply(1), []);
+    assert_eq!(w.apply_metadata(1), []);
     assert_eq!(w.node(1).replica.role(), &Role::Failed);
     w.step(2, ReplicaInput::AppendFailed);
-    w.apply(2);
+    w.apply_metadata(2);
     let (_, request) = w.node(2).fetch.unwrap();
     let lost = ReplicaInput::FetchLost { from: BrokerId(1), request };
     assert_eq!(w.step(2, lost), [], "it does not even fetch");
@@ -516,17 +520,17 @@ fn a_replica_serves_nothing_after_a_failed_write() {
 fn the_watermark_of_a_new_leader_is_neither_raised_nor_lowered() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
-    w.round(2);
-    w.round(2);
+    w.fetch_round(2);
+    w.fetch_round(2);
     w.produce(1, 1);
-    w.round(2);
-    assert_eq!(w.at(2), (2, 1));
+    w.fetch_round(2);
+    assert_eq!(w.leo_and_hw(2), (2, 1));
     w.move_leader(2);
-    w.apply(2);
-    assert_eq!(w.at(2), (2, 1), "L5, H4");
+    w.apply_metadata(2);
+    assert_eq!(w.leo_and_hw(2), (2, 1), "L5, H4");
     w.fence(1);
-    w.apply(2);
-    assert_eq!(w.at(2), (2, 2), "alone in the ISR");
+    w.apply_metadata(2);
+    assert_eq!(w.leo_and_hw(2), (2, 2), "alone in the ISR");
 }
 
 #[test]

@@ -460,7 +460,7 @@ impl History {
         for _ in 0..60 {
             for id in 1..=self.brokers {
                 self.unfence(BrokerId(id));
-                self.w.apply(id);
+                self.w.apply_metadata(id);
             }
             assert_ne!(self.w.controller.partition().leader, None, "one of them can lead");
             for id in 1..=self.brokers {

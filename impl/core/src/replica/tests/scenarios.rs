@@ -19,10 +19,13 @@ fn pair_with(records: usize) -> World {
     let mut w = World::new(2, 1);
     for _ in 0..records {
         w.produce(1, 1);
-        w.round(2);
+        w.fetch_round(2);
     }
-    w.round(2);
-    assert_eq!((w.at(1), w.at(2)), ((records as u64, records as u64), w.at(1)));
+    w.fetch_round(2);
+    assert_eq!(
+        (w.leo_and_hw(1), w.leo_and_hw(2)),
+        ((records as u64, records as u64), w.leo_and_hw(1))
+    );
     w
 }
 
@@ -30,9 +33,9 @@ fn pair_with(records: usize) -> World {
 fn leader_alone() -> World {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
-    w.shrink(1);
+    w.shrink_isr(1);
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    assert_eq!(w.at(1), (1, 1));
+    assert_eq!(w.leo_and_hw(1), (1, 1));
     w
 }
 
@@ -41,50 +44,50 @@ fn the_hw_lags_one_fetch_round() {
     let mut w = World::new(2, 2);
     for round in 1..=4 {
         w.produce(1, 1);
-        let result = w.round(2);
+        let result = w.fetch_round(2);
         let shipped = result.read.map_or(0, |r| r.upto.0 - r.from.0);
-        assert_eq!(w.at(1), (round, round - 1));
-        assert_eq!(w.at(2), (round, round - 1));
+        assert_eq!(w.leo_and_hw(1), (round, round - 1));
+        assert_eq!(w.leo_and_hw(2), (round, round - 1));
         assert_eq!((shipped, result.hw), (1, Some(Offset(round - 1))));
     }
     let mut w = World::new(2, 2);
     w.produce(1, 1);
-    w.round(2);
-    assert_eq!((w.at(1), w.at(2)), ((1, 0), (1, 0)));
-    let result = w.round(2);
-    assert_eq!((w.at(1), w.at(2), result.read), ((1, 1), (1, 1), None));
+    w.fetch_round(2);
+    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2)), ((1, 0), (1, 0)));
+    let result = w.fetch_round(2);
+    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2), result.read), ((1, 1), (1, 1), None));
 }
 
 #[test]
 fn b07_a_response_from_an_older_epoch_truncates_nothing() {
     let mut w = World::new(3, 1);
     w.move_leader(2);
-    (1..=3).for_each(|id| drop(w.apply(id)));
+    w.apply_metadata_everywhere();
     for _ in 0..3 {
         w.produce(2, 1);
     }
-    w.round(1);
+    w.fetch_round(1);
     for _ in 0..2 {
         w.produce(2, 1);
     }
-    w.round(3);
-    assert_eq!((w.at(1).0, w.at(2).0, w.at(3).0), (3, 5, 5));
+    w.fetch_round(3);
+    assert_eq!((w.leo_and_hw(1).0, w.leo_and_hw(2).0, w.leo_and_hw(3).0), (3, 5, 5));
 
     w.move_leader(1);
-    w.apply(1);
-    w.apply(2);
+    w.apply_metadata(1);
+    w.apply_metadata(2);
     let result = w.deliver_fetch(2);
     assert_eq!(result.diverging, Some((Epoch(1), Offset(3))));
     let late = w.node(2).reply.clone().unwrap();
 
     w.move_leader(3);
-    w.apply(3);
-    w.apply(2);
+    w.apply_metadata(3);
+    w.apply_metadata(2);
     let now_ms = w.now;
     for from in [1, 3] {
         let (from, request, answer) = (BrokerId(from), late.request, late.answer.clone());
         let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
-        assert_eq!((effects, w.at(2).0), (vec![], 5), "silently dropped");
+        assert_eq!((effects, w.leo_and_hw(2).0), (vec![], 5), "silently dropped");
     }
     w.deliver_fetch(2);
     assert!(w.node(2).reply.as_ref().unwrap().answer.diverging.is_none());
@@ -96,24 +99,24 @@ fn b07_a_response_from_an_older_epoch_truncates_nothing() {
 fn b10_a_late_response_does_not_truncate_a_new_leader() {
     let mut w = World::new(2, 1);
     w.move_leader(2);
-    (1..=2).for_each(|id| drop(w.apply(id)));
+    w.apply_metadata_everywhere();
     for n in 0..5 {
         w.produce(2, 1);
         if n == 2 {
-            w.round(1);
+            w.fetch_round(1);
         }
     }
     w.move_leader(1);
-    (1..=2).for_each(|id| drop(w.apply(id)));
+    w.apply_metadata_everywhere();
     assert_eq!(w.deliver_fetch(2).diverging, Some((Epoch(1), Offset(3))));
     let late = w.node(2).reply.clone().unwrap();
 
     w.move_leader(2);
-    (1..=2).for_each(|id| drop(w.apply(id)));
+    w.apply_metadata_everywhere();
     for _ in 0..4 {
-        w.round(1);
+        w.fetch_round(1);
     }
-    assert_eq!((w.at(1), w.at(2)), ((5, 5), (5, 5)), "all five are committed");
+    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2)), ((5, 5), (5, 5)), "all five are committed");
     let (now_ms, before) = (w.now, w.node(2).replica.clone());
     let epochs = [late.request.current_epoch, Some(Epoch(3))];
     for (from, current_epoch) in [1, 2].map(BrokerId).into_iter().zip(epochs) {
@@ -132,21 +135,21 @@ fn b14_a_diverging_fetch_is_not_an_ack() {
         w.produce(1, 1);
     }
     w.move_leader(2);
-    w.apply(2);
+    w.apply_metadata(2);
     for _ in 0..5 {
         w.produce(2, 1);
     }
-    w.apply(1);
+    w.apply_metadata(1);
     let result = w.deliver_fetch(1);
     assert_eq!((result.error, result.diverging), (ErrorCode::None, Some((Epoch(0), Offset(0)))));
     assert_eq!(result.read, None, "no records with it");
     assert_eq!(w.leader(2).isr.followers[&BrokerId(1)].leo, None);
-    assert_eq!(w.at(2), (5, 0));
+    assert_eq!(w.leo_and_hw(2), (5, 0));
     w.deliver_reply(1);
-    assert_eq!(w.at(1), (0, 0));
-    w.round(1);
-    w.round(1);
-    assert_eq!((w.at(1), w.at(2)), ((5, 5), (5, 5)));
+    assert_eq!(w.leo_and_hw(1), (0, 0));
+    w.fetch_round(1);
+    w.fetch_round(1);
+    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2)), ((5, 5), (5, 5)));
     assert_eq!(w.node(1).records, w.node(2).records);
 }
 
@@ -154,8 +157,8 @@ fn b14_a_diverging_fetch_is_not_an_ack() {
 fn b15_a_failed_fetch_is_no_progress() {
     let mut w = World::new(2, 1);
     w.produce(1, 1);
-    w.round(2);
-    w.round(2);
+    w.fetch_round(2);
+    w.fetch_round(2);
     let known = w.leader(1).clone();
     assert_eq!(known.isr.followers[&BrokerId(2)].leo, Some(Offset(1)));
     let fetch = w.node(2).fetch.unwrap().1;
@@ -174,19 +177,19 @@ fn b15_a_failed_fetch_is_no_progress() {
 fn b18_an_epoch_without_records_ends_the_one_before() {
     let mut w = pair_with(1);
     w.move_leader(2);
-    w.apply(2);
+    w.apply_metadata(2);
     w.produce(2, 1);
     w.fence(2);
-    w.apply(1);
+    w.apply_metadata(1);
     assert_eq!(w.node(1).replica.log().epochs.latest(), Some(Epoch(2)), "no record of it yet");
 
     w.crash(2);
-    w.apply(2);
+    w.apply_metadata(2);
     assert_eq!(w.node(2).fetch.unwrap().1.last_fetched_epoch, Some(Epoch(1)));
-    let result = w.round(2);
+    let result = w.fetch_round(2);
     assert_eq!(result.diverging, Some((Epoch(0), Offset(1))));
-    assert_eq!(w.at(2).0, 1, "the record that was not committed is gone, the other is not");
-    assert_eq!(w.round(2).error, ErrorCode::None);
+    assert_eq!(w.leo_and_hw(2).0, 1, "the record that was not committed is gone, the other is not");
+    assert_eq!(w.fetch_round(2).error, ErrorCode::None);
     assert_eq!(w.node(1).records, w.node(2).records);
 }
 
@@ -194,16 +197,19 @@ fn b18_an_epoch_without_records_ends_the_one_before() {
 fn b19_an_entry_without_records_is_dropped_and_costs_one_round() {
     let mut w = pair_with(5);
     w.move_leader(2);
-    w.apply(2);
+    w.apply_metadata(2);
     w.move_leader(1);
-    w.apply(1);
-    w.apply(2);
+    w.apply_metadata(1);
+    w.apply_metadata(2);
     let result = w.deliver_fetch(2);
     assert_eq!(result.diverging, Some((Epoch(0), Offset(5))));
     let effects = w.deliver_reply(2);
     assert!(!effects.iter().any(|e| matches!(e, ReplicaEffect::Truncate { .. })));
-    assert_eq!((w.at(2), w.node(2).replica.log().epochs.latest()), ((5, 5), Some(Epoch(0))));
-    assert_eq!(w.round(2).diverging, None);
+    assert_eq!(
+        (w.leo_and_hw(2), w.node(2).replica.log().epochs.latest()),
+        ((5, 5), Some(Epoch(0)))
+    );
+    assert_eq!(w.fetch_round(2).diverging, None);
 }
 
 #[test]
@@ -217,7 +223,7 @@ fn b28_out_of_range_keeps_a_log_that_reaches_the_leaders_start() {
         let (now_ms, from) = (w.now, BrokerId(1));
         let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
         assert!(matches!(effects[..], [ReplicaEffect::SendFetch { .. }]), "{effects:?}");
-        assert_eq!(w.at(2), (2, 2));
+        assert_eq!(w.leo_and_hw(2), (2, 2));
     }
 }
 
@@ -226,23 +232,23 @@ fn b32_a_follower_must_reach_the_epoch_start_to_join() {
     let mut w = World::new(3, 1);
     w.produce(1, 1);
     for _ in 0..2 {
-        w.round(2);
-        w.round(3);
+        w.fetch_round(2);
+        w.fetch_round(3);
     }
     w.produce(1, 1);
-    w.round(2);
+    w.fetch_round(2);
     w.now += 30_001;
-    w.round(2);
+    w.fetch_round(2);
     w.tick(1);
     w.deliver_proposal();
     w.deliver_decision(1);
-    assert_eq!((w.at(1), w.at(2), w.at(3).0), ((2, 2), (2, 1), 1));
+    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2), w.leo_and_hw(3).0), ((2, 2), (2, 1), 1));
 
     w.move_leader(2);
-    w.apply(2);
-    w.apply(3);
+    w.apply_metadata(2);
+    w.apply_metadata(3);
     w.deliver_fetch(3);
-    assert_eq!(w.at(2), (2, 1), "the first replica is silent");
+    assert_eq!(w.leo_and_hw(2), (2, 1), "the first replica is silent");
     assert_eq!(w.leader(2).isr.followers[&BrokerId(3)].leo, Some(Offset(1)), "at the watermark");
     assert_eq!(w.proposals, [], "but below the start of the epoch");
     w.deliver_reply(3);
@@ -253,18 +259,18 @@ fn b32_a_follower_must_reach_the_epoch_start_to_join() {
 #[test]
 fn b33_a_member_counts_as_soon_as_it_is_proposed() {
     let mut w = leader_alone();
-    w.round(2);
-    w.round(2);
+    w.fetch_round(2);
+    w.fetch_round(2);
     assert_eq!(w.leader(1).isr.membership.maximal(), ids(&[1, 2]));
     w.deliver_proposal();
     let lost = w.decisions.pop();
     assert!(matches!(lost, Some((_, AlterPartitionResponse::Accepted { .. }))));
     let m = w.produce(1, -1);
-    assert_eq!((w.at(1), w.error_of(1, m)), ((2, 1), None));
-    w.round(2);
-    assert_eq!(w.error_of(1, m), None);
-    w.round(2);
-    assert_eq!((w.at(1), w.error_of(1, m)), ((2, 2), Some(ErrorCode::None)));
+    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((2, 1), None));
+    w.fetch_round(2);
+    assert_eq!(w.produce_result(1, m), None);
+    w.fetch_round(2);
+    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((2, 2), Some(ErrorCode::None)));
 }
 
 #[test]
@@ -274,18 +280,18 @@ fn b33_a_member_to_be_removed_counts_until_it_is() {
     w.now += 30_001;
     w.tick(1);
     assert_eq!(w.proposals.len(), 1);
-    assert_eq!((w.at(1), w.error_of(1, m)), ((1, 0), None));
+    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 0), None));
     w.tick(1);
     w.complete(1);
-    assert_eq!((w.at(1).1, w.proposals.len()), (0, 1), "one proposal at a time");
+    assert_eq!((w.leo_and_hw(1).1, w.proposals.len()), (0, 1), "one proposal at a time");
 }
 
 #[test]
 fn b35_an_accepted_isr_change_advances_the_hw() {
     let mut w = World::new(2, 1);
     let m = w.produce(1, -1);
-    w.shrink(1);
-    assert_eq!((w.at(1), w.error_of(1, m)), ((1, 1), Some(ErrorCode::None)));
+    w.shrink_isr(1);
+    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 1), Some(ErrorCode::None)));
 }
 
 #[test]
@@ -296,15 +302,15 @@ fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_succ
     w.tick(1);
     w.deliver_proposal();
     // The metadata update overtakes the response.
-    w.apply(1);
+    w.apply_metadata(1);
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    w.round(2);
-    w.round(2);
+    w.fetch_round(2);
+    w.fetch_round(2);
     assert_eq!(w.proposals, [], "the first response is still in flight (S3)");
     let (old, answer) = w.decisions[0].clone();
     w.deliver_decision(1);
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    w.round(2);
+    w.fetch_round(2);
     assert_eq!(w.proposals.len(), 1);
     w.respond_to_proposal(1, old, answer);
     let Membership::Pending { proposal, .. } = &w.leader(1).isr.membership else {
@@ -325,21 +331,21 @@ fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_succ
 #[test]
 fn b39_the_hw_does_not_wait_for_an_ineligible_follower() {
     let mut w = World::new(3, 2);
-    w.round(2);
-    w.round(3);
+    w.fetch_round(2);
+    w.fetch_round(3);
     w.control(ControllerInput::ShutDown { broker: BrokerId(3), epoch: BrokerEpoch(3) });
-    w.apply(1);
+    w.apply_metadata(1);
     let m = w.produce(1, -1);
-    w.round(2);
-    w.round(2);
-    assert_eq!((w.at(1), w.error_of(1, m)), ((1, 1), Some(ErrorCode::None)));
+    w.fetch_round(2);
+    w.fetch_round(2);
+    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 1), Some(ErrorCode::None)));
 }
 
 /// Applies one of nine events that can affect the ISR on the leader or on the controller.
 fn apply_event(w: &mut World, nth: usize) {
     match nth {
         0 => {
-            w.round(2);
+            w.fetch_round(2);
         }
         1 => {
             w.now += 30_001;
@@ -354,7 +360,7 @@ fn apply_event(w: &mut World, nth: usize) {
             w.respond_to_proposal(1, proposal, AlterPartitionResponse::Lost);
         }
         5 => {
-            w.apply(1);
+            w.apply_metadata(1);
         }
         6 => w.fence(2),
         7 => w.unfence(2),
@@ -395,7 +401,7 @@ fn one_partition_epoch_has_one_isr(events: u32) -> usize {
             assert_eq!(written, BTreeSet::from([held]), "version {version:?} of {number}");
         }
         followed += usize::from(w.leader(1).isr.membership.committed() == &ids(&[1, 2]));
-        w.apply(1);
+        w.apply_metadata(1);
         assert_eq!(w.leader(1).isr.membership.committed(), &w.controller.partition().isr);
     }
     followed
@@ -404,7 +410,7 @@ fn one_partition_epoch_has_one_isr(events: u32) -> usize {
 #[test]
 fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
     let mut w = leader_alone();
-    w.round(2);
+    w.fetch_round(2);
     w.deliver_fetch(2);
     assert_eq!(w.proposals[0].isr[1], (BrokerId(2), Some(BrokerEpoch(2))));
     w.fence(2);
@@ -418,7 +424,7 @@ fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
     // Once the leader knows the new broker epoch, it rejects fetches with the old one (rule U1).
     let (_, stale) = (1, w.node(2).reply.as_ref().unwrap().request);
-    w.apply(1);
+    w.apply_metadata(1);
     let before = w.leader(1).clone();
     assert_eq!(w.fetch(1, stale).error, ErrorCode::NotLeaderOrFollower);
     assert_eq!(w.leader(1), &before);
@@ -433,7 +439,7 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
     let mut proposed_old = 0;
     for order in orders {
         let mut w = leader_alone();
-        w.round(2);
+        w.fetch_round(2);
         let (_, stale) = w.node(2).fetch.unwrap();
         assert_eq!((stale.offset, stale.broker_epoch), (Offset(1), Some(BrokerEpoch(2))));
         w.crash(2);
@@ -449,7 +455,7 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
             match event {
                 0 => assert_eq!(w.fetch(1, stale).diverging, None),
                 1 => assert_eq!(w.fetch(1, fresh).diverging, None),
-                _ => drop(w.apply(1)),
+                _ => drop(w.apply_metadata(1)),
             }
             let known = &w.leader(1).isr.followers[&BrokerId(2)];
             let mixed = (Some(stale.offset), Some(new));
@@ -466,7 +472,7 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
             }
             assert_eq!(w.controller.partition().isr, ids(&[1]));
         }
-        w.apply(1);
+        w.apply_metadata(1);
         w.fetch(1, FetchRequest { offset: Offset(1), ..fresh });
         assert_eq!(w.proposals[0].isr[1], (BrokerId(2), Some(new)), "{order:?}");
         w.deliver_proposal();
@@ -481,8 +487,8 @@ fn b49_a_fenced_broker_does_not_join() {
     w.fence(2);
     // The leader does not know yet that broker 2 is fenced, and proposes to add it. The controller
     // rejects the proposal, and the leader reverts to the committed ISR.
-    w.round(2);
-    w.round(2);
+    w.fetch_round(2);
+    w.fetch_round(2);
     w.deliver_proposal();
     assert_eq!(
         w.deliver_decision(1),
@@ -490,13 +496,13 @@ fn b49_a_fenced_broker_does_not_join() {
     );
     assert_eq!(w.leader(1).isr.membership, committed(&[1]));
     // Once the leader knows that broker 2 is fenced, it makes no proposal.
-    w.apply(1);
-    w.round(2);
+    w.apply_metadata(1);
+    w.fetch_round(2);
     assert_eq!(w.proposals, []);
     // Once the follower is unfenced, it joins the ISR.
     w.unfence(2);
-    w.apply(1);
-    w.round(2);
+    w.apply_metadata(1);
+    w.fetch_round(2);
     w.deliver_proposal();
     w.deliver_decision(1);
     assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
@@ -521,7 +527,7 @@ fn b51_a_re_elected_leader_that_skipped_updates_starts_a_new_epoch() {
             let [a, b] = [0, 1].map(|nth| &pair[nth].partition);
             assert_eq!(a.leader == b.leader, a.leader_epoch == b.leader_epoch, "{a:?}, {b:?}");
         }
-        w.apply(1);
+        w.apply_metadata(1);
         assert_eq!(w.leader(1).isr.followers[&BrokerId(2)].leo, None, "of this epoch");
         w.produce(1, 1);
         let epochs = w.node(1).records.iter().map(|record| record.0);
@@ -545,7 +551,7 @@ fn b52_an_offset_above_the_log_is_no_ack() {
         }
     }
     assert_eq!(w.leader(1).isr.followers[&BrokerId(2)].leo, None);
-    assert_eq!((w.at(1), w.error_of(1, m)), ((1, 0), None));
+    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 0), None));
 }
 
 #[test]
@@ -553,21 +559,21 @@ fn b70_a_produce_is_not_acknowledged_in_another_epoch() {
     let mut w = pair_with(1);
     let c1 = w.produce(1, -1);
     w.move_leader(2);
-    w.apply(2);
+    w.apply_metadata(2);
     w.produce(2, 1);
-    w.apply(1);
+    w.apply_metadata(1);
     assert_eq!(w.completed[&c1], (ErrorCode::NotLeaderOrFollower, None), "in that very step");
     for _ in 0..3 {
-        w.round(1);
+        w.fetch_round(1);
     }
-    assert_eq!(w.at(1), (2, 2), "the watermark gets there, with another record");
+    assert_eq!(w.leo_and_hw(1), (2, 2), "the watermark gets there, with another record");
 
     // The same broker leads again two epochs later, without having seen the epoch in between.
     let mut w = pair_with(1);
     let c1 = w.produce(1, -1);
     w.move_leader(2);
     w.move_leader(1);
-    w.apply(1);
+    w.apply_metadata(1);
     assert_eq!(w.completed[&c1].0, ErrorCode::NotLeaderOrFollower);
     assert!(w.leader(1).waiting.is_empty());
 }

@@ -1,5 +1,11 @@
 //! Publicly reported replication bugs as regression tests. The prefix of a name is the case's
 //! number in `check list cases`.
+//!
+//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
+//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
+//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
+//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
+//! timers.
 
 use super::{World, ids};
 use crate::controller::ControllerInput;
@@ -16,304 +22,333 @@ fn committed(of: &[i32]) -> Membership {
 
 /// Creates two brokers that both have `records` records and know that they are committed.
 fn pair_with(records: usize) -> World {
-    let mut w = World::new(2, 1);
+    let mut world = World::new(2, 1);
     for _ in 0..records {
-        w.produce(1, 1);
-        w.fetch_round(2);
+        world.produce(1, 1);
+        world.fetch_round(2);
     }
-    w.fetch_round(2);
+    world.fetch_round(2);
     assert_eq!(
-        (w.leo_and_hw(1), w.leo_and_hw(2)),
-        ((records as u64, records as u64), w.leo_and_hw(1))
+        (world.leo_and_hw(1), world.leo_and_hw(2)),
+        ((records as u64, records as u64), world.leo_and_hw(1))
     );
-    w
+    world
 }
 
 /// Returns two brokers. Broker 2 is out of the ISR, and broker 1 has committed one record alone.
 fn leader_alone() -> World {
-    let mut w = World::new(2, 1);
-    w.produce(1, 1);
-    w.shrink_isr(1);
-    assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    assert_eq!(w.leo_and_hw(1), (1, 1));
-    w
+    let mut world = World::new(2, 1);
+    world.produce(1, 1);
+    world.shrink_isr(1);
+    assert_eq!(world.leader(1).isr.membership, committed(&[1]));
+    assert_eq!(world.leo_and_hw(1), (1, 1));
+    world
 }
 
 #[test]
 fn the_hw_lags_one_fetch_round() {
-    let mut w = World::new(2, 2);
+    let mut world = World::new(2, 2);
     for round in 1..=4 {
-        w.produce(1, 1);
-        let result = w.fetch_round(2);
+        world.produce(1, 1);
+        let result = world.fetch_round(2);
         let shipped = result.read.map_or(0, |r| r.upto.0 - r.from.0);
-        assert_eq!(w.leo_and_hw(1), (round, round - 1));
-        assert_eq!(w.leo_and_hw(2), (round, round - 1));
+        assert_eq!(world.leo_and_hw(1), (round, round - 1));
+        assert_eq!(world.leo_and_hw(2), (round, round - 1));
         assert_eq!((shipped, result.hw), (1, Some(Offset(round - 1))));
     }
-    let mut w = World::new(2, 2);
-    w.produce(1, 1);
-    w.fetch_round(2);
-    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2)), ((1, 0), (1, 0)));
-    let result = w.fetch_round(2);
-    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2), result.read), ((1, 1), (1, 1), None));
+    let mut world = World::new(2, 2);
+    world.produce(1, 1);
+    world.fetch_round(2);
+    assert_eq!((world.leo_and_hw(1), world.leo_and_hw(2)), ((1, 0), (1, 0)));
+    let result = world.fetch_round(2);
+    assert_eq!((world.leo_and_hw(1), world.leo_and_hw(2), result.read), ((1, 1), (1, 1), None));
 }
 
 #[test]
 fn b07_a_response_from_an_older_epoch_truncates_nothing() {
-    let mut w = World::new(3, 1);
-    w.move_leader(2);
-    w.apply_metadata_everywhere();
+    let mut world = World::new(3, 1);
+    world.move_leader(2);
+    world.apply_metadata_everywhere();
     for _ in 0..3 {
-        w.produce(2, 1);
+        world.produce(2, 1);
     }
-    w.fetch_round(1);
+    world.fetch_round(1);
     for _ in 0..2 {
-        w.produce(2, 1);
+        world.produce(2, 1);
     }
-    w.fetch_round(3);
-    assert_eq!((w.leo_and_hw(1).0, w.leo_and_hw(2).0, w.leo_and_hw(3).0), (3, 5, 5));
+    world.fetch_round(3);
+    assert_eq!((world.leo_and_hw(1).0, world.leo_and_hw(2).0, world.leo_and_hw(3).0), (3, 5, 5));
 
-    w.move_leader(1);
-    w.apply_metadata(1);
-    w.apply_metadata(2);
-    let result = w.deliver_fetch(2);
+    world.move_leader(1);
+    world.apply_metadata(1);
+    world.apply_metadata(2);
+    let result = world.deliver_fetch(2);
     assert_eq!(result.diverging, Some((Epoch(1), Offset(3))));
-    let late = w.node(2).reply.clone().unwrap();
+    let late = world.node(2).reply.clone().unwrap();
 
-    w.move_leader(3);
-    w.apply_metadata(3);
-    w.apply_metadata(2);
-    let now_ms = w.now;
+    world.move_leader(3);
+    world.apply_metadata(3);
+    world.apply_metadata(2);
+    let now_ms = world.now;
     for from in [1, 3] {
-        let (from, request, answer) = (BrokerId(from), late.request, late.answer.clone());
-        let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
-        assert_eq!((effects, w.leo_and_hw(2).0), (vec![], 5), "silently dropped");
+        let from = BrokerId(from);
+        let request = late.request;
+        let answer = late.answer.clone();
+        let effects = world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
+        assert_eq!((effects, world.leo_and_hw(2).0), (vec![], 5), "silently dropped");
     }
-    w.deliver_fetch(2);
-    assert!(w.node(2).reply.as_ref().unwrap().answer.diverging.is_none());
+    world.deliver_fetch(2);
+    assert!(world.node(2).reply.as_ref().unwrap().answer.diverging.is_none());
 }
 
 /// Broker 2 has five records and is already the leader when a late fetch response tells it to
 /// truncate to offset 3.
 #[test]
 fn b10_a_late_response_does_not_truncate_a_new_leader() {
-    let mut w = World::new(2, 1);
-    w.move_leader(2);
-    w.apply_metadata_everywhere();
+    let mut world = World::new(2, 1);
+    world.move_leader(2);
+    world.apply_metadata_everywhere();
     for n in 0..5 {
-        w.produce(2, 1);
+        world.produce(2, 1);
         if n == 2 {
-            w.fetch_round(1);
+            world.fetch_round(1);
         }
     }
-    w.move_leader(1);
-    w.apply_metadata_everywhere();
-    assert_eq!(w.deliver_fetch(2).diverging, Some((Epoch(1), Offset(3))));
-    let late = w.node(2).reply.clone().unwrap();
+    world.move_leader(1);
+    world.apply_metadata_everywhere();
+    assert_eq!(world.deliver_fetch(2).diverging, Some((Epoch(1), Offset(3))));
+    let late = world.node(2).reply.clone().unwrap();
 
-    w.move_leader(2);
-    w.apply_metadata_everywhere();
+    world.move_leader(2);
+    world.apply_metadata_everywhere();
     for _ in 0..4 {
-        w.fetch_round(1);
+        world.fetch_round(1);
     }
-    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2)), ((5, 5), (5, 5)), "all five are committed");
-    let (now_ms, before) = (w.now, w.node(2).replica.clone());
+    assert_eq!(
+        (world.leo_and_hw(1), world.leo_and_hw(2)),
+        ((5, 5), (5, 5)),
+        "all five are committed"
+    );
+    let now_ms = world.now;
+    let before = world.node(2).replica.clone();
     let epochs = [late.request.current_epoch, Some(Epoch(3))];
     for (from, current_epoch) in [1, 2].map(BrokerId).into_iter().zip(epochs) {
         let request = FetchRequest { current_epoch, ..late.request };
         let answer = late.answer.clone();
-        let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
+        let effects = world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
         assert_eq!(effects, [], "from {from}, made in {current_epoch:?}");
-        assert_eq!(w.node(2).replica, before);
+        assert_eq!(world.node(2).replica, before);
     }
 }
 
 #[test]
 fn b14_a_diverging_fetch_is_not_an_ack() {
-    let mut w = World::new(2, 1);
+    let mut world = World::new(2, 1);
     for _ in 0..3 {
-        w.produce(1, 1);
+        world.produce(1, 1);
     }
-    w.move_leader(2);
-    w.apply_metadata(2);
+    world.move_leader(2);
+    world.apply_metadata(2);
     for _ in 0..5 {
-        w.produce(2, 1);
+        world.produce(2, 1);
     }
-    w.apply_metadata(1);
-    let result = w.deliver_fetch(1);
+    world.apply_metadata(1);
+    let result = world.deliver_fetch(1);
     assert_eq!((result.error, result.diverging), (ErrorCode::None, Some((Epoch(0), Offset(0)))));
     assert_eq!(result.read, None, "no records with it");
-    assert_eq!(w.leader(2).isr.followers[&BrokerId(1)].leo, None);
-    assert_eq!(w.leo_and_hw(2), (5, 0));
-    w.deliver_reply(1);
-    assert_eq!(w.leo_and_hw(1), (0, 0));
-    w.fetch_round(1);
-    w.fetch_round(1);
-    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2)), ((5, 5), (5, 5)));
-    assert_eq!(w.node(1).records, w.node(2).records);
+    assert_eq!(world.leader(2).isr.followers[&BrokerId(1)].leo, None);
+    assert_eq!(world.leo_and_hw(2), (5, 0));
+    world.deliver_reply(1);
+    assert_eq!(world.leo_and_hw(1), (0, 0));
+    world.fetch_round(1);
+    world.fetch_round(1);
+    assert_eq!((world.leo_and_hw(1), world.leo_and_hw(2)), ((5, 5), (5, 5)));
+    assert_eq!(world.node(1).records, world.node(2).records);
 }
 
 #[test]
 fn b15_a_failed_fetch_is_no_progress() {
-    let mut w = World::new(2, 1);
-    w.produce(1, 1);
-    w.fetch_round(2);
-    w.fetch_round(2);
-    let known = w.leader(1).clone();
+    let mut world = World::new(2, 1);
+    world.produce(1, 1);
+    world.fetch_round(2);
+    world.fetch_round(2);
+    let known = world.leader(1).clone();
     assert_eq!(known.isr.followers[&BrokerId(2)].leo, Some(Offset(1)));
-    let fetch = w.node(2).fetch.unwrap().1;
-    let (mut newer, mut above) = (fetch, fetch);
+    let fetch = world.node(2).fetch.unwrap().1;
+    let mut newer = fetch;
+    let mut above = fetch;
     newer.current_epoch = Some(Epoch(1));
     (above.offset, above.last_fetched_epoch) = (Offset(2), None);
     for (fetch, error) in
         [(newer, ErrorCode::UnknownLeaderEpoch), (above, ErrorCode::OffsetOutOfRange)]
     {
-        assert_eq!(w.fetch(1, fetch).error, error);
-        assert_eq!(w.leader(1), &known);
+        assert_eq!(world.fetch(1, fetch).error, error);
+        assert_eq!(world.leader(1), &known);
     }
 }
 
 #[test]
 fn b18_an_epoch_without_records_ends_the_one_before() {
-    let mut w = pair_with(1);
-    w.move_leader(2);
-    w.apply_metadata(2);
-    w.produce(2, 1);
-    w.fence(2);
-    w.apply_metadata(1);
-    assert_eq!(w.node(1).replica.log().epochs.latest(), Some(Epoch(2)), "no record of it yet");
+    let mut world = pair_with(1);
+    world.move_leader(2);
+    world.apply_metadata(2);
+    world.produce(2, 1);
+    world.fence(2);
+    world.apply_metadata(1);
+    assert_eq!(world.node(1).replica.log().epochs.latest(), Some(Epoch(2)), "no record of it yet");
 
-    w.crash(2);
-    w.apply_metadata(2);
-    assert_eq!(w.node(2).fetch.unwrap().1.last_fetched_epoch, Some(Epoch(1)));
-    let result = w.fetch_round(2);
+    world.crash(2);
+    world.apply_metadata(2);
+    assert_eq!(world.node(2).fetch.unwrap().1.last_fetched_epoch, Some(Epoch(1)));
+    let result = world.fetch_round(2);
     assert_eq!(result.diverging, Some((Epoch(0), Offset(1))));
-    assert_eq!(w.leo_and_hw(2).0, 1, "the record that was not committed is gone, the other is not");
-    assert_eq!(w.fetch_round(2).error, ErrorCode::None);
-    assert_eq!(w.node(1).records, w.node(2).records);
+    assert_eq!(
+        world.leo_and_hw(2).0,
+        1,
+        "the record that was not committed is gone, the other is not"
+    );
+    assert_eq!(world.fetch_round(2).error, ErrorCode::None);
+    assert_eq!(world.node(1).records, world.node(2).records);
 }
 
 #[test]
 fn b19_an_entry_without_records_is_dropped_and_costs_one_round() {
-    let mut w = pair_with(5);
-    w.move_leader(2);
-    w.apply_metadata(2);
-    w.move_leader(1);
-    w.apply_metadata(1);
-    w.apply_metadata(2);
-    let result = w.deliver_fetch(2);
+    let mut world = pair_with(5);
+    world.move_leader(2);
+    world.apply_metadata(2);
+    world.move_leader(1);
+    world.apply_metadata(1);
+    world.apply_metadata(2);
+    let result = world.deliver_fetch(2);
     assert_eq!(result.diverging, Some((Epoch(0), Offset(5))));
-    let effects = w.deliver_reply(2);
+    let effects = world.deliver_reply(2);
     assert!(!effects.iter().any(|e| matches!(e, ReplicaEffect::Truncate { .. })));
     assert_eq!(
-        (w.leo_and_hw(2), w.node(2).replica.log().epochs.latest()),
+        (world.leo_and_hw(2), world.node(2).replica.log().epochs.latest()),
         ((5, 5), Some(Epoch(0)))
     );
-    assert_eq!(w.fetch_round(2).diverging, None);
+    assert_eq!(world.fetch_round(2).diverging, None);
 }
 
 #[test]
 fn b28_out_of_range_keeps_a_log_that_reaches_the_leaders_start() {
-    let mut w = pair_with(2);
+    let mut world = pair_with(2);
     for log_start in [None, Some(0), Some(1), Some(2)] {
-        let (_, request) = w.node(2).fetch.unwrap();
-        let (error, log_start) = (ErrorCode::OffsetOutOfRange, log_start.map(Offset));
-        let (hw, diverging, batches) = (Some(Offset(105)), None, vec![]);
+        let (_, request) = world.node(2).fetch.unwrap();
+        let error = ErrorCode::OffsetOutOfRange;
+        let log_start = log_start.map(Offset);
+        let hw = Some(Offset(105));
+        let diverging = None;
+        let batches = vec![];
         let answer = FetchResponse { error, hw, log_start, diverging, batches };
-        let (now_ms, from) = (w.now, BrokerId(1));
-        let effects = w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
+        let now_ms = world.now;
+        let from = BrokerId(1);
+        let effects = world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer });
         assert!(matches!(effects[..], [ReplicaEffect::SendFetch { .. }]), "{effects:?}");
-        assert_eq!(w.leo_and_hw(2), (2, 2));
+        assert_eq!(world.leo_and_hw(2), (2, 2));
     }
 }
 
 #[test]
 fn b32_a_follower_must_reach_the_epoch_start_to_join() {
-    let mut w = World::new(3, 1);
-    w.produce(1, 1);
+    let mut world = World::new(3, 1);
+    world.produce(1, 1);
     for _ in 0..2 {
-        w.fetch_round(2);
-        w.fetch_round(3);
+        world.fetch_round(2);
+        world.fetch_round(3);
     }
-    w.produce(1, 1);
-    w.fetch_round(2);
-    w.now += 30_001;
-    w.fetch_round(2);
-    w.tick(1);
-    w.deliver_proposal();
-    w.deliver_decision(1);
-    assert_eq!((w.leo_and_hw(1), w.leo_and_hw(2), w.leo_and_hw(3).0), ((2, 2), (2, 1), 1));
+    world.produce(1, 1);
+    world.fetch_round(2);
+    world.now += 30_001;
+    world.fetch_round(2);
+    world.tick(1);
+    world.deliver_proposal();
+    world.deliver_decision(1);
+    assert_eq!(
+        (world.leo_and_hw(1), world.leo_and_hw(2), world.leo_and_hw(3).0),
+        ((2, 2), (2, 1), 1)
+    );
 
-    w.move_leader(2);
-    w.apply_metadata(2);
-    w.apply_metadata(3);
-    w.deliver_fetch(3);
-    assert_eq!(w.leo_and_hw(2), (2, 1), "the first replica is silent");
-    assert_eq!(w.leader(2).isr.followers[&BrokerId(3)].leo, Some(Offset(1)), "at the watermark");
-    assert_eq!(w.proposals, [], "but below the start of the epoch");
-    w.deliver_reply(3);
-    w.deliver_fetch(3);
-    assert_eq!(w.proposals.len(), 1);
+    world.move_leader(2);
+    world.apply_metadata(2);
+    world.apply_metadata(3);
+    world.deliver_fetch(3);
+    assert_eq!(world.leo_and_hw(2), (2, 1), "the first replica is silent");
+    assert_eq!(
+        world.leader(2).isr.followers[&BrokerId(3)].leo,
+        Some(Offset(1)),
+        "at the watermark"
+    );
+    assert_eq!(world.proposals, [], "but below the start of the epoch");
+    world.deliver_reply(3);
+    world.deliver_fetch(3);
+    assert_eq!(world.proposals.len(), 1);
 }
 
 #[test]
 fn b33_a_member_counts_as_soon_as_it_is_proposed() {
-    let mut w = leader_alone();
-    w.fetch_round(2);
-    w.fetch_round(2);
-    assert_eq!(w.leader(1).isr.membership.maximal(), ids(&[1, 2]));
-    w.deliver_proposal();
-    let lost = w.decisions.pop();
+    let mut world = leader_alone();
+    world.fetch_round(2);
+    world.fetch_round(2);
+    assert_eq!(world.leader(1).isr.membership.maximal(), ids(&[1, 2]));
+    world.deliver_proposal();
+    let lost = world.decisions.pop();
     assert!(matches!(lost, Some((_, AlterPartitionResponse::Accepted { .. }))));
-    let m = w.produce(1, -1);
-    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((2, 1), None));
-    w.fetch_round(2);
-    assert_eq!(w.produce_result(1, m), None);
-    w.fetch_round(2);
-    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((2, 2), Some(ErrorCode::None)));
+    let request = world.produce(1, -1);
+    assert_eq!((world.leo_and_hw(1), world.produce_result(1, request)), ((2, 1), None));
+    world.fetch_round(2);
+    assert_eq!(world.produce_result(1, request), None);
+    world.fetch_round(2);
+    assert_eq!(
+        (world.leo_and_hw(1), world.produce_result(1, request)),
+        ((2, 2), Some(ErrorCode::None))
+    );
 }
 
 #[test]
 fn b33_a_member_to_be_removed_counts_until_it_is() {
-    let mut w = World::new(2, 1);
-    let m = w.produce(1, -1);
-    w.now += 30_001;
-    w.tick(1);
-    assert_eq!(w.proposals.len(), 1);
-    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 0), None));
-    w.tick(1);
-    w.complete(1);
-    assert_eq!((w.leo_and_hw(1).1, w.proposals.len()), (0, 1), "one proposal at a time");
+    let mut world = World::new(2, 1);
+    let request = world.produce(1, -1);
+    world.now += 30_001;
+    world.tick(1);
+    assert_eq!(world.proposals.len(), 1);
+    assert_eq!((world.leo_and_hw(1), world.produce_result(1, request)), ((1, 0), None));
+    world.tick(1);
+    world.complete(1);
+    assert_eq!((world.leo_and_hw(1).1, world.proposals.len()), (0, 1), "one proposal at a time");
 }
 
 #[test]
 fn b35_an_accepted_isr_change_advances_the_hw() {
-    let mut w = World::new(2, 1);
-    let m = w.produce(1, -1);
-    w.shrink_isr(1);
-    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 1), Some(ErrorCode::None)));
+    let mut world = World::new(2, 1);
+    let request = world.produce(1, -1);
+    world.shrink_isr(1);
+    assert_eq!(
+        (world.leo_and_hw(1), world.produce_result(1, request)),
+        ((1, 1), Some(ErrorCode::None))
+    );
 }
 
 #[test]
 fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_success() {
-    let mut w = World::new(2, 1);
-    w.produce(1, 1);
-    w.now += 30_001;
-    w.tick(1);
-    w.deliver_proposal();
+    let mut world = World::new(2, 1);
+    world.produce(1, 1);
+    world.now += 30_001;
+    world.tick(1);
+    world.deliver_proposal();
     // The metadata update overtakes the response.
-    w.apply_metadata(1);
-    assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    w.fetch_round(2);
-    w.fetch_round(2);
-    assert_eq!(w.proposals, [], "the first response is still in flight (S3)");
-    let (old, answer) = w.decisions[0].clone();
-    w.deliver_decision(1);
-    assert_eq!(w.leader(1).isr.membership, committed(&[1]));
-    w.fetch_round(2);
-    assert_eq!(w.proposals.len(), 1);
-    w.respond_to_proposal(1, old, answer);
-    let Membership::Pending { proposal, .. } = &w.leader(1).isr.membership else {
+    world.apply_metadata(1);
+    assert_eq!(world.leader(1).isr.membership, committed(&[1]));
+    world.fetch_round(2);
+    world.fetch_round(2);
+    assert_eq!(world.proposals, [], "the first response is still in flight (S3)");
+    let (old, answer) = world.decisions[0].clone();
+    world.deliver_decision(1);
+    assert_eq!(world.leader(1).isr.membership, committed(&[1]));
+    world.fetch_round(2);
+    assert_eq!(world.proposals.len(), 1);
+    world.respond_to_proposal(1, old, answer);
+    let Membership::Pending { proposal, .. } = &world.leader(1).isr.membership else {
         panic!("an old response was matched with the new proposal");
     };
     // The controller responds with an unchanged partition epoch: nothing had to be written.
@@ -324,49 +359,52 @@ fn b36_a_response_matches_only_its_proposal_and_an_equal_partition_epoch_is_succ
         partition_epoch: proposal.partition_epoch,
         isr: ids(&[1, 2]),
     };
-    w.respond_to_proposal(1, proposal, answer);
-    assert_eq!(w.leader(1).isr.membership, committed(&[1, 2]));
+    world.respond_to_proposal(1, proposal, answer);
+    assert_eq!(world.leader(1).isr.membership, committed(&[1, 2]));
 }
 
 #[test]
 fn b39_the_hw_does_not_wait_for_an_ineligible_follower() {
-    let mut w = World::new(3, 2);
-    w.fetch_round(2);
-    w.fetch_round(3);
-    w.control(ControllerInput::ShutDown { broker: BrokerId(3), epoch: BrokerEpoch(3) });
-    w.apply_metadata(1);
-    let m = w.produce(1, -1);
-    w.fetch_round(2);
-    w.fetch_round(2);
-    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 1), Some(ErrorCode::None)));
+    let mut world = World::new(3, 2);
+    world.fetch_round(2);
+    world.fetch_round(3);
+    world.control(ControllerInput::ShutDown { broker: BrokerId(3), epoch: BrokerEpoch(3) });
+    world.apply_metadata(1);
+    let request = world.produce(1, -1);
+    world.fetch_round(2);
+    world.fetch_round(2);
+    assert_eq!(
+        (world.leo_and_hw(1), world.produce_result(1, request)),
+        ((1, 1), Some(ErrorCode::None))
+    );
 }
 
 /// Applies one of nine events that can affect the ISR on the leader or on the controller.
-fn apply_event(w: &mut World, nth: usize) {
+fn apply_event(world: &mut World, nth: usize) {
     match nth {
         0 => {
-            w.fetch_round(2);
+            world.fetch_round(2);
         }
         1 => {
-            w.now += 30_001;
-            w.tick(1);
+            world.now += 30_001;
+            world.tick(1);
         }
-        2 if !w.proposals.is_empty() => w.deliver_proposal(),
-        3 if !w.decisions.is_empty() => {
-            w.deliver_decision(1);
+        2 if !world.proposals.is_empty() => world.deliver_proposal(),
+        3 if !world.decisions.is_empty() => {
+            world.deliver_decision(1);
         }
-        4 if !w.decisions.is_empty() => {
-            let (proposal, _) = w.decisions.remove(0);
-            w.respond_to_proposal(1, proposal, AlterPartitionResponse::Lost);
+        4 if !world.decisions.is_empty() => {
+            let (proposal, _) = world.decisions.remove(0);
+            world.respond_to_proposal(1, proposal, AlterPartitionResponse::Lost);
         }
         5 => {
-            w.apply_metadata(1);
+            world.apply_metadata(1);
         }
-        6 => w.fence(2),
-        7 => w.unfence(2),
+        6 => world.fence(2),
+        7 => world.unfence(2),
         8 => {
-            let min_isr = 3 - w.controller.partition().min_isr;
-            w.control(ControllerInput::ChangeMinIsr { min_isr });
+            let min_isr = 3 - world.controller.partition().min_isr;
+            world.control(ControllerInput::ChangeMinIsr { min_isr });
         }
         _ => {}
     }
@@ -390,44 +428,45 @@ fn b43_one_partition_epoch_has_one_isr() {
 fn one_partition_epoch_has_one_isr(events: u32) -> usize {
     let mut followed = 0;
     for number in 0..9_usize.pow(events) {
-        let mut w = leader_alone();
+        let mut world = leader_alone();
         for nth in 0..events {
-            apply_event(&mut w, number / 9_usize.pow(nth) % 9);
-            let known = w.node(1).replica.registration().unwrap();
+            apply_event(&mut world, number / 9_usize.pow(nth) % 9);
+            let known = world.node(1).replica.registration().unwrap();
             let version = known.partition_epoch;
-            let written = w.images.iter().filter(|i| i.partition.partition_epoch == version);
+            let written = world.images.iter().filter(|i| i.partition.partition_epoch == version);
             let written: BTreeSet<_> = written.map(|image| &image.partition.isr).collect();
-            let held = w.leader(1).isr.membership.committed();
+            let held = world.leader(1).isr.membership.committed();
             assert_eq!(written, BTreeSet::from([held]), "version {version:?} of {number}");
         }
-        followed += usize::from(w.leader(1).isr.membership.committed() == &ids(&[1, 2]));
-        w.apply_metadata(1);
-        assert_eq!(w.leader(1).isr.membership.committed(), &w.controller.partition().isr);
+        followed += usize::from(world.leader(1).isr.membership.committed() == &ids(&[1, 2]));
+        world.apply_metadata(1);
+        assert_eq!(world.leader(1).isr.membership.committed(), &world.controller.partition().isr);
     }
     followed
 }
 
 #[test]
 fn b47_a_proposal_for_an_old_incarnation_does_not_admit_the_new_one() {
-    let mut w = leader_alone();
-    w.fetch_round(2);
-    w.deliver_fetch(2);
-    assert_eq!(w.proposals[0].isr[1], (BrokerId(2), Some(BrokerEpoch(2))));
-    w.fence(2);
-    let (broker, clean_shutdown) = (BrokerId(2), None);
-    w.control(ControllerInput::Register { broker, clean_shutdown });
-    w.unfence(2);
-    w.deliver_proposal();
-    let answer = w.deliver_decision(1);
+    let mut world = leader_alone();
+    world.fetch_round(2);
+    world.deliver_fetch(2);
+    assert_eq!(world.proposals[0].isr[1], (BrokerId(2), Some(BrokerEpoch(2))));
+    world.fence(2);
+    let broker = BrokerId(2);
+    let clean_shutdown = None;
+    world.control(ControllerInput::Register { broker, clean_shutdown });
+    world.unfence(2);
+    world.deliver_proposal();
+    let answer = world.deliver_decision(1);
     assert_eq!(answer, AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica));
-    assert_eq!(w.controller.partition().isr, ids(&[1]));
-    assert_eq!(w.leader(1).isr.membership, committed(&[1]));
+    assert_eq!(world.controller.partition().isr, ids(&[1]));
+    assert_eq!(world.leader(1).isr.membership, committed(&[1]));
     // Once the leader knows the new broker epoch, it rejects fetches with the old one (rule U1).
-    let (_, stale) = (1, w.node(2).reply.as_ref().unwrap().request);
-    w.apply_metadata(1);
-    let before = w.leader(1).clone();
-    assert_eq!(w.fetch(1, stale).error, ErrorCode::NotLeaderOrFollower);
-    assert_eq!(w.leader(1), &before);
+    let stale = world.node(2).reply.as_ref().unwrap().request;
+    world.apply_metadata(1);
+    let before = world.leader(1).clone();
+    assert_eq!(world.fetch(1, stale).error, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(world.leader(1), &before);
 }
 
 /// Tries every order of three events: broker 2's old incarnation fetches at the high watermark, its
@@ -438,12 +477,12 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     let mut proposed_old = 0;
     for order in orders {
-        let mut w = leader_alone();
-        w.fetch_round(2);
-        let (_, stale) = w.node(2).fetch.unwrap();
+        let mut world = leader_alone();
+        world.fetch_round(2);
+        let (_, stale) = world.node(2).fetch.unwrap();
         assert_eq!((stale.offset, stale.broker_epoch), (Offset(1), Some(BrokerEpoch(2))));
-        w.crash(2);
-        w.unfence(2);
+        world.crash(2);
+        world.unfence(2);
         let new = BrokerEpoch(3);
         let fresh = FetchRequest {
             broker_epoch: Some(new),
@@ -453,127 +492,131 @@ fn b48_a_new_incarnation_does_not_inherit_progress() {
         };
         for event in order {
             match event {
-                0 => assert_eq!(w.fetch(1, stale).diverging, None),
-                1 => assert_eq!(w.fetch(1, fresh).diverging, None),
-                _ => drop(w.apply_metadata(1)),
+                0 => assert_eq!(world.fetch(1, stale).diverging, None),
+                1 => assert_eq!(world.fetch(1, fresh).diverging, None),
+                _ => drop(world.apply_metadata(1)),
             }
-            let known = &w.leader(1).isr.followers[&BrokerId(2)];
+            let known = &world.leader(1).isr.followers[&BrokerId(2)];
             let mixed = (Some(stale.offset), Some(new));
             assert_ne!((known.leo, known.broker_epoch), mixed, "mixed incarnations: {order:?}");
-            w.tick(1);
-            let incarnations: Vec<_> = w.proposals.iter().flat_map(|p| &p.isr).collect();
+            world.tick(1);
+            let incarnations: Vec<_> = world.proposals.iter().flat_map(|p| &p.isr).collect();
             let incarnation = |epoch| (BrokerId(2), Some(epoch));
             assert!(!incarnations.contains(&&incarnation(new)), "{order:?}");
             if incarnations.contains(&&incarnation(BrokerEpoch(2))) {
                 proposed_old += 1;
-                w.deliver_proposal();
+                world.deliver_proposal();
                 let rejected = AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica);
-                assert_eq!(w.deliver_decision(1), rejected, "{order:?}");
+                assert_eq!(world.deliver_decision(1), rejected, "{order:?}");
             }
-            assert_eq!(w.controller.partition().isr, ids(&[1]));
+            assert_eq!(world.controller.partition().isr, ids(&[1]));
         }
-        w.apply_metadata(1);
-        w.fetch(1, FetchRequest { offset: Offset(1), ..fresh });
-        assert_eq!(w.proposals[0].isr[1], (BrokerId(2), Some(new)), "{order:?}");
-        w.deliver_proposal();
-        assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
+        world.apply_metadata(1);
+        world.fetch(1, FetchRequest { offset: Offset(1), ..fresh });
+        assert_eq!(world.proposals[0].isr[1], (BrokerId(2), Some(new)), "{order:?}");
+        world.deliver_proposal();
+        assert_eq!(world.controller.partition().isr, ids(&[1, 2]));
     }
     assert!(proposed_old > 0, "the old incarnation was never proposed");
 }
 
 #[test]
 fn b49_a_fenced_broker_does_not_join() {
-    let mut w = leader_alone();
-    w.fence(2);
+    let mut world = leader_alone();
+    world.fence(2);
     // The leader does not know yet that broker 2 is fenced, and proposes to add it. The controller
     // rejects the proposal, and the leader reverts to the committed ISR.
-    w.fetch_round(2);
-    w.fetch_round(2);
-    w.deliver_proposal();
+    world.fetch_round(2);
+    world.fetch_round(2);
+    world.deliver_proposal();
     assert_eq!(
-        w.deliver_decision(1),
+        world.deliver_decision(1),
         AlterPartitionResponse::Refused(ErrorCode::IneligibleReplica)
     );
-    assert_eq!(w.leader(1).isr.membership, committed(&[1]));
+    assert_eq!(world.leader(1).isr.membership, committed(&[1]));
     // Once the leader knows that broker 2 is fenced, it makes no proposal.
-    w.apply_metadata(1);
-    w.fetch_round(2);
-    assert_eq!(w.proposals, []);
+    world.apply_metadata(1);
+    world.fetch_round(2);
+    assert_eq!(world.proposals, []);
     // Once the follower is unfenced, it joins the ISR.
-    w.unfence(2);
-    w.apply_metadata(1);
-    w.fetch_round(2);
-    w.deliver_proposal();
-    w.deliver_decision(1);
-    assert_eq!(w.controller.partition().isr, ids(&[1, 2]));
-    assert_eq!(w.leader(1).isr.membership, committed(&[1, 2]));
+    world.unfence(2);
+    world.apply_metadata(1);
+    world.fetch_round(2);
+    world.deliver_proposal();
+    world.deliver_decision(1);
+    assert_eq!(world.controller.partition().isr, ids(&[1, 2]));
+    assert_eq!(world.leader(1).isr.membership, committed(&[1, 2]));
 }
 
 /// Two ways for broker 1 to lose and regain the leadership between two metadata updates.
 #[test]
 fn b51_a_re_elected_leader_that_skipped_updates_starts_a_new_epoch() {
-    let moved: fn(&mut World) = |w| [2, 1].into_iter().for_each(|to| w.move_leader(to));
-    let fenced: fn(&mut World) = |w| {
-        w.fence(2);
-        w.fence(1);
-        w.unfence(1);
+    let moved: fn(&mut World) = |world| [2, 1].into_iter().for_each(|to| world.move_leader(to));
+    let fenced: fn(&mut World) = |world| {
+        world.fence(2);
+        world.fence(1);
+        world.unfence(1);
     };
     for away in [moved, fenced] {
-        let mut w = pair_with(1);
-        away(&mut w);
-        let now = w.controller.partition().clone();
+        let mut world = pair_with(1);
+        away(&mut world);
+        let now = world.controller.partition().clone();
         assert_eq!((now.leader, now.leader_epoch), (Some(BrokerId(1)), Epoch(2)));
-        for pair in w.images.windows(2) {
+        for pair in world.images.windows(2) {
             let [a, b] = [0, 1].map(|nth| &pair[nth].partition);
             assert_eq!(a.leader == b.leader, a.leader_epoch == b.leader_epoch, "{a:?}, {b:?}");
         }
-        w.apply_metadata(1);
-        assert_eq!(w.leader(1).isr.followers[&BrokerId(2)].leo, None, "of this epoch");
-        w.produce(1, 1);
-        let epochs = w.node(1).records.iter().map(|record| record.0);
-        assert!(epochs.eq([Epoch(0), Epoch(2)]), "{:?}", w.node(1).records);
+        world.apply_metadata(1);
+        assert_eq!(world.leader(1).isr.followers[&BrokerId(2)].leo, None, "of this epoch");
+        world.produce(1, 1);
+        let epochs = world.node(1).records.iter().map(|record| record.0);
+        assert!(epochs.eq([Epoch(0), Epoch(2)]), "{:?}", world.node(1).records);
     }
 }
 
 #[test]
 fn b52_an_offset_above_the_log_is_no_ack() {
-    let mut w = World::new(2, 1);
-    let m = w.produce(1, -1);
-    let mut fetch = w.node(2).fetch.unwrap().1;
+    let mut world = World::new(2, 1);
+    let request = world.produce(1, -1);
+    let mut fetch = world.node(2).fetch.unwrap().1;
     for offset in [2, 3, u64::MAX] {
         fetch.offset = Offset(offset);
         for last in [None, Some(Epoch(0))] {
             fetch.last_fetched_epoch = last;
-            let result = w.fetch(1, fetch);
+            let result = world.fetch(1, fetch);
             let diverging = last.map(|epoch| (epoch, Offset(1)));
             let error = last.map_or(ErrorCode::OffsetOutOfRange, |_| ErrorCode::None);
             assert_eq!((result.error, result.diverging), (error, diverging));
         }
     }
-    assert_eq!(w.leader(1).isr.followers[&BrokerId(2)].leo, None);
-    assert_eq!((w.leo_and_hw(1), w.produce_result(1, m)), ((1, 0), None));
+    assert_eq!(world.leader(1).isr.followers[&BrokerId(2)].leo, None);
+    assert_eq!((world.leo_and_hw(1), world.produce_result(1, request)), ((1, 0), None));
 }
 
 #[test]
 fn b70_a_produce_is_not_acknowledged_in_another_epoch() {
-    let mut w = pair_with(1);
-    let c1 = w.produce(1, -1);
-    w.move_leader(2);
-    w.apply_metadata(2);
-    w.produce(2, 1);
-    w.apply_metadata(1);
-    assert_eq!(w.completed[&c1], (ErrorCode::NotLeaderOrFollower, None), "in that very step");
+    let mut world = pair_with(1);
+    let request = world.produce(1, -1);
+    world.move_leader(2);
+    world.apply_metadata(2);
+    world.produce(2, 1);
+    world.apply_metadata(1);
+    assert_eq!(
+        world.completed[&request],
+        (ErrorCode::NotLeaderOrFollower, None),
+        "in that very step"
+    );
     for _ in 0..3 {
-        w.fetch_round(1);
+        world.fetch_round(1);
     }
-    assert_eq!(w.leo_and_hw(1), (2, 2), "the watermark gets there, with another record");
+    assert_eq!(world.leo_and_hw(1), (2, 2), "the watermark gets there, with another record");
 
     // The same broker leads again two epochs later, without having seen the epoch in between.
-    let mut w = pair_with(1);
-    let c1 = w.produce(1, -1);
-    w.move_leader(2);
-    w.move_leader(1);
-    w.apply_metadata(1);
-    assert_eq!(w.completed[&c1].0, ErrorCode::NotLeaderOrFollower);
-    assert!(w.leader(1).waiting.is_empty());
+    let mut world = pair_with(1);
+    let request = world.produce(1, -1);
+    world.move_leader(2);
+    world.move_leader(1);
+    world.apply_metadata(1);
+    assert_eq!(world.completed[&request].0, ErrorCode::NotLeaderOrFollower);
+    assert!(world.leader(1).waiting.is_empty());
 }

@@ -1,4 +1,10 @@
 //! The follower's rules, one by one, and truncation over all small pairs of logs.
+//!
+//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
+//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
+//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
+//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
+//! timers.
 
 use super::World;
 use crate::controller::ControllerInput;
@@ -15,18 +21,21 @@ fn batch(base: u64, next: u64, epoch: i32) -> BatchShape {
     BatchShape { base: Offset(base), next: Offset(next), epoch: Epoch(epoch) }
 }
 
-fn good(hw: u64, batches: &[BatchShape]) -> FetchResponse {
-    let (hw, log_start) = (Some(Offset(hw)), Some(Offset(0)));
+/// A successful fetch response with this high watermark and these batches.
+fn success(hw: u64, batches: &[BatchShape]) -> FetchResponse {
+    let hw = Some(Offset(hw));
+    let log_start = Some(Offset(0));
     let batches = batches.to_vec();
     FetchResponse { error: ErrorCode::None, hw, log_start, diverging: None, batches }
 }
 
 /// Clones broker 2, and gives the clone `answer` as broker 1's response to its latest fetch.
 /// Returns the effects other than the next fetch, and the clone's LEO and high watermark.
-fn respond(w: &World, answer: FetchResponse) -> (Vec<ReplicaEffect>, (u64, u64)) {
-    let mut replica = w.node(2).replica.clone();
-    let (_, request) = w.node(2).fetch.unwrap();
-    let (now_ms, from) = (w.now, BrokerId(1));
+fn respond(world: &World, answer: FetchResponse) -> (Vec<ReplicaEffect>, (u64, u64)) {
+    let mut replica = world.node(2).replica.clone();
+    let (_, request) = world.node(2).fetch.unwrap();
+    let now_ms = world.now;
+    let from = BrokerId(1);
     let mut effects = vec![];
     replica.handle(ReplicaInput::FetchAnswer { now_ms, from, request, answer }, &mut effects);
     match effects.pop() {
@@ -38,87 +47,89 @@ fn respond(w: &World, answer: FetchResponse) -> (Vec<ReplicaEffect>, (u64, u64))
 
 /// Broker 2 follows broker 1 in epoch 0 with two records, the first one known to be committed.
 fn following() -> World {
-    let mut w = World::new(2, 1);
+    let mut world = World::new(2, 1);
     for _ in 0..2 {
-        w.produce(1, 1);
-        w.fetch_round(2);
+        world.produce(1, 1);
+        world.fetch_round(2);
     }
-    assert_eq!(w.leo_and_hw(2), (2, 1));
-    w
+    assert_eq!(world.leo_and_hw(2), (2, 1));
+    world
 }
 
-fn image_with(w: &World, change: impl Fn(&mut MetadataImage)) -> ReplicaInput {
-    let mut image = w.controller.image();
+fn image_with(world: &World, change: impl Fn(&mut MetadataImage)) -> ReplicaInput {
+    let mut image = world.controller.image();
     change(&mut image);
-    ReplicaInput::Metadata { now_ms: w.now, image, notice: Notice::NONE }
+    ReplicaInput::Metadata { now_ms: world.now, image, notice: Notice::NONE }
 }
 
 #[test]
 fn a_follower_fetches_from_a_new_leader_at_once_without_truncating() {
-    let mut w = following();
-    w.move_leader(2);
-    w.move_leader(1);
-    let effects = w.apply_metadata(2);
+    let mut world = following();
+    world.move_leader(2);
+    world.move_leader(1);
+    let effects = world.apply_metadata(2);
     let [ReplicaEffect::SendFetch { to, fetch }] = effects[..] else { panic!("{effects:?}") };
     assert_eq!((to, fetch.current_epoch), (BrokerId(1), Some(Epoch(2))), "M2: the epoch grew");
     assert_eq!((fetch.offset, fetch.last_fetched_epoch), (Offset(2), Some(Epoch(0))));
     assert_eq!(fetch.broker_epoch, Some(BrokerEpoch(2)));
-    assert_eq!(w.leo_and_hw(2), (2, 1), "M4");
-    w.control(ControllerInput::ChangeMinIsr { min_isr: 2 });
-    assert_eq!(w.apply_metadata(2), [], "the same epoch: the fetch stays in flight");
-    let known = w.node(2).replica.registration().unwrap();
+    assert_eq!(world.leo_and_hw(2), (2, 1), "M4");
+    world.control(ControllerInput::ChangeMinIsr { min_isr: 2 });
+    assert_eq!(world.apply_metadata(2), [], "the same epoch: the fetch stays in flight");
+    let known = world.node(2).replica.registration().unwrap();
     assert_eq!((known.min_isr, known.partition_epoch), (2, PartitionEpoch(3)));
 }
 
 #[test]
 fn no_fetch_is_sent_without_a_leader() {
-    let mut w = following();
-    let leaderless = image_with(&w, |image| {
+    let mut world = following();
+    let leaderless = image_with(&world, |image| {
         image.partition.leader = None;
         image.partition.leader_epoch = Epoch(1);
         image.partition.partition_epoch = PartitionEpoch(1);
     });
-    assert_eq!(w.step(2, leaderless), []);
-    assert_eq!(w.node(2).replica.role(), &Role::Follower);
-    let (_, request) = w.node(2).fetch.unwrap();
-    let (now_ms, from) = (w.now, BrokerId(1));
-    let late = ReplicaInput::FetchAnswer { now_ms, from, request, answer: good(2, &[]) };
-    assert_eq!(w.step(2, late), []);
+    assert_eq!(world.step(2, leaderless), []);
+    assert_eq!(world.node(2).replica.role(), &Role::Follower);
+    let (_, request) = world.node(2).fetch.unwrap();
+    let now_ms = world.now;
+    let from = BrokerId(1);
+    let late = ReplicaInput::FetchAnswer { now_ms, from, request, answer: success(2, &[]) };
+    assert_eq!(world.step(2, late), []);
 }
 
 /// Delivers a response to `request` from broker `from` to broker `id`.
-fn deliver(w: &mut World, id: i32, from: i32, request: FetchRequest) -> Vec<ReplicaEffect> {
-    let (now_ms, answer) = (w.now, good(2, &[batch(2, 3, 0)]));
-    w.step(id, ReplicaInput::FetchAnswer { now_ms, from: BrokerId(from), request, answer })
+fn deliver(world: &mut World, id: i32, from: i32, request: FetchRequest) -> Vec<ReplicaEffect> {
+    let now_ms = world.now;
+    let answer = success(2, &[batch(2, 3, 0)]);
+    world.step(id, ReplicaInput::FetchAnswer { now_ms, from: BrokerId(from), request, answer })
 }
 
 #[test]
 fn a_response_counts_only_for_the_current_epoch_leader_and_leo() {
-    let mut w = following();
-    let (_, request) = w.node(2).fetch.unwrap();
-    let before = w.node(2).replica.clone();
+    let mut world = following();
+    let (_, request) = world.node(2).fetch.unwrap();
+    let before = world.node(2).replica.clone();
     for current_epoch in [None, Some(Epoch(1)), Some(Epoch(-1))] {
         let request = FetchRequest { current_epoch, ..request };
-        assert_eq!(deliver(&mut w, 2, 1, request), []);
+        assert_eq!(deliver(&mut world, 2, 1, request), []);
         let from = BrokerId(1);
-        assert_eq!(w.step(2, ReplicaInput::FetchLost { from, request }), []);
+        assert_eq!(world.step(2, ReplicaInput::FetchLost { from, request }), []);
     }
     for offset in [0, 1, 3].map(Offset) {
-        assert_eq!(deliver(&mut w, 2, 1, FetchRequest { offset, ..request }), []);
+        assert_eq!(deliver(&mut world, 2, 1, FetchRequest { offset, ..request }), []);
     }
     for from in [0, 2, 3] {
-        assert_eq!(deliver(&mut w, 2, from, request), []);
+        assert_eq!(deliver(&mut world, 2, from, request), []);
     }
-    assert_eq!(w.node(2).replica, before);
-    assert_eq!(deliver(&mut w, 1, 1, request), [], "a leader does not fetch");
+    assert_eq!(world.node(2).replica, before);
+    assert_eq!(deliver(&mut world, 1, 1, request), [], "a leader does not fetch");
     let from = BrokerId(1);
-    let effects = w.step(2, ReplicaInput::FetchLost { from, request });
+    let effects = world.step(2, ReplicaInput::FetchLost { from, request });
     assert_eq!(effects, [ReplicaEffect::SendFetch { to: from, fetch: request }]);
 }
 
 #[test]
 fn a_failed_fetch_is_retried() {
-    let w = following();
+    let world = following();
     for error in [
         ErrorCode::UnknownLeaderEpoch,
         ErrorCode::FencedLeaderEpoch,
@@ -126,16 +137,16 @@ fn a_failed_fetch_is_retried() {
         ErrorCode::OffsetOutOfRange,
         ErrorCode::KafkaStorageError,
     ] {
-        let mut rejected = good(2, &[batch(2, 3, 0)]);
+        let mut rejected = success(2, &[batch(2, 3, 0)]);
         rejected.error = error;
         rejected.diverging = Some((Epoch(0), Offset(0)));
-        assert_eq!(respond(&w, rejected), (vec![], (2, 1)), "{error:?}");
+        assert_eq!(respond(&world, rejected), (vec![], (2, 1)), "{error:?}");
     }
 }
 
 #[test]
 fn the_hw_follows_the_leaders_up_to_the_leo_and_never_falls() {
-    let w = following();
+    let world = following();
     for (hw, batches, expected) in [
         (0, vec![], (2, 1)),
         (1, vec![], (2, 1)),
@@ -144,66 +155,67 @@ fn the_hw_follows_the_leaders_up_to_the_leo_and_never_falls() {
         (2, vec![batch(2, 3, 0)], (3, 2)),
         (9, vec![batch(2, 3, 0)], (3, 3)),
     ] {
-        assert_eq!(respond(&w, good(hw, &batches)).1, expected);
+        assert_eq!(respond(&world, success(hw, &batches)).1, expected);
     }
-    let mut silent = good(0, &[]);
+    let mut silent = success(0, &[]);
     silent.hw = None;
-    assert_eq!(respond(&w, silent).1, (2, 1));
+    assert_eq!(respond(&world, silent).1, (2, 1));
 }
 
 #[test]
 fn the_hw_of_a_diverging_response_is_ignored() {
-    let w = following();
-    let mut divergent = good(2, &[]);
+    let world = following();
+    let mut divergent = success(2, &[]);
     divergent.diverging = Some((Epoch(0), Offset(1)));
-    let (effects, at) = respond(&w, divergent);
+    let (effects, leo_and_hw) = respond(&world, divergent);
     assert_eq!(effects, [ReplicaEffect::Truncate { to: Offset(1) }]);
-    assert_eq!(at, (1, 1));
-    let mut deeper = good(2, &[]);
+    assert_eq!(leo_and_hw, (1, 1));
+    let mut deeper = success(2, &[]);
     deeper.diverging = Some((Epoch(0), Offset(0)));
-    let (effects, at) = respond(&w, deeper);
-    assert_eq!(at, (0, 0), "only a truncation lowers it");
-    let (entries, when) = (vec![], StoreWhen::Lazily);
+    let (effects, leo_and_hw) = respond(&world, deeper);
+    assert_eq!(leo_and_hw, (0, 0), "only a truncation lowers it");
+    let entries = vec![];
+    let when = StoreWhen::Lazily;
     assert_eq!(effects[1], ReplicaEffect::StoreEpochs { entries, when });
 }
 
 #[test]
 fn batches_from_a_future_epoch_are_dropped() {
-    let w = following();
+    let world = following();
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 5, 1)];
-    let (effects, at) = respond(&w, good(9, &sent));
+    let (effects, leo_and_hw) = respond(&world, success(9, &sent));
     assert_eq!(effects, [ReplicaEffect::AppendReplicated { batches: sent[..1].to_vec() }]);
-    assert_eq!(at, (3, 3));
-    assert_eq!(respond(&w, good(2, &sent[1..])).0, [], "even the first");
+    assert_eq!(leo_and_hw, (3, 3));
+    assert_eq!(respond(&world, success(2, &sent[1..])).0, [], "even the first");
 }
 
 #[test]
 fn new_epochs_are_stored_before_their_records() {
-    let mut w = following();
-    w.move_leader(2);
-    w.move_leader(1);
-    w.apply_metadata(2);
+    let mut world = following();
+    world.move_leader(2);
+    world.move_leader(1);
+    world.apply_metadata(2);
     let sent = [batch(2, 3, 0), batch(3, 4, 1), batch(4, 6, 2)];
-    let (effects, at) = respond(&w, good(0, &sent));
+    let (effects, leo_and_hw) = respond(&world, success(0, &sent));
     let entries = vec![(Epoch(0), Offset(0)), (Epoch(1), Offset(3)), (Epoch(2), Offset(4))];
     let stored = ReplicaEffect::StoreEpochs { entries, when: StoreWhen::BeforeNext };
     assert_eq!(effects, [stored, ReplicaEffect::AppendReplicated { batches: sent.to_vec() }]);
-    assert_eq!(at, (6, 1));
+    assert_eq!(leo_and_hw, (6, 1));
 }
 
 #[test]
 fn the_gaps_of_a_compacted_leader_are_kept() {
     let sent = [batch(3, 4, 0), batch(6, 8, 0)];
-    let (effects, at) = respond(&following(), good(9, &sent));
+    let (effects, leo_and_hw) = respond(&following(), success(9, &sent));
     assert_eq!(
-        (effects, at),
+        (effects, leo_and_hw),
         (vec![ReplicaEffect::AppendReplicated { batches: sent.to_vec() }], (8, 8))
     );
 }
 
 #[test]
 fn invalid_batches_are_not_appended() {
-    let w = following();
+    let world = following();
     for (why, batches) in [
         ("an overlap", vec![batch(1, 3, 0)]),
         ("an overlap of two", vec![batch(2, 4, 0), batch(3, 5, 0)]),
@@ -212,122 +224,129 @@ fn invalid_batches_are_not_appended() {
         ("an offset beyond the wire", vec![batch(2, u64::MAX, 0)]),
         ("no epoch", vec![batch(2, 3, -1)]),
     ] {
-        assert_eq!(respond(&w, good(9, &batches)), (vec![], (2, 1)), "{why}");
+        assert_eq!(respond(&world, success(9, &batches)), (vec![], (2, 1)), "{why}");
     }
-    let mut w = following();
-    w.move_leader(2);
-    w.move_leader(1);
-    w.apply_metadata(2);
+    let mut world = following();
+    world.move_leader(2);
+    world.move_leader(1);
+    world.apply_metadata(2);
     let falling = [batch(2, 3, 1), batch(3, 4, 0)];
-    assert_eq!(respond(&w, good(9, &falling)), (vec![], (2, 1)), "falling epochs");
+    assert_eq!(respond(&world, success(9, &falling)), (vec![], (2, 1)), "falling epochs");
 }
 
 #[test]
 fn a_log_that_ends_before_the_leaders_begins_starts_over_there() {
-    let w = following();
+    let world = following();
     for (start, expected) in [(3, (3, 3)), (2, (2, 1)), (u64::MAX, (2, 1))] {
-        let mut rejected = good(9, &[]);
+        let mut rejected = success(9, &[]);
         rejected.error = ErrorCode::OffsetOutOfRange;
         rejected.log_start = Some(Offset(start));
-        let (effects, at) = respond(&w, rejected);
-        assert_eq!(at, expected, "log start {start}");
+        let (effects, leo_and_hw) = respond(&world, rejected);
+        assert_eq!(leo_and_hw, expected, "log start {start}");
         assert_eq!(effects.is_empty(), expected == (2, 1));
     }
 }
 
 #[test]
 fn the_log_start_follows_the_leaders() {
-    let mut w = following();
-    w.fetch_round(2);
-    w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(1) });
-    w.fetch_round(2);
-    let log = w.node(2).replica.log();
+    let mut world = following();
+    world.fetch_round(2);
+    world.step(1, ReplicaInput::AdvanceLogStart { to: Offset(1) });
+    world.fetch_round(2);
+    let log = world.node(2).replica.log();
     assert_eq!((log.start, log.epochs.entries()), (Offset(1), &[(Epoch(0), Offset(1))][..]));
     // The log start never passes the high watermark, and never moves back.
     for to in [0, 1, 3] {
-        assert_eq!(w.step(1, ReplicaInput::AdvanceLogStart { to: Offset(to) }), []);
+        assert_eq!(world.step(1, ReplicaInput::AdvanceLogStart { to: Offset(to) }), []);
     }
 }
 
 #[test]
 fn truncating_below_the_log_start_empties_the_log() {
-    let mut w = following();
-    w.fetch_round(2);
-    let mut divergent = good(2, &[]);
+    let mut world = following();
+    world.fetch_round(2);
+    let mut divergent = success(2, &[]);
     divergent.diverging = Some((Epoch(0), Offset(0)));
     for (start, start_at) in [(1, 0), (2, 2)] {
-        w.step(2, ReplicaInput::AdvanceLogStart { to: Offset(start) });
-        let (effects, at) = respond(&w, divergent.clone());
+        world.step(2, ReplicaInput::AdvanceLogStart { to: Offset(start) });
+        let (effects, leo_and_hw) = respond(&world, divergent.clone());
         assert_eq!(effects[0], ReplicaEffect::TruncateFully { start_at: Offset(start_at) });
-        assert_eq!(at, (start_at, start_at), "T10: one that is empty already keeps its end");
+        assert_eq!(
+            leo_and_hw,
+            (start_at, start_at),
+            "T10: one that is empty already keeps its end"
+        );
     }
 }
 
 #[test]
 fn a_log_that_the_leader_cannot_compare_is_discarded_unless_it_is_committed() {
-    let mut w = following();
-    w.move_leader(2);
-    w.move_leader(1);
-    w.apply_metadata(2);
-    let restart = |w: &World, start, diverges: bool, batches: &[BatchShape]| {
+    let mut world = following();
+    world.move_leader(2);
+    world.move_leader(1);
+    world.apply_metadata(2);
+    let restart = |world: &World, start, diverges: bool, batches: &[BatchShape]| {
         let diverging = diverges.then_some((Epoch(0), Offset(start)));
         let answer =
-            FetchResponse { log_start: Some(Offset(start)), diverging, ..good(2, batches) };
-        match respond(w, answer).0.first() {
+            FetchResponse { log_start: Some(Offset(start)), diverging, ..success(2, batches) };
+        match respond(world, answer).0.first() {
             Some(ReplicaEffect::TruncateFully { start_at }) => Some(start_at.0),
             _ => None,
         }
     };
-    assert_eq!(restart(&w, 2, false, &[]), Some(2));
-    assert_eq!(restart(&w, 2, false, &[batch(2, 3, 1)]), Some(2));
-    assert_eq!(restart(&w, 2, false, &[batch(1, 3, 1)]), Some(1), "T12");
-    assert_eq!(restart(&w, 2, false, &[batch(2, 3, 0)]), None, "the leader has its epoch");
-    assert_eq!(restart(&w, 1, false, &[]), None, "the leader has its last record");
-    assert_eq!(restart(&w, 1, true, &[]), None, "all that stays is committed");
-    let (now_ms, from, (_, request)) = (w.now, BrokerId(1), w.node(2).fetch.unwrap());
-    w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: good(2, &[]) });
-    assert_eq!(restart(&w, 2, false, &[]), None, "all is committed");
-    assert_eq!(restart(&w, 1, true, &[]), Some(1), "committed records have diverged");
+    assert_eq!(restart(&world, 2, false, &[]), Some(2));
+    assert_eq!(restart(&world, 2, false, &[batch(2, 3, 1)]), Some(2));
+    assert_eq!(restart(&world, 2, false, &[batch(1, 3, 1)]), Some(1), "T12");
+    assert_eq!(restart(&world, 2, false, &[batch(2, 3, 0)]), None, "the leader has its epoch");
+    assert_eq!(restart(&world, 1, false, &[]), None, "the leader has its last record");
+    assert_eq!(restart(&world, 1, true, &[]), None, "all that stays is committed");
+    let now_ms = world.now;
+    let from = BrokerId(1);
+    let (_, request) = world.node(2).fetch.unwrap();
+    world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: success(2, &[]) });
+    assert_eq!(restart(&world, 2, false, &[]), None, "all is committed");
+    assert_eq!(restart(&world, 1, true, &[]), Some(1), "committed records have diverged");
 }
 
 #[test]
 fn an_empty_log_accepts_a_batch_that_straddles_its_start() {
-    let mut w = World::new(2, 1);
-    let (_, request) = w.node(2).fetch.unwrap();
-    let mut rejected = good(9, &[]);
+    let mut world = World::new(2, 1);
+    let (_, request) = world.node(2).fetch.unwrap();
+    let mut rejected = success(9, &[]);
     rejected.error = ErrorCode::OffsetOutOfRange;
     rejected.log_start = Some(Offset(5));
-    let (now_ms, from) = (w.now, BrokerId(1));
-    w.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: rejected });
-    assert_eq!(w.leo_and_hw(2), (5, 5));
-    let mut whole = good(8, &[batch(3, 8, 0)]);
+    let now_ms = world.now;
+    let from = BrokerId(1);
+    world.step(2, ReplicaInput::FetchAnswer { now_ms, from, request, answer: rejected });
+    assert_eq!(world.leo_and_hw(2), (5, 5));
+    let mut whole = success(8, &[batch(3, 8, 0)]);
     whole.log_start = Some(Offset(5));
-    let (effects, at) = respond(&w, whole);
+    let (effects, leo_and_hw) = respond(&world, whole);
     assert_eq!(effects[0], ReplicaEffect::TruncateFully { start_at: Offset(3) });
     assert!(matches!(effects[3], ReplicaEffect::AppendReplicated { .. }), "{effects:?}");
     assert_eq!(effects[4], ReplicaEffect::AdvanceLogStart { to: Offset(5) });
-    assert_eq!(at, (8, 8));
+    assert_eq!(leo_and_hw, (8, 8));
 }
 
 #[test]
 fn a_restarted_broker_resumes_no_epoch() {
-    let mut w = World::new(1, 1);
-    w.produce(1, 1);
-    let old = w.images.len() - 1;
-    w.crash(1);
-    w.unfence(1);
-    assert_eq!(w.apply_image(1, old), [], "older than its registration");
-    assert_eq!(w.node(1).replica.role(), &Role::Idle);
-    w.apply_metadata(1);
-    assert_eq!(w.node(1).replica.registration().unwrap().leader_epoch, Epoch(2));
-    assert!(w.node(1).replica.leader().is_some());
+    let mut world = World::new(1, 1);
+    world.produce(1, 1);
+    let old = world.images.len() - 1;
+    world.crash(1);
+    world.unfence(1);
+    assert_eq!(world.apply_image(1, old), [], "older than its registration");
+    assert_eq!(world.node(1).replica.role(), &Role::Idle);
+    world.apply_metadata(1);
+    assert_eq!(world.node(1).replica.registration().unwrap().leader_epoch, Epoch(2));
+    assert!(world.node(1).replica.leader().is_some());
 
     // After a restart, the broker does not lead again in the same leader epoch, even if the
     // metadata names it as the leader. Its log already has records of that epoch.
-    w.produce(1, 1);
-    w.restart(1);
-    assert_eq!(w.apply_metadata(1), []);
-    assert_eq!(w.node(1).replica.role(), &Role::Idle);
+    world.produce(1, 1);
+    world.restart(1);
+    assert_eq!(world.apply_metadata(1), []);
+    assert_eq!(world.node(1).replica.role(), &Role::Idle);
 }
 
 /// Makes an image invalid in one way.
@@ -335,38 +354,38 @@ type Corruption = fn(&mut MetadataImage);
 
 #[test]
 fn an_invalid_image_is_ignored() {
-    let w = following();
+    let world = following();
     let corruptions: [(&str, Corruption); 9] = [
-        ("a replica twice", |i| {
-            i.partition.replicas.push(BrokerId(1));
+        ("a replica twice", |image| {
+            image.partition.replicas.push(BrokerId(1));
         }),
-        ("no minimum", |i| i.partition.min_isr = 0),
-        ("a member outside", |i| {
-            i.partition.isr.extend([BrokerId(9)]);
+        ("no minimum", |image| image.partition.min_isr = 0),
+        ("a member outside", |image| {
+            image.partition.isr.extend([BrokerId(9)]);
         }),
-        ("the leader not a member", |i| {
-            i.partition.isr.retain(|&id| id == BrokerId(2));
+        ("the leader not a member", |image| {
+            image.partition.isr.retain(|&id| id == BrokerId(2));
         }),
-        ("a negative leader epoch", |i| {
-            i.partition.leader_epoch = Epoch(-1);
+        ("a negative leader epoch", |image| {
+            image.partition.leader_epoch = Epoch(-1);
         }),
-        ("another leader in the same epoch", |i| {
-            i.partition.leader = Some(BrokerId(2));
+        ("another leader in the same epoch", |image| {
+            image.partition.leader = Some(BrokerId(2));
         }),
-        ("the partition epoch gone back", |i| {
-            i.partition.partition_epoch = PartitionEpoch(0);
+        ("the partition epoch gone back", |image| {
+            image.partition.partition_epoch = PartitionEpoch(0);
         }),
-        ("another broker epoch", |i| {
+        ("another broker epoch", |image| {
             let epoch = BrokerEpoch(7);
-            i.brokers.get_mut(&BrokerId(2)).unwrap().epoch = epoch;
+            image.brokers.get_mut(&BrokerId(2)).unwrap().epoch = epoch;
         }),
-        ("this broker is not registered", |i| {
-            i.brokers.retain(|&id, _| id == BrokerId(1));
+        ("this broker is not registered", |image| {
+            image.brokers.retain(|&id, _| id == BrokerId(1));
         }),
     ];
     for (why, change) in corruptions {
-        let mut replica = w.node(2).replica.clone();
-        let input = image_with(&w, |image| {
+        let mut replica = world.node(2).replica.clone();
+        let input = image_with(&world, |image| {
             image.partition.partition_epoch = PartitionEpoch(1);
             image.brokers.get_mut(&BrokerId(1)).unwrap().state = BrokerState::ShuttingDown;
             change(image);
@@ -380,23 +399,23 @@ fn an_invalid_image_is_ignored() {
 
 #[test]
 fn joining_and_leaving_the_assignment_in_one_epoch() {
-    let mut w = World::new(3, 1);
-    let (_, request) = w.node(3).fetch.unwrap();
-    let without = image_with(&w, |image| {
+    let mut world = World::new(3, 1);
+    let (_, request) = world.node(3).fetch.unwrap();
+    let without = image_with(&world, |image| {
         image.partition.replicas.pop();
         image.partition.isr.remove(&BrokerId(3));
         image.partition.partition_epoch = PartitionEpoch(1);
     });
-    assert_eq!(w.step(3, without.clone()), []);
-    assert_eq!(w.node(3).replica.role(), &Role::Idle);
-    w.step(1, without);
-    assert_eq!(w.fetch(1, request).error, ErrorCode::UnknownLeaderEpoch, "F3");
-    let again = image_with(&w, |image| {
+    assert_eq!(world.step(3, without.clone()), []);
+    assert_eq!(world.node(3).replica.role(), &Role::Idle);
+    world.step(1, without);
+    assert_eq!(world.fetch(1, request).error, ErrorCode::UnknownLeaderEpoch, "F3");
+    let again = image_with(&world, |image| {
         image.partition.partition_epoch = PartitionEpoch(2);
     });
-    assert!(matches!(w.step(3, again.clone())[..], [ReplicaEffect::SendFetch { .. }]));
-    w.step(1, again);
-    assert_eq!(w.fetch(1, request).error, ErrorCode::None);
+    assert!(matches!(world.step(3, again.clone())[..], [ReplicaEffect::SendFetch { .. }]));
+    world.step(1, again);
+    assert_eq!(world.fetch(1, request).error, ErrorCode::None);
 }
 
 /// Returns every log that has at most `most` records and only epochs in `0..epochs`.
@@ -442,7 +461,8 @@ fn cache_of(log: &[i32]) -> EpochCache {
 /// Runs fetch rounds until the leader no longer reports divergence (rules F5, T3 to T6). Returns
 /// the follower's LEO and the number of rounds.
 fn reconcile(leader: &[i32], mut follower: EpochCache, leo: usize) -> (usize, usize) {
-    let (leaders, leaders_leo) = (cache_of(leader), Offset(leader.len() as u64));
+    let leaders = cache_of(leader);
+    let leaders_leo = Offset(leader.len() as u64);
     let mut leo = Offset(leo as u64);
     for round in 0..10 {
         let Some(last) = follower.latest() else {
@@ -461,7 +481,8 @@ fn reconcile(leader: &[i32], mut follower: EpochCache, leo: usize) -> (usize, us
 
 #[test]
 fn a_follower_truncates_exactly_where_the_logs_diverge() {
-    let (mut pairs, mut most_rounds) = (0, 0);
+    let mut pairs = 0;
+    let mut most_rounds = 0;
     // The leader's own epoch is above all others (rule L3).
     let leaders = logs(4, 4).into_iter().map(|log| [log, vec![4]].concat());
     for leader in leaders {

@@ -1,4 +1,9 @@
 //! Joining and leaving the ISR over all combinations of inputs, and follower progress.
+//!
+//! Broker 1 leads the replicas 1 to 3. An *observation* is a fetch as the leader sees it: its
+//! offset, the leader's LEO and the time. Rule E1 lets a follower join if it is active, fetches
+//! with its registered broker epoch, and has reached the high watermark and the epoch's start,
+//! while no other change is pending.
 
 use super::{T0, ids};
 use crate::replica::io::{AlterPartitionRequest, BrokerImage, BrokerState};
@@ -74,31 +79,31 @@ fn all_lagging_followers_leave_at_once_and_the_leader_stays() {
 fn a_follower_joins_exactly_under_the_conditions_of_e1() {
     let states = [BrokerState::Active, BrokerState::Fenced, BrokerState::ShuttingDown];
     let mut joined = 0;
-    for stored in [None, Some(1), Some(2), Some(3)] {
+    for fetched_epoch in [None, Some(1), Some(2), Some(3)] {
         for broker in states.map(Some).into_iter().chain([None]) {
             for (leo, hw, start) in (0..27).map(|n| (n % 3, n / 3 % 3, n / 9)) {
-                for (member, busy) in [(false, false), (true, false), (false, true)] {
+                for (member, is_change_pending) in [(false, false), (true, false), (false, true)] {
                     let members: &[i32] = if member { &[1, 2] } else { &[1] };
                     let mut isr = state(members);
-                    let epoch = stored.map(BrokerEpoch);
+                    let epoch = fetched_epoch.map(BrokerEpoch);
                     let observed = Observation { broker_epoch: epoch, ..observation(leo, 2, T0) };
                     isr.observe(BrokerId(2), observed);
-                    if busy {
+                    if is_change_pending {
                         isr.membership = pending(members, &[1, 3]);
                     }
                     let image = |state| BrokerImage { epoch: BrokerEpoch(2), state };
                     let brokers = broker.map(|state| (BrokerId(2), image(state)));
                     let brokers = brokers.into_iter().collect();
                     let floor = JoinFloor { hw: Offset(hw), epoch_start: Offset(start) };
-                    let may = matches!(stored, None | Some(2))
+                    let may_join = matches!(fetched_epoch, None | Some(2))
                         && broker == Some(BrokerState::Active)
                         && leo >= hw
                         && leo >= start
                         && !member
-                        && !busy;
+                        && !is_change_pending;
                     let proposed = isr.expand_isr(BrokerId(2), &brokers, floor);
-                    assert_eq!(proposed, may.then(|| ids(&[1, 2])));
-                    joined += usize::from(may);
+                    assert_eq!(proposed, may_join.then(|| ids(&[1, 2])));
+                    joined += usize::from(may_join);
                 }
             }
         }
@@ -157,7 +162,7 @@ fn a_newer_registration_keeps_progress_and_follows_the_assignment() {
 fn caught_up_oracle(fetches: &[Observation]) -> Option<i64> {
     let known_at = |nth: usize| {
         let fetch = fetches[nth];
-        let leader_before = fetches[..nth].iter().map(|f| f.leader_leo).max();
+        let leader_before = fetches[..nth].iter().map(|fetch| fetch.leader_leo).max();
         if fetch.offset >= fetch.leader_leo {
             Some(fetch.now_ms)
         } else if leader_before.is_some_and(|leo| fetch.offset >= leo) {
@@ -174,7 +179,8 @@ fn the_caught_up_time_matches_the_fetch_history() {
     let mut histories: Vec<Vec<Observation>> = vec![vec![]];
     for _ in 0..5 {
         let longer = |history: &Vec<Observation>| {
-            let (leo, now) = history.last().map_or((0, 0), |f| (f.leader_leo.0, f.now_ms));
+            let (leo, now) =
+                history.last().map_or((0, 0), |fetch| (fetch.leader_leo.0, fetch.now_ms));
             let mut all = Vec::new();
             for leader_leo in leo..=2 {
                 for offset in 0..=leader_leo {
@@ -197,7 +203,7 @@ fn the_caught_up_time_matches_the_fetch_history() {
             assert_eq!(change == LeoChange::Changed, before != Some(fetch.offset));
             assert_eq!(progress.leo, Some(fetch.offset), "also down (U3)");
             assert_eq!(progress.last_caught_up_ms, caught_up_oracle(&history[..=nth]));
-            let most = history[..=nth].iter().map(|f| f.leader_leo).max();
+            let most = history[..=nth].iter().map(|fetch| fetch.leader_leo).max();
             assert_eq!(progress.leader_leo_at_fetch, most);
         }
     }

@@ -30,8 +30,8 @@ fn the_flushed_offset_never_exceeds_the_leo() {
     assert_eq!(log.flushed, Offset(4), "what comes there next is not flushed");
     log.truncate_fully(Offset(7), &mut vec![]);
     assert_eq!((log.start, log.leo, log.hw, log.flushed), {
-        let at = Offset(7);
-        (at, at, at, at)
+        let offset = Offset(7);
+        (offset, offset, offset, offset)
     });
 }
 
@@ -60,6 +60,7 @@ fn offsets_never_exceed_the_wire_maximum() {
 /// latest epoch if that epoch has no records yet.
 #[derive(Clone, Debug)]
 struct Oracle {
+    /// The offset of the first record.
     first: u64,
     records: Vec<i32>,
     begun: Option<i32>,
@@ -67,9 +68,12 @@ struct Oracle {
 
 impl Oracle {
     fn of(entries: &[(Epoch, Offset)], leo: u64) -> Self {
-        let first = entries.first().map_or(leo, |e| e.1.0);
-        let covering = |at: u64| entries.iter().rev().find(|e| e.1.0 <= at).unwrap().0.0;
-        let begun = entries.last().filter(|e| e.1.0 == leo).map(|e| e.0.0);
+        let first = entries.first().map_or(leo, |(_, start)| start.0);
+        let covering = |offset: u64| {
+            let (epoch, _) = entries.iter().rfind(|(_, start)| start.0 <= offset).unwrap();
+            epoch.0
+        };
+        let begun = entries.last().filter(|(_, start)| start.0 == leo).map(|(epoch, _)| epoch.0);
         Self { first, records: (first..leo).map(covering).collect(), begun }
     }
 
@@ -86,9 +90,9 @@ impl Oracle {
     fn entries(&self) -> Vec<(Epoch, Offset)> {
         let mut entries: Vec<(Epoch, Offset)> = Vec::new();
         let offsets = self.first..=self.leo();
-        for (&epoch, at) in self.records.iter().chain(&self.begun).zip(offsets) {
-            if entries.last().is_none_or(|last| last.0.0 != epoch) {
-                entries.push((Epoch(epoch), Offset(at)));
+        for (&epoch, offset) in self.records.iter().chain(&self.begun).zip(offsets) {
+            if entries.last().is_none_or(|(last, _)| last.0 != epoch) {
+                entries.push((Epoch(epoch), Offset(offset)));
             }
         }
         entries
@@ -98,7 +102,7 @@ impl Oracle {
     fn floor(&self, requested: i32) -> Option<(i32, u64)> {
         let found = self.epochs().into_iter().filter(|&e| e <= requested).max()?;
         let above = self.records.iter().position(|&e| e > requested);
-        Some((found, above.map_or(self.leo(), |at| self.first + at as u64)))
+        Some((found, above.map_or(self.leo(), |offset| self.first + offset as u64)))
     }
 
     /// Returns the epoch and end offset that a peer should get when it asks about `requested`.
@@ -138,7 +142,7 @@ fn every_log(mut test: impl FnMut(&EpochCache, u64)) -> usize {
             for starts in subsets(6, size) {
                 let entry = |(&e, &s): (&u32, &u32)| (Epoch(e as i32), Offset(u64::from(s)));
                 let entries: Vec<_> = epochs.iter().zip(&starts).map(entry).collect();
-                let lowest = entries.last().map_or(0, |e| e.1.0);
+                let lowest = entries.last().map_or(0, |(_, start)| start.0);
                 for leo in lowest..=6 {
                     test(&EpochCache::new(entries.clone()), leo);
                     logs += 1;
@@ -159,14 +163,15 @@ fn both_lookups_agree_with_the_records() {
         let oracle = Oracle::of(cache.entries(), leo);
         assert_eq!(cache.entries(), oracle.entries(), "the oracle describes another log");
         for requested in -1..=7 {
-            let (epoch, at) = (Epoch(requested), Offset(leo));
-            let floor = cache.end_offset_for_epoch(epoch, at);
+            let epoch = Epoch(requested);
+            let offset = Offset(leo);
+            let floor = cache.end_offset_for_epoch(epoch, offset);
             assert_eq!(
                 floor,
                 typed(oracle.floor(requested)),
                 "floor of {requested} in {cache:?}, {leo}"
             );
-            let for_peer = cache.end_offset_for_peer(epoch, at);
+            let for_peer = cache.end_offset_for_peer(epoch, offset);
             assert_eq!(
                 for_peer,
                 typed(oracle.for_peer(requested)),
@@ -180,16 +185,17 @@ fn both_lookups_agree_with_the_records() {
 #[test]
 fn the_floor_and_peer_lookups_differ_only_at_the_edges() {
     every_log(|cache, leo| {
-        let (first, latest) = (cache.entries().first(), cache.latest());
+        let first = cache.entries().first();
+        let latest = cache.latest();
         for requested in (-1..=7).map(Epoch) {
             let floor = cache.end_offset_for_epoch(requested, Offset(leo));
             let for_peer = cache.end_offset_for_peer(requested, Offset(leo));
             if latest.is_some_and(|latest| requested > latest) {
                 // For an epoch above the cache's latest, the floor is the latest epoch, but a peer
                 // gets "undefined".
-                assert_eq!((floor.map(|f| f.0), for_peer), (latest, None));
+                assert_eq!((floor.map(|(epoch, _)| epoch), for_peer), (latest, None));
             } else if let Some(&(_, start)) =
-                first.filter(|f| requested >= Epoch(0) && requested < f.0)
+                first.filter(|(epoch, _)| requested >= Epoch(0) && requested < *epoch)
             {
                 // For an epoch below the cache's first, there is no floor, but a peer gets back the
                 // epoch that it requested.
@@ -228,9 +234,9 @@ fn epoch_lookup_examples() {
 fn an_offset_has_the_epoch_of_its_record() {
     every_log(|cache, leo| {
         let oracle = Oracle::of(cache.entries(), leo);
-        for at in 0..leo {
-            let record = at.checked_sub(oracle.first).map(|nth| oracle.records[nth as usize]);
-            assert_eq!(cache.epoch_for_offset(Offset(at)), record.map(Epoch));
+        for offset in 0..leo {
+            let record = offset.checked_sub(oracle.first).map(|nth| oracle.records[nth as usize]);
+            assert_eq!(cache.epoch_for_offset(Offset(offset)), record.map(Epoch));
         }
     });
 }
@@ -239,27 +245,28 @@ fn an_offset_has_the_epoch_of_its_record() {
 fn truncation_leaves_the_epochs_of_what_remains() {
     every_log(|cache, leo| {
         let oracle = Oracle::of(cache.entries(), leo);
-        for at in 0..=7 {
+        for offset in 0..=7 {
             let mut truncated = cache.clone();
-            let change = truncated.truncate_from_end(Offset(at));
+            let change = truncated.truncate_from_end(Offset(offset));
             assert_eq!(
                 truncated.entries(),
-                oracle.without_records_from(at).entries(),
-                "{cache:?} to {at}"
+                oracle.without_records_from(offset).entries(),
+                "{cache:?} to {offset}"
             );
             assert_eq!(change == CacheChange::Changed, truncated != *cache);
         }
-        for at in 0..=leo {
+        for offset in 0..=leo {
             let mut truncated = cache.clone();
-            let change = truncated.truncate_from_start(Offset(at));
+            let change = truncated.truncate_from_start(Offset(offset));
             let mut kept = oracle.clone();
-            if at > oracle.first {
-                kept.records.drain(..(at - oracle.first) as usize);
-                kept.first = at;
+            if offset > oracle.first {
+                kept.records.drain(..(offset - oracle.first) as usize);
+                kept.first = offset;
                 // An empty log still knows its newest epoch.
-                kept.begun = kept.begun.or(oracle.epochs().last().copied().filter(|_| at == leo));
+                kept.begun =
+                    kept.begun.or(oracle.epochs().last().copied().filter(|_| offset == leo));
             }
-            assert_eq!(truncated.entries(), kept.entries(), "{cache:?} from {at}");
+            assert_eq!(truncated.entries(), kept.entries(), "{cache:?} from {offset}");
             assert_eq!(change == CacheChange::Changed, truncated != *cache);
         }
     });
@@ -268,15 +275,20 @@ fn truncation_leaves_the_epochs_of_what_remains() {
 #[test]
 fn assigning_an_epoch_removes_conflicting_entries() {
     every_log(|cache, leo| {
-        for (epoch, at) in (0..=7).flat_map(|e| (0..=leo).map(move |at| (Epoch(e), Offset(at)))) {
+        for (epoch, offset) in
+            (0..=7).flat_map(|e| (0..=leo).map(move |offset| (Epoch(e), Offset(offset))))
+        {
             let mut assigned = cache.clone();
-            let change = assigned.assign(epoch, at);
-            let known = cache.entries().last().is_some_and(|l| l.0 == epoch && l.1 <= at);
-            let older = |e: &&(Epoch, Offset)| e.0 < epoch && e.1 < at;
+            let change = assigned.assign(epoch, offset);
+            let known = cache
+                .entries()
+                .last()
+                .is_some_and(|&(last, start)| last == epoch && start <= offset);
+            let older = |&&(other, start): &&(Epoch, Offset)| other < epoch && start < offset;
             let mut oracle: Vec<_> = cache.entries().iter().filter(older).copied().collect();
-            oracle.push((epoch, at));
+            oracle.push((epoch, offset));
             let expected = if known { cache.entries().to_vec() } else { oracle };
-            assert_eq!(assigned.entries(), expected, "({epoch}, {at}) into {cache:?}");
+            assert_eq!(assigned.entries(), expected, "({epoch}, {offset}) into {cache:?}");
             assert!(assigned.is_ordered());
             assert_eq!(change == CacheChange::Changed, !known);
         }

@@ -1,4 +1,10 @@
 //! Property tests: arbitrary input to one replica, and random histories of a whole partition.
+//!
+//! A `World` has brokers 1 to n and a controller, and broker 1 leads at first. Nothing is delivered
+//! unless the test says so: `apply_metadata` gives a broker the newest metadata, and `fetch_round`
+//! is a follower's fetch with its response. A *proposal* is an AlterPartition request, and a
+//! *decision* is its response. `produce` takes a broker and `acks`, and `tick` fires a broker's
+//! timers.
 
 use super::{Record, World};
 use crate::controller::{Controller, ControllerEffect, ControllerInput, Elr, UncleanElection};
@@ -15,7 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Uses a fixed seed, so that every run tests the same cases.
 fn config(cases: u32) -> ProptestConfig {
-    let (rng_seed, failure_persistence) = (RngSeed::Fixed(8), None);
+    let rng_seed = RngSeed::Fixed(8);
+    let failure_persistence = None;
     ProptestConfig { cases, rng_seed, failure_persistence, ..ProptestConfig::default() }
 }
 
@@ -73,7 +80,8 @@ fn some_image(rng: &mut ByteRng<'_>) -> MetadataImage {
     let states = [BrokerState::Active, BrokerState::Fenced, BrokerState::ShuttingDown];
     let mut brokers = BTreeMap::new();
     for id in rng.brokers() {
-        let (epoch, state) = (rng.incarnation(), states[usize::from(rng.below(3))]);
+        let epoch = rng.incarnation();
+        let state = states[usize::from(rng.below(3))];
         brokers.insert(id, BrokerImage { epoch, state });
     }
     if !rng.one_in(8) {
@@ -106,9 +114,12 @@ fn some_image(rng: &mut ByteRng<'_>) -> MetadataImage {
 
 fn some_fetch(rng: &mut ByteRng<'_>, replica: &Replica) -> FetchRequest {
     let known = replica.registration().map_or(Epoch(0), |known| known.leader_epoch);
-    let (id, incarnation, epoch, last) =
-        (rng.broker(), rng.incarnation(), rng.epoch(), rng.epoch());
-    let (far, log_start) = (rng.offset(), rng.offset());
+    let id = rng.broker();
+    let incarnation = rng.incarnation();
+    let epoch = rng.epoch();
+    let last = rng.epoch();
+    let far = rng.offset();
+    let log_start = rng.offset();
     FetchRequest {
         replica_id: rng.maybe(id),
         broker_epoch: rng.maybe(incarnation),
@@ -131,7 +142,9 @@ fn some_fetch_response(rng: &mut ByteRng<'_>, replica: &Replica) -> FetchRespons
         batches.push(BatchShape { base, next, epoch });
         at = next;
     }
-    let (hw, log_start, divergent) = (rng.offset(), rng.offset(), (rng.epoch(), rng.offset()));
+    let hw = rng.offset();
+    let log_start = rng.offset();
+    let divergent = (rng.epoch(), rng.offset());
     let diverging = rng.one_in(3).then_some(divergent);
     let error = if rng.one_in(3) { rng.error() } else { ErrorCode::None };
     FetchResponse { error, hw: rng.maybe(hw), log_start: rng.maybe(log_start), diverging, batches }
@@ -243,7 +256,8 @@ fn feed_arbitrary(bytes: &[u8]) -> BTreeSet<&'static str> {
     let mut coverage = BTreeSet::new();
     while rng.0.len() > 0 {
         let input = some_input(&mut rng, &replica);
-        let (mut effects, mut again) = (vec![], vec![]);
+        let mut effects = vec![];
+        let mut again = vec![];
         let before = replica.hw();
         let epoch = replica.leader().and(replica.registration().map(|known| known.leader_epoch));
         replica.handle(input.clone(), &mut effects);
@@ -282,7 +296,7 @@ fn no_input_breaks_a_replica() {
 
 /// A history of a whole partition, with the records committed in it.
 struct History {
-    w: World,
+    world: World,
     brokers: i32,
     may_lose: bool,
     /// Brokers whose log got shorter and that have not been in the ISR since.
@@ -321,42 +335,46 @@ enum Exit {
 impl History {
     fn new(Setting { brokers, min_isr, elr, unclean }: Setting) -> Self {
         let controller = Controller::new((1..=brokers).map(BrokerId).collect(), min_isr, elr);
-        let w = World::with_controller(controller.with_unclean_election(unclean));
+        let world = World::with_controller(controller.with_unclean_election(unclean));
         let applied = (1..=brokers).map(|id| (id, 0)).collect();
         // Durability is guaranteed only while fewer than min ISR brokers lose records to a power
         // loss.
         let may_lose = min_isr > 1 && elr == Elr::On;
-        let (lost, committed, coverage) = (BTreeSet::new(), BTreeMap::new(), Coverage::default());
-        Self { w, brokers, may_lose, lost, applied, committed, must_be_durable: true, coverage }
+        let lost = BTreeSet::new();
+        let committed = BTreeMap::new();
+        let coverage = Coverage::default();
+        Self { world, brokers, may_lose, lost, applied, committed, must_be_durable: true, coverage }
     }
 
+    /// Takes one random step at a random broker. The width of a range is the weight of its step,
+    /// and a step that is not possible does nothing.
     fn act(&mut self, rng: &mut ByteRng<'_>) {
         let id = 1 + i32::from(rng.below(self.brokers as u8));
         let broker = BrokerId(id);
         match rng.below(24) {
-            0..=2 if self.w.node(id).replica.leader().is_some() => {
+            0..=2 if self.world.node(id).replica.leader().is_some() => {
                 let acks = if rng.one_in(3) { 1 } else { -1 };
-                self.w.produce(id, acks);
+                self.world.produce(id, acks);
             }
-            3..=7 if self.w.node(id).fetch.is_some() => drop(self.w.deliver_fetch(id).read),
-            8..=12 if self.w.node(id).reply.is_some() => drop(self.w.deliver_reply(id)),
-            13 if !self.w.proposals.is_empty() => self.w.deliver_proposal(),
-            14 if !self.w.decisions.is_empty() => self.deliver_decision(!rng.one_in(4)),
+            3..=7 if self.world.node(id).fetch.is_some() => drop(self.world.deliver_fetch(id).read),
+            8..=12 if self.world.node(id).reply.is_some() => drop(self.world.deliver_reply(id)),
+            13 if !self.world.proposals.is_empty() => self.world.deliver_proposal(),
+            14 if !self.world.decisions.is_empty() => self.deliver_decision(!rng.one_in(4)),
             15 | 16 => {
                 let from = self.applied[&id];
-                let nth = from + usize::from(rng.below((self.w.images.len() - from) as u8));
-                self.w.apply_image(id, nth);
+                let nth = from + usize::from(rng.below((self.world.images.len() - from) as u8));
+                self.world.apply_image(id, nth);
                 self.applied.insert(id, nth);
             }
-            17 => self.w.move_leader(id),
+            17 => self.world.move_leader(id),
             18 => drop(self.control(ControllerInput::SessionExpired { broker })),
             19 => self.unfence(broker),
             20 => {
-                self.w.now += i64::from(rng.below(4)) * 15_001;
-                let timer = some_timer(rng, self.w.now);
-                self.w.step(id, timer);
+                self.world.now += i64::from(rng.below(4)) * 15_001;
+                let timer = some_timer(rng, self.world.now);
+                self.world.step(id, timer);
             }
-            21 => self.w.complete(id),
+            21 => self.world.complete(id),
             22 if rng.one_in(3) => {
                 let ends = [Exit::Clean, Exit::Killed];
                 self.restart(id, ends[usize::from(rng.below(2))]);
@@ -364,7 +382,7 @@ impl History {
             23 if self.may_lose && rng.one_in(3) => {
                 self.may_lose = false;
                 let kept = rng.below(4);
-                let node = self.w.nodes.get_mut(&id).unwrap();
+                let node = self.world.nodes.get_mut(&id).unwrap();
                 node.records.truncate(usize::from(kept));
                 self.restart(id, Exit::PowerLost);
                 self.lost.insert(id);
@@ -374,22 +392,22 @@ impl History {
     }
 
     fn deliver_decision(&mut self, arrives: bool) {
-        let (proposal, answer) = self.w.decisions.remove(0);
+        let (proposal, answer) = self.world.decisions.remove(0);
         let answer = if arrives { answer } else { AlterPartitionResponse::Lost };
-        self.w.respond_to_proposal(proposal.broker.0, proposal, answer);
+        self.world.respond_to_proposal(proposal.broker.0, proposal, answer);
     }
 
     fn unfence(&mut self, broker: BrokerId) {
-        let epoch = self.w.controller.brokers()[&broker].epoch;
+        let epoch = self.world.controller.brokers()[&broker].epoch;
         self.control(ControllerInput::Unfence { broker, epoch });
     }
 
     /// Steps the controller, and notes whether an unclean election may have lost committed records.
     /// Electing the last known leader loses none, unless that broker has itself lost data.
     fn control(&mut self, input: ControllerInput) -> Vec<ControllerEffect> {
-        let before = self.w.controller.partition().clone();
-        let effects = self.w.control(input);
-        let after = self.w.controller.partition();
+        let before = self.world.controller.partition().clone();
+        let effects = self.world.control(input);
+        let after = self.world.controller.partition();
         if let Some(leader) = after.leader
             && !before.isr.contains(&leader)
             && !before.elr.contains(&leader)
@@ -405,7 +423,7 @@ impl History {
     /// Restarts a broker. Its first registration may come before the old session has expired.
     fn restart(&mut self, id: i32, end: Exit) {
         let broker = BrokerId(id);
-        let epoch = self.w.node(id).replica.config().broker_epoch;
+        let epoch = self.world.node(id).replica.config().broker_epoch;
         if end == Exit::Clean {
             self.control(ControllerInput::ShutDown { broker, epoch });
         }
@@ -418,10 +436,10 @@ impl History {
             effects = self.control(register);
         }
         assert!(matches!(effects[0], ControllerEffect::Registered { .. }), "{effects:?}");
-        let keeps = self.w.controller.partition().elr.contains(&broker);
+        let keeps = self.world.controller.partition().elr.contains(&broker);
         assert!(end == Exit::Clean || !keeps, "eligible after an unclean shutdown (BR2)");
         self.coverage.stayed_in_elr += usize::from(keeps);
-        self.w.restart(id);
+        self.world.restart(id);
     }
 
     /// Collects the committed records and checks that none is lost or changed.
@@ -429,27 +447,27 @@ impl History {
         if !self.must_be_durable {
             return;
         }
-        for node in self.w.nodes.values() {
+        for node in self.world.nodes.values() {
             if node.replica.leader().is_none() {
                 continue;
             }
             let committed = node.records.iter().take(node.replica.hw().0 as usize);
-            for (at, record) in (0..).zip(committed) {
-                let committed = self.committed.entry(at).or_insert(*record);
-                assert_eq!(committed, record, "two records at {at}");
+            for (offset, record) in (0..).zip(committed) {
+                let committed = self.committed.entry(offset).or_insert(*record);
+                assert_eq!(committed, record, "two records at {offset}");
             }
         }
-        let newest = self.w.controller.partition();
-        for node in self.w.nodes.values() {
+        let newest = self.world.controller.partition();
+        for node in self.world.nodes.values() {
             let known = node.replica.registration().map(|known| known.leader_epoch);
             if node.replica.leader().is_some() && known == Some(newest.leader_epoch) {
-                for (&at, record) in &self.committed {
-                    assert_eq!(node.records.get(at as usize), Some(record), "lost at {at}");
+                for (&offset, record) in &self.committed {
+                    assert_eq!(node.records.get(offset as usize), Some(record), "lost at {offset}");
                 }
             }
             let below = node.records.iter().take(node.replica.hw().0 as usize);
-            for (at, record) in (0..).zip(below) {
-                assert_eq!(self.committed.get(&at), Some(record), "not committed at {at}");
+            for (offset, record) in (0..).zip(below) {
+                assert_eq!(self.committed.get(&offset), Some(record), "not committed at {offset}");
             }
         }
     }
@@ -460,23 +478,23 @@ impl History {
         for _ in 0..60 {
             for id in 1..=self.brokers {
                 self.unfence(BrokerId(id));
-                self.w.apply_metadata(id);
+                self.world.apply_metadata(id);
             }
-            assert_ne!(self.w.controller.partition().leader, None, "one of them can lead");
+            assert_ne!(self.world.controller.partition().leader, None, "one of them can lead");
             for id in 1..=self.brokers {
-                if self.w.node(id).reply.is_some() {
-                    self.w.deliver_reply(id);
+                if self.world.node(id).reply.is_some() {
+                    self.world.deliver_reply(id);
                 }
-                if self.w.node(id).fetch.is_some() {
-                    self.w.deliver_fetch(id);
+                if self.world.node(id).fetch.is_some() {
+                    self.world.deliver_fetch(id);
                 }
-                self.w.tick(id);
-                self.w.complete(id);
+                self.world.tick(id);
+                self.world.complete(id);
             }
-            while !self.w.proposals.is_empty() {
-                self.w.deliver_proposal();
+            while !self.world.proposals.is_empty() {
+                self.world.deliver_proposal();
             }
-            while !self.w.decisions.is_empty() {
+            while !self.world.decisions.is_empty() {
                 self.deliver_decision(true);
             }
             self.check();
@@ -484,13 +502,14 @@ impl History {
                 return;
             }
         }
-        panic!("not settled: {:#?}", self.w.nodes);
+        panic!("not settled: {:#?}", self.world.nodes);
     }
 
     fn has_converged(&self) -> bool {
-        let (leo, records) = (self.w.node(1).replica.leo(), &self.w.node(1).records);
-        self.w.controller.partition().isr.len() == self.brokers as usize
-            && self.w.nodes.values().all(|node| {
+        let leo = self.world.node(1).replica.leo();
+        let records = &self.world.node(1).records;
+        self.world.controller.partition().isr.len() == self.brokers as usize
+            && self.world.nodes.values().all(|node| {
                 let idle = node.replica.leader().is_none_or(|l| l.waiting.is_empty());
                 let same = node.replica.leo() == leo && node.records == *records;
                 idle && same && node.replica.hw() == leo
@@ -521,7 +540,7 @@ fn run_histories(setting: Setting) -> Coverage {
         history.converge();
         let mut totals = totals.borrow_mut();
         totals.committed += history.committed.len();
-        totals.elections += history.w.controller.partition().leader_epoch.0 as usize;
+        totals.elections += history.world.controller.partition().leader_epoch.0 as usize;
         totals.unclean_elections += history.coverage.unclean_elections;
         totals.rejected_registrations += history.coverage.rejected_registrations;
         totals.stayed_in_elr += history.coverage.stayed_in_elr;

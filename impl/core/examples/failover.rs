@@ -42,6 +42,7 @@ impl Broker {
         let mut effects = Vec::new();
         self.replica.handle(input, &mut effects);
         self.replica.handle(ReplicaInput::complete_produces(NOW_MS), &mut effects);
+
         let mut fetched = None;
         for effect in effects {
             match effect {
@@ -113,7 +114,8 @@ impl Cluster {
 
     /// Reports are not effects: ask each replica for them, until the controller needs no more.
     fn report(&mut self) {
-        let (controller, effects) = (&mut self.controller, &mut Vec::new());
+        let controller = &mut self.controller;
+        let effects = &mut Vec::new();
         let mut has_changed = false;
         for Broker { replica, .. } in self.running.values() {
             if let Some(input) = CheckInput::of(replica) {

@@ -6,6 +6,10 @@
 //! possible data loss only from what a broker reports when it registers (rules BR1, BR2). If every
 //! replica may have lost data, `controller/election.rs` elects a leader by comparing their logs.
 //! It also learns of a loss from a replica that objects to its leader (`controller/checks.rs`).
+//!
+//! The *safeguards* are klog's additions from its metadata version 3 on. With them, a reassignment
+//! drops a replica only after the others have flushed, and replicas check their leader. A *dispute*
+//! lasts from a replica's objection, which deposes the leader, until the next election.
 
 mod checks;
 mod dispute;
@@ -222,7 +226,8 @@ impl Controller {
             last_leader: None,
             min_isr,
         };
-        let (unclean, sessions) = (UncleanElection::Forbidden, BTreeMap::new());
+        let unclean = UncleanElection::Forbidden;
+        let sessions = BTreeMap::new();
         let session_timeout_ms = 9_000;
         Self {
             elr,
@@ -272,6 +277,7 @@ impl Controller {
         self.dispatch(input, &mut responses);
         self.update_recovery();
         self.assert_invariants();
+
         // A broker must learn its new broker epoch before it receives metadata with that epoch.
         // Registration responses therefore precede the metadata update, and all others follow it.
         let is_registration =
@@ -452,6 +458,7 @@ impl Controller {
             };
             self.brokers.get(&id).is_some_and(may)
         };
+
         let checks = [
             (
                 self.is_current_epoch(request.broker, request.broker_epoch),
@@ -512,8 +519,8 @@ impl Controller {
         self.apply_record(self.placement(), target, lost, election);
     }
 
-    /// Like `apply_change`, but also sets the assignment. The record may complete a reassignment
-    /// (rules J3, J5, J6).
+    /// Like `apply_change`, but also sets the assignment, which is the `placement` with its adding
+    /// and removing replicas. The record may complete a reassignment (rules J3, J5, J6).
     fn apply_record(
         &mut self,
         mut placement: Placement,
@@ -521,12 +528,15 @@ impl Controller {
         lost: Option<BrokerId>,
         election: Election,
     ) {
+        // With the safeguards, a reassignment that removes replicas is completed by
+        // `confirm_flush`.
         if self.safeguards.is_none() || placement.reassignment.removing.is_empty() {
             placement.complete(&mut isr);
         }
         let drops = self.partition.replicas.iter().any(|id| !placement.replicas.contains(id));
         let election = if drops { Election::Online } else { election };
         let moved = self.place(placement);
+
         let mut elr = self.target_elr(&isr, lost);
         elr.retain(|id| self.partition.replicas.contains(id));
         let old = self.partition.leader;
@@ -536,6 +546,7 @@ impl Controller {
             Election::Anyway(broker) => ElectionResult::Unclean(broker),
             Election::Online => self.elect(&isr, &elr),
         };
+
         let leader = match elected {
             ElectionResult::NoLeader => None,
             ElectionResult::Clean(leader) => {
@@ -562,12 +573,14 @@ impl Controller {
                 Some(leader)
             }
         };
+
         if isr.is_empty() && self.elr == Elr::Off {
             isr.clone_from(&self.partition.isr); // Rule BR7
         }
         if !moved && leader == old && isr == self.partition.isr && elr == self.partition.elr {
             return;
         }
+
         self.partition.last_leader = self.last_known_leader(leader);
         self.partition.leader = leader;
         self.partition.isr = isr;
@@ -615,6 +628,7 @@ impl Controller {
         if let Some(leader) = present.or_else(|| current.replicas.iter().copied().find(may_lead)) {
             return ElectionResult::Clean(leader);
         }
+
         let no_candidates = self.elr == Elr::On && candidates.is_empty() && !self.waits_for_logs();
         let last_known = current.last_leader.filter(|id| no_candidates && is_active(id));
         let any = || match self.unclean {

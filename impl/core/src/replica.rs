@@ -241,7 +241,8 @@ impl Replica {
             checks,
             objection,
         } = *self;
-        let (registration, in_flight) = (registration.as_ref(), in_flight.as_ref());
+        let registration = registration.as_ref();
+        let in_flight = in_flight.as_ref();
         let parts = Parts { id, config, log, registration, brokers, role, in_flight };
         Whole { parts, is_relied_on, doubts_log_start, checks, objection }
     }
@@ -333,12 +334,14 @@ impl Replica {
         assert_eq!(partition.leader, Some(self.id), "not the registered leader");
         assert_eq!(log.epochs.latest(), Some(partition.leader_epoch), "no epoch entry (L3)");
         assert!(leader.epoch_start <= log.leo, "epoch begins above the LEO");
+
         let committed = isr.membership.committed();
         assert!(committed.contains(&self.id), "leader outside its ISR");
         let maximal = isr.membership.maximal();
         assert!(maximal.is_superset(committed), "maximal ISR too small (I1)");
         let is_assigned = maximal.iter().all(|member| partition.replicas.contains(member));
         assert!(is_assigned, "ISR outside the assignment");
+
         let others = partition.replicas.iter().filter(|id| **id != self.id);
         assert!(others.clone().all(|id| isr.followers.contains_key(id)), "untracked follower");
         assert_eq!(others.count(), isr.followers.len(), "follower outside the assignment");

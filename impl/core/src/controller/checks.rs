@@ -1,5 +1,10 @@
 //! What the controller keeps so that replicas can check each other, and how it handles their
 //! objections (rules W1 to W5, W9, W10). `election.rs` has the election that follows one.
+//!
+//! A replica *objects* if its leader seems to have lost committed records. The controller then
+//! opens a *dispute*: it deposes the leader, and the next election compares the replicas' logs. The
+//! `History` says which missing records are legitimate. Its *starts* are the offsets at which the
+//! leader epochs began, and its *horizon* says how far back they are known.
 
 use std::collections::BTreeSet;
 
@@ -76,19 +81,23 @@ impl CheckInput {
     pub fn of(replica: &Replica) -> Option<Self> {
         let checks = replica.checks()?;
         if let Some((leader_epoch, grounds)) = replica.objection() {
-            let (broker, broker_epoch) = (replica.id(), replica.config().broker_epoch);
+            let broker = replica.id();
+            let broker_epoch = replica.config().broker_epoch;
             return Some(Self::Object(Objection { broker, broker_epoch, leader_epoch, grounds }));
         }
         if let Some(partition) = replica.elected().filter(|_| checks.awaits_start) {
             let log = LogEnd::of(replica);
             return Some(Self::BeginEpoch { leader_epoch: partition.leader_epoch, log });
         }
+
         let (leader, partition) = replica.leader().zip(replica.registration())?;
         let leader_epoch = partition.leader_epoch;
         if !checks.had_records && replica.hw() > Offset(0) {
             return Some(Self::HasRecords { leader_epoch });
         }
-        // A replica outside the ISR may have deleted more than this leader has.
+
+        // If the controller does not know what was deleted, the leader tells it its log start. It
+        // waits for a full ISR, because a replica outside it may have deleted more.
         let is_isr_full = leader.isr.membership.committed().len() == partition.replicas.len();
         let below = replica.log().start;
         (checks.deletable.is_none() && is_isr_full)

@@ -1,5 +1,11 @@
 //! The election by logs (rules EP3, EP5, W6, W7). It follows an outage, an objection or a loss of
 //! metadata. Any one log may be wrong, so the winner must have whatever another may have committed.
+//!
+//! Each replica reports its log as a list of leader epochs with their first offsets. A log
+//! *continues* another if the other is a prefix of it. The *starts* are the offsets at which the
+//! leader epochs began, as the controller has recorded them. A log is *outdated* if its last record
+//! is older than a start that is forgotten. In a *dispute*, a replica has objected that the deposed
+//! leader lacks a committed record, and the winner must have that record.
 
 use std::cmp::Reverse;
 
@@ -11,6 +17,8 @@ impl Controller {
     /// record that another reported log has, so that only an operator may elect it (rule Y8).
     pub(super) fn elect_by_logs(&self) -> Option<(BrokerId, bool)> {
         let dispute = self.dispute().unwrap_or_default();
+
+        // Cut from each log what is known not to be committed.
         let leaders_log = self.reported().find(|log| dispute.is_from_leading_process(log));
         let logs = self.reported().map(|log| dispute.trim(&self.valid_part(log), leaders_log));
         let mut logs: Vec<_> = logs.collect();
@@ -18,6 +26,8 @@ impl Controller {
             logs.retain(|log| !self.may_end_in_lost_history(log));
         }
 
+        // The longest log that loses nothing wins, and the deposed leader loses a tie. `whole` is a
+        // log as it was reported, before the cuts.
         let whole = |log: &LogReport| self.report_of(log.broker).expect("it has reported");
         let complete = logs
             .iter()
@@ -28,6 +38,8 @@ impl Controller {
             return Some((log.broker, true));
         }
 
+        // No log is sure to be complete, so rank them for an operator. Among otherwise equal logs,
+        // one that needs an operator anyway comes first, by its uncut length.
         let rank = |log: &&LogReport| {
             let spares_all = logs.iter().all(|other| !self.has_lost_front(log, other));
             let revived = self.needs_operator(whole(log)).then(|| whole(log).leo);
@@ -70,12 +82,14 @@ impl Controller {
             return false;
         }
         let Some(last_epoch) = other.last_epoch() else { return log.continues(other) };
+
         let has_starts = self.epoch_starts().is_some();
         let knows_reuse = has_starts && self.deletable().is_some();
         if log.epochs.is_empty() && self.has_forked() && !knows_reuse {
             // The end of this log may date from before an unclean election.
             return false;
         }
+
         if log.continues(other) {
             return true;
         }
@@ -83,12 +97,16 @@ impl Controller {
             // The starts vouch for this log, so it has all that remains of earlier epochs.
             return true;
         }
+
+        // An unclean election has given up the rest of `other`, provided that `log` is newer.
         if last_epoch < self.unclean_epoch() {
             let newer = if has_starts { self.unclean_epoch() } else { Epoch(last_epoch.0 + 1) };
             // A log that is older than every recorded start may itself have been given up since.
             let first = self.epoch_starts().and_then(|starts| starts.entries.first());
             return Some(newer).max(first.map(|(epoch, _)| *epoch)) <= log.last_epoch();
         }
+
+        // A later epoch has committed records, so the rest of `other` is an uncommitted tail.
         let is_superseded = Some(last_epoch) < log.committed().last_epoch();
         is_superseded && log.continues(&other.committed())
     }

@@ -2,6 +2,10 @@
 //!
 //! It trusts the log of a former ISR member, so a disk that has gone back can mislead it. It stays
 //! because every broker must apply the older entries of the metadata log as their release did.
+//!
+//! A log *continues* another if the other is a prefix of it. The `members` are the replicas that
+//! have been in the ISR since it last had min ISR members. The `restored` ones run on a backup, and
+//! `has_forked` says that the ISR has not been full since an unclean election.
 
 use std::cmp::Reverse;
 
@@ -19,17 +23,23 @@ impl Controller {
         let backup = reported.filter(|log| restored.contains(&log.broker));
         let emptied = backup.map(|log| LogReport { leo: Offset(0), epochs: vec![], ..log.clone() });
         let last_leader = emptied.as_ref().or(reported);
+
+        // Rule Y5: the *base* is the longest log of a member that continues the last leader's log.
         let is_known = |id: &BrokerId| members.contains(id) && !restored.contains(id);
         let (known, mut longer): (Vec<_>, Vec<_>) =
             self.reported().partition(|log| is_known(&log.broker));
         let known =
             known.into_iter().filter(|log| last_leader.is_none_or(|last| log.continues(last)));
         let base = last_leader.into_iter().chain(known).min_by_key(|log| Reverse(log.leo));
+
+        // Rule Y6: another replica wins if its log is longer, and continues the base. The end of an
+        // empty log may date from before an unclean election, so it proves nothing then.
         if let Some(base) = base {
             let is_unknown = |log: &LogReport| *has_forked && log.epochs.is_empty();
             longer.retain(|log| log.leo > base.leo && log.continues(base) && !is_unknown(log));
         }
         let best = longer.iter().copied().min_by_key(|log| Reverse(log.leo)).or(base)?;
+
         if longer.iter().all(|log| best.continues(log)) {
             // A log that has deleted all its records reports no epochs to compare with. The choice
             // is then uncertain if `best` has records below the LEO of that log.
@@ -40,6 +50,8 @@ impl Controller {
             let overlaps = base.is_some_and(hides) || doubts_longer;
             return Some((best.broker, !overlaps));
         }
+
+        // Rule Y7: the longer logs diverge from each other, so only an operator may elect one.
         let newest = longer.iter().min_by_key(|log| Reverse((log.last_epoch(), log.leo)))?;
         Some((newest.broker, false))
     }

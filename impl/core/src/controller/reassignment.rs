@@ -1,4 +1,8 @@
 //! Partition reassignment (KIP-455): starting, cancelling and completing a move to other brokers.
+//!
+//! With klog's *safeguards*, which begin at its metadata version 3, a replica is dropped only after
+//! the ISR members that remain have flushed their logs. The reassignment *relies on* those members
+//! until then. `apply_record` applies a new assignment and ISR as one change of the partition.
 
 use super::{Controller, ControllerEffect, Election};
 use crate::replica::Replica;
@@ -104,7 +108,8 @@ impl Controller {
         target: Option<&[BrokerId]>,
         effects: &mut Vec<ControllerEffect>,
     ) -> Result<(), ReassignmentError> {
-        let (mut isr, version) = (self.partition.isr.clone(), self.partition.partition_epoch);
+        let mut isr = self.partition.isr.clone();
+        let version = self.partition.partition_epoch;
         let placement = match target {
             Some(target) if self.is_valid_target(target) => self.placement().towards(target),
             Some(_) => return Err(ReassignmentError::InvalidTarget),
@@ -138,10 +143,12 @@ impl Controller {
         if self.relied_on().iter().any(|id| self.awaits_flush_of(*id)) {
             return true;
         }
+
         if let Some(safeguards) = &mut self.safeguards {
             safeguards.flushing.clear();
         }
-        let (mut placement, mut isr) = (self.placement(), self.partition.isr.clone());
+        let mut placement = self.placement();
+        let mut isr = self.partition.isr.clone();
         placement.end_without(&self.reassignment.removing, &mut isr);
         self.apply_record(placement, isr, None, Election::Online);
         self.update_recovery();
@@ -200,7 +207,8 @@ impl Controller {
     /// Stores the assignment. Returns whether it differs from the previous one.
     pub(super) fn place(&mut self, Placement { replicas, reassignment }: Placement) -> bool {
         let differs = replicas != self.partition.replicas || reassignment != self.reassignment;
-        (self.partition.replicas, self.reassignment) = (replicas, reassignment);
+        self.partition.replicas = replicas;
+        self.reassignment = reassignment;
         differs
     }
 }

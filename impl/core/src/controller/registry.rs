@@ -15,7 +15,9 @@ impl Controller {
         registry.brokers.clear();
         registry.last_epoch = BrokerEpoch(0);
         let partition = &mut registry.partition;
-        (partition.leader, partition.replicas, partition.isr) = (None, Vec::new(), BTreeSet::new());
+        partition.leader = None;
+        partition.replicas = Vec::new();
+        partition.isr = BTreeSet::new();
         registry
     }
 
@@ -30,7 +32,8 @@ impl Controller {
     #[doc(hidden)]
     pub fn new_partition(&self, replicas: Vec<BrokerId>, min_isr: u32) -> Option<Self> {
         let active = || replicas.iter().copied().filter(|id| self.is_active(*id));
-        let (leader, isr) = (Some(active().next()?), active().collect());
+        let leader = Some(active().next()?);
+        let isr = active().collect();
         let partition =
             PartitionImage { leader, isr, ..Self::new(replicas, min_isr, self.elr).partition };
         Some(Self { partition, ..self.clone() })

@@ -3,6 +3,10 @@
 //! No broker leads before the controller has recorded its start. So the controller can tell of any
 //! log how much of it is still part of the partition, and what a leader has lacked never returns.
 //! A log that is older than what the controller remembers leads only by an operator's choice.
+//!
+//! Old starts are forgotten, and the *horizon* says how far back they reach. A log is *outdated* if
+//! its last record is older than that. An epoch *forks* if the earlier starts do not describe its
+//! leader's log, which then is kept whole while those starts are dropped.
 
 use std::num::NonZero;
 
@@ -120,6 +124,9 @@ impl EpochStarts {
             horizon.oldest = epoch;
             horizon.chosen = log.last_epoch;
         }
+
+        // Rule EP4: of the starts beyond those that are always kept, one below the high watermark
+        // is needed by no member of the ISR.
         let surplus = self.entries.len().saturating_sub(horizon.kept.get().into());
         let committed = self.entries[..surplus].iter().rfind(|(_, start)| *start < log.hw);
         horizon.forgettable = committed.map(|(epoch, _)| *epoch);

@@ -53,6 +53,7 @@ impl Replica {
             effects.push(produce_error(request, error));
             return;
         }
+
         let Some(partition) = &self.registration else { return };
         let epoch = partition.leader_epoch;
         let base = self.log.append(request, records, epoch, effects);
@@ -163,6 +164,7 @@ impl Replica {
             FetchCheck::Diverging(epoch, end) => (ErrorCode::None, Some((epoch, end))),
             FetchCheck::Readable => (ErrorCode::None, None),
         };
+
         let is_readable = error == ErrorCode::None && diverging.is_none();
         if is_readable
             && let FetchPass::Arrival(now_ms) = pass
@@ -174,6 +176,7 @@ impl Replica {
             }
             self.update_follower_progress(now_ms, follower, &fetch, effects);
         }
+
         let upto = match isolation_of(fetch.replica_id) {
             Isolation::LogEnd => self.log.leo,
             Isolation::HighWatermark => self.log.hw,
@@ -194,6 +197,8 @@ impl Replica {
         if let Some(error) = self.check_leading(fetch.current_epoch) {
             return FetchCheck::Rejected(error);
         }
+
+        // The sender is outside the assignment, as far as this leader knows (rule F3).
         if let Some(follower) = follower_in(fetch)
             && let Role::Leader(leader) = &self.role
             && !leader.isr.followers.contains_key(&follower)
@@ -205,6 +210,7 @@ impl Replica {
             };
             return FetchCheck::Rejected(error);
         }
+
         let log = &self.log;
         if let Some(last) = fetch.last_fetched_epoch {
             let Some((epoch, end)) = log.epochs.end_offset_for_peer(last, log.leo) else {
@@ -335,6 +341,7 @@ impl Replica {
         if proposal != request {
             return;
         }
+
         let committed = match response {
             AlterPartitionResponse::Accepted { leader: _, leader_epoch, partition_epoch, isr } => {
                 let is_current = leader_epoch == partition.leader_epoch

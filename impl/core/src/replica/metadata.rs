@@ -1,4 +1,9 @@
 //! Metadata updates, and the role changes that follow from them.
+//!
+//! An *image* is a snapshot of the metadata. The *notice* beside it has what concerns only this
+//! replica, including its *checks*: the facts by which it notices that a leader has lost records.
+//! An elected replica may lead only once the controller has recorded the offset at which its epoch
+//! starts, and that offset arrives in the checks of a later update.
 
 use super::io::{MetadataImage, Notice, PartitionImage, ReplicaEffect};
 use super::isr::IsrState;
@@ -53,10 +58,12 @@ impl Replica {
         if !is_valid(&partition) {
             return;
         }
+
         let brokers_changed = self.brokers != brokers;
         self.brokers = brokers;
         self.checks = notice.checks;
         self.update_reliance(&partition, notice, effects);
+
         match self.classify_update(&partition) {
             PartitionUpdate::Ignored if !brokers_changed => return,
             PartitionUpdate::Ignored => {}
@@ -147,6 +154,7 @@ impl Replica {
         self.registration.as_ref().filter(|known| is_waiting && known.leader == Some(self.id))
     }
 
+    /// Whether this update has the recorded start of the epoch that this replica waits to lead.
     fn brings_epoch_start(&self, image: &PartitionImage) -> bool {
         let Some(known) = self.elected() else { return false };
         (image.leader, image.leader_epoch) == (known.leader, known.leader_epoch)
@@ -189,11 +197,13 @@ impl Replica {
         if self.role == Role::Failed {
             return;
         }
+
         self.fail_produces(ErrorCode::NotLeaderOrFollower, effects);
         let checks = self.checks.unwrap_or_default();
         if let Some(start) = checks.epoch_start.filter(|start| leads && *start < self.log.leo) {
             self.log.truncate(start, effects); // Rule EP2
         }
+
         if leads && self.has_lost_its_log() {
             self.role = Role::Idle;
             self.objection = Some((epoch, Grounds::EmptyLog));

@@ -2,6 +2,10 @@
 //!
 //! A broker's disk may be wrong without the broker knowing it. So a replica gives up no record that
 //! it knows to be committed unless the metadata explains it. It keeps its log, and objects.
+//!
+//! The metadata's explanations are the [`Checks`]. A deletion explains a log start up to
+//! `deletable`. An unclean election explains the loss of records from leader epochs before
+//! `defends_from`.
 
 use serde::{Deserialize, Serialize};
 
@@ -55,11 +59,15 @@ impl Replica {
         if !matches!(response.error, ErrorCode::None | ErrorCode::OffsetOutOfRange) {
             return None;
         }
+
+        // Rule W2: the leader's log starts above what was deleted.
         if let Some((start, deletable)) = response.log_start.zip(checks.deletable)
             && start > deletable.max(self.log.start)
         {
             return Some(Grounds::LogStart(start));
         }
+
+        // Rule W1: the truncation would remove a record below the high watermark.
         let diverging = response.diverging.filter(|_| response.error == ErrorCode::None)?;
         let hw = self.log.hw;
         let to = truncation_offset(diverging, &self.log.epochs, self.log.leo);
